@@ -34,13 +34,14 @@ pub struct Sample {
     pub received: u64,
     /// The listener's count of stored messages.
     pub stored: u64,
-    /// The sum of everything dropped, set aside, lost, and dropped by clients or the kernel. Rejected input is
-    /// excluded, because that is the sender's mistake.
+    /// The count of all data that will not reach the store: dropped by a client, the kernel or the listener, lost
+    /// later, or set aside as unstorable. Rejected input is excluded, because that is the sender's mistake.
     pub losses: u64,
-    /// The size of the journal in bytes.
+    /// The size in bytes of the *journal*, the files on disk in which the listener keeps data until it is stored.
     pub journal_bytes: u64,
 }
 
+/// The mutable state of a [`Watch`]. Times are in µs since 1970 UTC.
 #[derive(Debug, Default)]
 struct Seen {
     samples: VecDeque<Sample>,
@@ -62,8 +63,8 @@ struct Seen {
 #[derive(Debug, Default)]
 pub struct Watch {
     seen: Mutex<Seen>,
-    /// The source of the warehouse's status. This and `merging` cannot be fields of `Site`, which other programs build
-    /// with a struct literal.
+    /// Receives the warehouse's status. This and `merging` would fit better in `Site`, the web server's settings. But
+    /// other programs build `Site` with a struct literal, so a new field there would break them.
     warehouse: OnceLock<Receiver<WarehouseStatus>>,
     merging: OnceLock<Receiver<MergeStatus>>,
 }
@@ -112,7 +113,7 @@ impl Watch {
         self.seen.lock().has_only_logs
     }
 
-    /// Records the state observed at a given time.
+    /// Adds a sample of the listener's `status`, taken at `now`, in µs since 1970 UTC.
     pub fn note(&self, status: &compat::Status, now: i64) {
         self.record(&status.clone().into(), now);
     }

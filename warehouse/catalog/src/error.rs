@@ -17,7 +17,8 @@ pub enum Error {
         /// The store's response.
         cause: object_store::Error,
     },
-    /// A manifest was written by a newer release, or could not be encoded.
+    /// A *manifest*, the catalog's file for one day of a table, was written by a newer release, or could not be
+    /// encoded.
     #[error("cannot read {key}: {reason}")]
     Manifest {
         /// The manifest's key in the warehouse.
@@ -43,7 +44,8 @@ pub enum Error {
          backup, or delete it and its copy in `merged`"
     )]
     BadReplacement(String),
-    /// Removing rows would drop a merged object that has the only readable copy of an input's rows.
+    /// Rows cannot be removed from an hour. That would drop a merged object whose input is unreadable, and so lose the
+    /// input's rows.
     #[error("{0} cannot be read, so its copy stays and no row of its hour is removed; run `metlog verify --repair`")]
     OnlyInCopy(String),
     /// The system refused to start a thread.
@@ -55,7 +57,7 @@ pub enum Error {
     /// The condition that selects the rows to erase could not be evaluated.
     #[error("the condition cannot be evaluated: {0}")]
     Predicate(arrow::error::ArrowError),
-    /// The Iceberg export of a table is out of date.
+    /// A table's Iceberg export, the list of files that other query engines read, could not be updated.
     #[error("cannot update the Iceberg export: {0}")]
     Export(Box<Error>),
     /// Another process changed the same day.
@@ -67,16 +69,17 @@ pub enum Error {
          upgrade it, or set `warehouse.compactor = \"none\"`"
     )]
     NoConditionalWrites,
-    /// A listener is storing old *segments*, or batches of rows, again, although these rows are already in the table,
-    /// merged or moved to their hours. A query would count the rows twice.
+    /// A *listener*, a process that receives data, is storing old batches of rows (*segments*) a second time. These
+    /// rows are already in the table under other names, because they were merged or moved. A query would count the rows
+    /// twice.
     #[error("the listener is storing old segments of {} again; repeat the query when it has caught up", .0.name())]
     Redelivery(Table),
-    /// Since the reader first looked at the table, the compactor has begun or finished moving rows to their hours from
-    /// the directory for rows that have no hour's directory yet.
+    /// The compactor has begun or finished a *move* since the reader first looked at the table. Some rows are first
+    /// stored outside the hourly directories, and a move takes them to their hours.
     #[error("rows of {} have just been moved to their hours; repeat the query", .0.name())]
     Moved(Table),
-    /// A *guard*, a file that lies in the table while rows are there twice, shows that replacing or moving objects was
-    /// interrupted, but the catalog has no record of that work.
+    /// The table has a *guard* that the catalog does not know. A guard is a file that marks an unfinished replacement
+    /// or move of objects, during which the table may hold rows twice.
     #[error("{0} marks an interrupted replacement that the catalog does not record; run `metlog verify --repair`")]
     UnknownGuard(String),
 }

@@ -7,9 +7,12 @@
 //! history/messages/    records that must survive the loss of the catalog
 //! ```
 //!
-//! A [guard](Kind::Guard) is a file that is not Parquet, and lies in the table while rows are there twice. Merged
-//! objects and guards are named like the listeners' objects, so that [`ObjectPath::parse`] accepts them. Older releases
-//! therefore read a merged object like any other, and fail on a guard, instead of silently missing rows.
+//! *Listeners* are the processes that receive data and store it as small objects. While a merged object replaces its
+//! inputs, the table holds their rows twice. A [guard](Kind::Guard), a file that is deliberately not Parquet, then
+//! makes other query engines fail.
+//!
+//! Merged objects and guards are named like the listeners' objects, so that [`ObjectPath::parse`] accepts them. Older
+//! releases therefore read a merged object like any other, and fail on a guard, instead of silently missing rows.
 use crate::rollup::Resolution;
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::{Owner, Table};
@@ -20,15 +23,15 @@ use serde::{Deserialize, Serialize};
 
 pub use metlog_model::object_path::{COPIES, GUARDS, MERGED};
 
-/// The listener name of an object without rows, from which other engines learn the columns of a table whose rows have
-/// all expired.
+/// Takes the place of a listener's name in an object without rows. When all rows of a table have expired, other engines
+/// learn the columns from that object.
 pub const EMPTY: &str = "metlog.empty";
 /// The prefix of the file name of a *daily object*, which repeats the rows of a day's small merged objects.
 ///
 /// The name is chosen for earlier releases, which know nothing of daily objects but must still delete them when rows
 /// are erased. Such a release parses the name as that of a merged object with the ID `u64::MAX`. No manifest names that
-/// ID, so the release deletes the object as unused. It deletes such objects only after a commit of its own, and that
-/// commit drops the manifest's field for daily objects, so no manifest is left naming a deleted file.
+/// ID, so the release deletes the object as unused. Before that, the release commits a manifest, which lacks the field
+/// for daily objects. So no manifest is left naming a deleted file.
 pub(crate) const DAILY: &str = "metlog.merged-18446744073709551615.daily-";
 
 /// Takes the place of the date in the name of the manifest of the *unknown partition*, the directory for rows that have
@@ -268,7 +271,7 @@ pub struct SplitName {
     pub(crate) day: Day,
     /// The version number of the manifest that the split was made from.
     pub version: u64,
-    /// The version of that manifest's file, which changes if the file is damaged or restored.
+    /// A checksum of the size and ETag of that manifest's file, which changes if the file is damaged or restored.
     pub(crate) stored_as: u32,
     /// The size of the split's first part, which says where each hour is. A reader fetches that part first.
     pub(crate) root_bytes: u64,

@@ -8,9 +8,9 @@ use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
 use metlog_store::{ONE_COPY_KEY, Store};
 
-/// The directory in which listeners claim their names before storing any row.
+/// The directory in which *listeners*, the processes that receive data, claim their names before storing any row.
 const OWNERS: &str = "_owners";
-/// What a warehouse can hold before any listener has claimed a name.
+/// The top-level names that a warehouse can have before any listener has claimed a name.
 const EARLY: [&str; 9] =
     [ONE_COPY_KEY, "catalog", ICEBERG_DIRECTORY, "listeners", "servers", "saved", "alerts", "_probe", "lost+found"];
 

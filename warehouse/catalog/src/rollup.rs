@@ -15,8 +15,8 @@ use std::sync::{Arc, LazyLock};
 pub enum Resolution {
     /// One row per minute. This rollup leaves out the quantile sketches, which would hardly shrink.
     Minute,
-    /// One row per hour. Rows at the very start of the hour are kept apart, because such a row sums up the last seconds
-    /// of the hour before.
+    /// One row per hour. A metric's timestamp is the end of the interval that it sums up, so a row at exactly 10:00:00
+    /// describes the hour before. Such rows are therefore rolled up apart from the rest of their hour.
     Hour,
 }
 
@@ -84,7 +84,8 @@ const fn measure(name: &'static str, source: &'static str, combine: Combine) -> 
 /// The number of rows that were combined.
 pub const ROWS: Measure = measure("rows", "window_seconds", Combine::Count);
 
-/// The measures of a rollup. Stored rollups have exactly these, so a change needs a new kind of side object.
+/// The measures of a rollup. Stored rollups have exactly these, so a change needs a new kind of rollup in
+/// [`crate::layout::Side`].
 pub const MEASURES: [Measure; 12] = [
     ROWS,
     measure("window_seconds", "window_seconds", Combine::Max),

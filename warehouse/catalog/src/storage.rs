@@ -1,7 +1,7 @@
 //! Requests to the store, by keys relative to the warehouse.
 //!
 //! In a local directory, files are written by [`files`] rather than by `object_store`, which does not sync. The writes
-//! must be durable, because a listener's objects are deleted once their merged object is written.
+//! must be durable, because the inputs of a merge are deleted once the merged object is written.
 use crate::error::{Error, Result};
 use crate::layout::{self, COPIES, Day};
 use arrow::array::{ArrayRef, AsArray};
@@ -45,7 +45,7 @@ type Checked<T> = std::result::Result<T, Damage>;
 /// An object in a table's directory.
 #[derive(Debug, Clone)]
 pub struct Listed {
-    /// The table, partition, listener and segment in the object's key.
+    /// The parts of the object's key: table, partition, writer (`listener`) and batch number (`segment`).
     pub path: ObjectPath,
     /// The size, time and version that the store has listed.
     pub meta: ObjectMeta,
@@ -101,8 +101,8 @@ impl Storage {
         Ok(objects)
     }
 
-    /// Lists a day's merged objects outside the table, and their side objects, with their sizes. Callers treat a file
-    /// as lost if its size differs from the manifest's.
+    /// Lists a day's files in [`COPIES`], with their sizes: the merged objects outside the table, and the summaries and
+    /// rollups derived from merged objects. Callers treat a file as lost if the catalog records another size.
     pub async fn list_copies(&self, table: Table, day: Day) -> Result<BTreeMap<Path, u64>> {
         let mut paths = BTreeMap::new();
         for root in layout::roots(table) {
@@ -352,12 +352,14 @@ impl Storage {
             let is_unchanged = self.head(key).await?.as_ref() == Some(listed);
             return if is_unchanged { self.put(key, bytes).await } else { Err(Error::Conflict) };
         }
-        // Google's store needs the object's version for the condition, and a listing has no versions.
+        // A conditional write to Google Cloud Storage needs the object's version. A listing has no versions, so ask for
+        // the object's own metadata.
         let current = self.head(key).await?.filter(|current| current.size == listed.size);
         let current = current.filter(|current| unquoted(current) == unquoted(listed)).ok_or(Error::Conflict)?;
         let mode = PutMode::Update(UpdateVersion { e_tag: current.e_tag, version: current.version });
         match self.store.put_opts(&listed.location, bytes.clone().into(), mode.into()).await {
-            // If the response to a write is lost, the client's retry fails on the object that it has just written.
+            // If the response to a write is lost, the client retries, and the condition fails because of the first
+            // write. So an error counts as success if the object has the new content.
             Err(_) if self.get(&listed.location).await.is_ok_and(|stored| stored.as_ref() == Some(&bytes)) => Ok(()),
             Err(Precondition { .. } | NotFound { .. }) => Err(Error::Conflict),
             other => Ok(other.map(drop)?),
@@ -388,7 +390,7 @@ impl Storage {
             let Err(error) = result else { continue };
             match ErrorClass::from(&error) {
                 ErrorClass::Gone => (),
-                // One object under a legal hold must not keep the others from being deleted.
+                // One locked object, for example under a legal hold, must not keep the others from being deleted.
                 ErrorClass::Refused => refusal = refusal.or(Some(error)),
                 ErrorClass::Failing => return Err(error.into()),
             }

@@ -15,7 +15,7 @@ pub const BUSY_OBJECTS_MIN: u64 = 8;
 pub const LABELS: [&str; 3] = ["type", "logger", "severity"];
 /// The only key in a tally's `fields`. The service and the logger together decide who may see a message.
 pub const SERVICE: &str = "service.name";
-/// The column with one of the messages' tokens.
+/// The column with a *token*: one of the labels in the counted messages' list `tokens`.
 pub const TOKEN: &str = "token";
 /// The column with the number of a row's [`Grouping`].
 pub const GROUPING: &str = "grouping";

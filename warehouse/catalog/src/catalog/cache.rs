@@ -27,9 +27,9 @@ const MANIFEST_BYTES_MAX: u64 = 32 << 20;
 const PART_BYTES_MAX: u64 = 16 << 20;
 /// The cached outlines take about this much memory at most.
 const OUTLINE_BYTES_MAX: u64 = 32 << 20;
-/// The estimated memory of an outline that names no listener and no loss.
+/// The estimated memory of an outline, without the entries that [`NAME_BYTES`] accounts for.
 const OUTLINE_BYTES: u64 = 20 << 10;
-/// The estimated extra memory for each listener or loss that an outline names.
+/// The estimated memory of each entry that an outline has for a writer of objects, or for a lost object.
 const NAME_BYTES: u64 = 64;
 /// Manifests of this size or more are read one at a time, since a month of large manifests would not fit in memory.
 const LARGE_BYTES_MIN: u64 = 2 << 20;
@@ -62,9 +62,9 @@ pub struct OpenDay {
 
 /// The state of an hour, borrowed from a cached manifest or split.
 ///
-/// To learn whether the hour is *sealed*, and so needs no listing, ask the day's outline and not this state. A
-/// compactor with a fast clock can seal an hour too early. Opening a split detects such a seal and removes it from the
-/// outline, but the hours that are fetched from the split later are not corrected.
+/// An hour is *sealed* if the manifest names all its objects, so that readers need not list the hour. Ask the day's
+/// outline whether that is so, and not this state: a compactor with a fast clock can seal an hour too early, and
+/// opening a split removes such a seal only from the outline.
 #[derive(Debug)]
 pub enum SharedHour {
     /// An hour of a whole manifest.
@@ -91,7 +91,8 @@ pub struct ManifestCache {
     manifests: Mutex<Lru<FileVersion, Arc<Manifest>>>,
     /// Keyed by the file that a reader opens first: the split if there is one, or else the manifest.
     days: Mutex<Lru<FileVersion, OpenDay>>,
-    /// Keyed by checksum, so that an unchanged hour stays cached across versions of the manifest.
+    /// Single hours from splits. Keyed by checksum, so that an unchanged hour stays cached across versions of the
+    /// manifest.
     parts: Mutex<Lru<u64, Arc<HourState>>>,
     /// Held while a large manifest is being read.
     reading_large: futures::lock::Mutex<()>,
@@ -112,7 +113,7 @@ impl Default for ManifestCache {
 impl std::panic::RefUnwindSafe for ManifestCache {}
 
 impl ManifestCache {
-    /// Returns a whole manifest, given its version number and file. Returns an empty manifest if `listed` is `None`.
+    /// Returns a whole manifest. `listed` has its version number and file, and `None` gives an empty manifest.
     pub async fn load(&self, storage: &Storage, listed: Option<(u64, &ObjectMeta)>) -> Result<Arc<Manifest>> {
         let Some((_, meta)) = listed else { return Ok(Arc::default()) };
         let key = FileVersion::from(meta);

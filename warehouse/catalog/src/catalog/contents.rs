@@ -77,7 +77,8 @@ impl HourState {
         })
     }
 
-    /// Like [`HourState::contents`]. `entry` gives the object's entry if the object is a merged one.
+    /// Like [`HourState::contents`]. `entry` returns the manifest's entry for the object, if the object is a merged
+    /// one.
     fn contents_with_entry<'m>(
         &self,
         key: &str,
@@ -92,14 +93,15 @@ impl HourState {
         (contents.is_complete() || entry().is_some_and(|merged| merged.size == size)).then_some(contents)
     }
 
-    /// The objects in the table that are known to have no rows. If such an object disappears, no loss is reported.
+    /// The objects in the table's directory that are known to have no rows. If such an object disappears, no loss is
+    /// reported.
     pub fn rowless(&self) -> Cover {
         let keys = self.checked.iter().filter(|(_, checked)| checked.rows == 0);
         Vec::from_iter(keys.filter_map(|(key, _)| ObjectPath::parse(key))).iter().collect()
     }
 
-    /// Returns the size and the ETag that each replacement (a merged object that is in the table) had when the hour was
-    /// sealed.
+    /// Returns the size and the ETag that each replacement (a merged object in the table's directory) had when the hour
+    /// was sealed.
     pub(crate) fn sealed_versions(&self) -> BTreeMap<MergedId, (u64, &str)> {
         let among_originals = self.sealed_objects.iter().filter(|object| object.listener == MERGED);
         among_originals
@@ -132,8 +134,8 @@ impl HourState {
                 Some(size) => self.contents_with_entry(&key, size, || Some(merged)),
                 None => self.contents_with_entry(&merged.id.copy_key(table, hour), merged.size, || Some(merged)),
             });
-            // A merged object is first stored outside the table, and gets a new ETag when it is copied into the table.
-            // Leave the ETag out, so that the digest stays the same.
+            // A merged object is first stored outside the table's directory, and gets a new ETag when it is copied
+            // there. Its rows do not change, so leave the ETag out, which keeps the digest the same.
             digest = digest.wrapping_add(hash(&key, size_in_table.unwrap_or(merged.size), ""));
         }
         let rows = all.iter().map(|contents| contents.map(|it| it.rows)).sum();
@@ -144,10 +146,10 @@ impl HourState {
 
     /// Distrusts the row counts of objects that may have been overwritten since their footers were read.
     ///
-    /// Earlier releases erased rows by overwriting objects, so they stored a checksum of the ETag in `tag` beside each
-    /// row count. If the tag matches the ETag that was recorded when the hour was sealed, the count is still right, and
-    /// the tag is dropped. Any other tag stays, which makes the object's rows count as unknown until the compactor
-    /// reads the footer again.
+    /// Earlier releases erased rows by overwriting objects, which changes an object's ETag. So beside each row count
+    /// they stored a checksum of the ETag, in `tag`. If the tag matches the ETag that was recorded when the hour was
+    /// sealed, the count is still right, and the tag is dropped. Any other tag stays, which makes the object's rows
+    /// count as unknown until the compactor reads the footer again.
     pub(super) fn doubt_overwritten(&mut self) {
         if self.checked.values().all(|checked| checked.tag.is_none()) {
             return;

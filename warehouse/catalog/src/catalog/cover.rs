@@ -1,7 +1,8 @@
 //! The *cover* of a merged object: the exact set of originals whose rows the object holds.
 //!
-//! An *original* is an object that a listener has stored. It is named by its listener and its *segment*, the number of
-//! the batch of rows that it came from, so a cover stores ranges of segments:
+//! An *original* is an object that was stored by a *listener*, a process that receives data. The listener numbers its
+//! batches of rows, or *segments*, and names each original with its own name and that number. So a cover can store
+//! ranges of segments:
 //!
 //! ```text
 //! originals   web-7, web-8, web-9, web-12, db-3

@@ -1,14 +1,14 @@
-//! What a manifest records about *daily objects*.
+//! What a day's *manifest*, the catalog's file for that day, records about *daily objects*.
 //!
 //! A quiet day has many small merged objects, and opening each would take most of a query's time. A daily object
 //! repeats the rows of these objects, its *parts*, in a single file.
 //!
-//! A daily object is outdated as soon as a part changes. The change may be made by an earlier release that knows
-//! nothing of daily objects, so it must be detectable afterwards.
+//! A daily object is outdated as soon as a part changes. An earlier release, which knows nothing of daily objects, can
+//! change a part and leave the daily object behind. So such a change must be detectable afterwards.
 //!
-//! The manifest has a list of [side objects](Side), such as summaries and rollups, for each merged object, and every
-//! release clears that list when the object changes. So each part gets a *mark* in that list: an entry of size 0 with
-//! the daily object's ID. A missing mark then shows that a part has changed:
+//! For each merged object, the manifest lists the [side objects](Side), such as summaries, that were derived from it.
+//! Every release clears that list when the object changes. So each part gets a *mark* in that list: an entry of size 0
+//! with the daily object's ID. A missing mark then shows that a part has changed:
 //!
 //! ```text
 //! the daily object D is built from A, B and C    3 parts, 3 marks    queries read D
@@ -24,7 +24,8 @@ use metlog_model::time::Hour;
 use serde::{Deserialize, Serialize};
 use std::iter;
 
-/// The size limit of a part. Reading a larger object takes longer than opening it, so a duplicate would gain little.
+/// The size limit of a part. A daily object saves only the time to open its parts, and a larger object takes longer to
+/// read than to open.
 const PART_BYTES_MAX: u64 = 1 << 20;
 /// An hour with more merged objects contributes no parts, because a day of such hours would not fit in memory.
 const HOUR_PARTS_MAX: usize = 64;
@@ -91,8 +92,10 @@ impl Merged {
 }
 
 impl HourState {
-    /// The merged objects that belong in a daily object of this kind, once the hour needs no more work: those that are
-    /// small, and not in the middle of replacing their inputs. An hour with too many merged objects has no candidates.
+    /// The merged objects that qualify as parts of a daily object of this kind, once the hour needs no more work.
+    ///
+    /// A candidate is small, and is not in the middle of replacing the objects that it was merged from. An hour with
+    /// too many merged objects has no candidates.
     pub fn daily_candidates(&self, kind: DailyKind) -> impl Iterator<Item = &Merged> {
         let is_quiet = self.merged.len() <= HOUR_PARTS_MAX;
         self.merged.iter().filter(move |merged| {
@@ -130,8 +133,8 @@ impl Manifest {
         self.hour(hour).totals(Table::Messages, hour).is_some_and(|totals| totals.digest == tallied.digest)
     }
 
-    /// Forgets the daily objects of which a part has changed or gone, and the tallies of hours that have changed. A
-    /// daily object that holds the rows of a lost part is kept for a repair.
+    /// Forgets each daily object that has a changed or removed part, and each tally that has a changed hour. A daily
+    /// object that holds the rows of a lost part is kept for a repair (`is_spare`).
     pub(super) fn drop_stale_daily(&mut self, table: Table) {
         let tallies = std::mem::take(&mut self.tallies).into_iter();
         self.tallies = tallies.filter(|tally| tally.hours.iter().all(|hour| self.is_as_tallied(*hour))).collect();

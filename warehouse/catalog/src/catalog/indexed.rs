@@ -1,15 +1,20 @@
-//! Records which *segments*, the numbered batches in which listeners store rows, the *trace index* must cover. The
-//! index tells which objects have the spans of a trace. A lookup that finds a gap in the index searches all spans
-//! instead.
+//! Records what the *trace index* must cover, so that a lookup notices when part of the index is missing.
+//!
+//! The index tells which objects have the spans of a trace. *Listeners*, the processes that receive data, store spans
+//! in numbered batches called *segments*. Each index object is named for a listener and a range of its segments. A
+//! lookup that finds a gap in the index searches all spans instead.
 //!
 //! Listeners write and merge the index without the catalog, so a missing index object would otherwise look just like
 //! segments without spans. The compactor therefore records the segments that it has seen in the index, and *expects*
 //! them from then on. A segment whose index object is deleted on purpose is *retired*, and is never expected again. The
-//! record belongs to no day, so it is kept in the manifest for the rows of `spans` that have no hour's directory.
+//! catalog has a manifest for each day, but this record belongs to no day. So it is kept in the extra manifest that
+//! `spans` has for rows outside the hourly directories.
 //!
 //! For example, if segments 1 to 9 of `web` are expected, and the index objects cover only 1 to 4 and 7 to 9, then
-//! segments 5 and 6 are a gap. Each object of a [`Shard`], into which a compactor merges the listeners' objects, is
-//! recorded in the same way, as a single segment.
+//! segments 5 and 6 are a gap.
+//!
+//! A compactor can merge the listeners' index objects into [shards](Shard). A shard is recorded like a listener, with
+//! one segment for each of its objects.
 use super::Cover;
 use super::shard::{IndexScope, Shard, needs_sharding};
 use crate::error::{Error, Result};
@@ -26,7 +31,7 @@ pub struct IndexedSegments {
     /// if 5 is lost and the listener merges 4 and 6, the result is named 4 to 6. So only a repair removes segments from
     /// this set.
     lost: Cover,
-    /// The segments whose index objects were deleted on purpose, or whose entries are now under other names.
+    /// The segments whose index objects were deleted on purpose, for example after being merged into shards.
     retired: Cover,
     /// True once the compactor has compared `expected` with the stored spans. Until then, `expected` may have been
     /// taken from an incomplete index.
@@ -99,8 +104,8 @@ impl IndexedSegments {
         Ok(())
     }
 
-    /// Takes over the expected and retired segments of a record that has survived the loss of the catalog. The record
-    /// must have no gaps.
+    /// Takes over the expected and retired segments of `record`, a backup that has survived the loss of the catalog.
+    /// The backup must have no gaps.
     pub fn adopt(&mut self, record: &IndexedSegments) {
         self.expect(&record.expected);
         self.retire(&record.retired);

@@ -20,8 +20,9 @@ pub struct Losses {
     pub missing: Cover,
     /// The damaged objects by key, each with the [version](super::version_of) that is damaged.
     pub damaged: BTreeMap<String, u32>,
-    /// Merged objects in the table that share some, but not all, of their inputs with another such object. Queries skip
-    /// such an object to avoid duplicate rows, and so miss the rows that only this object has.
+    /// The doubled objects. Each is a merged object in the table that shares only some of its inputs with another
+    /// merged object, as can happen after a restore. Queries skip a doubled object to avoid duplicate rows, and so miss
+    /// the rows that only it has.
     pub doubled: Cover,
     /// The manifest's entries for merged objects that are lost, or whose inputs are lost. The entries are kept so that
     /// a repair can find the rows elsewhere: in the object's copy outside the table, or in a *daily object*, which
@@ -49,8 +50,8 @@ impl Losses {
         self.damaged.keys().filter_map(|key| ObjectPath::parse(key)).collect()
     }
 
-    /// Stops counting the objects in `gone` as missing, and drops the entries in `merged` that concern no remaining
-    /// loss.
+    /// Stops counting the objects in `gone` as missing. Keeps an entry in `merged` only if its object, or one of its
+    /// inputs, is still missing or damaged.
     pub fn forget(&mut self, gone: &Cover, table: Table, hour: Hour) {
         self.missing = self.missing.without(gone);
         let left = self.missing.union(&self.damaged_paths().iter().collect());

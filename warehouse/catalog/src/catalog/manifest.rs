@@ -8,8 +8,9 @@
 //! | `Replacing` | outside the table, and then also inside | being deleted |
 //! | `Replaced` | in the table | gone |
 //!
-//! An *original* is an object that a listener has stored. A merged object is called a *copy* while it lies outside the
-//! table, and a *replacement* once it takes the place of its inputs. Its *cover* is the set of those inputs.
+//! "The table" means the table's directory. An *original* is an object that was stored there by a *listener*, a process
+//! that receives data. A merged object is called a *copy* while it lies outside the table, and a *replacement* once it
+//! takes the place of its inputs. Its *cover* is the set of those inputs.
 //!
 //! An hour that needs no more work is *sealed*: the manifest names all its objects, so readers need not list the hour.
 use super::cover::{Cover, Fingerprint};
@@ -32,11 +33,11 @@ use std::ops::RangeInclusive;
 pub(crate) const FORMAT: u32 = 1;
 /// An hour is *closed*, and can be sealed, this many µs after its end.
 ///
-/// A writer that stores an object more than `LATE_AFTER_MICROS` after the end of its hour announces the object with a
-/// *marker*, an empty object that makes readers list the hour again. The extra ten minutes make sure that even a writer
-/// with a slow clock does so for every object of a sealed hour.
+/// A writer that stores an object more than `LATE_AFTER_MICROS` after the end of its hour also stores a *marker*, an
+/// empty object that makes readers list the hour again. The extra ten minutes make sure that even a writer with a slow
+/// clock leaves a marker for every object that it adds to a sealed hour.
 pub const CLOSED_AFTER_MICROS: i64 = LATE_AFTER_MICROS + 10 * 60 * SECOND;
-/// Readers trust a seal for this many µs, which bounds how long an unannounced change stays unnoticed.
+/// Readers trust a seal for this many µs, which bounds how long a change without a marker stays unnoticed.
 pub const TRUST_MICROS: i64 = 24 * HOUR;
 /// A compactor's seals are distrusted if its clock is more than this many µs ahead of the store's or a reader's.
 pub const CLOCK_LEAD_MICROS: i64 = 2 * 60 * SECOND;
@@ -49,7 +50,8 @@ pub struct Manifest {
     /// The version number in the file's name, or 0 if the day has no manifest.
     #[serde(skip)]
     pub version: u64,
-    /// The [version](super::version_of) of the manifest's file, which changes if the file is damaged or restored.
+    /// A [checksum](super::version_of) of the size and ETag of the manifest's file, which changes if the file is
+    /// damaged or restored.
     #[serde(skip)]
     pub stored_as: Option<u32>,
     /// Background compactors leave the day alone until this time, in µs, because rows are being erased.
@@ -64,8 +66,8 @@ pub struct Manifest {
     /// The state of each hour. The array is boxed because futures hold many manifests by value, and would otherwise
     /// overflow a thread's stack.
     pub(super) hours: Box<[HourState; 24]>,
-    /// The objects that each repeat many of the day's small objects in one file, by [`super::DailyKind::name`]. Earlier
-    /// releases drop this field when they commit.
+    /// The *daily objects*, by [`super::DailyKind::name`]. Each repeats many of the day's small objects in one file.
+    /// Earlier releases drop this field when they commit.
     #[serde(default, skip_serializing_if = "is_default")]
     pub daily: BTreeMap<String, StoredDaily>,
     /// The files of message counts for the hours that have many objects. Earlier releases drop this field too.
@@ -75,7 +77,7 @@ pub struct Manifest {
     /// hour's directory yet. Set only in that partition's own manifest.
     #[serde(default, skip_serializing_if = "is_default")]
     pub moves: Moves,
-    /// What the trace index must cover. Set only in the manifest of the unknown partition of `spans`.
+    /// Which batches of spans the trace index must cover. Set only in the manifest of the unknown partition of `spans`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub indexed: IndexedSegments,
 }
@@ -167,7 +169,7 @@ pub struct HourState {
     /// The fingerprint of the objects that the last listing found.
     #[serde(default, skip_serializing_if = "is_default")]
     pub listed: Fingerprint,
-    /// The size of the originals' trace summaries.
+    /// The size of the files that summarize the traces in the originals.
     #[serde(default, skip_serializing_if = "is_default")]
     pub summary_bytes: u64,
     /// True if the hour is sealed, and every listed object is the input of a copy. An hour with other objects is sealed
@@ -178,12 +180,12 @@ pub struct HourState {
     /// and ETag of each such replacement. Earlier releases do not know this kind of seal, and list the hour.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sealed_replacements: Vec<SealedReplacement>,
-    /// Like `sealed_replacements`, for an hour that also has originals which stay unmerged. The list has the versions
-    /// of both the originals and the replacements.
+    /// The seal of an hour in which some originals stay unmerged: the size and ETag of each such original, and of each
+    /// replacement.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sealed_objects: Vec<SealedObject>,
-    /// Set while the hour has unfinished work, so that the compactor's next run lists it. The time, in µs, is when the
-    /// oldest original that waits to be merged was stored, or else when the work was found.
+    /// Set while the hour has unfinished work, so that the compactor's next run lists the hour. The time, in µs, is
+    /// when the oldest original that waits to be merged was stored, or else when the work was found.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pending_since: Option<i64>,
     /// A counter that goes up whenever a replacement starts. A listing that is made while inputs are being deleted can
@@ -207,14 +209,14 @@ pub struct HourState {
     /// True if the hour has many objects, and `checked` has the row counts and times of all its objects.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_described: bool,
-    /// The objects that are missing, damaged or doubled.
+    /// The *losses*: objects that are missing, are damaged, or repeat some rows of another object.
     #[serde(default, skip_serializing_if = "is_default")]
     pub losses: Losses,
     /// True while the hour's objects are being deleted for their age. Objects that vanish meanwhile are not losses.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_expired: bool,
-    /// When the hour was taken out of the Iceberg export, because it has expired or the warehouse is too large, in µs.
-    /// The objects are deleted some time later.
+    /// When the hour was taken out of the Iceberg export (the list of files that other query engines read), in µs. That
+    /// happens when the hour has expired or the warehouse is too large. The objects are deleted some time later.
     #[serde(default, skip_serializing_if = "is_default")]
     pub released_at: Option<i64>,
     /// When the oldest of the listed objects was stored, in µs.
@@ -223,7 +225,8 @@ pub struct HourState {
     /// When the hour's local directory had last changed before the listing, in µs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub modified_at: Option<i64>,
-    /// The checksum of the list of the hour's objects that is stored in the directory [`layout::history`].
+    /// The checksum of the hour's *inventory*, a list of its objects that is kept in [`layout::history`] so that it
+    /// survives the loss of the catalog.
     #[serde(default, skip_serializing_if = "is_default")]
     pub inventory: Option<u32>,
     /// Only for the unknown partition: the objects whose absence is no loss, for example because they have expired.
@@ -255,7 +258,7 @@ pub struct Checked {
 pub struct SealedObject {
     /// The listener in the object's name.
     pub listener: String,
-    /// The segment in the object's name.
+    /// The *segment* in the object's name: the number of the listener's batch of rows.
     pub segment: u64,
     /// The object's size in bytes.
     pub size: u64,
@@ -413,7 +416,7 @@ impl Merged {
         Cover::from_ranges(all.into_iter().flat_map(|merged| merged.cover.ranges()))
     }
 
-    /// The earlier merged objects that this one replaces, directly or indirectly.
+    /// The earlier merged objects that were merged again into this one, directly or indirectly.
     pub fn joined(&self) -> impl Iterator<Item = MergedId> {
         self.cover.segments(layout::MERGED).map(MergedId::from_segment)
     }
@@ -423,10 +426,11 @@ impl Merged {
         self.state == State::Copy && !self.is_held
     }
 
-    /// True for a copy that lacks the expired rows of its inputs, and cannot replace the inputs yet.
+    /// True for a copy that leaves out the expired rows of its inputs, and whose inputs must not be deleted yet.
     ///
-    /// Readers already use the copy, so that they see no expired rows. But the inputs stay until their listener can no
-    /// longer store them again. No compactor deletes the inputs before a commit has cleared `is_held`.
+    /// Readers already use the copy, so that they see no expired rows. But a listener may store an input a second time,
+    /// so the inputs stay until that can no longer happen. No compactor deletes the inputs before a commit has cleared
+    /// `is_held`.
     pub fn is_held_back(&self) -> bool {
         self.state == State::Replacing && self.is_held
     }

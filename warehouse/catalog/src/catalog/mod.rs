@@ -101,8 +101,10 @@ impl Versions {
     }
 }
 
-/// Lists a table's *markers*, by hour. With a marker, a writer announces an object that was stored long after the
-/// object's hour.
+/// Lists a table's *markers*, by hour.
+///
+/// A writer leaves a marker when it adds an object to an hour that ended long ago. The marker tells readers and the
+/// compactor that the manifest may lack an object of that hour.
 pub async fn late_markers(storage: &Storage, table: Table) -> Result<BTreeMap<Hour, Vec<Path>>> {
     let mut markers: BTreeMap<Hour, Vec<Path>> = BTreeMap::new();
     for meta in storage.list(&late::directory(table)).await? {
@@ -148,7 +150,7 @@ pub async fn salvage(storage: &Storage, versions: &Versions, day: Day) -> Result
         match load(storage, Some((version, meta))).await {
             Ok(manifest) => whole = whole.or(Some(manifest)),
             Err(Error::DamagedManifest(_)) => damaged.push(meta.location.clone()),
-            // An old version has been pruned.
+            // This old version was deleted after the listing, and a newer one has been read.
             Err(Error::Conflict) if whole.is_some() => (),
             Err(error) => return Err(error),
         }
@@ -160,8 +162,9 @@ pub async fn salvage(storage: &Storage, versions: &Versions, day: Day) -> Result
         for state in manifest.hours.iter_mut() {
             state.unseal();
             state.listed_at = 0;
-            // A reader lists an hour again if the hour's `epoch`, a counter of replacements, has changed. The damaged
-            // versions may have had higher counts than this manifest, so jump beyond any count that they can have had.
+            // A reader compares `epoch` before and after listing an hour, to notice that merged objects have begun to
+            // replace their inputs meanwhile. A reader may have seen a higher value in a version that is now damaged,
+            // so jump far enough that no such value is used again.
             state.epoch += newest << 16;
         }
     }
@@ -193,8 +196,9 @@ pub async fn commit(storage: &Storage, table: Table, day: Day, manifest: &mut Ma
     if !storage.create(&key, add_to_json(content)).await? {
         return Err(Error::Conflict);
     }
-    // A successful create is not enough. During a long stall, others may have committed this version and later ones,
-    // and deleted this one as garbage. So check that the version is the newest.
+    // A successful create is not enough. While this process was stalled, others may have committed this version and
+    // later ones, and then deleted this version as outdated, which freed its name. So check that the version is the
+    // newest.
     let versions = Versions::list(storage, table).await?;
     let (_, stored) = versions.newest(day).filter(|(newest, _)| *newest == manifest.version).ok_or(Error::Conflict)?;
     manifest.stored_as = Some(version_of(stored));

@@ -2,7 +2,8 @@
 //! yet, and a move takes such rows to their hours.
 //!
 //! A move turns some objects of the unknown partition, the *sources*, into *pieces*: one object for each hour, and one
-//! for the rows that stay. The pieces are put into the table one by one, but a single commit makes them all count:
+//! for the rows that stay. The pieces are put into the table one by one, but readers switch to all of them at once,
+//! when the partition's *manifest* (its file in the catalog) records the move as finished:
 //!
 //! | the move is | readers use | readers ignore |
 //! |---|---|---|
@@ -24,8 +25,8 @@ pub struct Moves {
     pub epoch: u64,
     /// The move that has begun and not finished, if any.
     pub current: Option<Move>,
-    /// The sources of all finished moves. The set is kept for ever, since a listener or a restore can bring a source
-    /// back.
+    /// The sources of all finished moves. The set is kept for ever, because a deleted source can come back, from its
+    /// writer or from a backup, and readers must then still ignore it.
     pub finished: Cover,
     /// The objects that were found to have no row that can be moved. The compactor does not read these objects again.
     pub staying: Cover,
@@ -34,8 +35,8 @@ pub struct Moves {
 /// A move that has begun. A move is never rolled back, and any compactor may finish it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Move {
-    /// The ID in the file names of the pieces, and of the *guards*: files that are not Parquet, and so make other
-    /// engines fail during the move instead of counting rows twice.
+    /// The ID in the file names of the pieces and of the *guards*. Guards are files that are deliberately not Parquet.
+    /// They make query engines that ignore the catalog fail during the move, instead of counting rows twice.
     pub id: MergedId,
     /// Identifies the latest attempt to carry out the move. Only that attempt may finish the move.
     pub attempt: MergedId,

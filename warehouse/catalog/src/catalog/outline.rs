@@ -3,8 +3,10 @@
 //! Unless objects are lost, an outline's size does not grow with their number. A compactor therefore keeps only the
 //! outline of each day in memory, and a reader uses the outline to decide which hours to load.
 //!
-//! An hour is *sealed* if the manifest names all the hour's objects. A *copy* is a merged object that is not in the
-//! table yet. A *daily object* repeats the rows of a day's small merged objects, which are its *parts*.
+//! The *manifest* is the catalog's file that says which objects hold a day's rows. An hour is *sealed* if the manifest
+//! names all the hour's objects. An *original* is an object as it was stored by a *listener*, a process that receives
+//! data. A *copy* is a merged object that has not yet replaced its inputs in the table's directory. A *daily object*
+//! repeats the rows of a day's small merged objects, which are its *parts*.
 use super::contents::HourTotals;
 use super::cover::Cover;
 use super::daily::DailyKind;
@@ -21,7 +23,7 @@ use std::collections::BTreeMap;
 const FILE_TIME_MICROS: i64 = 2 * SECOND;
 /// An outline names at most this many of an hour's objects.
 const FILES_MAX: usize = 8;
-/// An original (an object that a listener has stored) of this size or more stays unmerged if it has a search index.
+/// An original of this size or more stays unmerged if it has a search index.
 pub const STAYING_BYTES_MIN: u64 = 8 << 20;
 
 /// One version of a day's manifest, with totals in place of its lists of objects.
@@ -61,8 +63,7 @@ pub struct HourOutline {
     /// The size of the inputs of the copies that [only need to wait](Merged::is_ready) before replacing them; `None` if
     /// there is no such copy.
     pub ready_bytes: Option<u64>,
-    /// The size of the inputs that merged objects are replacing, and that are kept only until running queries have
-    /// finished.
+    /// The size of the inputs that are being replaced. They are kept only until running queries have finished.
     pub replacing_bytes: u64,
     /// True if [`Losses::merged`] has any entry.
     pub has_lost_merged: bool,
@@ -135,8 +136,9 @@ impl Outline {
         }
         let state = self.head.hour(hour);
         let Some(modified_at) = storage.modified_at(table, hour) else { return state.listed.objects > 0 };
-        // The directory has changed if its time is not clearly before the listing. A restore, or a clock that was set
-        // back, can give a changed directory an old time, so any time other than the recorded one counts too.
+        // Assume a change unless the directory's modification time is clearly before the listing. A restore, or a clock
+        // that was set back, can give a changed directory an old time. So also assume a change if the time differs from
+        // the one that was recorded at the listing.
         if modified_at + FILE_TIME_MICROS >= state.listed_at || state.modified_at.is_some_and(|it| it != modified_at) {
             return true;
         }

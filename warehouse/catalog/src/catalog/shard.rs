@@ -1,6 +1,6 @@
-//! The *shards* of the trace index, which tells where the spans of each trace are stored. Each listener writes index
-//! objects of its own. A compactor merges these objects into shards, so that a lookup need not read the objects of
-//! every listener.
+//! The *shards* of the trace index, which tells where the spans of each trace are stored. Each *listener*, a process
+//! that receives data, writes index objects of its own. A compactor merges these objects into shards, so that a lookup
+//! need not read the objects of every listener.
 //!
 //! Shards form a tree. The root may have any trace, and each child has a quarter of its parent's traces, chosen by the
 //! next two bits of the trace ID's hash. So a lookup reads only the shards on one path:
@@ -10,8 +10,8 @@
 //! shards    metlog.shard, metlog.shard2, metlog.shard20, …
 //! ```
 //!
-//! In the name of an index object, the shard takes the place of the listener. The listener of each entry is stored in a
-//! fourth column instead.
+//! In the name of an index object, the shard takes the place of the listener. An entry must still tell which listener
+//! stored the spans, so a shard's objects have an extra column for that.
 use metlog_model::trace_index::IndexPath;
 use std::collections::BTreeSet;
 
@@ -20,8 +20,8 @@ const NAME_PREFIX: &str = "metlog.shard";
 const DEPTH_MAX: u32 = 16;
 /// With several listeners, sharding starts once the index has more than this many objects that listeners wrote.
 const FLEET_OBJECTS_MAX: usize = 32;
-/// The same limit for a single listener. A listener's own merging keeps the count below this, until the objects are too
-/// large for the listener to merge.
+/// The same limit for a single listener. A listener merges its own index objects, so it exceeds this limit only when
+/// they have grown too large for it to merge.
 const OWN_OBJECTS_MAX: usize = 128;
 
 /// A node of the tree: the traces whose hashes begin with the same bits.

@@ -7,12 +7,12 @@
 //! 24 parts   each hour's whole state, with covers
 //! ```
 //!
-//! The root and each part are JSON in a zstd frame. The [`Outline`] has the totals of each hour, and a [`Cover`] is the
-//! set of a merged object's inputs.
+//! A *manifest* is the catalog's file that says which objects hold a day's rows. The root and each part are JSON in a
+//! zstd frame. The [`Outline`] has the totals of each hour, and a [`Cover`] is the set of a merged object's inputs.
 //!
 //! **Invariant.** A split is made from one stored manifest alone, and the split's name has a checksum of that file's
-//! size and ETag. So a split cannot disagree with the manifest that a listing shows. If the split is missing or
-//! damaged, readers use the manifest instead.
+//! size and ETag. Readers use a split only if that checksum matches the manifest's file as listed, so the two cannot
+//! disagree. If the split is missing or damaged, readers use the manifest instead.
 use super::cover::Cover;
 use super::manifest::{HourState, Manifest, Merged};
 use super::outline::Outline;
@@ -35,7 +35,8 @@ const COMPRESSION_LEVEL: i32 = 1;
 /// How much of an hour's state is needed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Detail {
-    /// Only the objects, perhaps without covers. That is enough for an hour that the reader need not list.
+    /// Only the objects, perhaps without covers. That is enough if the manifest is known to name all the hour's
+    /// objects, so that the reader does not list the hour's directory.
     Objects,
     /// The whole state, which is needed to compare the hour with a listing.
     Covers,

@@ -1,9 +1,12 @@
 //! Reconciles an hour's manifest with a listing of the hour, for readers and compactors alike.
 //!
-//! The manifest has an *entry* for each merged object. After a restore, either the manifest or the table may be the
-//! newer one, and the table may hold objects from both before and after a replacement. So each *replacement* (a merged
-//! object that takes the place of its inputs) records its *cover* (the set of those inputs) in its own footer, from
-//! which a missing entry can be rebuilt. For a merged object M whose inputs are `web-7` and `web-8`:
+//! The *manifest*, the catalog's file for the day, has an *entry* for each merged object. Such an object starts as a
+//! *copy* outside the table's directory, and is later put into the table.
+//!
+//! After a restore, either the manifest or the table may be the newer one, and the table may hold objects from both
+//! before and after a replacement. So each *replacement* (a merged object that takes the place of its inputs) records
+//! its *cover* (the set of those inputs) in its own footer, from which a missing entry can be rebuilt. For a merged
+//! object M whose inputs are `web-7` and `web-8`:
 //!
 //! | the manifest has | the listing has | outcome |
 //! |---|---|---|
@@ -111,9 +114,9 @@ impl HourState {
         let mut damaged: Vec<Listed> =
             listing.extract_if(.., |object| object.meta.size == 0 || self.losses.is_damaged(object)).collect();
 
-        // Sort all entries, including those recorded as lost, into four groups: entries that stay as they are,
-        // `arrivals` that are newly found in the table, `lost` ones, and entries that are dropped in favour of their
-        // inputs. `expected` collects the objects that should be listed.
+        // Sort all entries, including those recorded as lost. An entry stays in `self.merged`, goes to `arrivals` if
+        // its object is newly found in the table, goes to `lost` if its object is gone or unusable, or is dropped in
+        // favour of its inputs. `expected` collects the objects that should be listed.
         let mut arrivals = unknown;
         let mut lost = Vec::new();
         let current = take(&mut self.merged).into_iter().map(|merged| (merged, false));
@@ -122,8 +125,8 @@ impl HourState {
         {
             let size_in_table = merged.replacement_in(listing).map(|listed| listed.meta.size);
             let is_in_table = size_in_table.is_some();
-            // A repair or an earlier release has rewritten the object, so the side objects may no longer match its
-            // rows.
+            // A repair or an earlier release has rewritten the object, so the files derived from it (`sides`) may no
+            // longer match its rows.
             if size_in_table.is_some_and(|size| size != merged.size) {
                 merged.sides.clear();
             }
@@ -170,7 +173,8 @@ impl HourState {
             listing.extend(void);
             listing.sort_by(|a, b| a.path.cmp(&b.path));
         }
-        // In Azure, the target of a pending copy is empty, so an empty replacement need not be damaged.
+        // While Azure's store copies an object into the table, the target is listed as empty. So an empty replacement
+        // need not be damaged.
         let is_arriving = |object: &Listed| {
             let is_target = |it: &Merged| Kind::from(&object.path) == Kind::Replacement(it.id);
             object.meta.size == 0 && self.merged.iter().any(|it| it.state == State::Replacing && is_target(it))
@@ -201,7 +205,8 @@ impl HourState {
         // entry, so that the rest need not be compared in pairs.
         let mut taken = self.covered();
         self.merged.iter().for_each(|merged| taken.insert_all(&name(merged)));
-        // If one arrival has replaced another, the later one has the larger cover and must be admitted first.
+        // If one arrival has replaced another, the replacing one has the larger cover. Admit it first, so that it hides
+        // the other.
         arrivals.sort_by_key(|merged| std::cmp::Reverse(merged.cover.len()));
         for new in arrivals {
             // The objects that `new` replaces are about to be deleted. Raise the *epoch*, a counter that readers
@@ -219,7 +224,7 @@ impl HourState {
     }
 
     /// Enters the replacement `new`, whose cover overlaps other entries. For example, if an older replacement covers
-    /// the segments 7 and 8:
+    /// the inputs 7 and 8:
     ///
     /// ```text
     /// new covers 7          the older object has all its rows, and hides it
@@ -236,7 +241,7 @@ impl HourState {
         // A *rival* is a replacement that shares only some inputs with `new`. The rival stays, and `new` is recorded as
         // doubled. The compactor later stores the rows that only `new` has under another name, and deletes `new`.
         //
-        // `own` has the inputs that only `new` covers, and that have been deleted: segment 9 in the example above. They
+        // `own` has the inputs that only `new` covers, and that have been deleted: input 9 in the example above. They
         // join the rival's cover. Otherwise readers would use them if a restore brought them back, and count their rows
         // twice.
         let own = self.merged.iter().fold(new.cover.without(listed), |own, old| own.without(&old.cover));

@@ -1,4 +1,5 @@
-//! What a manifest records about its day's [tallies](crate::tally), which hold message counts for whole hours.
+//! What a day's *manifest*, the catalog's file for that day, records about [tallies](crate::tally): files that hold
+//! message counts for whole hours.
 //!
 //! **Invariant.** A tally stays in the manifest only while each of its hours is sealed (the manifest names all the
 //! hour's objects), with exactly the objects that were counted.
@@ -30,7 +31,7 @@ pub struct StoredTally {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct TalliedHour {
     hour: i64,
-    /// The digest of the hour's totals, which identifies the objects that were counted.
+    /// A hash of the objects that were counted, from [`super::HourTotals::digest`].
     pub digest: u64,
 }
 

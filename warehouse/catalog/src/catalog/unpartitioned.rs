@@ -1,5 +1,7 @@
-//! The manifest of a table's *unknown partition*, the directory for rows that have no hour's directory yet. The
-//! manifest is stored as if for the day [`crate::layout::Day::UNPARTITIONED`].
+//! The manifest of a table's *unknown partition*, the directory for rows that have no hour's directory yet.
+//!
+//! A *manifest* is the catalog's file that normally records the objects of one day. This one is stored as if for the
+//! day [`crate::layout::Day::UNPARTITIONED`].
 //!
 //! The partition has no hours, so the manifest uses only its first [`HourState`]. That state's `unmerged` has all the
 //! objects that should exist.
@@ -19,9 +21,11 @@ impl Manifest {
         &mut self.hours[0]
     }
 
-    /// True if `path` is the guard of a move that this manifest cannot know of, because the manifest is older than the
-    /// move or was started afresh. A *move* takes rows from this partition to their hours, and its *guards* are files
-    /// that mark it as unfinished.
+    /// True if `path` is a guard of a move that this manifest cannot know of.
+    ///
+    /// A *move* takes rows from this partition to their hours, and its *guards* are files that mark it as unfinished.
+    /// The manifest cannot know of the move if the guard's ID names a later version of the manifest, or if the manifest
+    /// has never recorded a move (`epoch` is 0), as after the loss of the catalog.
     pub(crate) fn is_unknown_guard(&self, path: &ObjectPath) -> bool {
         matches!(Kind::from(path), Kind::Guard(id) if id.version() > self.version || self.moves.epoch == 0)
     }
@@ -42,9 +46,9 @@ impl HourState {
     /// change before deleting the objects.
     pub fn release(&mut self, objects: &Cover) {
         self.unmerged = self.unmerged.without(objects);
-        // Objects are numbered by their listener's *segments*, or batches of rows. Also release all lower numbers that
-        // are not expected, such as those of segments without an object here. That keeps the set small: releasing 3 and
-        // 7 stores the one range from 0 to 7.
+        // Each writer numbers its batches of rows, and an object has the number of its batch. Also release all lower
+        // numbers that are not expected, such as those of batches that left no object in this partition. That keeps the
+        // set small: releasing 3 and 7 stores the one range from 0 to 7.
         self.released = self.released.union(objects).filled().without(&self.unmerged);
     }
 }

@@ -1,5 +1,5 @@
-//! Methods with which a program can check for lost objects in *sealed* hours, which readers do not list because the
-//! manifest names all their objects.
+//! Lets a program check for lost objects in *sealed* hours. The catalog's manifest names all objects of such an hour,
+//! so readers do not list the hour's directory.
 //!
 //! These methods are part of the public API. metlog itself does not call them, because the compactor notices such
 //! losses.
@@ -22,9 +22,8 @@ impl Catalog {
 impl TableView {
     /// Returns the hours whose recorded totals cannot be trusted, so that their objects must be read.
     ///
-    /// An hour is returned if a query would list it anyway, or if its listing differs from the manifest. Listings are
-    /// made only while the hours so far have at most `objects_max` objects in all, so a change in a later hour can go
-    /// unnoticed.
+    /// An hour is returned if a query would list it anyway, or if its listing differs from the manifest. Listing stops
+    /// before the hours' objects add up to more than `objects_max`, so a change in a later hour can go unnoticed.
     ///
     /// # Errors
     /// If the store fails, or a manifest cannot be read.

@@ -19,8 +19,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The cost of opening one part, expressed in bytes read. A daily object is used only if the rows that the query does
-/// not need cost no more than opening the parts would.
+/// The cost of opening one part, expressed in bytes read. A daily object may have rows that the query does not need. It
+/// is used only if reading those rows costs no more than opening the parts would.
 const UNWANTED_BYTES_PER_PART: u64 = 512 << 10;
 
 /// A merged object, summary or rollup whose rows are also in a daily object.
@@ -75,8 +75,8 @@ pub fn substitute_daily<'p, O: Borrow<Object>>(
     let mut substitutes = Vec::new();
     let mut is_kept = vec![true; objects.len()];
     for (Daily { object, hours: all }, parts) in wanted.into_values() {
-        // A daily object's rows can be selected only by time. So an hour qualifies only if the query wants all its
-        // parts, and each run of such hours is one candidate.
+        // A daily object's rows can be selected only by time. So an hour can be read from it only if the query wants
+        // all that hour's parts. Weigh the costs separately for each run of such hours.
         let lacks_part = |hour: &Hour| {
             parts.iter().filter(|it| it.0 == *hour).count() != all.iter().filter(|it| *it == hour).count()
         };
@@ -171,17 +171,17 @@ impl TableView {
 
     /// True if the day has daily objects, and all their files exist in the local directory.
     ///
-    /// The caller then skips checking that each *copy*, a merged object outside the table, exists. That check would
-    /// take longer than the query, which probably reads the daily objects instead of the copies. The daily objects lie
-    /// in `merged/` like the copies, so their presence shows that this directory has not been deleted as a whole. If a
-    /// single copy is missing after all, the query starts again.
+    /// The caller then skips its check that all *copies* exist. A copy is a merged object that lies in `merged/` until
+    /// it replaces its inputs. That check would take longer than the query, which probably reads the daily objects
+    /// instead of the copies. The daily objects lie in `merged/` too, so their presence shows that this directory has
+    /// not been deleted as a whole. If a single copy is missing after all, the query starts again.
     pub(super) fn has_daily_objects(&self, manifest: &Manifest, day: Day) -> bool {
         !manifest.daily.is_empty()
             && manifest.daily_files(self.table, day).all(|(key, size)| self.storage.file_size(&key) == Some(size))
     }
 
-    /// True if a daily object exists with this size. A remote store is asked only if some object has recently been
-    /// found missing.
+    /// True if a daily object exists with this size. In a remote store, the object is assumed to exist, unless some
+    /// object has recently been found missing.
     async fn is_stored(&self, key: &str, size: u64) -> bool {
         if self.storage.directory.is_some() {
             return self.storage.file_size(key) == Some(size);

@@ -1,7 +1,8 @@
 //! Finds the objects that hold the rows of given originals, for lookups through the trace index.
 //!
-//! The index names *originals*, the objects that listeners have stored, but an original may have been merged since. An
-//! hour is listed only if its manifest cannot explain where an original has gone.
+//! The index names *originals*, the unmerged objects that a *listener* (a process that receives data) has stored. An
+//! original may have been merged since. An hour is listed only if the catalog's manifest cannot explain where an
+//! original has gone.
 //!
 //! ```text
 //! web-7 exists                                   read web-7
@@ -35,9 +36,10 @@ impl Catalog {
         Ok(self.find_originals(store, paths, hot).await?.objects)
     }
 
-    /// Returns the objects that hold the rows of these originals, which must be of one table. Expired originals are
-    /// left out, and so are those whose rows the query has from a listener, as `hot` says. The objects may hold other
-    /// rows too.
+    /// Returns the objects that hold the rows of these originals, which must be of one table.
+    ///
+    /// Expired originals are left out. So are those in `hot`, whose rows the query has already fetched from a running
+    /// listener. The objects may hold other rows too.
     ///
     /// # Errors
     /// If the store fails, or a manifest cannot be read.
@@ -81,7 +83,8 @@ impl Catalog {
             }
         }
         if !unexplained.is_empty() {
-            // With `now` at the end of time, every manifest seems too old to be trusted, so the view lists the hours.
+            // A view skips listing an hour only if the manifest's record of it is recent. Pass the end of time as
+            // `now`, so that no record is recent, and the view lists the hours.
             let view = self.view(storage.clone(), table, hot.cloned(), i64::MAX).await?;
             found.objects.retain(|object| !unexplained.contains(&object.path.partition));
             found.append(view.find(&unexplained).await?);

@@ -2,10 +2,10 @@
 //!
 //! Readers take no locks, so correctness rests on the order of their requests:
 //!
-//! 1. List the *markers*, empty objects with which writers announce *late* objects, which were stored long after their
-//!    hour.
-//! 2. List and read the manifests. A compactor deletes a marker only after committing the late object, so the reader
-//!    sees either the marker or the commit.
+//! 1. List the *markers*. A writer leaves such an empty object when it stores a *late* object, one whose hour ended
+//!    long ago.
+//! 2. List and read the *manifests*, the catalog's files that name each day's objects. A compactor deletes a marker
+//!    only after committing the late object, so the reader sees either the marker or the commit.
 //! 3. List the objects of the hours that have no trusted seal. An hour is *sealed* if the manifest names all its
 //!    objects.
 //! 4. List the manifests again. If a merged object has started to replace its inputs since step 2, the listing is
@@ -13,9 +13,9 @@
 //!
 //! No step depends on timing: a slow reader can get an error, but not a wrong result.
 //!
-//! *Hot* rows are the rows that a query has taken from running listeners, and so must not read from the store as well.
-//! A *loss* is an object that is missing or damaged, or repeats rows. An [`Outline`] has a manifest's totals for each
-//! hour.
+//! *Hot* rows are recent rows that a query has fetched from the *listeners*, the processes that receive data. The query
+//! must not read these rows from the store as well. A *loss* is an object that is missing or damaged, or repeats rows.
+//! An [`Outline`] has a manifest's totals for each hour.
 mod compat;
 mod daily;
 mod locate;
@@ -49,12 +49,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Up to this many hours of a day are listed without first checking which exist.
+/// If at most this many hours of a day must be listed, they are listed one by one, without first checking which exist.
 const FEW_HOURS: usize = 12;
 /// The most attempts at a listing that concurrent replacements or moves keep invalidating.
 const ATTEMPTS_MAX: usize = 6;
-/// After an object was found missing, readers check for this long that *copies*, the merged objects outside the table,
-/// exist.
+/// How long readers stay *distrustful* after an object was found missing. They then check that each *copy*, a merged
+/// object outside the table's directory, exists.
 const DISTRUST_TIME: Duration = Duration::from_secs(60);
 
 /// The catalog of a warehouse, for readers. A `Catalog` caches manifests, so keep one per process.
@@ -75,7 +75,7 @@ impl std::panic::RefUnwindSafe for Catalog {}
 
 impl Catalog {
     /// Creates the catalog of the warehouse at `prefix` in its store. For a local warehouse, also pass the `directory`,
-    /// which lets readers notice unannounced changes at once.
+    /// whose modification times let readers notice at once even a change that has no marker.
     pub fn new(prefix: Path, directory: Option<PathBuf>) -> Catalog {
         Catalog {
             prefix,
@@ -126,8 +126,8 @@ impl Catalog {
                 Err(Error::Conflict) => continue,
                 other => other?,
             };
-            // A move announces its new objects with markers before it finishes, so the markers must be listed within
-            // the view's epoch. If the epoch has changed, list again.
+            // A move leaves markers for its new objects before it finishes. If the epoch has changed, a move may have
+            // finished after the markers were listed above, and some would be missing. So list again.
             if unpartitioned.moves.epoch != known_epoch {
                 known_epoch = unpartitioned.moves.epoch;
                 epochs()[table] = known_epoch;
@@ -164,7 +164,7 @@ pub struct TableView {
     versions: Versions,
     /// The newest manifest of the unknown partition.
     unpartitioned: Arc<Manifest>,
-    /// True if an object was missing a moment ago.
+    /// True if an object was found missing within the last [`DISTRUST_TIME`].
     is_distrustful: bool,
 }
 
@@ -210,7 +210,8 @@ impl TableView {
                 _ => vanished.push(day),
             }
         }
-        // A move may have added days since `listed` was made, which can be a little older than the view.
+        // `listed` can be a little older than the view, and a move may have added days in between. Such days have
+        // markers.
         vanished.extend(self.late.iter().map(|hour| Day::from(*hour)).filter(|day| listed.binary_search(day).is_err()));
         vanished.sort_unstable();
         vanished.dedup();
@@ -270,8 +271,8 @@ impl TableView {
             && !outline.is_modified(&self.storage, self.table, hour)
     }
 
-    /// True if hot rows may be in one of a day's merged objects, or in a sealed hour. The outline cannot tell in which
-    /// object: that needs the list of each merged object's inputs.
+    /// True if hot rows may be in one of a day's merged objects, or in a sealed hour. To find out which object has
+    /// them, the caller must load the lists of inputs, which the outline lacks.
     fn may_have_hot_rows(&self, outline: &Outline) -> bool {
         let Some(hot) = &self.hot else { return false };
         outline.last_segments.iter().any(|(listener, last)| hot.contains(listener, *last))
@@ -433,8 +434,8 @@ impl TableView {
         let root = self.table.name();
         let mut hours = hours.to_vec();
         if hours.len() > FEW_HOURS {
-            // One listing of the whole day is used if all hours are wanted or the day has merged objects, but not if it
-            // has copies: their many inputs are still in the table, and would be listed too.
+            // List the whole day at once if all hours are wanted, or if the day has been merged and so has few objects.
+            // Do not if the day has copies: their many inputs are still in the table, and would be listed too.
             let is_wanted = hours.len() == 24 || outline.has_merged();
             if is_wanted && !outline.has_copies() {
                 return self.storage.list_with_empty(&day.directory(root)).await;

@@ -1,9 +1,10 @@
 //! Chooses the objects to read for one hour, from the manifest, the listing and the hot rows, so that each row is read
 //! exactly once.
 //!
-//! *Hot* rows are those that the query has from a running listener. An *original* is an object that a listener has
-//! stored, and a *copy* is a merged object that still lies outside the table. A merged object's *cover* is the set of
-//! its inputs. A *guard* is a file that marks an unfinished replacement of those inputs.
+//! The *manifest* is the catalog's file for the hour's day. *Hot* rows are recent rows that the query has fetched from
+//! a *listener*, a process that receives data. An *original* is an object that a listener has stored, and a *copy* is a
+//! merged object that still lies outside the table's directory. A merged object's *cover* is the set of its inputs. A
+//! *guard* is a file that marks an unfinished replacement of those inputs.
 //!
 //! | object | is read |
 //! |---|---|
@@ -225,8 +226,8 @@ impl Resolver<'_> {
             && !chosen.iter().any(|object| merged.cover.contains(&object.path))
     }
 
-    /// Returns the objects to read for an hour whose state in `manifest` is up to date with `listing`. If a copy is not
-    /// `is_usable`, its inputs are read instead.
+    /// Returns the objects to read for an hour whose state in `manifest` is up to date with `listing`. If `is_usable`
+    /// rejects a copy, its inputs are read instead.
     pub fn resolve(
         &self,
         manifest: &Manifest,

@@ -29,8 +29,9 @@ use std::sync::Arc;
 
 /// A lookup of traces reads at most this many notes, which is one page of a listing.
 ///
-/// Listeners write a *note* about each *segment*, or batch of rows, that they store. From the notes, a lookup learns
-/// which new segments the trace index must cover. The limit is needed because notes pile up while no compactor runs.
+/// *Listeners*, the processes that receive data, write a *note* about each *segment*, or batch of rows, that they
+/// store. From the notes, a lookup learns which new segments the trace index must cover. The limit is needed because
+/// notes pile up while no compactor runs.
 const NOTES_MAX: usize = 1_000;
 
 /// The conditions under which a listing of the trace index is complete.
@@ -38,7 +39,8 @@ const NOTES_MAX: usize = 1_000;
 pub struct IndexDemands {
     /// The segments that the listing must cover.
     pub segments: IndexedSegments,
-    /// The epoch of the moves in `spans`. A later move takes spans to hours that the listing may not name.
+    /// The epoch of the moves in `spans`. If it changes, spans may have moved to hours that the listed index does not
+    /// point to.
     pub epoch: u64,
 }
 
@@ -62,7 +64,8 @@ impl Catalog {
     }
 }
 
-/// Loads the manifest of the unknown partition. A damaged manifest counts as empty until the compactor rebuilds it.
+/// Loads the manifest of the unknown partition, its file in the catalog. A damaged manifest counts as empty until the
+/// compactor rebuilds it.
 ///
 /// That is safe because results depend on the manifest only during a move. A move keeps *guard* files in the partition,
 /// and a reader fails if it finds a guard that its manifest does not know.
@@ -84,8 +87,8 @@ impl TableView {
         self.unpartitioned.moves.current.is_some()
     }
 
-    /// Fails if rows that the query has from a running listener have also been moved. The moved rows could not be told
-    /// from the other rows of their pieces, and would count twice.
+    /// Fails if the query has fetched rows from a running listener (`hot`), and the stored form of these rows has been
+    /// moved. A piece mixes rows of many objects, so the query could not skip these rows, and would count them twice.
     pub(super) fn check_hot_sources(&self) -> Result<()> {
         let mut sources = self.unpartitioned.moves.finished.listeners();
         match sources.any(|(listener, last)| self.hot.as_ref().is_some_and(|hot| hot.contains(listener, last))) {
@@ -109,8 +112,8 @@ impl TableView {
         Err(Error::Conflict)
     }
 
-    /// Returns the *sources* of finished moves, the objects whose rows have been moved, according to `history/`. A
-    /// damaged record counts as empty.
+    /// Returns the *sources* of finished moves, the objects whose rows have been moved, according to the records in
+    /// `history/`, which survive the loss of the catalog. A damaged record counts as empty.
     async fn recorded_sources(&self) -> Result<Cover> {
         let mut records =
             self.storage.list(&layout::directory(&layout::history(self.table), Partition::Unknown)).await?;

@@ -1,6 +1,9 @@
 //! Combines the summaries, or the rollups, of a day's merged objects into one object, so that a query of the day opens
-//! one file instead of many. The inputs are called *parts*. Rows are never added up, and parts that are sorted by name
-//! are interleaved:
+//! one file instead of many.
+//!
+//! Summaries and rollups are small files that are derived from one merged object, such as its totals by minute. Here
+//! they are called *parts*. Their rows are copied, and never added up. Parts that are sorted by metric name are
+//! interleaved:
 //!
 //! ```text
 //! part of hour 0    cpu, load
@@ -20,7 +23,8 @@ use metlog_store::checksum::finish_parquet;
 use metlog_store::parquet::summary_properties;
 use parquet::arrow::ArrowWriter;
 
-/// If the parts are sorted by this column, the result is sorted too, because queries read few series over long ranges.
+/// If the parts are sorted by this column, the result is sorted too. That keeps each metric's rows together, for
+/// queries that read a few metrics over a long time.
 const KEY: &str = "name";
 
 pub(crate) fn combine_sides(table: Table, side: Side, parts: Vec<Bytes>, compression_level: i32) -> Result<Bytes> {
@@ -71,7 +75,8 @@ fn first_rows(batches: &[&RecordBatch]) -> (Vec<usize>, Vec<(usize, usize)>) {
         let count = batches[0].num_rows();
         return (vec![count], (0..count).map(|row| (0, row)).collect());
     };
-    // Each batch's later rows sort after its greatest key. So all rows up to the least of these keys can be written.
+    // A part's unread rows cannot sort before the greatest key in its current batch. `bound` is the least of these
+    // greatest keys, so no unread row of any part sorts before it, and all rows up to `bound` can be written.
     let bound = keys.iter().map(|keys| keys.iter().max()).min().flatten().flatten();
     let counts: Vec<usize> = keys.iter().map(|keys| keys.iter().take_while(|key| *key <= bound).count()).collect();
     let mut rows: Vec<_> =

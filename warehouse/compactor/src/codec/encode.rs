@@ -1,7 +1,7 @@
 //! Writes merged and rewritten objects as Parquet.
 //!
-//! The objects use the same encodings as the *sink*, the code with which listeners store rows. But the row order and
-//! the row groups are chosen so that queries make few requests. Messages and spans are laid out exactly as the sink
+//! The objects use the same encodings as the *sink*, the code that first stores rows as they arrive. But the row order
+//! and the row groups are chosen so that queries make few requests. Messages and spans are laid out exactly as the sink
 //! does it, so that a merge can copy their row groups unchanged.
 use super::Output;
 use super::decode::Decoder;
@@ -44,8 +44,8 @@ const SERIES_PAGE_ROWS: usize = 8 * 1024;
 /// The size limit of a dictionary, which leaves room for the labels of all series in a row group.
 const SERIES_DICTIONARY_BYTES: usize = 2 << 20;
 
-/// Returns the columns by which the rows for [`Encoder::merged`] must be sorted, unless the table is one of [messages
-/// and spans](is_joined), whose rows need no overall order.
+/// Returns the columns by which the rows for [`Encoder::merged`] must be sorted, except in [messages and
+/// spans](is_joined), which need no overall order.
 pub(super) fn merged_order(table: Table) -> &'static [&'static str] {
     let definition = table.definition();
     if definition.owner == Some(Owner::Series) {
@@ -69,13 +69,13 @@ pub(super) fn merged_properties(table: Table, rows: u64, compression_level: i32)
         .set_max_row_group_row_count(Some(group_rows))
         .set_data_page_row_count_limit(group_rows / KEYED_GROUP_PAGES);
     if table.definition().series().is_some() {
-        // The sort columns get no Bloom filters. Their minimum and maximum rule out as many row groups, and each filter
-        // would cost a request.
+        // The sort columns get no Bloom filters. In a sorted column, the minimum and maximum rule out as many row
+        // groups as a filter would, and reading each filter would cost a request.
         let without_filter =
             |it: WriterPropertiesBuilder, name: &&str| it.set_column_bloom_filter_enabled((*name).into(), false);
         let mut properties = order.iter().fold(properties, without_filter);
-        // Many sample values have just five of their eight bytes in common. On pages of this size, zstd finds such
-        // short matches at level 2 but not at level 1, so the column `value` gets level 2.
+        // Many sample values have just five of their eight bytes in common. On pages of `SERIES_PAGE_ROWS` rows, zstd
+        // finds such short matches at level 2 but not at level 1, so the column `value` gets level 2.
         if compression_level == 1 {
             properties = properties.set_column_compression("value".into(), config(2).compression()?);
         }
@@ -169,8 +169,8 @@ impl Encoder {
         match Kind::from(path) {
             Kind::Original if !is_indexed => Encoder::original(path.table, path.partition, compression_level),
             // The caller ends a row group wherever the existing object does, so the encoder must not end one earlier.
-            // Given more rows than fit in one row group, `merged` would choose shorter groups of equal length. So tell
-            // it of at most one full row group.
+            // But `Encoder::merged` spreads many rows evenly over its row groups, which makes each shorter than the
+            // maximum. So pass it at most the rows of one full row group.
             _ if is_indexed => {
                 let rows_max = Config::default().row_group_rows as u64;
                 Encoder::merged(path.table, rows.min(rows_max), &[], compression_level)
@@ -215,8 +215,8 @@ impl Encoder {
         }
     }
 
-    /// Copies a row group unchanged, together with its search index. `decoder` decodes only the columns that the side
-    /// objects need.
+    /// Copies a row group unchanged, together with its search index. Only the columns that the summaries need are
+    /// decoded, with `decoder`.
     pub(super) fn copy(
         &mut self,
         object: &Bytes,

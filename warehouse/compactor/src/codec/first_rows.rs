@@ -23,6 +23,7 @@ pub(super) struct FirstRows {
     writer: ArrowWriter<Vec<u8>>,
     /// The indexes of the columns that identify a series. The rows of one series must be adjacent.
     series: Vec<usize>,
+    /// The last row so far, which shows whether the next batch begins with a new series.
     last: Option<RecordBatch>,
 }
 

@@ -1,10 +1,12 @@
 //! Reads, builds and prunes the objects of the trace index.
 //!
-//! An object of the index is Parquet, sorted by trace ID. Each entry leads from a trace to an object with its spans,
-//! which is identified by a listener, an hour, and a *segment*: the number of one batch of the listener's rows.
+//! An object of the index is Parquet, sorted by trace ID. Each entry leads from a trace to an object with spans of that
+//! trace. The entry names the object by its hour, its *listener* (the process that received and stored the spans), and
+//! its *segment* (the number of the listener's batch of rows).
 //!
 //! An index object that a listener has written has the listener in its name. The compactor merges the index objects of
-//! many listeners into *shards*, whose objects have a `listener` column instead.
+//! many listeners into *shards*, which divide the traces by a hash of the ID. A shard's objects have a `listener`
+//! column instead.
 use super::decode::decode_as;
 use crate::catalog::Shard;
 use crate::error::Result;
@@ -60,7 +62,7 @@ fn writer(schema: SchemaRef) -> Result<ArrowWriter<Vec<u8>>> {
     Ok(ArrowWriter::try_new(Vec::new(), schema, Some(properties.build()))?)
 }
 
-/// Encodes an object of the index from sorted pairs of a trace ID and an hour. Every entry gets the segment 0.
+/// Encodes an object for a rebuilt index, from sorted pairs of a trace ID and an hour. Every entry gets the segment 0.
 pub(crate) fn build_index(entries: &[(String, i64)]) -> Result<Bytes> {
     let mut writer = writer(schema().clone())?;
     for page in entries.chunks(PAGE_ROWS) {

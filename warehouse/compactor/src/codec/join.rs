@@ -29,8 +29,8 @@ pub(super) const COPIED_ROWS_MIN: u64 = 50_000;
 /// A row group is also copied if it has this many bytes, since long rows end a row group early.
 const COPIED_BYTES_MIN: u64 = 2 << 20;
 
-/// True for the tables that this module merges: messages and spans. In these tables, the listeners' objects already
-/// have the layout of merged objects, and a search index.
+/// True for the tables that this module merges: messages and spans. In these tables, even unmerged objects have the
+/// layout of merged ones, and a search index.
 pub(crate) fn is_joined(table: Table) -> bool {
     table == Table::Messages || layout::has_traces(table)
 }
@@ -41,8 +41,8 @@ pub(crate) fn lacks_index(footer: &ParquetMetaData) -> bool {
     groups.any(|(group, section)| section.is_none() && group.num_rows() >= ROWS_MIN as i64)
 }
 
-/// An object to be joined. The footer is decoded again when the object is written, because the decoded footers of
-/// thousands of tiny inputs would not fit in memory.
+/// An object to be joined. Its decoded footer is not kept, because those of thousands of tiny inputs would not fit in
+/// memory. The footer is decoded a second time when the object is written.
 struct Input {
     object: Bytes,
     first_time: Option<i64>,
@@ -54,6 +54,7 @@ pub(super) struct Joiner {
     codec: Parquet,
     table: Table,
     reading: Reading,
+    /// The table's current Parquet columns. Only a row group with exactly these columns can be copied.
     leaves: SchemaDescriptor,
     inputs: Vec<Input>,
     /// The number of rows, according to the inputs' footers.

@@ -106,8 +106,8 @@ pub(crate) struct Rewritten {
 pub(crate) enum Reading {
     /// Each input is decoded as it is added.
     Eager,
-    /// Inputs are decoded only as the merged object is written, unless they need sorting. If an input cannot be decoded
-    /// or is out of order, [`Merger::finish`] fails.
+    /// Inputs that are sorted already are decoded only as the merged object is written, which saves memory. If an input
+    /// cannot be decoded or is out of order, [`Merger::finish`] fails.
     Lazy,
 }
 
@@ -123,8 +123,8 @@ pub(crate) trait Merger {
     fn held_bytes(&self) -> u64;
     /// Writes the merged object, but gives up with a forecast of the size once the object exceeds `bytes_max`.
     ///
-    /// A merged object can be many times the size of its inputs, because the interleaved rows of different hosts share
-    /// fewer labels than the rows of one host.
+    /// A merged object can be many times the size of its inputs. Sorting interleaves the rows of different hosts, so
+    /// neighbouring rows share fewer labels, and compress worse.
     fn finish_within(self: Box<Self>, bytes_max: u64) -> Result<Fit>;
 
     fn finish(self: Box<Self>) -> Result<Output> {
@@ -172,7 +172,7 @@ impl Parquet {
     }
 
     /// Writes some row groups of an object again, without the rows that `filter` matches. metlog's own entries in the
-    /// footer are kept, apart from the one for the search index.
+    /// footer are kept, apart from the one that describes the old search index.
     fn rewrite(
         &self,
         path: &ObjectPath,
@@ -271,7 +271,7 @@ impl Codec for Parquet {
 struct ParquetMerger {
     codec: Parquet,
     table: Table,
-    /// Set if the sorter holds packed runs of samples (see `series_runs`) instead of rows.
+    /// Set for samples, where adjacent rows of one series are packed into one row before sorting (see `series_runs`).
     packing: Option<Packing>,
     sorter: Sorter,
     /// How many more inputs may be read lazily.

@@ -1,14 +1,17 @@
 //! Writes the *summary* of merged metrics: a small object, stored beside the merged one, with at least one row of each
 //! series.
 //!
-//! A row is kept if its series has not occurred with the same percentile names before, or only with shorter windows. A
-//! *window* is the time whose values a row sums up. For example, of three rows of a series with windows of 10, 10 and
-//! 60 seconds, the first and the third are kept. The kept rows are enough to list Graphite's names. The summary
-//! consists of real rows, so the table's columns and permissions apply unchanged.
+//! A row sums up the values of a time *window*. A row is kept if it is the first with its series and its percentile
+//! names, or if its window is longer than that of every earlier such row. For example, of three rows of a series with
+//! windows of 10, 10 and 60 seconds, the first and the third are kept.
+//!
+//! The kept rows are enough to list the metrics' names for clients of Graphite's query API. The summary consists of
+//! real rows, so the table's columns and permissions apply unchanged.
 //!
 //! A row from OpenTelemetry also uses the map `percentiles` for further data, under keys that start with
-//! `sent::PREFIX`. The first such key describes the data point, and PromQL derives the names of its series from that
-//! description. So the first such key counts as one of the row's percentile names, and the later ones are ignored.
+//! `sent::PREFIX`. The first such key describes the data point, and the names under which PromQL queries find the
+//! series depend on that description. So the first such key counts as one of the row's percentile names, and the later
+//! ones are ignored.
 use super::side::SideWriter;
 use crate::error::Result;
 use arrow::array::{AsArray, BooleanArray, MapArray, RecordBatch, StringArray};

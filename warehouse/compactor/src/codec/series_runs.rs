@@ -1,7 +1,7 @@
 //! Sorts samples by runs, so that a series' texts are copied and compared once for each run, not once for each sample.
 //!
-//! A *run* is a sequence of adjacent rows with the same texts. Each run is packed into one row, whose other columns are
-//! lists:
+//! A series' *texts* are its text columns, such as the name. A *run* is a sequence of adjacent rows with the same
+//! texts. Each run is packed into one row, in which the other columns become lists:
 //!
 //! ```text
 //! timestamp  name  value        timestamp  name  value
@@ -27,7 +27,8 @@ use metlog_store::size::batch_bytes;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A series whose runs take more than `chunk_bytes` divided by this number is sorted row by row, in bounded memory.
+/// A series is *long* if its runs take more memory than `chunk_bytes` divided by this number. A long series is not
+/// unpacked at once, but goes through a [`Sorter`] of its own, which bounds the memory.
 const LONG_SERIES_FRACTION: usize = 8;
 
 /// Packs and unpacks the rows of a table with series. Such a table is sorted by some text columns, and then by time.
@@ -35,6 +36,7 @@ const LONG_SERIES_FRACTION: usize = 8;
 pub(super) struct Packing {
     table: Table,
     chunk_bytes: usize,
+    /// The columns of packed rows.
     packed: SchemaRef,
     /// The table's columns, with dictionary arrays for the texts.
     compact: SchemaRef,
@@ -181,7 +183,7 @@ pub(super) fn first_of_runs(rows: &RecordBatch) -> Result<RecordBatch> {
 struct Unpacker {
     packing: Packing,
     sorted: Run,
-    /// The runs of the last series so far, which the next block may continue.
+    /// The runs of the series that ended the last block. The next block may continue that series.
     open: Option<RecordBatch>,
     /// The rows of that series' earlier runs, if the series is too long to hold in `open`.
     long: Option<Sorter>,
@@ -223,8 +225,8 @@ impl Unpacker {
             Some(sorter) => sorter,
             None => Sorter::new(&table.schema(), table.definition().order, chunk_bytes)?,
         };
-        // Expand one run at a time. Expanding copies the texts into every row, and only a single run is known to stay
-        // small then.
+        // Expand one run at a time. Expanding copies the texts into every row. One run then stays small, because it
+        // comes from a single decoded batch, but many runs together might not.
         for run in 0..runs.num_rows() {
             sorter.push(expand(&self.packing.flatten(&runs.slice(run, 1))?)?)?;
         }

@@ -101,8 +101,8 @@ impl Sides {
     }
 }
 
-/// A placeholder for the search index, which is embedded in the merged object. The empty result gives the manifest an
-/// entry of size 0, which records that the index is not missing.
+/// A placeholder for the search index, which is embedded in the merged object. The catalog records the empty result as
+/// a side object of size 0, which tells the compactor that no separate index needs to be built.
 struct NoIndex;
 
 impl SideWriter for NoIndex {

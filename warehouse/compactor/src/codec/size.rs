@@ -4,16 +4,17 @@
 use metlog_store::parquet::unpacked_bytes;
 use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
 
-/// The target for the unpacked size of a batch. Where rows are longer than average, a batch is larger.
+/// The target for the decoded size of a batch. It assumes rows of average length, so a batch of longer rows is larger.
 const BATCH_BYTES: u64 = 1 << 20;
 /// The number of rows in a batch is reduced until the texts of each batch are estimated to fit in this many bytes.
 const BATCH_BYTES_MAX: u64 = 4 << 20;
 /// The most rows in a batch, however short they are.
 const BATCH_ROWS_MAX: usize = 2 * 1024;
-/// The fixed bytes that each value takes: either a number, or the offset and the levels of a text.
+/// The fixed bytes that each value takes: either a number, or a text's offset and *levels* (Parquet's marks for nulls
+/// and nesting).
 const VALUE_BYTES: u64 = 8;
-/// Larger row groups are not checked for bursts of long rows. metlog writes none, and a damaged footer must not decide
-/// the size of an allocation.
+/// Larger row groups are not checked for bursts of long rows. The check allocates memory for each row. metlog writes no
+/// such row groups, so the row count may come from a damaged footer.
 const GROUP_ROWS_MAX: usize = 1 << 20;
 
 pub(super) fn of_object(footer: &ParquetMetaData) -> u64 {

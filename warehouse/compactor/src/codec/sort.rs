@@ -134,6 +134,7 @@ pub(super) struct Sorter {
     chunk_bytes_max: usize,
     chunks: usize,
     runs: Vec<Waiting>,
+    /// Normally [`OPEN_BYTES_MAX`].
     pub(super) open_bytes_max: usize,
 }
 
@@ -249,7 +250,8 @@ impl Merge {
             }
         };
         let (first_run, first_row) = picked[0];
-        // Inputs seldom overlap if they are from one listener, so the rows often come from a single run.
+        // Inputs from one writer seldom overlap in the sort order, so the picked rows often come from a single run, and
+        // need no copying.
         let rows = match picked.iter().all(|(run, _)| *run == first_run) {
             true => self.blocks[first_run].slice(first_row, picked.len()),
             false => interleave_record_batch(&self.blocks.iter().collect::<Vec<_>>(), &picked)?,

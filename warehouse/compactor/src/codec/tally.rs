@@ -1,6 +1,6 @@
 //! Builds a [tally](metlog_catalog::tally): a small file with an hour's message counts, from which charts are drawn
-//! without reading the messages. The counts come either from the rows, or from the smaller tallies that the search
-//! index keeps for each row group.
+//! without reading the messages. The counts come either from the rows, or from the counts that an object's search index
+//! keeps for each row group (the type [`Tally`]).
 //!
 //! Messages are counted by type, logger, severity and service, in four *groupings*:
 //!
@@ -159,9 +159,9 @@ pub(crate) struct EncodedTally {
 pub(crate) trait Counter {
     /// Adds all messages of an object.
     fn add_object(&mut self, object: Bytes) -> Result<()>;
-    /// Adds an object's messages from the tallies of its row groups. These tallies do not count the column `tokens`, so
-    /// that column must be empty in every row. If any tally has too little detail, nothing is added and the result is
-    /// false.
+    /// Adds an object's messages from the tallies of its row groups. These tallies do not count the column `tokens` (a
+    /// message's list of labels), so call this only if that column is empty in every row. If any tally has too little
+    /// detail, nothing is added and the result is false.
     fn add_row_groups(&mut self, tallies: &[Tally]) -> bool;
     fn finish(&self) -> Result<EncodedTally>;
 }

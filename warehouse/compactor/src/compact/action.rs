@@ -3,8 +3,8 @@
 //!
 //! A *commit* stores the next version of the manifest, which tells readers which objects hold the day's rows. An action
 //! deletes objects from the table's directory. So an action runs only after a commit has told metlog's readers not to
-//! use these objects, and the Iceberg metadata for other engines has stopped naming them too. Every action is safe to
-//! repeat after a crash.
+//! use these objects, and after they have left the Iceberg metadata, the list of files that other query engines read.
+//! Every action is safe to repeat after a crash.
 use super::merge::Merges;
 use crate::layout::MergedId;
 use crate::storage::Listed;
@@ -34,7 +34,7 @@ impl Action {
 pub(super) enum HourOutcome {
     /// The hour needs no more work in this run of the compactor.
     Finished,
-    /// These merges must run before the commit. The listing contains their inputs.
+    /// These merges must run before the commit. The second field is the hour's listing, which contains their inputs.
     Merge(Merges, Vec<Listed>),
     /// The hour must be planned again after the commit, because inputs are still unmerged or merged objects may lack
     /// their summaries or rollups.

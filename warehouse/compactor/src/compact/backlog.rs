@@ -1,9 +1,10 @@
-//! Measures whether merging keeps up with the listeners, and publishes the result in `catalog/merging.json`.
+//! Measures whether merging keeps up with the arriving data, and publishes the result in `catalog/merging.json`.
 //!
-//! A table's *backlog* is the size of the *originals*, the objects stored by listeners, that still wait to be merged. A
-//! *pass*, one run of the compactor over the warehouse, may not end for hours once it has fallen behind. Waiting for
-//! the end of the pass would hide the backlog when it matters most. So the backlog is published after each *round*, the
-//! work on a day that leads to one commit, if that round has left merge jobs undone.
+//! A table's *backlog* is the size of the *originals*, the small objects in which data is first stored, that still wait
+//! to be merged. A *pass*, one run of the compactor over the warehouse, may not end for hours once it has fallen
+//! behind. Waiting for the end of the pass would hide the backlog when it matters most. So the backlog is published
+//! after each *round* that leaves merge jobs undone. A round is the work on one day that leads to one new version of
+//! the *manifest*, the catalog's file for that day.
 use super::context::Context;
 use super::outlines::Outlines;
 use super::report::Report;
@@ -84,8 +85,8 @@ impl BacklogPublisher<'_> {
     pub(super) async fn publish_backlog(&mut self, table: Table, is_waiting: impl Fn(Hour) -> bool) -> Result<()> {
         let now = self.context.now();
         let mut arrived = 0;
-        // Measure how fast originals arrive. The newest hours are listed again for that, because the pass has moved on
-        // to older hours since it listed them.
+        // Measure how fast originals arrive. That needs a fresh listing of the newest hours, because the pass listed
+        // them before it moved on to older ones.
         for hour in (Hour::of(now - WINDOW_MICROS).0..=Hour::of(now).0).map(Hour) {
             let listing = self.context.storage.list_objects(&layout::directory(table.name(), hour)).await?;
             let originals = listing.iter().filter(|it| Kind::from(&it.path) == Kind::Original).map(|it| &it.meta);

@@ -1,8 +1,10 @@
 //! Checks the compactor's clock against a second source of time.
 //!
 //! A clock that is ahead is dangerous. The compactor would expire rows early, and declare hours complete that still get
-//! rows. It would also replace an object with a merged one while the object's listener may still store it again, which
-//! duplicates rows. A clock that is behind only delays this work. A *leap* is the amount by which the clock has
+//! rows. It would also replace a recent object with a merged one while the object's writer (a *listener*) may still
+//! store it a second time, which duplicates rows. A clock that is behind only delays this work.
+//!
+//! The clock's *lead* is how far it is ahead of the store's clock. A *leap* is the amount by which the clock has
 //! advanced more than the machine's uptime accounts for.
 //!
 //! | warehouse | second source | if the clock is ahead |
@@ -23,8 +25,8 @@ use metlog_store::checksum::{decode_json, encode_json};
 use metlog_store::clock::{self, Record, SLACK_MICROS, Uptime};
 use metlog_store::late::COMPACTOR_KEY;
 
-/// A forward leap of the clock is logged if it is at least this many µs. A restart of the machine also looks like a
-/// leap, but usually a smaller one.
+/// A forward leap of the clock is logged if it is at least this many µs. A reboot also looks like a leap, since uptime
+/// does not count the time that the machine was off, but is usually shorter than this.
 const LOGGED_MICROS: i64 = HOUR;
 /// A leap appears in the warehouse's status if it is at least this many µs.
 const REPORTED_MICROS: i64 = 24 * HOUR;
@@ -33,9 +35,11 @@ const RECORD_MICROS: i64 = 60 * SECOND;
 /// The name prefix of an empty object in `catalog`, which is written when the volume has no room for the record.
 ///
 /// Only the growth of the uptime between two checks in the same boot proves that time has passed. If the volume is full
-/// after a reboot, the first check cannot be recorded, so no time would ever count as passed, and retention could not
-/// free any space. That check is therefore kept in this object's name, since an empty object needs no room. After the
-/// prefix come the checksum of the stored record, the ID of the boot, and the uptime and time of the check.
+/// after a reboot, the first check cannot be recorded, and later checks have nothing to compare with. No time would
+/// ever count as passed, and retention could not free any space. That check is therefore kept in this object's name,
+/// since an empty object needs no room.
+///
+/// After the prefix come the checksum of the stored record, the ID of the boot, and the uptime and time of the check.
 const UNRECORDED: &str = "clock_";
 
 /// A source of time, with what is known about its errors. Times are in µs.
@@ -129,8 +133,9 @@ impl Clock {
         Ok(())
     }
 
-    /// Updates `lead`. The store's time is taken from the cheapest source that shows no lead: the last known time, then
-    /// the modification time of the status, and finally that of a newly written object.
+    /// Updates `lead`, from up to three times that the store's clock has reached. They are tried from the cheapest on,
+    /// until one shows that there is no lead: the last known time, the modification time of the warehouse's status
+    /// file, and that of a newly written object.
     async fn compare_with_store(&mut self, storage: &Storage, mode: Mode) -> Result<()> {
         if self.possible_lead() > 0 {
             self.reached = stored_at(storage, STATUS_KEY).await?.unwrap_or(self.reached);
@@ -164,7 +169,7 @@ impl Clock {
         let mut record = match stored {
             _ if self.is_trusted => Record::trusting(now, &uptime),
             Some(record) => record,
-            // Earlier releases write no record, so start from the time of their last pass.
+            // Earlier releases write no record, so start from the time at which their compactor last ran.
             None => Record::since(read_status(storage).await?.map_or(now, |status| status.updated_at.min(now))),
         };
         // If an earlier check could not store the record, first replay that check from the name of its `UNRECORDED`

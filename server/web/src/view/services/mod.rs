@@ -61,8 +61,8 @@ async fn show(request: RequestContext) -> Page {
     }
 }
 
-/// Returns the service that is the user's home page. A user who may read only one logger lands on that logger's
-/// service.
+/// Returns the service that is the user's home page. Read access is granted by *logger*, the name under which a program
+/// logs. A user who may read only one logger lands on the service of that name.
 pub(super) fn home(request: &RequestContext) -> Option<&str> {
     let loggers = request.rights.loggers().filter(|loggers| loggers.len() == 1 && request.site.pool.is_some())?;
     loggers.first().map(String::as_str).filter(|name| !name.is_empty())

@@ -19,7 +19,8 @@ pub(super) enum Subject {
     ErrorMessages,
 }
 
-/// Renders both links, with the initial fields of their forms, or nothing for users who cannot save.
+/// Renders both links, or nothing for users who cannot save. `panel` has the initial fields of the dashboard's form,
+/// and `alert` those of the alert's form.
 pub(super) fn links(request: &RequestContext, panel: &[(&str, &str)], alert: &[(&str, &str)]) -> Markup {
     html! { @if request.rights.can_edit() { p.offers {
         (save::alert_link(request, alert))
@@ -27,14 +28,15 @@ pub(super) fn links(request: &RequestContext, panel: &[(&str, &str)], alert: &[(
     } } }
 }
 
-/// Renders the links for one chart. `source` is where the service's requests come from, if there are any.
+/// Renders the links for one chart. `source` is the data in which the service's requests are counted: spans, an access
+/// log or a timer metric. It is `None` if no requests were found.
 pub(super) fn of_chart(
     service: &Service,
     source: Option<&Source>,
     subject: Subject,
     title: &str,
 ) -> Result<Markup, ViewError> {
-    // A timer's error rate cannot be saved, because no kind of chart divides one metric by another.
+    // An error rate from a timer divides one metric by another. No description can express that, so offer no links.
     if subject == Subject::ErrorRate && matches!(source, Some(Source::Timer(_))) {
         return Ok(html! {});
     }

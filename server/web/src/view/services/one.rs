@@ -30,9 +30,9 @@ fn shared_totals(service: &Service, rows: Rows, by: &str) -> SharedQuery<Groups>
 #[derive(Clone)]
 pub(super) struct Data {
     pub(super) service: Service,
-    /// Messages, grouped by the buckets of the charts.
+    /// Log messages, grouped by the time buckets of the charts.
     pub(super) messages: SharedQuery<Groups>,
-    /// All spans by operation.
+    /// All spans, grouped by span name.
     pub(super) operations: SharedQuery<Groups>,
     /// Counters and timers by name.
     metrics: SharedQuery<Groups>,
@@ -43,7 +43,7 @@ pub(super) struct Data {
 }
 
 impl Data {
-    /// Returns the totals of the service's requests, from the first of these sources that exists:
+    /// Returns the totals of the service's requests, counted in the first of these that exists:
     ///
     /// - the timer metric that the URL names;
     /// - the spans that serve a request, unless they are only a sample and a timer has counted far more requests;
@@ -106,8 +106,8 @@ pub(super) fn page(service: Service) -> Page {
     page.if_any("Alerts", alerts::card(service.clone()));
     page.if_any("Lost on the way", losses::card(data));
     page.end();
-    // Finding incidents reads all services and must not hold up the cards. The part is sent last, and the style sheet
-    // moves it up.
+    // Finding incidents reads the data of all services, which is slow. The page is streamed in order, so send the
+    // incidents last, where they hold up no card. The style sheet moves them up.
     page.begin("moved-up");
     page.when_ready(Health::new(&service.request).incidents(Some(service.name.clone())));
     page.end();
@@ -120,8 +120,8 @@ pub(super) fn page(service: Service) -> Page {
 ///
 /// The page is laid out before any query has run, so it calls this function at both positions, once with each value.
 async fn users_if(data: Data, has_spans: bool) -> Result<Markup, ViewError> {
-    // Discard this check's error and its warning of missing rows. Either would count as content, and make the card
-    // appear at both positions. Other cards report unreadable spans.
+    // A card is shown if it has an error or a warning of missing rows. Discard both for this check, because they would
+    // make the card appear at both positions. Other cards report unreadable spans.
     let (found, _) = crate::partial::collect(data.has_spans()).await;
     if found.unwrap_or(false) != has_spans {
         return Ok(html! {});

@@ -52,7 +52,7 @@ impl Service {
         self.rows(&format!("kind=counter ({})", names.join(" or ")))
     }
 
-    /// Returns a view's URL for each of the two periods.
+    /// Returns the URL of the view at `path`, with the parameters `more`, for each of the two periods.
     pub(super) fn links(&self, path: &str, more: &[(&str, &str)]) -> Periods<String> {
         self.periods.each_ref().map(|range| measure::link(&self.request, range, path, more))
     }
@@ -65,8 +65,10 @@ impl Service {
         self.links("/traces", &[("filter", &self.rows(more)), ("results", "spans"), ("sort", sort)])
     }
 
-    /// Returns the URLs of the service's requests that match the filter `more`, optionally only the failed requests.
-    /// `sort` is the order of spans.
+    /// Returns, for each period, the URL of the rows in which the service's requests are counted.
+    ///
+    /// `source` says which rows these are. Spans and access log lines must match the filter `more`, and with
+    /// `are_failed` must have failed. `sort` is the order of spans.
     pub(super) fn request_links(&self, source: &Source, more: &str, are_failed: bool, sort: &str) -> Periods<String> {
         let only = |failed: &'static str| if are_failed { failed } else { "" };
         match source {

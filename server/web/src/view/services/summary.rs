@@ -36,8 +36,8 @@ impl Requests {
         Requests { source, totals, counters: Vec::new() }
     }
 
-    /// Picks the timer that most likely measures the service's requests. In order of importance, prefers a timer that
-    /// has durations, that does not measure outgoing calls, whose name suggests requests, and that is busiest.
+    /// Picks the timer that most likely measures the service's requests. The criteria, most important first: the timer
+    /// has durations; it does not measure outgoing calls; its name suggests requests; it has the highest count.
     pub(super) fn from_timers(timers: &ByName, counters: &ByName) -> Option<Requests> {
         let rank = |(name, totals): &(&String, &Periods<Totals>)| {
             let has_durations = totals.iter().any(|of| of.p95().is_some());
@@ -62,11 +62,11 @@ impl Requests {
         requests
     }
 
-    /// Returns the requests from a timer, `timed`, if `self` comes from spans that are only a sample. Otherwise returns
-    /// `self`.
+    /// Chooses between `self` and `timed`, the requests as a timer counted them. The timer replaces only spans that
+    /// seem to be a sample of the requests.
     ///
-    /// The timer wins only if its name suggests requests, it tells which requests failed, and it has far more samples
-    /// than there are spans.
+    /// For that, the timer's name must suggest requests, its failures must be known, and it must have far more
+    /// measurements than there are spans.
     pub(super) fn or_more_complete(self, timed: Option<Requests>) -> Requests {
         let is_better = |timed: &Requests| {
             let is_named_so = matches!(&timed.source, Source::Timer(name) if is_of_requests(name));

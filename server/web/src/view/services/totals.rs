@@ -1,7 +1,7 @@
 //! Aggregates messages, spans and metrics into one common shape: a count, errors and duration percentiles.
 //!
-//! A row of metrics covers a *flush window*, the interval over which the listener summed up a series, and keeps
-//! durations in a *sketch*, from which percentiles can be estimated.
+//! A row of metrics sums up one series over an interval, the *flush window*. The row keeps durations in a *sketch*, a
+//! compact histogram from which percentiles can be estimated.
 use super::access_log;
 use super::service::{ERRORS, filter};
 use crate::part::durations::{self, PERCENTILES};
@@ -42,7 +42,8 @@ pub(super) fn of_sketches() -> String {
 /// The totals of a group of rows.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Totals {
-    /// The number of messages, spans, increments or samples, scaled by the sampling rate.
+    /// The number of messages, spans, counter increments or timer samples. If the sender kept only one in ten, for
+    /// example, each counts as ten.
     pub(super) count: f64,
     /// The part of `count` that is errors.
     pub(super) errors: f64,
@@ -138,8 +139,8 @@ enum Subject {
     Name(String),
 }
 
-/// A row of a query for totals. [`Rows`] says which queries have `route`, `kind` and `seconds`, and [`Totals`] explains
-/// the numbers, of which `n` is the count.
+/// A row of a query for totals. [`Rows`] says which queries have `route`, `kind` and `seconds`. The numbers mean the
+/// same as in [`Totals`], where `n` is called `count`.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Group {

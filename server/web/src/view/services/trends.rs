@@ -40,14 +40,14 @@ pub(super) fn bucket(request: &RequestContext, time: &str) -> String {
 struct Buckets {
     messages: BTreeMap<i64, Periods<Totals>>,
     requests: BTreeMap<i64, Periods<Totals>>,
-    /// The source of the requests, if there are any.
+    /// The data in which the requests are counted: spans, an access log or a timer metric. `None` without requests.
     source: Option<Source>,
-    /// True if the source of the requests tells which requests failed.
+    /// True if that data tells which requests failed.
     tells_failures: bool,
 }
 
-/// A line of a chart: the name, a function that selects the totals, and a function that computes a point from a
-/// bucket's totals and length in seconds.
+/// A line of a chart: its name and two functions. The first selects the totals to draw. The second computes a point
+/// from one bucket's totals and the bucket's length in seconds.
 type Line =
     (&'static str, fn(&Buckets) -> Option<&BTreeMap<i64, Periods<Totals>>>, fn(Totals, Option<f64>) -> Option<f64>);
 
@@ -101,11 +101,12 @@ pub(super) fn cards(page: &mut Page, data: &Data) {
             let series: Vec<String> =
                 chart.series[..current].iter().map(|it| rows(&service, &buckets, subject, &it.name)).collect();
             let all = series.first().cloned().unwrap_or_default();
-            // Lines with the same rows, such as percentiles, need no separate links.
+            // Each line links to the rows behind it. One link is enough if all lines have the same rows, as percentiles
+            // do.
             let series = if series.iter().all(|link| *link == all) { Vec::new() } else { series };
             let offers = offer::of_chart(&service, buckets.source.as_ref(), subject, title)?;
             let note = note(&service, buckets.source.as_ref(), subject, &chart).await?;
-            // The time range can cover only part of the first and last bucket. That makes a count too low, but not a
+            // The first and last bucket may lie partly outside the time range. That makes a count too low, but not a
             // rate or a percentile, so mark these buckets only in the chart of error messages.
             let request = &service.request;
             let cut = block::cut_ends(request, request.range.start, &chart.times, bucket_seconds(request));
@@ -190,8 +191,10 @@ async fn by_window(service: &Service, filter: String) -> Result<BTreeMap<i64, Pe
     Ok(groups.by_window(request.calendar(), bucket_seconds(request)))
 }
 
-/// Builds a chart with a series for each line that has data in the time range or the previous period. If the previous
-/// period has data, a second series follows for each line. Also returns the number of series in the first set.
+/// Builds a chart of the `lines` that have data in either period.
+///
+/// The series for the time range come first, and their number is returned too. The series for the previous period
+/// follow, if that period has data.
 fn chart(service: &Service, buckets: &Buckets, lines: &[Line]) -> (Chart, usize) {
     let request = &service.request;
     let range = &service.request.range;

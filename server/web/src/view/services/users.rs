@@ -18,8 +18,8 @@ use std::collections::BTreeMap;
 const DAYS_MIN: i64 = 7;
 /// The most days shown, however long the time range.
 const DAYS_MAX: i64 = 400;
-/// If the days shown are likely to have more messages than this, users are counted only on request, so that the page
-/// stays quick.
+/// If the days shown are likely to have more messages than this, users are counted only after the reader submits the
+/// card's form, so that the page stays quick.
 const UNASKED_MESSAGES_MAX: f64 = 1e6;
 
 /// Renders the card, or nothing if no message names a user. `in_range` is the number of the service's messages in the
@@ -36,7 +36,7 @@ pub(super) async fn card(service: Service, in_range: f64) -> Result<Markup, View
     let end = request.range.end.min(request.now);
     let last_week = shifted(midnight(end - 1), 1 - DAYS_MIN);
     let days = pinned(midnight(request.range.start.max(end - DAYS_MAX * DAY)).min(last_week), end);
-    // Find the field that identifies a user. If the user has not asked for the count, first estimate the number of
+    // Find the field that identifies a user. If the reader has not asked for the count, first estimate the number of
     // messages in `days` from the rate in the time range, and show only the form if there are too many.
     let field = match request.get("user") {
         Some(field) => field,

@@ -1,8 +1,9 @@
 //! Draws a trace as a flame graph.
 //!
-//! Spans with the same path of operations from the root share one box. A box is as wide as the self time (the time not
-//! spent in child spans) of these spans and all their descendants, so concurrent spans add up and never hide each
-//! other. Two parallel `get` calls of 90 ms, under a root span of 100 ms, give:
+//! Spans share a box if they have the same service and name, and their parents share a box. A span's *self time* is the
+//! time not spent in its children. A box's width is the total self time of its spans and all their descendants, so
+//! concurrent spans add up and never hide each other. For example, two parallel `get` calls of 90 ms, under a root span
+//! of 100 ms, give:
 //!
 //! ```text
 //! [ root: 190 ms, self 10 ms             ]
@@ -38,8 +39,11 @@ struct Frame {
     parent: Option<usize>,
     depth: usize,
     spans: u64,
+    /// The self time of the box's spans.
     own: f64,
+    /// The box's width: `own` plus the `total` of each child box.
     total: f64,
+    /// The position of the box's left edge.
     left: f64,
 }
 

@@ -46,8 +46,8 @@ async fn of_range(request: RequestContext) -> Result<Markup, ViewError> {
     let nanos = |micros: i64| u64::try_from(micros).unwrap_or_default().saturating_mul(1_000);
     let traces = traces(&request)?;
     let between = traces.dependencies(nanos(request.range.start), nanos(request.range.end));
-    // Finding outside dependencies reads the spans themselves, which can fail for a long range. The calls between
-    // services come from summaries of traces, and are then still drawn.
+    // Finding outside dependencies (databases, queues and hosts) reads every span, which can fail for a long range. The
+    // calls between services come from precomputed summaries of traces, so draw them even after such a failure.
     let (between, dependencies) = join!(between, peers::dependencies(&request, &request.range, None));
     let (mut edges, partial) = between?;
     edges.retain(|edge| edge.parent != edge.child);
@@ -123,9 +123,10 @@ pub(super) fn draw(request: &RequestContext, edges: &[Dependency], outside: &BTr
 
 type Point = (f64, f64);
 
-/// Routes an edge between two boxes, given by their top left corners, as cubic Bézier curves that straight lines join.
-/// Unless the callee is in the next column, the edge follows the lane below the caller's row, so that no box hides the
-/// edge.
+/// Routes an edge between two boxes, which are given by their top left corners.
+///
+/// Returns cubic Bézier curves, to be joined by straight lines. Unless the callee is in the next column, the edge runs
+/// in the gap below the caller's row (`lane`), so that no box hides the edge.
 fn route(from: Point, to: Point) -> Vec<[Point; 4]> {
     let start = (from.0 + BOX.0, from.1 + BOX.1 / 2.0);
     let end = (to.0, to.1 + BOX.1 / 2.0);

@@ -1,5 +1,5 @@
-//! Reads the matches of a trace search: one page of traces, and a chart of all matches. The chart is needed because one
-//! page can cover only seconds of the time range.
+//! Reads the matches of a trace search: one page of traces, and a chart of all matches. The chart is needed because the
+//! traces on one page may all lie within a few seconds of the time range.
 //!
 //! A search normally has conditions on spans, and the chart counts the matching spans. If the search limits the
 //! duration of the whole trace, the chart counts traces instead.
@@ -23,7 +23,7 @@ use std::sync::Arc;
 pub(super) struct Matches {
     request: RequestContext,
     pub(super) search: Search,
-    /// The query for the counts, which runs once, when a part first needs the result.
+    /// The query for the counts, which runs once, when the chart or the list of traces first needs the result.
     counts: SharedQuery<Arc<OverTime>>,
 }
 
@@ -57,7 +57,8 @@ impl Matches {
         format!("Matching {}", self.noun())
     }
 
-    /// Returns the URL of the first page of results for what the chart counts.
+    /// Returns the URL that lists the spans or traces that the chart counts, from the first page. `changes` overrides
+    /// parameters of the URL.
     fn link(&self, changes: &[(&str, &str)]) -> String {
         let results = if self.search.has_trace_duration() { "" } else { "spans" };
         self.request.here_with(&[&[("results", results), ("offset", "")], changes].concat())

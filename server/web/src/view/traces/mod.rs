@@ -44,8 +44,8 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
-/// Returns a reader of traces with the user's permissions. If some rows cannot be read, a page shows a warning, whereas
-/// a download fails.
+/// Returns a reader of traces with the user's permissions. If some rows cannot be read, the reader adds a warning to
+/// the page. A download has no place for a warning, so there the reader fails.
 pub(super) fn traces(request: &RequestContext) -> Result<Traces, ViewError> {
     let traces = Traces::complete(Arc::new(Arc::clone(request.pool()?)), request.rights.clone());
     Ok(if partial::can_be_shown() { traces.reporting(|reason| partial::note(Some(reason))) } else { traces })
@@ -64,8 +64,10 @@ fn duration_terms(request: &RequestContext) -> impl Iterator<Item = String> {
     })
 }
 
-/// Returns the URL's search as two filters. The first says where to search: the service and operation, or the parameter
-/// `base` if the URL has one. The second has the other conditions on spans.
+/// Returns the URL's search as two filters, so that the Compare tab can contrast the matches with similar spans.
+///
+/// The first filter selects the service and operation (span name), unless the URL gives this filter in the parameter
+/// `base`. The second has the other conditions on spans.
 fn searched(request: &RequestContext) -> [String; 2] {
     let service =
         request.get("service").map(|name| term("service", "=", if name == shown_service("") { "" } else { name }));

@@ -63,7 +63,7 @@ async fn load(request: &RequestContext, id: TraceId) -> Result<Option<(Outline, 
     let Some(mut outline) = traces(request)?.outline(id).await? else { return Ok(None) };
     let is_moved = request.get("skew") == Some("on");
     // Adjustments repair a trace for display: they separate spans that share an ID, drop duplicates, and find clock
-    // skew. The skew is only reported, unless the user asks for a correction.
+    // skew. `delta_max` is how far a span may be moved to correct the skew. With zero, the skew is only reported.
     let delta_max = if is_moved { SKEW_MAX } else { std::time::Duration::ZERO };
     let adjustments =
         Adjustments { shared_ids: true, duplicates: true, clock_skew: Some(delta_max), ..Adjustments::NONE };

@@ -29,7 +29,8 @@ const LIMIT_MAX: usize = 1_000;
 /// The most services that are named in a trace's row.
 const SERVICES_MAX: usize = 6;
 
-/// The ID of the query bar's form. Controls that need a query are streamed later, and join the form through this ID.
+/// The ID of the query bar's form. Controls that wait for data, such as the menu of services, are streamed later and
+/// lie outside the form's element. They join the form through this ID.
 const FORM: &str = "query";
 
 /// The sort orders that the menu offers, each with a label.
@@ -103,7 +104,8 @@ pub(super) async fn show(request: RequestContext) -> Page {
     });
     page.later("Search", form(request.clone()));
     let matches = wanted(&request).map(|search| Matches::new(&request, search));
-    // The results are sent first so that they do not wait for the chart, which the style sheet moves above them.
+    // The page is streamed in order, so send the results first, where they do not wait for the chart. The style sheet
+    // moves the chart above them.
     page.begin("found-traces");
     page.later("Results", results(request.clone(), matches.clone()));
     // If nothing is found, add hints on why. The hints come from counts of spans, so a search that limits the duration

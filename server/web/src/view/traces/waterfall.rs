@@ -33,7 +33,7 @@ const WIDTH: f64 = 1_000.0;
 
 /// The layout of a trace, and which rows and times the URL selects.
 pub(super) struct View {
-    /// A node for every span in display order, including hidden ones.
+    /// The tree of spans, flattened in display order. Includes the spans below a collapsed one.
     pub(super) nodes: Vec<Node>,
     /// Indices into `nodes` of the rows that have no collapsed ancestor.
     pub(super) rows: Vec<usize>,
@@ -214,7 +214,8 @@ fn row(request: &RequestContext, outline: &Outline, view: &View, logs: &Logs, ro
     }
 }
 
-/// Renders the time labels above the bars. Each label links to a zoom into the quarter that follows.
+/// Renders the time labels above the bars. They divide the visible time into quarters, and each is a link that zooms
+/// into the quarter that it starts.
 fn ruler(request: &RequestContext, view: &View) -> Markup {
     let (from, to) = view.zoom;
     let at = |part: u64| from + (u128::from(to - from) * u128::from(part) / QUARTERS).min(u128::from(u64::MAX)) as u64;

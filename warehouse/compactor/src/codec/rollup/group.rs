@@ -111,8 +111,9 @@ impl Group {
         for at in entries.clone() {
             let key = keys.value(at);
             let value = get(values, at, |at| values.value(at));
-            // A row from OpenTelemetry keeps further data about its point in `percentiles`. Skip these entries, which
-            // cannot be combined. Also skip a repeated key, because SQL finds only the first of equal keys.
+            // In a row from OpenTelemetry, the keys that start with `sent::PREFIX` are not percentiles, but details of
+            // the data point as it was sent. Skip them, since they cannot be combined. Also skip a key that the row
+            // repeats: a query of the original rows would see only the first, and the rollup must give the same result.
             if key.starts_with(sent::PREFIX) || (entries.start..at).any(|earlier| keys.value(earlier) == key) {
                 continue;
             }

@@ -6,9 +6,9 @@
 //! by minute    10:00:20 count 12, rows 2               10:01:20 count 3, rows 2
 //! ```
 //!
-//! The input must be sorted by name and time. A *group* combines the rows of one series in one interval. Only the
-//! groups of one name and one interval are open at a time, and memory stays bounded. A rollup that would be too large,
-//! or would save too few rows, is not stored.
+//! The input must be sorted by name and time. A *group* combines the rows of one series in one interval. Thanks to the
+//! order, only the groups of one name and one interval are *open*, or held in memory, at a time. A rollup that would be
+//! too large, or would save too few rows, is not stored.
 mod group;
 #[cfg(test)]
 mod tests;
@@ -28,7 +28,7 @@ use std::collections::BTreeMap;
 /// interval, which is still correct.
 const GROUPS_BYTES_MAX: usize = 32 << 20;
 const BATCH_ROWS: usize = 2 * 1024;
-/// A rollup is stored only if it has at most the input's rows divided by this number.
+/// A rollup is stored only if the input has at least this many times as many rows.
 const ROWS_FRACTION: usize = 2;
 /// A rollup is abandoned beyond this size, because it must fit in memory beside the merged object.
 const ROLLUP_BYTES_MAX: usize = 32 << 20;
@@ -53,7 +53,7 @@ struct Interval {
     /// The number of minutes or hours since 1970.
     number: i64,
     /// True for the rows at exactly the start of an hour, which an hourly rollup keeps apart from the rest of the hour.
-    /// Such a row sums up the last seconds of the hour before.
+    /// A row's timestamp is the end of the time that it sums up, so such a row describes the hour before.
     is_on_the_hour: bool,
 }
 

@@ -10,8 +10,10 @@ use metlog_reports::chart::{Keys, scraped_among};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 
-/// The labels that can name a series' host: an exporter's address, the scraping listener, or the host in OTLP's
-/// resource.
+/// The labels that can name a series' host.
+///
+/// `instance` is the address that was scraped. `scraped_by` names the *listener*, the metlog process that did the
+/// scraping, which is usually named after its host. `host_name` is sent by OpenTelemetry (OTLP) clients.
 const HOST_LABELS: [&str; 3] = ["instance", "scraped_by", "host_name"];
 /// The most hosts whose charts are shown.
 const HOSTS_MAX: usize = 20;
@@ -53,8 +55,7 @@ pub(super) async fn all(service: &Service) -> Result<Vec<Found>, ViewError> {
 fn host_search(label: &str, hosts: &[String]) -> String {
     let mut search = String::new();
     for host in hosts {
-        // The label `scraped_by` has a listener's name, in which the host `web.example` becomes `web_example`. So
-        // accept any separator.
+        // Accept any separator, because in `scraped_by` a host such as `web.example` is written `web_example`.
         let name = host.replace(|c: char| !c.is_ascii_alphanumeric(), "[-._]");
         let one = term(&format!("tags.{label}"), "~", &format!("^{name}(:[0-9]+)?$"));
         if search.len() + one.len() <= HOST_SEARCH_BYTES_MAX {
@@ -80,7 +81,8 @@ async fn hosts(service: &Service) -> Result<Vec<String>, ViewError> {
     Ok(service.request.query(&sql).await?.texts())
 }
 
-/// Returns the standards that have series matching `search`. Each chart has a line for each value of the label `by`.
+/// Returns those of `standards` that have series matching `search`. Their charts get a line for each value of the label
+/// `by`.
 async fn among(
     service: &Service,
     standards: &[&'static Standard],
@@ -89,7 +91,7 @@ async fn among(
 ) -> Result<Vec<Found>, ViewError> {
     let request = &service.request;
     let names = Vec::from_iter(standards.iter().flat_map(|standard| standard.metrics()).map(|(name, _)| name));
-    // Search the whole range, because a service that has stopped has samples only earlier in the range.
+    // Search the whole time range, not only its end, so that a service that has stopped is found too.
     let samples: Vec<Sample> = request.run(&scraped_among(&names, search)?.over(&request.range)).await?.parse()?;
     let sent = BTreeSet::from_iter(samples.iter().filter_map(|sample| promql_label(&sample.series, "__name__")));
     let found = |standard: &'static Standard| Some(Found { standard, keys: standard.describe(&sent, search, by)? });

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 pub(super) struct Standard {
     pub(super) title: &'static str,
     pub(super) unit: &'static str,
-    /// The statistic that combines an instance's series.
+    /// The statistic that combines the series of one instance (a process or host) into one line.
     statistic: &'static str,
     /// The alternative names of the metric, preferred first. A name can be followed by a space and a search that
     /// selects series, as in `node_cpu_seconds_total tags.mode!=idle`.
@@ -94,7 +94,7 @@ pub(super) static STANDARDS: [Standard; 17] = [
         ],
     )
     .of_host(2.0),
-    // Use a smaller factor, because twice the usual amount can be more than the host has.
+    // The alert's factor is 1.25 instead of 2, because twice the usual memory can be more than the host has.
     standard(
         "Host memory in use",
         "bytes",
@@ -116,8 +116,8 @@ impl Standard {
         self.metrics.iter().map(|&metric| metric.split_once(' ').unwrap_or((metric, "")))
     }
 
-    /// Describes the chart of the series that match `search`, grouped by the label `by`. Returns `None` if none of the
-    /// metric's names is in `sent`.
+    /// Returns the keys that describe a chart of the series that match `search`, grouped by the label `by`. `sent` has
+    /// the names of the metrics that were received. Returns `None` if none of this metric's names is among them.
     pub(super) fn describe(&self, sent: &BTreeSet<String>, search: &str, by: &str) -> Option<Keys> {
         let (name, more) = self.metrics().find(|(name, _)| sent.contains(*name))?;
         let kind = if self.statistic == RATE { "counter" } else { "gauge" };
