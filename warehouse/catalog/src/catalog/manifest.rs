@@ -215,7 +215,7 @@ pub struct HourState {
     /// True while the hour's objects are being deleted for their age. Objects that vanish meanwhile are not losses.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_expired: bool,
-    /// When the hour was taken out of the Iceberg export (the list of files that other query engines read), in µs. That
+    /// The time in µs at which the hour left the Iceberg export, the list of files that other query engines read. That
     /// happens when the hour has expired or the warehouse is too large. The objects are deleted some time later.
     #[serde(default, skip_serializing_if = "is_default")]
     pub released_at: Option<i64>,

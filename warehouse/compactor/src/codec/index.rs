@@ -62,7 +62,8 @@ fn writer(schema: SchemaRef) -> Result<ArrowWriter<Vec<u8>>> {
     Ok(ArrowWriter::try_new(Vec::new(), schema, Some(properties.build()))?)
 }
 
-/// Encodes an object for a rebuilt index, from sorted pairs of a trace ID and an hour. Every entry gets the segment 0.
+/// Encodes an object for a rebuilt index, from sorted pairs of a trace ID and an hour. A lookup through such an entry
+/// reads all objects of the hour, so the segment does not matter, and is 0.
 pub(crate) fn build_index(entries: &[(String, i64)]) -> Result<Bytes> {
     let mut writer = writer(schema().clone())?;
     for page in entries.chunks(PAGE_ROWS) {
