@@ -32,9 +32,10 @@ async fn bind(config: &Config, _: &Store) -> Result<Ports, Failure> {
 
 async fn serve(mut ports: Ports, started: Started<'_>) -> Result<Serving, Failure> {
     let Started { config, listener, warehouse, fleet, reloader } = started;
+    // This channel would announce the passes of a compactor in this process. There is none, so it is closed.
     let (_, no_passes) = mpsc::channel(1);
-    // A host with `[sink.forward]` cannot see the warehouse, so only the gateways that it sends to can warn that no
-    // compactor is running.
+    // `Merging` warns if no compactor is merging the warehouse's files. A host with `[sink.forward]` sends its data to
+    // gateways and cannot see the warehouse, so it leaves that warning to the gateways.
     let merging = match config.sinks.forward {
         Some(_) => Merging::unknown(),
         None => Merging::follow(warehouse, config.warehouse.interval, no_passes, true),

@@ -9,8 +9,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The time limit for connecting. Other than in `get_with_timeout`, a response has no time limit, because the server
-/// enforces its own.
+/// The time limit for connecting. Only `get_with_timeout` also limits the wait for a response. Other requests rely on
+/// the server's own time limits.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The time limit of a whole request in `get_with_timeout`.
@@ -136,7 +136,8 @@ impl ApiClient {
         let status = response.status();
         let body = response.text().await.unwrap_or_default();
         let error = serde_json::from_str::<serde_json::Value>(&body).unwrap_or_default()["error"].take();
-        // In the Prometheus API, `error` is the message itself rather than an object.
+        // Most routes return `error` as an object with a `message`. In the Prometheus-compatible routes, `error` is the
+        // message itself.
         let Some(message) = error["message"].as_str().or(error.as_str()) else {
             return Failure::failed(format!("{}: {status}: {}", self.address(), body.trim()));
         };

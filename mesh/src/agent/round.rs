@@ -21,6 +21,7 @@ const FIRST_POLL: Duration = Duration::from_millis(50);
 /// What all rounds of an agent use.
 pub struct Shared {
     pub config: Config,
+    /// Delivers the rows of results to metlog's tables.
     pub client: Client,
     pub prober: Arc<Prober>,
     /// The number of probes that have finished since the agent last reported its CPU and memory usage.
@@ -30,12 +31,16 @@ pub struct Shared {
 /// A round in progress.
 struct Probes<'a> {
     shared: &'a Shared,
+    /// Where and how to probe: the peer's address, the number and size of the probes, and their timeout.
     order: Order,
+    /// The values that all of this round's rows of results share.
     results: result::Round<'a>,
 }
 
-/// Probes `node`, and reports the results. `began` is when the agent started this round and any others that were due.
-/// These rounds first poll their sockets at the same time, which costs only one wake-up.
+/// Probes `node`, and reports the results.
+///
+/// `began` is when the agent started this round, along with any others that were due. All these rounds count
+/// [`FIRST_POLL`] from that same time, so that one wake-up serves them all.
 pub async fn run(shared: Arc<Shared>, node: Node, round: Round, limits: ProbeLimits, began: Instant) {
     let Config { own, probing, .. } = &shared.config;
     let order = Order {
@@ -70,11 +75,14 @@ pub async fn run(shared: Arc<Shared>, node: Node, round: Round, limits: ProbeLim
 }
 
 impl Probes<'_> {
+    /// Runs the UDP probes, which are sent in one burst (a *train*), and the TCP probe. Both start at once, but their
+    /// sockets are not read before `first_poll`.
     async fn udp_and_tcp(&self, kinds: &[ProbeKind], first_poll: Instant) {
         let train = kinds.contains(&ProbeKind::Udp).then(|| self.shared.prober.send(self.order));
         let connection = kinds.contains(&ProbeKind::Tcp).then(|| Connecting::start(self.order.to, self.order.late));
         tokio::time::sleep_until(first_poll.into()).await;
-        // If all UDP probes are answered already, the target's agent is running, and the TCP probe need not check.
+        // A TCP probe normally sends a few bytes to check that the target's agent is running, and not only its kernel.
+        // If all UDP probes are answered already, that is known, and the check can be skipped.
         let is_responsive = train.as_ref().is_some_and(InFlight::is_complete);
         let udp = async {
             let Some(train) = train else { return };

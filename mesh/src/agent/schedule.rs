@@ -26,7 +26,7 @@ pub struct Round {
     pub interval_start: i64,
     /// The number of rounds to this peer that were due before this one, since the peer was added to the schedule.
     pub sequence: u64,
-    /// How long after its due time the round was taken.
+    /// How long after its due time [`Schedule::take`] returned the round.
     pub late: Duration,
 }
 
@@ -41,6 +41,9 @@ struct Peer {
 }
 
 /// The peers of an agent, with a heap of the times at which their next rounds are due.
+///
+/// The methods take `now` from two clocks. The wall clock places the intervals, and the monotonic clock times the
+/// waits.
 #[derive(Debug)]
 pub struct Schedule {
     own: String,
@@ -68,6 +71,8 @@ impl Schedule {
         Schedule { is_batched, ..self }
     }
 
+    /// Returns the target's phase. A batched schedule rounds the phase down to the start of a slot, and then shifts it
+    /// by an offset that is the same for all of this agent's peers.
     fn phase(&self, target: &str, peers: usize) -> Duration {
         let exact = phase(&self.own, target, self.interval);
         if !self.is_batched {
@@ -133,6 +138,7 @@ impl Schedule {
         let wall = wall.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
         let interval = self.interval.as_nanos().max(1);
         let phase = peer.phase.as_nanos();
+        // The number of the first interval in which the peer's phase has not passed yet.
         let mut nth = wall.saturating_sub(phase).div_ceil(interval);
         if nth == u128::from(peer.last) {
             nth += 1;

@@ -2,8 +2,8 @@
 //! probes have arrived.
 //!
 //! A reply can carry only an estimate of the probe's *stay*, the time from its arrival until the reply leaves, since
-//! the kernel's send timestamp exists only afterwards. So the responder remembers recent trains, and the report has the
-//! exact times.
+//! the kernel's send timestamp exists only after the reply has left. So the responder remembers the timestamps of
+//! recent trains, and puts the exact stays in the report. The prober subtracts the stays from its round-trip times.
 use crate::probe::packet::{self, Head, Heard, PacketKind};
 use crate::probe::socket::{Event, Stamped, wall_nanos};
 use std::collections::{HashMap, VecDeque};
@@ -23,6 +23,7 @@ type Key = (IpAddr, u64, u64);
 /// What has been received of a train so far.
 #[derive(Debug)]
 struct Seen {
+    /// A bit for each probe that has arrived.
     received: u64,
     /// For each probe, when it arrived and when its reply left, in ns since 1970 UTC. An unknown time is 0.
     times: Vec<(u64, u64)>,
@@ -32,14 +33,18 @@ struct Seen {
 #[derive(Debug, Default)]
 pub struct Trains {
     seen: HashMap<Key, Seen>,
+    /// The keys of `seen`, oldest first.
     order: VecDeque<Key>,
-    /// The total number of probes that the trains in `seen` have announced.
+    /// The total length of the trains in `seen`, including probes that have not arrived. Each probe's header gives the
+    /// length of its train.
     probes: usize,
     /// The kernel's number for the first datagram in `unstamped`. The kernel numbers sent datagrams from 0, and labels
     /// each send timestamp with that number.
     first: u32,
-    /// The sent datagrams that await their timestamps: a reply's train and probe number, or else `None`.
+    /// The sent datagrams that await their timestamps: a reply's train and probe number. An entry is `None` for a
+    /// report, and for a reply whose timestamp has come.
     unstamped: VecDeque<Option<(Key, u8)>>,
+    /// The response that was written last, for the caller to send.
     bytes: Vec<u8>,
 }
 
@@ -113,6 +118,7 @@ impl Trains {
         }
     }
 
+    /// Records when a reply left, given the kernel's number for the datagram and its send timestamp.
     fn sent(&mut self, number: u32, stamp: u64) {
         let at = number.wrapping_sub(self.first) as usize;
         let Some(reply) = self.unstamped.get_mut(at) else { return };
@@ -143,7 +149,8 @@ pub async fn respond(socket: &Stamped) -> std::io::Result<()> {
     let mut trains = Trains::default();
     let watched = socket.watch()?;
     loop {
-        // Send each response immediately: the next datagram waits in the kernel, already timestamped.
+        // Send each response before reading the next datagram. The wait does not distort that datagram's measurement,
+        // because the kernel has already timestamped its arrival.
         let heard = watched.events(|event| {
             if is_query(&event) {
                 // The report needs the timestamps of the replies that have just left.

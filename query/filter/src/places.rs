@@ -19,9 +19,11 @@ use metlog_model::table::Table;
 
 /// The names that mean the same in every table, besides `service`, which every table has as a column.
 pub const STANDARD: [&str; 3] = ["host", "version", "environment"];
-/// The maximum number of known fields that the end of a name, such as `route`, is expanded to.
+/// A name such as `route` also stands for the known fields that end in it, such as `http.route`, but for at most this
+/// many.
 pub(crate) const LONGER_NAMES_MAX: usize = 5;
-/// The prefixes of OpenTelemetry's resource attributes. A message stores these attributes as `fields.resource.…`.
+/// How the names of OpenTelemetry's *resource attributes*, which describe the sender, begin. A message stores these
+/// attributes as `fields.resource.…`.
 const OF_RESOURCE: [&str; 9] =
     ["service.", "deployment.", "host.", "k8s.", "container.", "cloud.", "process.", "os.", "telemetry."];
 
@@ -70,10 +72,11 @@ fn standard(name: &str) -> &'static [&'static str] {
     }
 }
 
-/// Returns the places of a name that is no column and has no prefix. A field with that very name comes first.
+/// Returns the places of a name such as `user`, which is not a column and has no prefix. The field with exactly that
+/// name comes first.
 pub fn of(table: Table, name: &str, known: &[String]) -> Vec<String> {
-    // For spans, the first two maps are the span's and the resource's attributes. The instrumentation library's
-    // attributes are left out.
+    // Look in the table's first two map columns. Spans have a third, with the attributes of the instrumentation
+    // library, which is left out.
     let mut places: Vec<String> = column::maps(table).into_iter().take(2).map(|map| format!("{map}.{name}")).collect();
     let of_resource = format!("fields.resource.{name}");
     let is_of_resource = OF_RESOURCE.iter().any(|start| name.starts_with(start)) || known.contains(&of_resource);
@@ -91,11 +94,12 @@ pub fn of(table: Table, name: &str, known: &[String]) -> Vec<String> {
         places.extend(usual.into_iter().filter(is_there));
         return places;
     }
-    // Otherwise add the known fields that end in the name, such as `http.route` for `route`, or that spell it as a
-    // Prometheus label. If there are none either, add all standard places.
+    // Otherwise add the known fields that end in the name, such as `http.route` for `route`, or that spell it with `_`
+    // for each dot, as Prometheus does. If there are no such fields, add all standard places.
     let ending = format!(".{name}");
     let as_label = format!("tags.{}", name.replace('.', "_"));
-    // `telemetry.sdk.version` is on most rows of OpenTelemetry, and is not what anybody means by `version`.
+    // Do not expand `version` to the version of the SDK, runtime or OS. `telemetry.sdk.version` is on most rows from
+    // OpenTelemetry, but people mean the version of their service.
     let is_of_platform = |field: &str| ["telemetry.", "scope.", "runtime.", "os."].iter().any(|it| field.contains(it));
     let longer = known.iter().filter(|field| field.ends_with(&ending) || **field == as_label);
     let longer = Vec::from_iter(longer.filter(|field| name != "version" || !is_of_platform(field)).cloned());
@@ -115,8 +119,11 @@ pub fn key_of(table: Table, name: &str) -> Option<String> {
     resolved(table, name)?.key
 }
 
-/// Returns a name for the same value that needs no `known` fields to be resolved, and so can be saved: `http.route`
-/// for `route`, `severity` for `level`, and mostly the name itself. Returns `None` if the rows have no such value.
+/// Returns a form of `name` that can be saved, because it resolves without a list of `known` fields.
+///
+/// That is usually the name itself. But `route` finds the field `http.route` only if that field is known, and so
+/// becomes `http.route`. Another system's name becomes metlog's: `level` gives `severity`. Returns `None` if the rows
+/// have no such value.
 pub fn full_name(table: Table, name: &str, known: &[String]) -> Option<String> {
     let is_there = |place: &String| exists(table, place, known);
     let is_full = column::names(table).iter().chain(known).any(|other| other == name);
@@ -128,7 +135,7 @@ pub fn full_name(table: Table, name: &str, known: &[String]) -> Option<String> {
     longer.or(ours.map(str::to_owned).filter(is_there))
 }
 
-/// Returns the name that was probably meant by one that the rows lack.
+/// Given a name that the rows lack, returns the name that the user probably meant.
 pub fn suggestion(table: Table, name: &str, known: &[String]) -> Option<String> {
     let key = key_of(table, name);
     let short = key.as_deref().unwrap_or(name);

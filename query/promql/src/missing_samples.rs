@@ -1,6 +1,6 @@
-//! Works out how missing samples could change an expression's result, so that alerts know whether to trust a partial
-//! result. The answer is a [`Bound`]: for example, a *lower* bound is a result that the missing samples could only
-//! raise.
+//! Works out how missing samples could change an expression's result, so that alerts know whether to trust a result for
+//! which some samples could not be read. The answer is a [`Bound`]: for example, a *lower* bound is a result that the
+//! missing samples could only raise.
 //!
 //! | expression | bound | when the missing samples arrive |
 //! |---|---|---|
@@ -9,8 +9,12 @@
 //! | `sum(up) > 3` | lower | the condition still holds |
 //! | `sum(up) < 3` | doubtful | the condition may no longer hold |
 //!
-//! The latest value of a series that was read is trusted, as it is between two scrapes. Values are assumed not to be
-//! negative. Missing samples therefore affect only operations that count samples, combine series or test for absence.
+//! *Doubtful* means that a row of the result could vanish. The other bounds are *upper*, for a result that could only
+//! fall, and *unknown*, for one that could move either way.
+//!
+//! Two things are assumed. First, a series' latest readable value counts as its current value, just as PromQL uses a
+//! value until the next scrape. Second, no value is negative, so another series can only raise a sum. Missing samples
+//! therefore affect only operations that count samples, combine series or test for absence.
 //!
 //! Bounds are combined with three methods. `and` gives the bound of a value that rises with both inputs, such as their
 //! sum. `reversed` swaps lower and upper, as for a divisor. `either_way` forgets the direction, for a function that may
@@ -31,8 +35,9 @@ pub(crate) fn bound(expression: &Expression) -> Bound {
 fn scalar_bound(scalar: &Scalar) -> Bound {
     match scalar {
         Scalar::Number(_) => Bound::Exact,
-        // `time()` keeps rising while samples are missing, so an age such as `time() - last_success` seems too high.
-        // Marking `time()` as an upper bound makes such an age an upper bound too.
+        // `time()` itself is exact. But an age such as `time() - last_success` is too high if newer samples of
+        // `last_success` are missing. Selectors count as exact, so it is `time()` that must mark the age as an upper
+        // bound.
         Scalar::Time => Bound::Upper,
         Scalar::Only(_) => Bound::Unknown,
         Scalar::Binary(_, left, right) => scalar_bound(left).and(scalar_bound(right)).either_way(),
@@ -58,6 +63,7 @@ fn vector_bound(vector: &Vector) -> Bound {
     match vector {
         Vector::Select(..) | Vector::Constant(Scalar::Time) => Bound::Exact,
         Vector::Constant(scalar) => scalar_bound(scalar),
+        // The missing samples could remove rows from these results, and not only change their values.
         Vector::Absent(..) | Vector::Aggregate(Aggregation::CountValues(_), ..) => Bound::Doubtful,
         Vector::Relabel(inner, ..) | Vector::Sort(inner, _) => vector_bound(inner),
         Vector::Timestamp(inner) => vector_bound(inner).and(Bound::Lower),
@@ -83,6 +89,7 @@ fn vector_bound(vector: &Vector) -> Bound {
     }
 }
 
+/// Returns the bound of a range function such as `rate`, given the bound of the samples that the function reads.
 fn over_time(function: &str, samples: Bound) -> Bound {
     match function {
         "rate" | "irate" | "increase" | "rate_within" | "increase_within" | "changes" | "resets" => {
@@ -95,6 +102,7 @@ fn over_time(function: &str, samples: Bound) -> Bound {
     }
 }
 
+/// Returns the bound of an aggregation, given the bound of its input. Whole series may be missing from the input.
 fn across_series(aggregation: &Aggregation, series: Bound) -> Bound {
     match aggregation {
         _ if series == Bound::Doubtful => series,
@@ -121,8 +129,8 @@ fn set_bound(operator: SetOperator, left: &Vector, right: &Vector) -> Bound {
     }
 }
 
-/// Returns the bound of a binary operation's result. `kept` is the bound of the values that a filtering comparison
-/// passes on.
+/// Returns the bound of a binary operation's result. A comparison without `bool` is a filter, which passes on the
+/// values of one operand unchanged. `kept` is the bound of that operand.
 fn operation_bound(operation: Operation, [left, right]: [Bound; 2], kept: Bound) -> Bound {
     let result = match operation.operator {
         Operator::Add | Operator::Multiply => left.and(right),
@@ -130,6 +138,8 @@ fn operation_bound(operation: Operation, [left, right]: [Bound; 2], kept: Bound)
         Operator::Less | Operator::AtMost => left.reversed().and(right),
         _ => left.and(right).either_way(),
     };
+    // For a comparison, `result` is the bound of its truth as 1 or 0. If that cannot fall, a comparison that is true
+    // now stays true, so the rows that passed the filter will remain.
     match operation.is_filter() {
         true if result.cannot_fall() => kept,
         true => Bound::Doubtful,

@@ -1,5 +1,6 @@
-//! The server's part in distributed queries: borrows and lends workers, and forwards calls between workers without
-//! decoding the calls.
+//! The server's part in distributed queries: borrows and lends *workers* (the processes that execute SQL), and forwards
+//! calls between workers without decoding the calls. A server reaches each of its own workers through a socket, the
+//! [`Link`].
 //!
 //! In a *loan*, other servers each lend one worker to the borrower, the server that coordinates a query. A loan lasts
 //! for one run of the query, and has the same ID on all servers.
@@ -38,12 +39,13 @@ struct State {
     pool: OnceLock<Weak<Pool>>,
     /// The loans that a worker of this server takes part in, as the borrower or as a lent worker.
     loans: Mutex<HashMap<String, Loan>>,
+    /// The counts of queries, objects and bytes that the status shows.
     work: Mutex<ServerWork>,
 }
 
 struct Loan {
-    /// The link to this server's worker, or `None` until a lent worker has joined. Dropping the sender tells the
-    /// receivers that the loan has ended.
+    /// The link to this server's worker, or `None` until a lent worker has joined. Dropping this `Sender` tells the
+    /// tasks that watch it that the loan has ended.
     worker: watch::Sender<Option<Arc<Link>>>,
     /// The other servers' workers, if this server is the borrower.
     borrowed: Vec<Borrowed>,
@@ -55,7 +57,7 @@ impl Loan {
     }
 }
 
-/// A guard that ends the loan of this server's worker when dropped.
+/// A guard for a loan in which this server has lent a worker. Dropping it ends the loan.
 struct Lent {
     state: Arc<State>,
     loan: String,
@@ -148,6 +150,7 @@ async fn supervise(mut working: BoxFuture<'static, ()>, worker: watch::Receiver<
     }
 }
 
+/// Waits until the loan has ended, which drops the channel's sender.
 async fn end_of(mut worker: watch::Receiver<Option<Arc<Link>>>) {
     while worker.changed().await.is_ok() {}
 }
@@ -217,7 +220,8 @@ fn ended() -> io::Error {
     io::Error::other("its worker has ended")
 }
 
-/// Returns a fingerprint of the executable and of the configured rules that assign rows to services.
+/// Returns a fingerprint of the executable, and of the configured rules that decide which service a row belongs to.
+/// Those rules affect the results of queries.
 ///
 /// Servers with equal fingerprints compute the same rows from the same plan. Version numbers do not tell builds apart,
 /// so the whole executable is read.

@@ -1,5 +1,8 @@
-//! A listener's *profile*, which announces where its metrics go, and the search for listeners that overwrite each
-//! other's points in *carbon*, Graphite's receiving daemon.
+//! A listener's *profile*, which says where its metrics go, and the search for listeners that overwrite each other's
+//! points in Graphite, an external metrics database.
+//!
+//! A *listener* is a process that receives metrics. Its Graphite *sink* sends them on to *carbon*, Graphite's receiving
+//! daemon. Each listener *announces* its profile in an object in the warehouse, where the others read it.
 use crate::carbon::CarbonTarget;
 use futures::future::BoxFuture;
 use metlog_model::fleet::{ListenerRow, State};
@@ -81,11 +84,11 @@ impl Profile {
 pub struct KnownListener {
     /// The listener's row in the fleet's status.
     pub row: ListenerRow,
-    /// `None` if the listener, or its gateway, runs a release that announces no profile.
+    /// `None` if the announcement was written by a release that announces no profile.
     pub profile: Option<Profile>,
 }
 
-/// Which listeners have the same paths in carbon.
+/// Which listeners overwrite each other's points, because they use the same paths (series names) in one carbon.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -114,9 +117,10 @@ impl<'a> RunningSink<'a> {
 
     /// Whether the two sinks overwrite each other's points.
     ///
-    /// Each must have been heard from since the other started. A listener that cannot be called from here is known only
-    /// by its announcement, so it still looks alive for a while after it is killed. Without this check, it would seem
-    /// to conflict with the listener that replaced it.
+    /// Both must have been running at the same time, so each must have been heard from since the other started. A
+    /// listener that cannot be called from here is known only by the state that it last wrote to the warehouse, so it
+    /// still looks alive for a while after it is killed. Without this check, it would seem to conflict with the
+    /// listener that replaced it.
     fn overwrites(&self, other: &RunningSink<'_>) -> bool {
         self.name != other.name
             && self.started_at <= other.last_contact
@@ -171,7 +175,7 @@ pub(crate) fn predict_overwriting(name: &str, profile: &Profile, listeners: &[Kn
     for listener in listeners {
         let Some(announced) = &listener.profile else { continue };
         let stored_name = &listener.row.name;
-        // A stored name may be the configured one followed by an ID.
+        // A listener can be announced under its configured name followed by an ID, as in `web.3f9c`.
         let has_name = stored_name == name || stored_name.rsplit_once('.').is_some_and(|(start, _)| start == name);
         let is_own = announced.hostname == profile.hostname && (has_name || announced.data == profile.data);
         if is_own && matches!(listener.row.state, State::Up | State::Isolated) && announced.started_at > own.started_at

@@ -1,4 +1,5 @@
-//! The units of charts: which unit a name or OTLP implies, and how much `2s` or `500MB` is in a chart's unit.
+//! Finds the unit of a chart from a name such as `took_ms` or from what an OpenTelemetry sender declares, and converts
+//! input such as `2s` or `500MB` to that unit.
 
 /// The units that can be converted into each other, in families, each unit with its size.
 #[rustfmt::skip]
@@ -15,7 +16,7 @@ const FAMILIES: [&[(&str, f64)]; 4] = [
 /// Returns the unit that the end of a name implies, as in `took_ms` or `sent_bytes_total`, or the empty string.
 pub fn of_name(name: &str) -> &'static str {
     match name.rsplit(['_', '.']).find(|word| !["total", "sum", "bucket", "max"].contains(word)) {
-        // `signups.us` is a country's, and `k8s.ns` a namespace.
+        // After a dot, these two words are usually no units: `signups.us` names a country, and `k8s.ns` a namespace.
         Some("ns" | "us") if name.ends_with(".ns") || name.ends_with(".us") => "",
         Some("ns" | "nanos" | "nanoseconds") => "ns",
         Some("us" | "micros" | "microseconds") => "us",
@@ -29,7 +30,8 @@ pub fn of_name(name: &str) -> &'static str {
     }
 }
 
-/// Translates a unit of OTLP. There, `1` and a word in braces, such as `{request}`, stand for a plain number.
+/// Translates a unit from OpenTelemetry's protocol, OTLP. There, `1` and a word in braces, such as `{request}`, stand
+/// for a plain number.
 pub(crate) fn of_otlp(unit: &str) -> &str {
     match unit {
         "By" => "bytes",
@@ -47,14 +49,14 @@ pub(crate) fn per_second(unit: &str) -> String {
     if unit == "s" { String::new() } else { format!("{unit}/s") }
 }
 
-/// Returns the sizes of two units of one family.
+/// Returns the sizes of two units, or `None` if one cannot be converted to the other.
 fn sizes(typed: &str, wanted: &str) -> Option<(f64, f64)> {
     if let Some(((typed, typed_time), (wanted, wanted_time))) = typed.split_once('/').zip(wanted.split_once('/')) {
         let [amounts, times] = [sizes(typed, wanted)?, sizes(typed_time, wanted_time)?];
         return Some((amounts.0 * times.1, amounts.1 * times.0));
     }
     let size = |family: &[(&str, f64)], unit: &str| {
-        // Only the case tells `m` from `M`.
+        // Case is ignored, except in a unit of one letter, because `m` and `M` differ.
         let is_meant = |name: &str| name == unit || (name.len() > 1 && name.eq_ignore_ascii_case(unit));
         Some(family.iter().find(|(name, _)| is_meant(name))?.1)
     };

@@ -5,8 +5,8 @@
 //! shape   order 0 paid in 0ms
 //! ```
 //!
-//! Millions of log lines typically have only a few thousand shapes, and a search for ordinary words matches a shape
-//! exactly when it matches the shape's lines.
+//! Millions of log lines typically have only a few thousand shapes, and an ordinary word is in a line if, and only if,
+//! it is in the line's shape. So a search for such words needs to test only the shapes.
 //!
 //! A word is a run of letters and digits. A word that is all hexadecimal and has a digit is replaced whole. In any
 //! other word, each run of digits is replaced.
@@ -22,14 +22,16 @@ const WORD: usize = 2;
 const ID: usize = 3;
 /// A run of fewer bytes does not count as an ID.
 const ID_BYTES_MIN: usize = 16;
-/// A shorter fragment rules out too few shapes to be worth searching for.
+/// The shortest of the [`fragments`]. A shorter one rules out too few shapes to be worth searching for.
 const FRAGMENT_BYTES_MIN: usize = 3;
 
-/// For each class, a bit for each of 64 bytes.
+/// Describes 64 bytes of a text. Each class has a mask, whose bit `n` is set if byte `n` is of that class.
 type Masks = [u64; 4];
 
-/// The classes of each byte as bits that lie 16 apart, so that shifting and adding collects the classes of 16 bytes in
-/// one number.
+/// For each byte, one bit for each class: bit 0 for `DIGIT`, bit 16 for `HEX`, and so on.
+///
+/// Shifting each of 16 bytes' entries by the byte's position, and adding them up, gives a 16-bit mask for each of the
+/// four classes in one number.
 static CLASSES: [u64; 256] = {
     let mut classes = [0; 256];
     let mut at = 0;
@@ -76,6 +78,8 @@ impl Scanner {
     pub(crate) fn scan(&mut self, text: &[u8], shape: &mut Vec<u8>, mut on_id: impl FnMut(&[u8])) {
         self.classify(text);
         shape.clear();
+        // The text before `copied` is in the shape. `word_end` and `id_end` are the ends of the last word and of the
+        // last possible ID that were examined, so that one with several numbers is examined only once.
         let mut copied = 0;
         let mut word_end = 0;
         let mut id_end = 0;
@@ -158,8 +162,8 @@ pub fn preserves(literal: &str) -> bool {
         && !words().next().into_iter().chain(words().next_back()).any(may_be_id)
 }
 
-/// Returns parts of a literal that are in the shape of every text that has the literal. For example,
-/// `user 17 from 10.0.0.1` gives `"user "` and `" from "`.
+/// Returns *fragments* of a search's literal: if a text contains the literal, the text's shape contains each fragment.
+/// For example, `user 17 from 10.0.0.1` gives `"user "` and `" from "`.
 #[doc(hidden)]
 pub fn fragments(literal: &str) -> impl Iterator<Item = &str> {
     let is_hex = |letter: char| letter.is_ascii_hexdigit();

@@ -1,4 +1,5 @@
-//! Detects leaps of the clock for a warehouse in a local directory, which has no clock but its machine's.
+//! Detects leaps of the clock for a warehouse in a local directory, where there is no store's clock to compare the
+//! machine's with.
 //!
 //! Retention deletes rows by their age, so a clock that is wrongly ahead would delete them early. A stored [`Record`]
 //! therefore keeps the time that has provably been *reached*, and advances only with the machine's uptime, which nobody
@@ -18,15 +19,17 @@ use serde::{Deserialize, Serialize};
 use std::sync::LazyLock;
 use std::time::Instant;
 
-/// The key of the [`Record`]. The first listener of a directory creates the record, and compactors advance it.
+/// The key of the [`Record`]. The first process that stores rows in a directory creates the record, and compactors
+/// advance it.
 pub const KEY: &str = "catalog/clock.json";
 /// A clock that is up to this many µs ahead of the record has not leapt.
 pub const SLACK_MICROS: i64 = 10 * 60 * SECOND;
 /// How long a clock must keep a leap before the new time counts, in µs.
 const WAIT_MICROS: i64 = 7 * 24 * HOUR;
-/// After a reboot, the time since the last check counts towards a leap's week of waiting, but at most this many µs. No
-/// uptime proves that time. But without it, the week would never end where each pass of the compactor runs on a new
-/// machine.
+/// After a reboot, the time since the last check counts towards a leap's week of waiting, but at most this many µs.
+///
+/// No uptime proves that this time has passed. But if it did not count, the week would never end for a compactor that
+/// runs on a new machine each time.
 const START_MICROS_MAX: i64 = 24 * HOUR;
 /// The number of boots that are remembered. Several machines may share the directory.
 const STARTS_MAX: usize = 16;
@@ -60,7 +63,8 @@ pub struct Record {
     reached: i64,
     /// What the clock showed last.
     shown: i64,
-    /// For each boot ID, the time of the boot on the scale of `reached`. The most recently used boot is last.
+    /// For each boot ID, the value that `reached` would have had at the boot, so that adding the uptime gives the
+    /// proven time. The most recently used boot is last.
     starts: Vec<(String, i64)>,
     leap: Option<Leap>,
 }
@@ -102,7 +106,8 @@ impl Record {
         self.starts.push((uptime.start.clone(), self.reached - uptime.micros));
         self.starts.drain(..self.starts.len().saturating_sub(STARTS_MAX));
         let lead = now - self.reached;
-        // A second leap does not join the first, but waits for a week of its own afterwards.
+        // A leap that is waiting never grows. If the clock leaps again, the second leap begins its own week only when
+        // the first has been counted.
         let leap = leap.unwrap_or(Leap { micros: lead, waited: 0 });
         self.leap = (lead > SLACK_MICROS).then_some(Leap { micros: leap.micros.min(lead), ..leap });
         if self.leap.is_some() { lead } else { 0 }

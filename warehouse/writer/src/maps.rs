@@ -6,9 +6,9 @@
 //! numbers   [0, 1], [0, 2]
 //! ```
 //!
-//! Sorting, indexing and encoding all work on the numbers, so only this module looks up the strings of each row. Fields
-//! that a batch holds once for many rows, such as a pod's labels, are looked up once for that batch, and a field that
-//! repeats the previous row's is not hashed.
+//! Sorting, indexing and encoding all work on the numbers, so only this module looks up the strings of each row. Two
+//! shortcuts make that cheaper. If a batch holds some fields once for many rows, such as a pod's labels, they are
+//! looked up only once. And a field that equals the one at the same position in the previous row is not hashed.
 use crate::rows::Rows;
 use arrow::array::{Array, AsArray, MapArray, StringArray};
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
@@ -159,8 +159,8 @@ impl<'a> Numbering<'a> {
         }
         let field = self.fields.len() as u32;
         self.fields.push(Field { value, key, count: 0 });
-        // A key's first field stays out of the table. Where keys are IDs, nearly all keys have one value, and so
-        // allocate none.
+        // A key's first field stays out of the hash table, and is compared separately above. Where a sender uses IDs as
+        // keys, nearly every key has only one value, and then needs no table at all.
         if !of_key.is_empty() {
             by_value.insert_unique(widened(hash), HashedField { field, hash }, |it| widened(it.hash));
         }

@@ -1,5 +1,8 @@
 //! Starts, runs and stops the listener of `metlog up`, `metlog listen` and `metlog-agent`.
 //!
+//! A *listener* receives messages, writes them to its *journal* on the local disk, and delivers them from there to
+//! *sinks*. The main sink is the *warehouse*, where queries find the messages.
+//!
 //! At the first signal, the listener delivers what it has received so far, and running queries finish. A second signal,
 //! or the end of `listener.stop_timeout`, leaves the remaining messages in the journal for the next start.
 use super::print;
@@ -37,10 +40,13 @@ const SMALL_BLOCKING_THREADS: usize = 5;
 /// How long a thread for blocking tasks may be idle before it ends.
 const IDLE_THREAD_LIFE: Duration = Duration::from_millis(250);
 
-/// What a program's `serve` function gets once the listener accepts messages and is announced to the fleet, which is
-/// all listeners that share the warehouse.
+/// What [`run`] passes to a program's `serve` function.
+///
+/// By then the listener accepts messages. It has also *announced* itself: it has written its address into the
+/// warehouse, where other processes can find it. All listeners that share a warehouse form its *fleet*.
 pub struct Started<'s> {
-    /// The configuration, with the listener's name in the warehouse.
+    /// The configuration. Its `listener.name` has been replaced by the name under which the warehouse knows this
+    /// listener.
     pub config: &'s Config,
     /// The running listener.
     pub listener: &'s Listener,
@@ -64,7 +70,7 @@ pub struct Serving {
     pub gate: Gate,
     /// The HTTP addresses.
     pub http: Vec<SocketAddr>,
-    /// The Flight SQL addresses.
+    /// The addresses for Flight SQL, Apache Arrow's query protocol.
     pub flight: Vec<SocketAddr>,
     /// True if the web UI is served.
     pub has_ui: bool,
@@ -74,8 +80,11 @@ pub struct Serving {
     pub hints: String,
 }
 
-/// Runs a listener until a signal stops it. `bind` is called first, so that no message is accepted if an address is in
-/// use. `serve` gets the result of `bind` once the listener runs.
+/// Runs a listener until a signal stops it.
+///
+/// `bind` opens the program's own ports, such as the one for HTTP. It is called before the listener starts, so that no
+/// message is accepted if one of those ports is in use. Once the listener runs, `serve` gets the result of `bind` and
+/// starts the servers.
 ///
 /// # Errors
 /// Exit code 2 if the configuration is invalid, and 1 if the listener cannot start or messages remain in the journal.
@@ -92,6 +101,8 @@ pub fn run<Bound>(
     let warehouse = reload::store::open_warehouse_if_any(&config, reloader)?;
     let bound = runtime.block_on(bind(&config, &warehouse))?;
     let mut sinks = runtime.block_on(sinks::open_for_writing(&mut config, warehouse.clone()))?;
+    // A host may forward its journal to *gateways*, other listeners that store the messages for it. This is the host's
+    // token for them, which a reload can replace.
     let token = sinks.iter_mut().find_map(|sink| Some(sink.as_forward()?.token()));
     let peer_port = runtime.block_on(fleet::bind(&config))?;
     let listener = Listener::start_with(config.listener.clone(), config.intake.clone(), sinks, runtime.handle())
@@ -100,7 +111,8 @@ pub fn run<Bound>(
     let is_delivered = runtime.block_on(async {
         let signals = Signals::new().map_err(Failure::failed)?;
         let (member, announcer) = fleet::join(peer_port, &config, &listener, &warehouse, reloader).await.unzip();
-        // Errors stay inside this block, so that a failed start also withdraws the fleet announcement below.
+        // A `?` leaves only this inner block. So `announcer.stop()` below runs after a failed start too, and withdraws
+        // the listener's announcement.
         let serving = async {
             let fleet = fleet::open(&config, &warehouse, member)?;
             let started = Started { config: &config, listener: &listener, warehouse, fleet, reloader };
@@ -118,7 +130,8 @@ pub fn run<Bound>(
         }
         stopped
     })?;
-    // Dropping the runtime waits for blocking tasks. Drop it before closing, so that datagrams are received meanwhile.
+    // Dropping the runtime waits for blocking tasks, which can take a while. Do that before `close` shuts the datagram
+    // sockets, so that datagrams that arrive during the wait are not lost.
     drop(runtime);
     close(&listener, is_delivered)
 }
@@ -198,8 +211,8 @@ async fn stop_when_told(
 ) -> bool {
     signals.next().await;
     drop(serving.senders.take());
-    // Stop the mesh agent, which probes the network between hosts, first, while the listener still accepts the agent's
-    // last results.
+    // The mesh agent, which probes the network between hosts, sends its results to this listener. Stop the agent first,
+    // so that its last results are still accepted.
     if let Some(mesh) = mesh {
         mesh.stop().await;
     }
@@ -232,8 +245,8 @@ async fn stop_when_told(
     is_delivered
 }
 
-/// Closes the last sockets, and reports the final counts and any undelivered messages. Fails if messages from before
-/// the signal are undelivered, or if the journal has vanished with messages in it.
+/// Closes the datagram sockets, which stay open longest, and reports the final counts and any undelivered messages.
+/// Fails if messages from before the signal are undelivered, or if the journal has vanished with messages in it.
 fn close(listener: &Listener, is_delivered: bool) -> Result<(), Failure> {
     let stopped = listener.close();
     logs::say(&stopped_text(&listener.ledger()));

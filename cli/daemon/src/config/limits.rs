@@ -19,7 +19,7 @@ const MEMORY_MAX: u64 = 16 << 40;
 /// The share of the machine's or cgroup's memory, in percent, that the default budget may take. The lower bounds in
 /// `default_bytes` take precedence.
 const DEFAULT_PERCENT: u64 = 75;
-/// In a small budget, rows that wait for the store may use the budget divided by this number.
+/// In a small budget, received rows that wait in memory to be stored may use the budget divided by this number.
 const WAITING_FRACTION: u64 = 8;
 
 /// The upper bound of the compactor's default memory limit.
@@ -48,7 +48,8 @@ fn available_bytes(root: &Path) -> u64 {
 fn default_bytes(available: u64, program: Program) -> u64 {
     let most = available / 100 * DEFAULT_PERCENT;
     let bytes = match program {
-        // With so little memory, the program's own code and stacks take a larger share.
+        // Below 256 MiB, the program's own code and stacks take a larger share, so the budget gets less than
+        // `DEFAULT_PERCENT`.
         Program::Agent if available < MEMORY_BYTES_FULL => available / 3 * 2,
         Program::Agent => most.max(MEMORY_BYTES_FULL),
         // A budget of 256 MiB and a compactor do not both fit, so choose a small budget, which runs no compactor.
@@ -62,8 +63,11 @@ fn compactor_share(available: u64) -> u64 {
     (available / COMPACTOR_FRACTION).clamp(COMPACTOR_BYTES_MIN, COMPACTOR_BYTES)
 }
 
-/// Fits the other settings to the available memory. Unless the file sets the values itself, journal segments are sealed
-/// early to save memory, and the compactor's limit follows the machine's size.
+/// Fits the other settings to the available memory.
+///
+/// A listener collects what it receives in *segments*, files that are stored once they are closed. Unless the
+/// configuration sets `roll_after` or `roll_bytes`, segments may be closed early to save memory. Unless it sets
+/// `warehouse.memory`, the compactor's limit follows the machine's size.
 ///
 /// A small budget also limits the rows that wait in memory, and turns off the listener's compactor. Settings that such
 /// a budget cannot support are reported as errors.
@@ -111,7 +115,9 @@ fn cgroup_bytes(root: &Path) -> Option<u64> {
             }
             _ => continue,
         };
-        // In a container the path may be the host's, while the container's own group is at the root.
+        // Read the limit of each ancestor too, up to the root. A group's limit also applies to the groups below it. The
+        // root matters in a container: `path` may be the group's path on the host, while the container sees that group
+        // at the root.
         let folders = Path::new(path).ancestors().map(|path| path.strip_prefix("/").unwrap_or(path));
         let limits = folders.filter_map(|path| {
             let text = std::fs::read_to_string(root.join(folder).join(path).join(file)).ok()?;

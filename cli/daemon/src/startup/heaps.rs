@@ -85,7 +85,8 @@ pub fn release() {
     if *USES_GLIBC {
         return;
     }
-    // A thread that has never allocated has no heap, and collects nothing.
+    // `mi_collect` does nothing in a thread that has never allocated, because that thread has no heap. So allocate once
+    // first.
     drop(std::hint::black_box(Box::new(0)));
     // SAFETY: any thread may call `mi_collect` at any time, and the function touches only free memory.
     #[allow(unsafe_code)]
@@ -94,11 +95,13 @@ pub fn release() {
     }
 }
 
-/// Makes glibc keep up to `bytes` of free memory at the end of a heap, and sets the size from which a block gets its
-/// own mapping to match. Returns false if glibc refuses the setting.
+/// Makes glibc keep up to `bytes` of free memory at the end of a heap. Returns false if glibc refuses the setting.
 ///
-/// By default, glibc keeps returning the pages of row buffers and zstd contexts and faulting them in again, which takes
-/// a quarter of the time of merging small objects.
+/// A large block gets its own mapping instead of a place in a heap, and returns to the kernel as soon as it is freed.
+/// So this also sets the size from which that happens, to half of `bytes` but at most 4 MiB.
+///
+/// With its defaults, glibc returns the pages of each freed row buffer and zstd context, and has to fault them in again
+/// for the next. That takes a quarter of the time of merging small objects.
 pub fn keep_free(bytes: i32) -> bool {
     c::keep_free(bytes)
 }
@@ -115,8 +118,8 @@ mod c {
     use nix::libc::{M_ARENA_MAX, M_MMAP_THRESHOLD, M_TRIM_THRESHOLD, c_int, malloc_trim, mallopt};
 
     pub const IS_GLIBC: bool = true;
-    /// Blocks from this size up always get their own mapping, so that only the used pages of a receive buffer are
-    /// resident.
+    /// Blocks from this size up always get their own mapping. A fresh mapping's pages take no memory until they are
+    /// written, so a large receive buffer costs only the part that is used.
     const MAPPED_BYTES: c_int = 4 << 20;
 
     fn set(option: c_int, value: c_int) -> bool {

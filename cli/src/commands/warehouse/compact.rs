@@ -1,7 +1,9 @@
-//! `metlog compact`: runs the compactor once over the whole warehouse.
+//! `metlog compact`: runs the *compactor*, which merges small objects and deletes expired ones, once over the whole
+//! warehouse.
 //!
 //! The work runs in a child process with a memory limit, which reports each step before taking it. If the child aborts
 //! because an allocation failed, the parent starts another child and tells it at which steps the earlier ones crashed.
+//! The new child takes those steps more carefully, and in the end skips an object that is too large.
 use super::{Opened, check, check_losses, failed, limit_memory, open, runtime};
 use crate::arguments::CompactOptions;
 use crate::commands::print;
@@ -66,6 +68,7 @@ fn run_child(crashes: &[Step]) -> io::Result<(ExitStatus, Option<Step>)> {
 }
 
 fn compact(options: &CompactOptions, mut steps: File, crashes: &[Step]) -> Result<(), Failure> {
+    // This is the child process. Make it die with its parent, so that killing the command stops the work.
     set_pdeathsig(Signal::SIGKILL).map_err(Failure::failed)?;
     let runtime = runtime()?;
     let Opened { compactor, store, memory_bytes, bar, emptiness } = open(&options.target, !options.dry_run, &runtime)?;
@@ -74,8 +77,8 @@ fn compact(options: &CompactOptions, mut steps: File, crashes: &[Step]) -> Resul
         compactor.supervised(crashes, move |step| drop(steps.write_all(Event::Step(step).line().as_bytes())));
     limit_memory(memory_bytes)?;
     match emptiness {
-        // An empty configured warehouse is fine, since cron may run before the first listener does. An empty warehouse
-        // named on the command line is more likely a typo.
+        // An empty warehouse from the configuration is fine, since cron may run this command before anything is stored.
+        // An empty warehouse named on the command line is more likely a typo.
         Some(_) if options.target.warehouse.is_none() => return print("the warehouse is empty\n"),
         Some(failure) => return Err(failure),
         None => (),

@@ -1,7 +1,7 @@
 //! `time_bucket(interval, timestamp[, origin])`: the start of the interval that a time is in.
 //!
-//! The function is `date_bin` with intervals counted from a Monday, so that weeks start on Mondays. An interval that
-//! divides a day, such as an hour, is unaffected. Months and years count from January 1970.
+//! The function is DataFusion's `date_bin`, but with intervals counted from a Monday, so that weeks start on Mondays.
+//! An interval that divides a day, such as an hour, is unaffected. Months and years count from January 1970.
 pub(crate) mod calendar;
 
 use super::documents;
@@ -68,11 +68,12 @@ impl ScalarUDFImpl for TimeBucket {
     }
 }
 
-/// A fast path: returns the result for a whole batch if the earliest and the latest time fall into the same bucket.
-/// Rows are stored in time order, so this is the usual case.
+/// A fast path: returns the result for a whole batch if the earliest and the latest time fall into the same bucket. The
+/// rows of a batch are usually close together in time, so this is the usual case.
 fn shared_bucket(function: &TimeBucket, call: &ScalarFunctionArgs) -> Result<Option<ColumnarValue>> {
     let [ColumnarValue::Scalar(_), ColumnarValue::Array(times)] = call.args.as_slice() else { return Ok(None) };
-    // Stored times are in µs, but a call that `calendar_bucket` was rewritten to gets nanoseconds.
+    // Two units are common. Stored times are in µs. Times in nanoseconds come from calls of `calendar_bucket`, which
+    // casts its argument to nanoseconds and is then rewritten to use `time_bucket`.
     let found = ends::<TimestampMicrosecondType>(times).or_else(|| ends::<TimestampNanosecondType>(times));
     let Some(found) = found else { return Ok(None) };
     let args = vec![call.args[0].clone(), ColumnarValue::Array(found)];

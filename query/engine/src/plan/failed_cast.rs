@@ -1,8 +1,11 @@
 //! Adds the key of an offending row to the error of a failed cast.
 //!
+//! For example, if `cast(payload as int)` fails on `'abc'`, the error ends with `found in messages where …`, and a
+//! condition that selects the row.
+//!
 //! By the time a cast fails, the key columns have usually been projected away. So the cast's operand is traced back to
-//! its table, and a second query looks for a row with the reported value. The second query reuses the original's table
-//! scans, and therefore has the same snapshot and permissions.
+//! its table, and a second query, the *lookup*, searches for a row with the reported value. The lookup reuses the
+//! failed query's table scans, and therefore sees the same rows and has the same permissions.
 use crate::error::Error;
 use crate::error::{message, predicate};
 use crate::plan::meaning;
@@ -42,8 +45,8 @@ pub(crate) struct RowSearch {
 }
 
 impl RowSearch {
-    /// Passes `rows` through, with each column's [`meaning`] added to the schema. The search runs only if the stream
-    /// ends in a failed cast.
+    /// Passes `rows` through, and searches for the offending row if the stream ends in a failed cast. Also adds
+    /// metadata about the [`meaning`] of the columns to the schema, such as which columns are counts.
     pub(crate) fn watch(self, rows: SendableRecordBatchStream) -> SendableRecordBatchStream {
         let schema = meaning::described(&rows.schema(), &self.plan);
         let watched = stream::unfold(Some((Box::new(self), rows)), |running| async {
@@ -62,7 +65,7 @@ impl RowSearch {
 
     async fn explain(&self, error: DataFusionError) -> DataFusionError {
         let Some(value) = reported_value(&error) else { return error };
-        // The search must not turn the error into a timeout.
+        // The search must not turn the error into a timeout, so it gets at most half of the query's remaining time.
         let time = SEARCH_TIME_MAX.min(self.until.saturating_duration_since(Instant::now()) / 2);
         let Ok(Some(row)) = timeout(time, self.find(&value)).await else { return error };
         let mut error = Error::from(error);
@@ -79,7 +82,8 @@ impl RowSearch {
         None
     }
 
-    /// Builds one query per cast and source table, which finds the key of a row where that cast fails on `value`.
+    /// Builds a lookup for each cast and each table that the cast's operand comes from. The lookup finds the key of a
+    /// row where that cast fails on `value`.
     fn lookups(&self, value: &str) -> Result<Vec<(Table, LogicalPlan)>> {
         // The analyzer inserts the implicit casts.
         let plan =
@@ -120,6 +124,7 @@ impl RowSearch {
     }
 }
 
+/// Returns the value that could not be cast, as the error's message quotes it.
 fn reported_value(error: &DataFusionError) -> Option<String> {
     let root = message::root_of(error);
     let recovered = predicate::recover(root);
@@ -149,7 +154,8 @@ fn filters(node: &LogicalPlan, failed: &Expr) -> Vec<Expr> {
 }
 
 /// Follows conditions on the output of `node` down to table scans, and adds a lookup for each scan. The first condition
-/// is essential. The others only narrow the search, and are dropped where they cannot be followed.
+/// says that the cast fails on the reported value, so no lookup is made without it. The others only narrow the search,
+/// and are dropped where they cannot be followed.
 fn trace(node: &LogicalPlan, failed: &Expr, conditions: &[Expr], lookups: &mut Vec<(Table, LogicalPlan)>) {
     let applies = |expr: &&Expr| expr.column_refs().iter().all(|column| node.schema().has_column(column));
     let Some(essential) = conditions.first().filter(applies).filter(|_| lookups.len() < LOOKUPS_MAX) else { return };

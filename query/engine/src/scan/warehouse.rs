@@ -4,11 +4,16 @@
 //! The *catalog* knows which objects are current. It keeps its records in the store, in files called *manifests*, and a
 //! `TableView` is one reading of these records for a table.
 //!
-//! A listing comes from the first source that has one: this query's earlier scans, a fresh listing of an earlier query,
-//! a listing that the server shares, or the store.
+//! Listing the store is slow, so listings are reused. A query tries these in order:
 //!
-//! **Invariant.** A query lists each hour once, after taking its snapshot of the *hot* rows, which listeners have not
-//! stored yet. All scans of the query therefore agree, even while objects are being merged or replaced.
+//! 1. its own earlier listings;
+//! 2. listings of earlier queries that are still up to date;
+//! 3. the *recent listing*, which covers the last few hours and is shared by all queries of the server;
+//! 4. the store itself.
+//!
+//! **Invariant.** A query lists each hour once, and only after it has fixed its *hot* rows: those that the *listeners*,
+//! the processes that receive rows, have not stored yet. All scans of the query therefore agree, even while objects are
+//! being merged or replaced.
 use crate::scan::daily;
 use crate::scan::objects::reader::OpenObject;
 use crate::scan::objects::{Object, ObjectScan, Reading};
@@ -61,12 +66,13 @@ impl Warehouse {
         Warehouse { store, progress, tables: TableMap::default(), seen: Mutex::default() }
     }
 
-    /// Returns the record of what the query could not read. Such a gap fails a *strict* query, and makes any other
-    /// query's result partial.
+    /// Returns the record of what the query could not read. Such a gap marks the result as partial, or fails the query
+    /// if the query is *strict*, which means that it allows no partial result.
     pub(crate) fn gaps(&self) -> &Gaps {
         &self.store.gaps
     }
 
+    /// Returns the store, wrapped so that its requests have this query's timeouts, and their failures are recorded.
     fn bounded(&self) -> Arc<dyn ObjectStore> {
         Arc::new(Bounded::new(Arc::clone(&self.store)))
     }
@@ -92,8 +98,9 @@ impl Warehouse {
             self.resolve_or_skip(table, &missing).await?;
         }
         let seen = self.seen.lock();
-        // A table's epoch changes when rows are moved to their hours, and a reused listing may date from before that.
-        // Mixing epochs could lose or repeat rows.
+        // Rows in the *unknown partition*, whose objects mix many hours, are eventually moved to the directories of
+        // their hours, which changes the table's *epoch*, a counter. A reused listing from before the move and a new
+        // one from after it could together lose or repeat rows. So if the epochs differ, the query must start again.
         let mut epochs = seen.values().filter_map(|listing| listing.epoch.filter(|epoch| epoch.table == table));
         if epochs.next().is_some_and(|first| epochs.any(|other| other != first)) {
             return Err(store_error(metlog_catalog::Error::Moved(table)).into());
@@ -118,15 +125,15 @@ impl Warehouse {
         Ok(Some(hours))
     }
 
-    /// Returns the precomputed counts of the *busy* hours, those with many objects, among the sorted `hours`. This
-    /// makes only requests that listing the hours would make anyway.
+    /// Returns the catalog's counts of objects and rows for those of the sorted `hours` that are *busy*, which means
+    /// that they have many objects. This makes only requests that listing the hours would make anyway.
     pub(crate) async fn busy_hours(&self, table: Table, hours: &[Hour]) -> Result<BusyHours> {
         let may_be_busy = |hour: &&Hour| {
             let listing = self.known(&Of::Partition(table, Partition::Hour(**hour)));
             listing.is_none_or(|listing| listing.objects.len() as u64 >= BUSY_OBJECTS_MIN)
         };
-        // Skip the last few hours. Their objects normally come from a listing that the server's queries share, so the
-        // query need not load a `TableView` from the store. Asking for their counts would load one.
+        // Skip the last few hours. Asking for their counts would load a `TableView` from the store. A query over only
+        // these hours normally avoids that cost, because their objects come from the recent listing.
         let older = &hours[..hours.partition_point(|hour| *hour < first_recent_hour())];
         let days: BTreeSet<Day> = older.iter().filter(may_be_busy).map(|hour| Day::from(*hour)).collect();
         let listings = stream::iter(days).map(|day| self.busy_day(table, day)).buffered(DAYS_AT_ONCE);
@@ -160,7 +167,8 @@ impl Warehouse {
         Ok(self.keep(of, made, Listing { busy, epoch, ..Listing::default() }))
     }
 
-    /// Returns what the catalog knows about the rows of a listed object. This is kept only for busy hours.
+    /// Returns what the catalog knows about the rows of a listed object: their number and time range. This is kept only
+    /// for hours with many objects.
     pub(crate) fn contents(&self, object: &Object) -> Option<Contents> {
         self.seen
             .lock()
@@ -183,7 +191,7 @@ impl Warehouse {
     }
 
     /// Returns the days of a table that may hold matching rows, oldest first. Days that the catalog expects but the
-    /// store lacks are included.
+    /// store lacks are included, so that the loss is noticed.
     pub(crate) async fn days(&self, table: Table, pruning: &Pruning) -> Result<Vec<Hours>> {
         let listing = self.directories(table, None).await?;
         let mut days: Vec<Hours> =
@@ -307,7 +315,8 @@ impl Warehouse {
         Ok(found.objects.into_iter().map(Arc::new).collect())
     }
 
-    /// Returns what a listing of the trace index must contain to be complete. The result is cached like that listing.
+    /// Returns what a listing of the trace index, which maps trace ids to objects, must contain to be complete. The
+    /// result is cached in the same way as listings.
     pub(crate) async fn index_demands(&self) -> Result<Arc<IndexDemands>> {
         if let Some(demands) = self.known(&Of::IndexDemands).and_then(|listing| listing.index_demands.clone()) {
             return Ok(demands);
@@ -456,7 +465,8 @@ impl Warehouse {
         mut objects: Vec<Object>,
         reading: Reading,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        // Row numbers that were chosen beforehand would be wrong in a daily object.
+        // `reading.rows` chooses rows by their numbers in the original objects. These numbers would be wrong in a daily
+        // object, so none is used then.
         let substitutes = if reading.rows.is_empty() { self.substitute(&mut objects) } else { Vec::new() };
         daily::plan(state, &schema, objects, substitutes, reading, &|schema, objects, reading| {
             ObjectScan::plan(state.config_options(), Arc::clone(&self.store), schema, objects, reading)

@@ -8,11 +8,12 @@
 //! | `TypeError` in `pay` at `/srv/v1/shop/cart.py:17` | no: the type differs |
 //!
 //! A group's ID is a hash of its *parts*: the type, the causes, the functions and, in some cases, the message without
-//! its variable data. There are two sets of rules for choosing the parts: the *first* rules, and *refined* rules for
-//! the kinds of stack trace that the first rules group badly.
+//! its variable data. There are two sets of rules for choosing the parts. The *first* rules apply by default. The
+//! *refined* rules replace them for the kinds of stack trace that they group badly, such as minified JavaScript. The ID
+//! under the first rules is then still computed, as [`Group::former_id`].
 //!
-//! **Invariant.** The decisions that users make about a group are stored under the group's ID. After any change to the
-//! rules, it must still be possible to compute the ID that each earlier release gave to the group.
+//! **Invariant.** A user's decision about a group, such as to ignore it, is stored under the group's ID. After any
+//! change to the rules, it must still be possible to compute the ID that each earlier release gave to the group.
 use super::{Frame, Raised, Thrown, former, read, short_kind};
 use metlog_search::pattern;
 use regex::Regex;
@@ -20,9 +21,11 @@ use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
-/// How many directories above a file count towards the ID. Higher ones depend on where the application is installed.
+/// How many directories above a frame's source file count towards the ID. Higher ones depend on where the application
+/// is installed.
 const DIRECTORIES: usize = 2;
-/// A part of a file name is treated as a bundler's hash if it is at least this long and contains a digit.
+/// JavaScript bundlers put a hash into file names, as in `app.3f9a1c2b.js`. A piece of a file name is taken for such a
+/// hash if it is at least this long and contains a digit.
 const HASH_BYTES_MIN: usize = 8;
 /// Fragments of the names that compilers and runtimes give to anonymous functions.
 const ANONYMOUS: [&str; 7] = ["<anonymous>", "<lambda>", "<module>", "lambda$", "$lambda", ">b__", "{closure"];
@@ -34,8 +37,8 @@ const QUOTING_CODE: [&str; 5] = ["TypeError", "ReferenceError", "NullPointerExce
 static DATA: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r#"\B'.*?'\B|"[^"]*"|: [^\sA-Z]\S*$"#).expect("a constant pattern is valid"));
 
-/// Matches the part of a Ruby or PHP message that names a missing method. The match ends before the object that Ruby
-/// prints next, which varies.
+/// Matches the start of a Ruby or PHP message, up to the name of a missing method. Ruby then prints the object on which
+/// the method was called, which varies and is left out.
 static MISSING_METHOD: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"^undefined [a-z ]*method [`'][^']*'|^Call to [^(]*").expect("a constant pattern is valid")
 });
@@ -99,8 +102,8 @@ fn hash(text: &str) -> u64 {
     text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
-/// Returns the parts under the first rules, which apply to most exceptions. For the traces of Ruby, PHP, Firefox and
-/// Safari (`is_of_script`), these rules use only the type.
+/// Returns the parts under the first rules. These rules ignore the frames of Ruby, PHP, Firefox and Safari traces
+/// (`is_of_script`), and use only the type there.
 fn first_parts(thrown: &Thrown<'_>) -> Vec<String> {
     if thrown.is_of_script { vec![short_kind(thrown.kind).to_owned()] } else { parts(thrown, calls, false) }
 }
@@ -108,12 +111,14 @@ fn first_parts(thrown: &Thrown<'_>) -> Vec<String> {
 /// Returns the parts under the refined rules, for the kinds of exception where the first rules merge different bugs or
 /// split one. Returns `None` for all other exceptions.
 fn refined_parts(thrown: &Thrown<'_>) -> Option<Vec<String>> {
+    // A stack trace that could not be parsed has no functions, so the message has to tell bugs apart.
     if thrown.chain.is_empty() && !thrown.stack.is_empty() {
         let message = thrown.message.lines().next().unwrap_or_default();
         let text = masked(&Raised { kind: thrown.kind, message, frames: Vec::new() });
         return Some(vec![short_kind(thrown.kind).to_owned(), text]);
     }
-    // Concurrent tasks fail in any order, so the causes of such an exception are sorted.
+    // These types collect the failures of concurrent tasks as their causes. Tasks fail in any order, so the causes are
+    // sorted to give the same ID each time.
     let is_of_tasks =
         |raised: &Raised<'_>| ["ExceptionGroup", "AggregateException"].iter().any(|it| raised.kind.ends_with(it));
     if thrown.chain.iter().flat_map(|raised| &raised.frames).any(|frame| frame.is_own && is_minified(frame)) {
@@ -131,8 +136,8 @@ fn refined_parts(thrown: &Thrown<'_>) -> Option<Vec<String>> {
 /// chooses the calls of one exception in the chain.
 fn parts(thrown: &Thrown<'_>, calls: fn(&Raised<'_>, bool) -> Vec<String>, sorts_causes: bool) -> Vec<String> {
     let Some((outermost, causes)) = thrown.chain.split_first() else { return vec![short_kind(thrown.kind).to_owned()] };
-    // Node reports an error's code as the type in spans, but its class in logs. The stack trace is the same in both, so
-    // prefer the type that the trace names.
+    // In Node, the reported type of one error differs: spans have its code, such as `ENOENT`, and logs have its class.
+    // The stack trace is the same in both, so prefer the type that the stack trace names.
     let is_unnamed = matches!(outermost.kind, "" | "error");
     let mut parts = vec![short_kind(if is_unnamed { thrown.kind } else { outermost.kind }).to_owned()];
     let has_own = thrown.chain.iter().flat_map(|raised| &raised.frames).any(|frame| frame.is_own);
@@ -151,9 +156,11 @@ fn distinct(parts: impl Iterator<Item = String>) -> Vec<String> {
     parts.filter(|part| seen.insert(part.clone())).collect()
 }
 
-/// Returns the application's distinct calls, innermost first. Where the calls alone do not identify the bug, the masked
-/// message comes before them. If the whole chain has no application frame (`has_own` is false), the application is
-/// probably installed like a library, and all calls count.
+/// Returns the application's distinct calls, innermost first. Where the calls alone do not identify the bug, the
+/// message comes before them, with its variable data masked.
+///
+/// `has_own` is false if neither the exception nor any of its causes has a frame in application code. The application
+/// is then probably installed like a library, so all calls count.
 fn calls(raised: &Raised<'_>, has_own: bool) -> Vec<String> {
     let mut own = raised.frames.iter().filter(|frame| frame.is_own || !has_own).peekable();
     // An anonymous function, such as a route handler, or a frame inside Node, as in a network error, does not identify
@@ -168,13 +175,17 @@ fn calls(raised: &Raised<'_>, has_own: bool) -> Vec<String> {
 /// Like [`calls`], for the stack traces of Ruby, PHP, Firefox and Safari.
 fn script_calls(raised: &Raised<'_>, has_own: bool) -> Vec<String> {
     let own = Vec::from_iter(raised.frames.iter().filter(|frame| frame.is_own || !has_own));
-    // A built-in function is reported at its caller's line, so check every frame at the innermost line. Ruby names the
-    // block of a route `block in <class:App>`, which says as little as an anonymous function.
+    // As in `calls`, the message is needed if the error was raised in an anonymous function. That function need not be
+    // the innermost frame: a built-in function that it called gets a frame too, with the same file and line. So check
+    // every frame at that line. A name that ends in `>` counts as anonymous too: Ruby names the block of any route
+    // `block in <class:App>`.
     let mut innermost = own.iter().take_while(|frame| frame.path == own[0].path && frame.line == own[0].line);
     let says_little = innermost.any(|frame| is_anonymous(frame.function) || frame.function.ends_with('>'));
+    // The name of a missing method identifies the bug, so always include it.
     let missing = MISSING_METHOD.find(raised.message).map(|found| found.as_str().replace('`', "'"));
     let text = missing.or_else(|| says_little.then(|| masked(raised)));
-    // Rails compiles a template into a method whose name contains generated numbers, so only the file counts.
+    // The web framework Rails compiles a template into a method whose name contains generated numbers, so only the file
+    // counts.
     let calls = own.iter().map(|frame| match frame.function.contains("_app_views_") {
         true => call(&Frame { function: "", ..**frame }),
         false => call(frame),
@@ -186,9 +197,9 @@ fn is_of_coroutines(frame: &Frame<'_>) -> bool {
     ["kotlin.coroutines.", "kotlinx.coroutines."].iter().any(|package| frame.function.starts_with(package))
 }
 
-/// Like [`calls`], for Kotlin's coroutines. A coroutine that was suspended has lost its callers, so only the innermost
-/// call appears in every occurrence. The first word of the message, which is rarely variable data, is used in place of
-/// the callers.
+/// Like [`calls`], for Kotlin's coroutines. Once a coroutine has been suspended, its stack trace lacks the callers, so
+/// only the innermost call appears in every occurrence. To tell bugs apart without the callers, the first word of the
+/// message is added, since that word is rarely variable data.
 fn coroutine_calls(raised: &Raised<'_>, _has_own: bool) -> Vec<String> {
     // The frames beyond the dispatcher belong to whichever code happened to run the coroutine.
     let is_dispatch = |frame: &Frame<'_>| {
@@ -209,8 +220,8 @@ fn coroutine_calls(raised: &Raised<'_>, _has_own: bool) -> Vec<String> {
 }
 
 /// Returns whether the exception is a timeout with a round limit, such as 1500 ms but not 1523 ms. Kotlin's
-/// `withTimeout` fails on a timer thread, so only the limit tells one call site from another. A limit that is not round
-/// was probably computed, and differs each time.
+/// `withTimeout` fails on a timer thread, whose stack has no application frames. So only the limit tells one call site
+/// from another. A limit that is not round was probably computed, and differs each time.
 fn has_fixed_timeout(raised: &Raised<'_>) -> bool {
     let limit = raised.message.strip_prefix("Timed out waiting for ").and_then(|rest| rest.strip_suffix(" ms"));
     limit.is_some_and(|digits| digits.trim_end_matches('0').len() <= 2)

@@ -1,4 +1,5 @@
-//! Splits typed text into terms, and reassembles the text with some terms replaced.
+//! Splits the text that was typed into a search box into terms, such as `timeout` or `user:u3`, and reassembles the
+//! text with some terms replaced.
 use super::units;
 use crate::anywhere::{ANY_FIELD, TEXT};
 use crate::parse::{OPERATORS, compared, resolved};
@@ -20,6 +21,7 @@ pub(super) enum Term {
 #[derive(Clone)]
 pub(super) struct Value(Vec<Letter>);
 
+/// A typed term such as `user:u3`. The operator has already been translated to metlog's spelling.
 #[derive(Clone)]
 pub(super) struct Comparison {
     pub(super) name: String,
@@ -33,8 +35,9 @@ fn text(letters: &[Letter]) -> String {
     letters.iter().map(|letter| letter.c).collect()
 }
 
-/// Returns the text, restoring quotes that belong to pasted code, as in `raise Error("gone")` or
-/// `File "cart.py", line 17`. Quotes next to punctuation are taken to be of that kind.
+/// Returns the text of a word. Quotes normally only group words, and have been removed. In pasted code such as
+/// `raise Error("gone")`, they are part of the text to find. So all quotes are put back if one of them is next to a
+/// bracket, a comma or a semicolon.
 fn as_pasted(letters: &[Letter]) -> String {
     let is_punctuation = |pair: &[Letter]| {
         pair[0].is_quoted != pair[1].is_quoted && pair.iter().any(|it| !it.is_quoted && "()[]{},;".contains(it.c))
@@ -122,8 +125,11 @@ fn is_name(name: &str) -> bool {
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "_@.-".contains(c))
 }
 
-/// Returns the position of a colon that acts as the operator, within what the parser would take for the name. Examples
-/// are `fields.ms:>=7` and `fields.url:/cart?id=7`. In `fields.aws:region=eu`, the colon is part of the key.
+/// Returns the position of a colon in `name` that is meant as the operator.
+///
+/// The filter parser does not know `:` as an operator. For `fields.ms:>=7` it finds the name `fields.ms:`, and for
+/// `fields.url:/cart?id=7` the name `fields.url:/cart?id`. So a colon is taken for the operator if it ends the name, or
+/// is followed by characters that no key would have. In `fields.aws:region=eu`, the colon stays part of the key.
 fn colon_before_value(name: &[Letter]) -> Option<usize> {
     let at = name.iter().position(|letter| letter.c == ':' && !letter.is_quoted)?;
     let is_of_key = |letter: &Letter| letter.is_quoted || letter.c.is_alphanumeric() || "_@.-:".contains(letter.c);

@@ -196,6 +196,7 @@ pub(super) fn groups(series: Vec<Series>, key: impl Fn(&Series) -> String) -> Ve
     groups
 }
 
+/// Combines the series of each key into one, with the aggregation named `callback`. The key becomes the result's name.
 fn group_by(
     context: &Context,
     series: Vec<Series>,
@@ -218,6 +219,9 @@ fn group_by(
     Ok(made)
 }
 
+/// Implements `groupByTags`. A result has a name such as `hits;env=prod`. If `name` is among the grouping tags, the
+/// first part is the group's value of that tag. Otherwise it is the name that all series share or, if their names
+/// differ, the name of the aggregation.
 fn by_tags(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let callback = args.shown(1, "average");
     let tags: Vec<String> = args
@@ -250,6 +254,8 @@ fn by_tags(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError>
         .collect())
 }
 
+/// Removes some nodes from each name, and combines the series whose names are then equal. The argument at `place` lists
+/// these nodes. For example, without node 0, `web1.hits` and `web2.hits` become `hits`.
 fn without_nodes(context: &Context, args: &mut Args, name: &str, place: usize) -> Result<Vec<Series>, CallError> {
     let positions = args.integers(place);
     group_by(context, args.series(0), name, |series| {
@@ -265,7 +271,7 @@ pub(super) fn divided(a: Option<f64>, b: Option<f64>) -> Option<f64> {
 }
 
 /// Brings two series to a common time step, and combines each pair of points with `of`. `factor` becomes the result's
-/// `xFilesFactor`.
+/// `xFilesFactor`, the fraction of values that must be present when its points are aggregated later.
 pub(super) fn paired(
     a: &Series,
     b: &Series,
@@ -305,6 +311,8 @@ fn percent(value: Option<f64>, total: Option<f64>) -> Option<f64> {
     divided(value, total).map(|share| share * 100.0)
 }
 
+/// Implements `asPercent`. The total is the sum of all series by default. It can also be a number, one series, or a
+/// list with one total for each series. Series and totals are then both sorted by name, and paired in that order.
 fn as_percent(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
     let factor = context.x_files_factor;
     let nodes = args.values(2).to_vec();
@@ -316,6 +324,7 @@ fn as_percent(context: &Context, args: &mut Args) -> Result<Vec<Series>, CallErr
     if !nodes.is_empty() {
         return percent_by_nodes(series, total, &nodes, factor);
     }
+    // Divides each series by the same `totals`. `text` stands for the total in the result's name.
     let of_all = |series: &[Series], totals: &[Option<f64>], text: &str| {
         let made = series.iter().map(|series| {
             let points = series.points();
@@ -377,6 +386,9 @@ fn sum_of(mut group: Vec<Series>, factor: f64) -> Option<Series> {
     Some(Series { x_files_factor: factor, ..Series::new(name, times, values) })
 }
 
+/// Implements `asPercent` with nodes. The series and the totals are both grouped by these nodes, and each series is
+/// divided by the sum of its group's totals. A group with no series or no totals gives nulls, with `MISSING` in the
+/// name.
 fn percent_by_nodes(
     series: Vec<Series>,
     total: Option<Value>,

@@ -11,8 +11,8 @@ use crate::storage::Selection;
 use metlog_engine::Values;
 use metlog_model::time::{TIMESTAMP_END, TIMESTAMP_MIN};
 
-/// The longest matcher that is used to skip rows. Each of a matcher's values is compared with every stored name and
-/// Parquet page, which would cost too much for a longer one.
+/// The longest matcher that is used to skip rows. A matcher such as `a|b|c` lists values, and the scan compares each
+/// with every stored name and Parquet page. For a longer list, that would cost too much.
 const MATCHER_BYTES_MAX: usize = 8 << 10;
 
 /// Converts an inclusive range of milliseconds to µs, clamped to the timestamps that rows can have.
@@ -38,6 +38,8 @@ fn accepted(matcher: &Matcher) -> Option<Vec<Values>> {
             // Grafana writes the values of a variable as `(a|b\.c)`.
             let group = pattern.strip_prefix('(').and_then(|rest| rest.strip_suffix(')'));
             let pattern = group.filter(|inner| !inner.contains(['(', ')'])).unwrap_or(pattern);
+            // Split at `|` only if each `|` surely separates alternatives of the whole pattern. One inside a group or a
+            // class does not, and neither does an escaped one.
             let hides_bars = pattern.contains(['(', '[']) || pattern.contains("\\|") || pattern.contains("\\Q");
             (!hides_bars || !pattern.contains('|')).then(|| pattern.split('|').map(alternative).collect())?
         }
@@ -55,8 +57,9 @@ fn alternative(pattern: &str) -> Option<Values> {
             _ => Some(letter).filter(|letter| !".+*?()[]{}^$".contains(*letter)),
         };
         let Some(literal) = literal else {
-            // Drop the last literal, because what follows may make it optional. That can even happen across flags or an
-            // empty quotation, as in `a(?i)*`.
+            // The literal prefix ends here. Drop its last character, which may be optional: `ab*` requires only `a`.
+            // Checking for a `*` is not enough, because the `*` can come later, as in `ab(?i)*`. So the character is
+            // kept only if `.` or `[` follows it.
             if letter != '.' && letter != '[' {
                 text.pop();
             }

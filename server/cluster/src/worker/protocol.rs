@@ -1,12 +1,13 @@
-//! The messages between the workers of one attempt (one run of a query).
+//! The messages between the *workers*, the processes on several servers that share one *attempt* (one run of a query).
 use metlog_engine::Scanned;
 use serde::{Deserialize, Serialize};
 
-/// One server's part in one stage.
+/// One server's part in one *stage*, a piece of the query's plan that every server runs on its own share of the data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Task {
     pub(super) stage: usize,
-    /// The server's index in the attempt, which is the same in every stage. The coordinator has index 0.
+    /// The server's index in the attempt, which is the same in every stage. The server that received the query has
+    /// index 0.
     pub(super) server: usize,
 }
 
@@ -24,6 +25,6 @@ pub(super) enum Call {
 pub(super) struct Answer {
     /// True if the partition has no further rows.
     pub(super) is_last: bool,
-    /// What the worker has read in this attempt.
+    /// How much data the replying worker has scanned in this attempt.
     pub(super) scanned: Scanned,
 }

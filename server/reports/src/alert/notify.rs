@@ -72,8 +72,8 @@ impl Alerts {
         self.log.get_or_init(|| log);
     }
 
-    /// Returns the log of notifications that servers share, if any receiver needs it. An Alertmanager does not, since
-    /// it merges duplicates itself.
+    /// Returns the log of notifications that servers share, if any receiver needs it. Prometheus's Alertmanager does
+    /// not, since it merges duplicates itself.
     pub(super) fn shared_log(&self) -> Option<&NotificationLog> {
         self.log.get().filter(|_| self.receivers().iter().any(|receiver| !receiver.is_alertmanager()))
     }
@@ -116,13 +116,15 @@ impl Alerts {
         join_all(rounds).await.into_iter().all(|it| it)
     }
 
-    /// Drops the resolved alerts whose receiver is not configured.
+    /// Drops the resolved alerts whose receiver is not configured, since their resolution can never be sent.
     pub(super) fn forget_unsendable(&self) {
         self.state.lock().forget_resolved(|name| self.receiver(name).is_none());
     }
 
-    /// Like [`Alerts::tell`], for one receiver. If `pacing` has begun a round, which is a short time slice for sending,
-    /// sending stops at the end of that round.
+    /// Like [`Alerts::tell`], for one receiver.
+    ///
+    /// The background task sends in *rounds* of about a second, so that a new urgent alert need not wait behind many
+    /// others. If `pacing` has begun such a round, sending stops at the end of that round.
     pub(super) async fn tell_one(&self, receiver: &Receiver, pacing: &mut Pacing, mut now: Micros) -> bool {
         let repeat = receiver.repeat_interval();
         let expires = receiver.is_alertmanager();
@@ -220,8 +222,8 @@ async fn post(receiver: &Receiver, pacing: &mut Pacing, group: Group, to: Audien
                 }
             }
         }
-        // After a failure the whole rule will back off, so the rule's other alerts are sent now even if the round is
-        // over.
+        // Stop when the round's time is up, unless a request has failed. A failure makes the whole rule back off, so
+        // any alert left unsent now would have to wait for the retry too.
         if failure.is_none() && pacing.is_round_over() {
             break;
         }

@@ -1,8 +1,9 @@
 //! Loads the rules among saved reports, and decides whose permissions each rule runs with and who may see its alerts.
 //!
-//! A saved report is one that a user stored in the warehouse's [`Library`]. Its rule may read only the loggers that its
-//! author may read now, and that the report's creator could read. If ann, who reads only `web`, creates a rule, the
-//! rule stays limited to `web` even after an administrator edits it.
+//! A saved report is one that a user stored in the warehouse's [`Library`]. The report's *creator* saved it first, and
+//! its *author* saved it last. Permissions are granted by *logger*, the name under which a program sends its data. The
+//! report's rule may read only the loggers that the author may read now, and that the creator could read. For example,
+//! if ann, who reads only `web`, creates a rule, the rule stays limited to `web` even after an administrator edits it.
 use super::definition::Definition;
 use super::rule::{Rule, RuleError};
 use super::rules::{RULES_MAX, Rules, count_of_reports};
@@ -17,8 +18,8 @@ use std::time::{Duration, Instant};
 /// How long a listing of a remote store is reused, since each listing is a paid request. Another server's change goes
 /// unnoticed in the meantime.
 pub(super) const REMOTE_INTERVAL: Duration = Duration::from_secs(30);
-/// Takes the place of [`REMOTE_INTERVAL`] while no saved report is a rule. The server that saves the first rule
-/// evaluates that rule at once.
+/// Takes the place of [`REMOTE_INTERVAL`] while no saved report is a rule. The longer wait delays only other servers:
+/// the server that saves the first rule evaluates that rule at once.
 const REMOTE_INTERVAL_WITHOUT_RULES: Duration = Duration::from_secs(5 * 60);
 
 /// A function that returns a user's current permissions, or `None` if the user no longer has access.
@@ -103,21 +104,22 @@ impl SavedRules {
         }
     }
 
-    /// Adds the saved rules to `rules`. A file with the same name takes precedence. `known` names the rules that have a
-    /// state.
+    /// Adds the saved rules to `rules`. A file with the same name takes precedence. `known` names the rules that this
+    /// server has evaluated before, and which may therefore have alerts.
     pub(super) async fn add_to(&self, rules: &mut Rules, known: &[String]) {
         self.refresh().await;
         let files: BTreeSet<String> = rules.names().map(str::to_owned).collect();
         let Loaded { items, error, grants, .. } = &mut *self.loaded.lock();
         let Some(items) = items else {
-            // The library has never been listed. The known rules may still exist, so their alerts must not resolve.
+            // No listing has succeeded yet, so the known rules may still exist. Report them as unreadable, since
+            // leaving them out would resolve their alerts.
             let unknown = known.iter().filter(|name| !files.contains(*name));
             return rules.errors.extend(unknown.map(|name| RuleError { name: name.clone(), message: error.clone() }));
         };
         grants.clear();
         let of_rule_files = rules.valid.len() - count_of_reports(&rules.valid);
-        // An unreadable rule raises an alert. A damaged report's text cannot show whether it is a rule, so skip the
-        // report unless it is known to have been one.
+        // A rule that cannot be read raises an alert about that. But a damaged report's text cannot show whether the
+        // report is a rule, so skip the report unless it is known to have been one.
         let items = items.iter().filter(|item| item.text.is_ok() || known.contains(&item.name));
         for item in items.filter(|item| !files.contains(&item.name)) {
             let Some(read) = self.read(item, rules.valid.len() - of_rule_files).transpose() else { continue };
@@ -188,7 +190,8 @@ impl SavedRules {
     }
 }
 
-/// Returns the rule that `alert.incidents` turns on.
+/// Returns the built-in rule that alerts on *incidents*, in which many of a service's requests fail or are slow. The
+/// setting `alert.incidents` turns it on.
 pub(super) fn incident_rule() -> Result<Option<Rule>, RuleError> {
     let alert = "threshold = 'any'\nwindow = '5m'\nevery = '30s'";
     Rule::read(incidents::RULE, &format!("title = 'Incidents'\nsql = {:?}\n[alert]\n{alert}", incidents::RULE_SQL))

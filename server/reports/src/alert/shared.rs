@@ -1,5 +1,5 @@
 //! Keeps servers with the same rule and receiver from repeating each other's notifications, through a record in the
-//! warehouse.
+//! *warehouse*, the object store that the servers share.
 //!
 //! Every server evaluates every rule. A server with something to send reads the rule's record, and skips the alerts
 //! that the receiver has already accepted. To send the rest, the server must create the record's next version, which
@@ -13,8 +13,9 @@
 //! records the accepted alerts   later reads version 5, and marks these alerts as sent
 //! ```
 //!
-//! The new version gives A a lease: the sole right to notify, for long enough that the other servers evaluate the rule
-//! again. Without that wait, B could resolve an alert that A has just fired, only because B's last evaluation is older.
+//! The new version gives A a *lease*: the sole right to notify. The lease lasts until the other servers have had time
+//! to evaluate the rule again. Without that wait, B could resolve an alert that A has just fired, only because B's last
+//! evaluation is older.
 //!
 //! **Invariant.** If the store fails or is read-only, the server notifies anyway, since twice is better than never. The
 //! server checks the store at start-up, and reports such a problem.
@@ -39,9 +40,10 @@ use std::time::Duration;
 const DIRECTORY: &str = "alerts";
 /// A lease lasts for the rule's interval plus this margin, which allows for a slow receiver and for clock skew.
 const LEASE_MARGIN: Micros = 15 * SECOND;
-/// How long a notification is remembered. Firing alerts are repeated sooner.
+/// How long a record remembers an accepted alert. An alert that keeps firing is resent sooner, which renews its entry.
 const MEMORY: Micros = 24 * HOUR;
-/// The number of versions that are kept. A few must stay, since a stalled server could create a deleted version again.
+/// The number of versions that are kept. A few must stay. If version 5 were deleted as soon as 6 exists, a stalled
+/// server that had read version 4 could create 5 again, and would believe that it holds the lease.
 const VERSIONS_KEPT: u64 = 8;
 const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 /// After a timeout, notifications are sent without consulting the store for this long.
@@ -61,6 +63,7 @@ pub struct NotificationLog {
     handover: tokio::sync::Mutex<handover::Progress>,
 }
 
+/// What this server knows about its own use of the records.
 #[derive(Debug, Default)]
 struct Local {
     /// For each rule, when this server last sent a notification without recording it. Older entries in the rule's
@@ -73,6 +76,7 @@ struct Local {
     error: Option<String>,
 }
 
+/// One version of the shared record for one rule and one receiver.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Record {
@@ -159,10 +163,11 @@ impl NotificationLog {
     async fn try_record(&self, directory: &Path) -> io::Result<()> {
         self.newest(directory).await?;
         for attempt in 0..2 {
-            // The two attempts need different content. Otherwise a retry of the second create could mistake the first
-            // attempt's object for its own.
+            // The two attempts need different content. When `create` has to repeat a request and finds an object with
+            // its own content, it assumes that it wrote that object, and reports success.
             let record = Record { lease: (self.server.clone(), attempt), ..Record::default() };
-            // A store checks the permission before the condition, so "already exists" proves that both work.
+            // A store checks the permission before the condition, so "already exists" proves both that this server may
+            // write and that conditional writes work.
             if !metlog_store::create(&*self.store, &path(directory, 0), encode_json(&record)).await? {
                 return Ok(());
             }
@@ -203,7 +208,8 @@ impl NotificationLog {
         if is_another && (due.now..=due.now + 2 * (due.every + LEASE_MARGIN)).contains(until) {
             return Ok(None);
         }
-        // Until a response arrives, the receiver may know either the old or the new phase, so drop the entry.
+        // These alerts have changed their phase, for example from firing to resolved. Until the receiver's response
+        // arrives, it may know either phase, so the record must claim neither.
         for (key, _) in group.alerts.iter().filter(|(_, tracked)| tracked.alert.told.is_none()) {
             record.told.remove(&digest(key));
         }
@@ -237,12 +243,13 @@ impl NotificationLog {
             let bytes = encode_json(&record);
             if self.store.put(&own, bytes.clone().into()).await.is_err() {
                 // The claim was just written to the same object, and Google Cloud Storage allows only one write a
-                // second.
+                // second to an object.
                 tokio::time::sleep(REWRITE_PAUSE).await;
                 self.store.put(&own, bytes.into()).await?;
             }
             if version > VERSIONS_KEPT {
-                // A failure is ignored, since listeners need not have permission to delete.
+                // A failure is ignored, since a server that only receives and writes data need not have permission to
+                // delete.
                 let _ = self.store.delete(&path(&directory, version - VERSIONS_KEPT)).await;
             }
             Ok(())
@@ -253,20 +260,24 @@ impl NotificationLog {
     }
 }
 
-/// Marks the alerts that `record` lists as accepted by the receiver. Returns the notification if one is still due.
+/// Copies into `state` which alerts the receiver has already accepted, according to `record`. Returns the notification
+/// if one is still due.
 fn adopt(state: &mut State, record: &Record, due: &Notification<'_>) -> Option<Group> {
-    // `prepare` marks the alerts as posted, which is wanted even if another server ends up posting them. Only a posted
-    // alert gets a resolution, and this server may be the one that has to send it.
+    // `prepare` marks the alerts as posted, meaning that the receiver may know of them. That is wanted even if another
+    // server ends up sending them: a resolution is sent only for an alert with this mark, and this server may be the
+    // one that has to send the resolution.
     let group = state.prepare(due.rule, due.to.receiver)?;
     for (key, tracked) in group.alerts {
         let alert = &tracked.alert;
         let Some((phase, at)) = record.told.get(&digest(&key)).copied() else { continue };
-        // This server found a past breach late, and another server has already resolved it. Do not fire it again.
+        // This server has found only now that the threshold was crossed in the past, but another server has already
+        // reported and resolved that alert. Do not fire it again.
         if phase == Phase::Resolved && tracked.is_old_news(at) {
             state.rules.get_mut(due.rule)?.alerts.remove(&key);
             continue;
         }
-        // Ignore an entry from before an incident got worse, and the resolution of an earlier breach.
+        // Ignore an entry that is out of date. An entry "firing" is out of date if the alert has got worse since. An
+        // entry "resolved" is out of date if the threshold has been crossed again since.
         let is_of_this_breach = if phase == Phase::Firing { tracked.outdated() < Some(at) } else { at >= alert.since };
         if phase == alert.phase && is_of_this_breach && alert.told.is_none_or(|(_, own)| own < at) {
             let one = Group { rule: group.rule.clone(), alerts: [(key, tracked)].into(), ..Group::default() };

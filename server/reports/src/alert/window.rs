@@ -1,8 +1,9 @@
 //! Chooses the time range that a rule reads, so that the rule compares the same values as its chart shows.
 //!
-//! A chart has whole *buckets*, the equal steps of its time axis. A rule's *window*, the last so many minutes before an
-//! evaluation, begins and ends anywhere. A rule that compares the value of each bucket therefore reads from the start
-//! of a bucket. Any other rule reads exactly its window.
+//! A chart has whole *buckets*, the equal steps of its time axis. A rule's *window* is a fixed length of time before
+//! the evaluation, and usually begins inside a bucket. Reading only part of that bucket would give another value than
+//! the chart shows. A rule that compares the value of each bucket therefore reads from the start of the bucket. Any
+//! other rule reads exactly its window.
 //!
 //! For example, at 00:20:10, with a window of five minutes and buckets of one minute:
 //!
@@ -28,7 +29,7 @@ use std::sync::LazyLock;
 /// An alert links to a chart. The chart starts this long before the window in which the alert began.
 const LEAD: Micros = 30 * 60_000_000;
 
-/// Matches PromQL that ends in a comparison with a number, such as `up < 1`.
+/// Matches a query in PromQL, Prometheus's query language, that ends in a comparison with a number, such as `up < 1`.
 static CONDITION: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"(?s)^(.*[^<>=!\s])\s*([<>=!]=|[<>])\s*([-+]?[0-9.]+(?:[eE][-+]?[0-9]+)?)\s*$")
         .expect("a constant pattern is valid")
@@ -44,8 +45,9 @@ impl Rule {
     where
         F: Future<Output = Result<Vec<RecordBatch>, E>>,
     {
-        // Try each bucket length that the SQL names. Only the result shows whether the rows really have that length,
-        // and whether the value is a total or belongs to one bucket.
+        // Try each bucket length that the SQL names. Only the result shows whether its rows really are buckets of that
+        // length, or whether the value is a total over the whole window. If no length fits, or the value is a total,
+        // the last line of this function reads exactly the window.
         for length in self.bucket_lengths() {
             let until = |end: Micros| run(self.prepare_between(bucket::start(end - self.window, length), end));
             // With a threshold such as `< 10`, an unfinished bucket must be left out if the value is a count, but not
@@ -69,7 +71,7 @@ impl Rule {
 
     pub(super) fn prepare_between(&self, start: Micros, end: Micros) -> Prepared {
         let range = Range::from_instants(start, end);
-        // A rule has no reader with a time zone, so days begin at midnight UTC.
+        // A chart uses the time zone of the person who views it. A rule has no viewer, so days begin at midnight UTC.
         self.statement().with(&self.parameters).with(&[time_zone(Calendar::default())]).at_end_of(&range)
     }
 
@@ -84,7 +86,8 @@ impl Rule {
         !matches!(self.comparison, Comparison::Above | Comparison::AtLeast | Comparison::Any)
     }
 
-    /// Returns how the compared column is measured, according to the query's plan.
+    /// Returns what the query engine says about the compared column: whether its value is a total over the whole
+    /// window, and whether the value grows with more rows, as a count does.
     pub(super) fn measure(&self, batches: &[RecordBatch]) -> Measure {
         let Some(schema) = batches.first().map(RecordBatch::schema) else { return Measure::default() };
         compared_column(self, &schema).map(|at| Measure::from_column(schema.field(at))).unwrap_or_default()
@@ -100,8 +103,10 @@ impl Rule {
         is_plain.then(|| Rule { comparison, threshold, ..self.with_promql(expression) })
     }
 
-    /// Returns a function from an alert's start to the time range for the alert's link. With that range, the report
-    /// shows the value that was found at `now`.
+    /// Returns a function that computes the time range for an alert's link from the time at which the alert began.
+    ///
+    /// If the rule's report is a chart over time, the range includes the alert's start. If the report shows a total,
+    /// the range is exactly the window that ends at `now`, so that the report shows the value that the rule has found.
     pub(super) fn time_in_question(&self, measure: Measure, now: Micros) -> impl Fn(Micros) -> [Micros; 2] {
         let is_by_bucket = !measure.is_total && !self.bucket_lengths().is_empty();
         let is_chart = self.statement().language == Language::Promql || is_by_bucket;
@@ -132,8 +137,8 @@ fn has_buckets(batch: &RecordBatch, length: Micros) -> bool {
 }
 
 /// Splits PromQL that ends in a comparison with a number into the expression, the comparison and the number. Returns
-/// `None` if the text has a comment, or one of `and`, `or` and `unless`, which are the only operators that bind less
-/// tightly than a comparison.
+/// `None` if the text has a comment, or one of `and`, `or` and `unless`, since the comparison may then not apply to the
+/// whole expression. No other operator binds less tightly than a comparison.
 fn split_condition(promql: &str) -> Option<(&str, Comparison, f64)> {
     let mut words = promql.split(|c: char| !c.is_alphanumeric() && c != '_');
     if promql.contains('#') || words.any(|word| ["and", "or", "unless"].iter().any(|it| word.eq_ignore_ascii_case(it)))

@@ -9,8 +9,9 @@
 //! by = "service"
 //! ```
 //!
-//! The keys are parsed into a [`Kind`], whose settings are defined in the files here. The generated query is never
-//! stored, so a saved chart opens in the controls that made the chart.
+//! A *bucket* is the time that one point of a chart covers. The keys are parsed into a [`Kind`], whose settings are
+//! defined in the files here. The generated query is never stored, so a saved chart opens in the controls that made the
+//! chart.
 //!
 //! **Invariant.** Text that a user typed reaches a query only as a literal or a quoted name.
 mod events;
@@ -67,11 +68,11 @@ pub enum Kind {
     Retention(Box<Retention>),
     /// The newest messages.
     List(Box<List>),
-    /// Metrics of statsd or OTLP.
+    /// Metrics that were sent with the statsd protocol or OpenTelemetry's OTLP.
     Metric(Box<Metric>),
-    /// A metric that was scraped, or sent by remote write.
+    /// A Prometheus metric, which was fetched from a program (scraped) or sent by Prometheus's remote write.
     Scraped(Box<Scraped>),
-    /// The new and regressed exceptions.
+    /// The exceptions that are new, or that have come back after being marked as resolved.
     Exceptions(Overview),
     /// The incidents that have not ended.
     Incidents(Overview),
@@ -173,10 +174,10 @@ impl Description {
         self.metric().is_some_and(Metric::is_per_interval)
     }
 
-    /// Returns the way back from the `chosen` time range to the period that the chart compares it with.
+    /// Returns the offset from the `chosen` time range back to the earlier period that the chart compares it with.
     ///
     /// # Errors
-    /// If no bucket begins so many days before another, as with weeks and "a day earlier".
+    /// If the offset is not a whole number of the chart's buckets, as with buckets of a week and "a day earlier".
     pub fn shift(&self, chosen: &Range, calendar: Calendar, now: Micros) -> Result<Shift, InvalidChart> {
         let Ok(Some(back)) = self.keys.seconds("previous") else { return Ok(Shift::new(chosen, calendar, now)) };
         if let Some(every) = self.buckets(chosen).filter(|every| back % every != 0) {
@@ -204,7 +205,8 @@ impl Description {
     /// Adjusts the `chosen` time range to the range that the chart reads.
     ///
     /// "Last 7 days" begins in the middle of a day, which would make that day's values look too low. A chart of days or
-    /// weeks therefore reads all of its first bucket. A chart with a rate stops at the present.
+    /// weeks therefore reads all of its first bucket. A chart with a rate stops at the present, since the count would
+    /// otherwise be divided by time that has not passed yet.
     pub fn range(&self, chosen: &Range, calendar: Calendar, now: Micros) -> Range {
         let mut range = chosen.clone();
         let every = match &self.kind {
@@ -225,7 +227,7 @@ impl Description {
     }
 
     /// Returns the query for the chart's table, for the [adjusted range](Description::range) at `now`. The query takes
-    /// the range as parameters, and returns every group instead of folding some into "other".
+    /// the range as parameters. It returns every group, whereas the drawn chart merges the lesser groups into "other".
     pub fn statement(&self, range: &Range, now: Micros) -> Statement {
         let (language, text) = match &self.kind {
             Kind::Grouped(grouped) => (Language::Sql, grouped.sql(range, grouped.buckets(range))),
@@ -243,15 +245,16 @@ impl Description {
         Statement { language, text }
     }
 
-    /// Returns the [statement](Description::statement) for a default range, which shows the query's language and
-    /// parameters.
+    /// Returns the [statement](Description::statement) for a default range, for callers that only need to know the
+    /// query's language and parameters.
     pub fn outline(&self) -> Statement {
         self.statement(&Range::usual(0), 0)
     }
 
-    /// Returns the query for an alert, with one row for each group over the alert's whole window. Groups that have
-    /// fallen silent are costly to find, so they need only be included if `is_zero_a_breach`, which means that the
-    /// value 0 crosses the alert's threshold.
+    /// Returns the query for an alert, with one row for each group over the alert's whole window.
+    ///
+    /// `is_zero_a_breach` means that the value 0 crosses the alert's threshold. Only then must the query include the
+    /// groups that have no rows in the window, which are costly to find.
     ///
     /// # Errors
     /// If this kind of chart has no single value to compare.
@@ -273,8 +276,8 @@ impl Description {
         Ok(Statement { language, text })
     }
 
-    /// Returns the window in seconds that the chart suggests for a new alert. A user who views counts per hour expects
-    /// a threshold per hour.
+    /// Suggests how many seconds a new alert on the chart should look back. That is usually the chosen bucket length,
+    /// since a user who views counts per hour expects a threshold per hour.
     pub fn alert_window(&self) -> Option<i64> {
         let seconds = match &self.kind {
             Kind::Grouped(grouped) => grouped.every.filter(|_| grouped.show == Show::Time),

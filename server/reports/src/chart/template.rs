@@ -23,7 +23,8 @@ use std::sync::LazyLock;
 
 /// The keys whose whole value can be a variable.
 const WHOLE_KEYS: [&str; 2] = ["by", "every"];
-/// A word that holds the place of a variable while a search is parsed.
+/// A word that holds the place of a variable while a search is parsed or expanded. A condition that still has this word
+/// after the values were filled in is dropped.
 const STAND_IN: &str = "metlog_variable";
 
 static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
@@ -85,8 +86,8 @@ impl Keys {
     }
 }
 
-/// Expands the text of a search box to a full filter, for rows with the `known` fields. Each variable is swapped for a
-/// plain word during the expansion, which would otherwise put the variable in quotes.
+/// Expands the shorthand that a search box accepts to a full filter, for rows with the `known` fields. The expansion
+/// would put a variable in quotes, so each variable is swapped for a plain word first, and swapped back afterwards.
 pub fn write_out(table: Table, text: &str, known: &[String]) -> String {
     let mut hidden = Vec::new();
     let masked = WORD.replace_all(text, |word: &Captures<'_>| {
@@ -106,7 +107,7 @@ pub struct Template {
     pub keys: Keys,
     /// The names of the variables that the keys use.
     pub variables: Vec<String>,
-    /// The chart's query with placeholders for the variables, which shows the language and the parameters.
+    /// The chart's query as if all variables were empty. It is only good for finding the language and the parameters.
     pub outline: Statement,
 }
 
@@ -122,8 +123,8 @@ impl Template {
         Ok(Template { variables: keys.variables(is_declared), keys, outline: example.outline() })
     }
 
-    /// Fills in the variables, and returns the resulting description. A condition on an empty variable is dropped from
-    /// its search.
+    /// Fills in the variables, and returns the resulting description. `single` has the parameters with one value, and
+    /// `lists` those with several. A condition on an empty variable is dropped from its search.
     ///
     /// # Errors
     /// The first key that the values make invalid.

@@ -11,10 +11,11 @@ use metlog_model::wire::Severity;
 use regex::Regex;
 use std::sync::LazyLock;
 
-/// The general colours. None is red, which would suggest errors.
+/// The colours of series whose names have no special meaning. None is red, which would suggest errors.
 const PALETTE: [&str; 9] = ["s0", "s1", "s2", "s3", "s5", "s6", "s7", "s8", "s9"];
 /// The palette by hue: green, blue, amber and purple.
 const HUES: [&[&str]; 4] = [&["s0", "s5"], &["s1", "s6", "s9"], &["s2", "s7"], &["s3", "s8"]];
+/// The colour of each syslog severity, from 0 (emergency) to 7 (debug).
 const SEVERITIES: [&str; 8] = ["v0", "v1", "v2", "v3", "v4", "v5", "v6", "v7"];
 /// The colours of HTTP status classes 1xx to 5xx: grey, green, blue, amber and red. Several codes of one class get
 /// different shades.
@@ -42,7 +43,7 @@ fn is_about_failures(text: &str) -> bool {
     is_named && !is_denied
 }
 
-/// Like [`of_series`], but gives neighbouring series different hues. A single series is also red if the caption
+/// Like [`of_series`], but gives neighbouring series different hues, and makes a single series red if the caption
 /// mentions failures.
 pub(crate) fn of_chart(caption: &str, names: &[&str], is_fixed: bool) -> Vec<&'static str> {
     // An alert names a series `service=web` where the chart says `web`. Both must get the same colour.
@@ -108,6 +109,7 @@ pub(crate) fn colour(name: &str) -> &'static str {
     PALETTE[place(name)]
 }
 
+/// Hashes a name with FNV-1a to an index into [`PALETTE`].
 fn place(name: &str) -> usize {
     let hash = name
         .bytes()
@@ -153,7 +155,9 @@ fn of_statuses(names: &[&str]) -> Option<Vec<&'static str>> {
 }
 
 /// Returns the colour of each series. If two names hash to the same colour, the later in the alphabet takes the next
-/// free colour. `is_fixed` means that the chart always has these series, which then use the palette in order.
+/// free colour.
+///
+/// `is_fixed` means that the chart always has these series. They then use the palette in order, without a hash.
 pub(crate) fn of_series(names: &[&str], is_fixed: bool) -> Vec<&'static str> {
     if let Some(colours) = of_statuses(names) {
         return colours;
@@ -170,7 +174,8 @@ pub(crate) fn of_series(names: &[&str], is_fixed: bool) -> Vec<&'static str> {
         }
     }
     let own = |at: usize| if is_fixed { at } else { place(names[at]) };
-    // In the first pass, names take only their own colours. The second pass gives the remaining names free colours.
+    // In the first pass, a name takes only its first choice (`own`), if that is free. The second pass gives the
+    // remaining names free colours.
     for tries in [1, PALETTE.len()] {
         for at in order.iter().copied() {
             let mut choices = (0..tries).map(|next| Some(PALETTE[(own(at) + next) % PALETTE.len()]));

@@ -1,8 +1,11 @@
-//! What a manifest records about its day's [tallies](crate::tally), which hold message counts for whole hours.
+//! What a day's *manifest*, the catalog's file for that day, records about [tallies](crate::tally): files that hold
+//! message counts for whole hours.
 //!
 //! **Invariant.** A tally stays in the manifest only while each of its hours is sealed (the manifest names all the
-//! hour's objects), with exactly the objects that were counted. A tally's file is named like a daily object (see
-//! `daily`). So the same code deletes both kinds of files, and does so at once when rows have been erased.
+//! hour's objects), with exactly the objects that were counted.
+//!
+//! A tally's file is named like a *daily object*, which repeats a day's small objects (see `daily`). So the code that
+//! deletes outdated daily objects deletes outdated tallies too, and does so at once when rows have been erased.
 use crate::layout::{Day, MergedId};
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
@@ -28,7 +31,7 @@ pub struct StoredTally {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct TalliedHour {
     hour: i64,
-    /// The digest of the hour's totals, which identifies the objects that were counted.
+    /// A hash of the objects that were counted, from [`super::HourTotals::digest`].
     pub digest: u64,
 }
 

@@ -1,16 +1,17 @@
 //! Chooses the objects to read for one hour, from the manifest, the listing and the hot rows, so that each row is read
 //! exactly once.
 //!
-//! *Hot* rows are those that the query has from a running listener. An *original* is an object that a listener has
-//! stored, and a *copy* is a merged object that still lies outside the table. A merged object's *cover* is the set of
-//! its inputs. A *guard* is a file that marks an unfinished replacement of those inputs.
+//! The *manifest* is the catalog's file for the hour's day. *Hot* rows are recent rows that the query has fetched from
+//! a *listener*, a process that receives data. An *original* is an object that a listener has stored, and a *copy* is a
+//! merged object that still lies outside the table's directory. A merged object's *cover* is the set of its inputs. A
+//! *guard* is a file that marks an unfinished replacement of those inputs.
 //!
 //! | object | is read |
 //! |---|---|
 //! | a copy | if all its inputs are listed unchanged, and none is hot |
 //! | a merged object that is replacing or has replaced its inputs | always; a hot input is an error |
 //! | an original | unless it is hot, or in the cover of a merged object that is read |
-//! | a guard | never; a guard that the manifest cannot know of is an error |
+//! | a guard | never; a guard that is newer than the manifest is an error |
 use crate::catalog::{Contents, Defect, HourState, Loss, Manifest, Merged, State};
 use crate::error::{Error, Result};
 use crate::layout::{Kind, MergedId, Side};
@@ -25,8 +26,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A reader names at most this many of an hour's *losses*: objects that are missing or damaged, or repeat rows.
 pub(super) const LOSSES_MAX: usize = 16;
 
-/// The rows that a query takes from running listeners rather than from the store. For each listener, these are the rows
-/// from one segment onwards.
+/// The rows that a query takes from running listeners rather than from the store. A listener stores its rows in
+/// numbered batches, the *segments*. For each listener, this map has the first segment whose rows the query takes from
+/// the listener.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Hot(BTreeMap<String, u64>);
 
@@ -224,8 +226,8 @@ impl Resolver<'_> {
             && !chosen.iter().any(|object| merged.cover.contains(&object.path))
     }
 
-    /// Returns the objects to read for an hour whose state in `manifest` is up to date with `listing`. If a copy is not
-    /// `is_usable`, its inputs are read instead.
+    /// Returns the objects to read for an hour whose state in `manifest` is up to date with `listing`. If `is_usable`
+    /// rejects a copy, its inputs are read instead.
     pub fn resolve(
         &self,
         manifest: &Manifest,

@@ -1,8 +1,12 @@
 //! Reads, builds and prunes the objects of the trace index.
 //!
-//! An object of the index is Parquet, sorted by trace ID. Each entry says in which segment and hour a trace has spans.
-//! A listener's object has the listener in its name, whereas a *shard*, into which the compactor merges the objects of
-//! many listeners, has a `listener` column.
+//! An object of the index is Parquet, sorted by trace ID. Each entry leads from a trace to an object with spans of that
+//! trace. The entry names the object by its hour, its *listener* (the process that received and stored the spans), and
+//! its *segment* (the number of the listener's batch of rows).
+//!
+//! An index object that a listener has written has the listener in its name. The compactor merges the index objects of
+//! many listeners into *shards*, which divide the traces by a hash of the ID. A shard's objects have a `listener`
+//! column instead.
 use super::decode::decode_as;
 use crate::catalog::Shard;
 use crate::error::Result;
@@ -58,7 +62,8 @@ fn writer(schema: SchemaRef) -> Result<ArrowWriter<Vec<u8>>> {
     Ok(ArrowWriter::try_new(Vec::new(), schema, Some(properties.build()))?)
 }
 
-/// Encodes an object of the index from sorted pairs of a trace ID and an hour. Every entry gets the segment 0.
+/// Encodes an object for a rebuilt index, from sorted pairs of a trace ID and an hour. A lookup through such an entry
+/// reads all objects of the hour, so the segment does not matter, and is 0.
 pub(crate) fn build_index(entries: &[(String, i64)]) -> Result<Bytes> {
     let mut writer = writer(schema().clone())?;
     for page in entries.chunks(PAGE_ROWS) {

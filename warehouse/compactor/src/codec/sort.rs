@@ -134,6 +134,7 @@ pub(super) struct Sorter {
     chunk_bytes_max: usize,
     chunks: usize,
     runs: Vec<Waiting>,
+    /// Normally [`OPEN_BYTES_MAX`].
     pub(super) open_bytes_max: usize,
 }
 
@@ -171,7 +172,8 @@ impl Sorter {
         self.runs.push(Waiting::compressed(self.order.sort(std::mem::take(&mut self.chunk))?, 0)?);
         self.chunk_bytes = 0;
         self.chunks += 1;
-        // Only neighbouring runs are merged, which keeps the sort stable.
+        // If the newest runs of one level would take too much memory in the final merge, merge them now into one run of
+        // the next level, and repeat the check there. Only neighbouring runs are merged, which keeps the sort stable.
         for level in 0.. {
             let first = self.runs.iter().rposition(|run| run.level != Some(level)).map_or(0, |other| other + 1);
             let last = &self.runs[first..];
@@ -248,7 +250,8 @@ impl Merge {
             }
         };
         let (first_run, first_row) = picked[0];
-        // Inputs seldom overlap if they are from one listener, so the rows often come from a single run.
+        // Inputs from one writer seldom overlap in the sort order, so the picked rows often come from a single run, and
+        // need no copying.
         let rows = match picked.iter().all(|(run, _)| *run == first_run) {
             true => self.blocks[first_run].slice(first_row, picked.len()),
             false => interleave_record_batch(&self.blocks.iter().collect::<Vec<_>>(), &picked)?,

@@ -1,4 +1,5 @@
-//! A compactor's [`Settings`], the [`Task`] of one pass, and the [`Cutoffs`] that follow from retention.
+//! A compactor's [`Settings`], the [`Task`] of one *pass*, or run over the warehouse, and the [`Cutoffs`] that follow
+//! from retention.
 use crate::codec::RowFilter;
 use crate::layout;
 use arrow::array::{AsArray, BooleanArray, RecordBatch};
@@ -11,7 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A compactor's configuration. With the default settings, a compactor adds merged objects, and deletes none of the
-/// *originals*, the objects that listeners have stored.
+/// *originals*, the objects that the receiving processes have stored.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Settings {
     /// The compression level of the objects that the compactor writes, as in the Parquet sink's configuration.
@@ -56,10 +57,11 @@ pub(super) struct Task<'t> {
     pub(super) cutoffs: Cutoffs,
     /// Selects the rows to erase. A pass that erases starts no other work.
     pub(super) erase: Option<&'t dyn RowFilter>,
-    /// True if objects that a commit has hidden are kept for running queries before they are deleted. Background passes
-    /// wait, but commands such as `metlog compact` do not.
+    /// True if objects that readers no longer use are kept a while for running queries before they are deleted.
+    /// Background passes wait, but commands such as `metlog compact` do not.
     pub(super) waits: bool,
-    /// True if `cutoffs` do not yet include the hours that the size cap deletes. The pass determines these hours later.
+    /// True if `cutoffs` do not yet include the hours that are deleted to meet the *size cap*, `max_bytes`. The pass
+    /// determines these hours later.
     pub(super) awaits_cap: bool,
 }
 
@@ -87,6 +89,7 @@ pub(super) fn micros(duration: Duration) -> i64 {
 #[derive(Debug, Clone)]
 pub(crate) struct Cutoffs {
     table: Table,
+    /// The cutoff for the rows whose logger or service has none in `owners`.
     default: i64,
     owners: BTreeMap<String, i64>,
     /// As a filter, the cutoffs also match the rows from this time on. See [`Cutoffs::until`].
@@ -130,9 +133,11 @@ impl Cutoffs {
         self.all().all(|cutoff| layout::end(hour) <= cutoff)
     }
 
-    /// Returns a checksum of the set of retention rules (the default, and one for each logger or service) whose cutoff
-    /// an hour has passed, or `None` if there is no such rule. The manifest keeps the checksum, so that an hour is read
-    /// again only when the set changes.
+    /// Returns a checksum that identifies the retention rules under which an hour has expired, or `None` if there are
+    /// none.
+    ///
+    /// The rules are the default, and one for each entry in `owners`. The manifest keeps the checksum once the hour has
+    /// been searched for expired rows, so that the hour is read again only when these rules change.
     pub(super) fn rules(&self, hour: Hour) -> Option<u32> {
         let due: Vec<bool> = self.all().map(|cutoff| layout::end(hour) <= cutoff).collect();
         due.contains(&true).then(|| crc32c::crc32c(format!("{:?}{due:?}", self.owners.keys()).as_bytes()))

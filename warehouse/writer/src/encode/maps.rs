@@ -15,7 +15,8 @@ const DICTIONARY_BYTES_MAX: usize = 2 << 20;
 /// A dictionary is used only if it is this many times smaller than the plain values. Otherwise zstd does better on the
 /// plain values.
 const DICTIONARY_GAIN_MIN: usize = 4;
-/// Texts that occur this often come first in the dictionary, so that their indices differ in few bytes.
+/// Texts that occur at least this often come first in the dictionary. Their indices are then small, so the high bytes
+/// of most indices are alike, and compress well.
 const FREQUENT_COUNT: u32 = 16;
 
 /// Encodes the leaf of the keys and the leaf of the values. Neither may need a minimum, a maximum or a Bloom filter.
@@ -60,6 +61,7 @@ fn leaf(
     let mut dictionary = Dictionary::default();
     let mut index_of = |it: &Text<'_>| dictionary.index(it.text.as_bytes(), 0).index;
     let frequent = |it: &Text<'_>| (is_indexed && it.count >= FREQUENT_COUNT).then(|| index_of(it));
+    // The dictionary index of each text. The frequent texts get theirs now, and the others when they first occur.
     let mut indices: Vec<Option<u32>> = texts.iter().map(frequent).collect();
     let mut chunk = Chunk::new(column, properties, compressor)?;
     let mut page = DataPage::new(is_indexed);

@@ -1,4 +1,4 @@
-//! The section `[sink.kafka]`, and the `KAFKA_…` variables of a mesh agent.
+//! The section `[sink.kafka]`, and the `KAFKA_…` variables of a mesh agent, which probes the network between hosts.
 use super::optional::{Opened, OptionalSink};
 use crate::config::document::{Section, ValueError, VariableError};
 use crate::config::values;
@@ -24,7 +24,8 @@ impl OptionalSink for Config {
         config.brokers = section.read("brokers", brokers).unwrap_or_default();
         config.group = section.read("group", name).unwrap_or(config.group);
         config.transactions = section.read("transactions", values::boolean).unwrap_or(config.transactions);
-        // A transaction may last twice this timeout, and brokers allow transactions of 15 minutes by default.
+        // Allow at most 5 minutes. A transaction may last twice this timeout, and must stay within the 15 minutes that
+        // brokers allow by default.
         let timeout = values::duration(Duration::from_secs(1)..=Duration::from_secs(300));
         config.timeout = section.read("timeout", timeout).unwrap_or(config.timeout);
         let record_bytes = section.read("record_bytes", values::size(32 << 10..=64 << 20));
@@ -139,8 +140,8 @@ pub fn of_agent(sink: &Config, variable: impl Fn(&str) -> Option<String>) -> Res
         brokers: brokers.map_err(|cause| VariableError { name: "KAFKA_BOOTSTRAP_SERVERS", cause })?,
         topics: vec![topic],
         group: group.unwrap_or_else(|| "distributed_trace_grp".to_owned()),
-        // An agent has no journal to resume from, and clusters set up for Distributed-trace might not allow
-        // transactions.
+        // Transactions let the sink resume after a restart without duplicates. An agent keeps no results on disk, so it
+        // has nothing to resume. Also, clusters set up for Distributed-trace might not allow transactions.
         transactions: false,
         ..sink.clone()
     }))

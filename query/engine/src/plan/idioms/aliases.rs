@@ -29,7 +29,7 @@ pub(crate) fn select_sort_keys(query: &mut Query, state: &SessionState) {
         added.push((expr, alias.clone()));
         Expr::Identifier(alias)
     };
-    // An alias that could be mistaken for an input column is selected once more, under a name that cannot. The keys
+    // If an alias could be mistaken for an input column, its value is selected once more, as `"sort key N"`. The keys
     // that refer to the alias are then pointed at that copy.
     let copies: Vec<(String, Expr)> = confusable.into_iter().map(|(name, value)| (name, add(value))).collect();
     let copy_of = |alias: &Ident| copies.iter().find(|(name, _)| *name == normalized(alias)).map(|it| it.1.clone());
@@ -87,8 +87,10 @@ pub(crate) fn separate_later_sorts(query: &mut Query) {
     }
 }
 
-/// Returns the aliases that `HAVING` or `QUALIFY` mentions in a place where an input column of the same name takes
-/// precedence. An example is the `n` of `sum(n) AS n … HAVING sum(n) > 1`.
+/// Returns the aliases that hide an input column of the same name from `HAVING` or `QUALIFY`, where the clause needs
+/// that input column.
+///
+/// In `sum(n) AS n … HAVING sum(n) > 1`, the last `n` is the input column, but DataFusion may take it for the alias.
 pub(crate) fn hiding_inputs(select: &Select, state: &SessionState) -> Vec<String> {
     let clauses: Vec<Expr> = select.having.iter().chain(&select.qualify).map(without_subqueries).collect();
     let keys = match &select.group_by {
@@ -100,12 +102,16 @@ pub(crate) fn hiding_inputs(select: &Select, state: &SessionState) -> Vec<String
         let SelectItem::ExprWithAlias { expr: value, alias } = column else { return None };
         let names = [normalized(alias)];
         let is_name = |part: &Expr| matches!(part, Expr::Identifier(_)) && is_named_like(part, &names);
+        // True for a part of the clause in which names mean input columns. In a grouped query, that is an aggregate or
+        // an expression that is itself a grouping key or selected.
         let reads_inputs = |part: &Expr| match is_grouped {
             true => {
                 is_aggregate(part, state)
                     || keys.iter().chain(leading_columns(&select.projection)).any(|key| has_key(key, part))
             }
-            // The purpose of `QUALIFY` is to test a window function, so a window function's alias keeps its meaning.
+            // Without groups, the clause is `QUALIFY`, whose purpose is to test a window function. So a name that is
+            // the alias of a window function means that alias, except inside another window function. Any other name
+            // means the input column.
             false => is_window(part) || find(value, is_window).is_none(),
         };
         let place = find(&clauses, |part| find(part, is_name).is_some() && reads_inputs(part));
@@ -153,7 +159,7 @@ fn confusable(columns: &[SelectItem]) -> Vec<(String, Expr)> {
 
 /// Makes DataFusion compute aliased columns after `unnest`, where they cannot clash with the inputs. DataFusion does so
 /// only for a column that contains the `unnest` call. So each aliased value is wrapped in
-/// `CASE WHEN true OR unnest(…) IS NULL THEN … END`, which the optimiser removes again.
+/// `CASE WHEN true OR unnest(…) IS NULL THEN … END`. The optimiser later removes that wrapper.
 pub(crate) fn compute_after_unnest(select: &mut Select) {
     let is_unnest = |part: &Expr| matches!(part, Expr::Function(call) if calls::name(call) == "unnest");
     let mut own_columns = select.projection.iter().filter(|column| find(*column, is_subquery).is_none());

@@ -43,7 +43,8 @@ const KEEPING_TEXT: [&str; 6] = ["coalesce", "nvl", "nullif", "btrim", TO_KEY, F
 /// What is known of a column or an expression.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Origin {
-    /// Whether the value is a count or a sum, or is computed from one.
+    /// Whether the value is a count or a sum (`adds_up`), is computed from one (`grows`), or covers the query's whole
+    /// time range rather than one time bucket (`is_total`).
     pub(super) measure: Measure,
     /// True if the value depends on no column.
     is_constant: bool,
@@ -186,8 +187,8 @@ impl Lineage<'_> {
             (LogicalPlan::Unnest(unnest), [input]) => {
                 unnest.dependency_indices.iter().map(|at| input.columns.get(*at).cloned().unwrap_or_default()).collect()
             }
-            // A recursion's working table is temporary. The query chose that table's column names, so they say nothing
-            // about the source.
+            // Skip temporary tables, which hold the rows of a `WITH RECURSIVE`. The query chose their column names, so
+            // a name there does not identify a stored column.
             (LogicalPlan::TableScan(scan), []) if scan.source.table_type() != TableType::Temporary => {
                 let fields = plan.schema().fields().iter();
                 fields.map(|field| Origin { source: Source::from_column(field), ..Origin::default() }).collect()
@@ -285,6 +286,7 @@ impl Lineage<'_> {
         origin.source.is_number_extreme &= !is_cast_to_text(expr);
         origin.source.is_number_extreme |=
             matches!(expr, Expr::ScalarFunction(call) if [TO_KEY, FROM_KEY].contains(&call.name()));
+        // Keep track of the field whose text this is, if the operation passes that text on or takes it out of a map.
         origin.text_of = match expr {
             Expr::ScalarFunction(call) if matches!(call.name(), "greatest" | "least") => {
                 self.in_text_order.extend(origin.ordered_as_text());
@@ -307,8 +309,8 @@ impl Lineage<'_> {
         }
     }
 
-    /// Records any time zone mistake in `operation`, and updates `origin` from describing the operands to describing
-    /// the result.
+    /// Records any time zone mistake in `operation`. `origin` comes in as that of the operands, and its facts about
+    /// times and stored columns are updated to hold for the result.
     fn follow_times(&mut self, operation: &Expr, origin: &mut Origin, schema: &DFSchema) {
         self.mistakes.extend(mistakes::in_cast(operation, origin.is_unix_time, schema));
         if !is_choice(operation) && !is_cast_to_text(operation) && operation.as_literal().is_none() {
@@ -329,8 +331,8 @@ impl Lineage<'_> {
         let of_arguments = Origin::of_all(&arguments).measure;
         let adds_up = ADDING.contains(&name);
         let counts_rows = adds_up || COLLECTING.contains(&name);
-        // An aggregate such as `max` of a total for the whole time range is still that total. A sum or count of it is
-        // not.
+        // A *total* covers the query's whole time range rather than one time bucket, as `sum(n) over ()` does. An
+        // aggregate such as `max` of a total is still that total. A sum or count of it is not.
         let is_total = of_arguments.is_total && !counts_rows;
         let first = arguments.first().cloned().unwrap_or_default();
         let measure = Measure { grows: counts_rows || of_arguments.grows, adds_up, is_total };
@@ -386,8 +388,8 @@ fn is_choice(expr: &Expr) -> bool {
     matches!(call.name(), "coalesce" | "greatest" | "least" | "nullif" | "nvl" | named_cast::OPERATOR)
 }
 
-/// True for a user's cast to text. All SQL text types are `Utf8`, so a cast to another string type came from
-/// DataFusion.
+/// True for a user's cast to text. Every text type that SQL can name is Arrow's `Utf8`, so a cast to another string
+/// type was inserted by DataFusion.
 fn is_cast_to_text(expr: &Expr) -> bool {
     let (Expr::Cast(Cast { field, .. }) | Expr::TryCast(TryCast { field, .. })) = expr else { return false };
     *field.data_type() == DataType::Utf8

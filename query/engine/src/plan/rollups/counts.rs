@@ -7,8 +7,8 @@
 //! hour is left unchanged.
 //!
 //! A tally counts its rows in several ways, called *groupings*: for example by minute, or by host. The query uses the
-//! first grouping that has every column that it needs. A query that tells rows apart by no more than their hour uses
-//! the plain row counts in the *catalog*, the list of stored objects.
+//! first grouping that has every column that it needs. A query that filters and groups by nothing finer than the hour
+//! needs no grouping. It uses the row count of each object in the *catalog*, the list of stored objects.
 use super::uniform::{depends_only_on, is_bucket_of_time, is_partition};
 use super::{Input, TIME, column_name};
 use crate::scan::counts::{Counted, Wanted};
@@ -70,13 +70,13 @@ struct Count {
     /// All filters but the time range.
     filters: Vec<Expr>,
     groups: Vec<Expr>,
-    /// For each `count`, the condition of its `FILTER` clause, if any.
+    /// For each of the aggregate's `count` calls, the condition of its `FILTER` clause, if any.
     conditions: Vec<Option<Expr>>,
 }
 
 impl Count {
     /// Returns `None` if the aggregate does more than count, or needs a column that no grouping has. `is_restricted`
-    /// says that the user may see only some loggers.
+    /// says that the user may see only the rows with certain values of `logger`.
     fn from_aggregate(aggregate: &Aggregate, state: &SessionState, is_restricted: bool) -> Option<Count> {
         let input = Input::from_plan(&aggregate.input)?;
         let table = input.table;
@@ -86,6 +86,8 @@ impl Count {
         let groups = input.inline_all(&aggregate.group_expr)?;
         let is_range = |filter: &Expr| time_range::range(TIME, &Predicate::from_expr(filter)).is_some();
         let (ranges, filters): (Vec<Expr>, Vec<Expr>) = input.filters.iter().cloned().partition(is_range);
+        // The candidates are the catalog's row counts (`None`), and then each grouping of the tallies. The grouping
+        // `Tokens` counts a message once for each of its tokens, so it fits exactly the queries that unnest `tokens`.
         let is_enough = |grouping: &Option<Grouping>| {
             // The catalog's plain row counts include all loggers, so they are of no use to a user who may see only
             // some.
@@ -101,6 +103,8 @@ impl Count {
         Some(Count { original: aggregate.clone(), wanted, filters, groups, conditions })
     }
 
+    /// Builds the replacement for the aggregate. `counted` has two tables: the stored `counts`, and the `rest` of the
+    /// rows, which no stored count covers.
     fn rewrite(&self, counted: Counted, state: &SessionState, sources: &Sources) -> Option<LogicalPlan> {
         let permissions = Arc::new(sources.permissions().clone());
         let visible = |rows: Arc<dyn TableProvider>| {
@@ -173,8 +177,8 @@ fn condition_of(function: &Expr) -> Option<Option<Expr>> {
     counts_rows.then(|| call.params.filter.as_deref().cloned())
 }
 
-/// True if `expr` has one value for all the rows behind a tally row of `grouping`. Without a grouping, the rows are
-/// those behind one of the catalog's row counts.
+/// True if `expr` has the same value in all the rows that one stored count covers. That count is a tally row of
+/// `grouping` or, for `None`, an object's row count in the catalog.
 fn is_known(expr: &Expr, grouping: Option<Grouping>) -> bool {
     let resolution = if grouping == Some(Grouping::Minutes) { Resolution::Minute } else { Resolution::Hour };
     let is_service =

@@ -1,5 +1,6 @@
-//! Runs the plan of a shared `WITH` step once, and keeps the rows for all readers. Rows stay in the query's memory
-//! while there is room, and the rest go to a spill file.
+//! Runs a `WITH` query, or *step*, once, and keeps its rows for all the places that use it, the *readers*.
+//!
+//! Rows stay in the query's memory while there is room, and the rest go to a spill file.
 //!
 //! The plan runs only as far as the fastest reader has asked, so a limit still ends an endless step.
 use crate::output::batch_bytes;
@@ -37,7 +38,7 @@ const CONSUMER: &str = "WITH step";
 /// The memory overhead of a batch that is kept in memory, counted once for the batch and once for each column.
 const PART_BYTES: usize = 512;
 
-/// Joins are ordered as if a step of unknown size had this many rows.
+/// The number of rows that is assumed for a step of unknown size, when DataFusion chooses the sides of a join.
 const USUAL_ROWS: usize = 1_000;
 
 /// A stretch of a step's rows.
@@ -57,9 +58,11 @@ type NextPart = Shared<BoxFuture<'static, Result<Option<Part>, Arc<DataFusionErr
 pub(super) struct Rows {
     plan: Plan,
     metrics: ExecutionPlanMetricsSet,
-    /// A part is added only once the previous one is complete, so only one future at a time uses `producer`.
+    /// The parts so far, in order. A part is added only once the previous one is complete, so only one future at a time
+    /// uses `producer`.
     parts: Mutex<Vec<NextPart>>,
     producer: Arc<tokio::sync::Mutex<Option<Producer>>>,
+    /// Set by the first [`StepExec`] that is created for these rows.
     has_reader: AtomicBool,
 }
 
@@ -152,14 +155,15 @@ async fn produce(
 pub(crate) struct StepExec {
     name: String,
     rows: Arc<Rows>,
-    /// True for the one use that stands for the step's own plan, in `EXPLAIN` and in statistics.
+    /// True for the step's first use. Only that use shows the step's own plan in `EXPLAIN` and in statistics, so that
+    /// the plan is not counted twice.
     is_first: bool,
     properties: Arc<PlanProperties>,
 }
 
 impl StepExec {
-    /// Creates a reader with the columns in `schema`. A column that the step's plan lacks is filled with each row's
-    /// position.
+    /// Creates a reader with the columns in `schema`. `schema` may have one column that the step's plan lacks. That
+    /// column is filled with each row's position, so that the reader can sort by it and keep the step's order.
     pub(super) fn new(name: &str, rows: Arc<Rows>, schema: SchemaRef) -> StepExec {
         let properties = Arc::new(PlanProperties::new(
             EquivalenceProperties::new(schema),

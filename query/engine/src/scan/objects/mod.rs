@@ -66,8 +66,10 @@ const NAMED_MAX: usize = 1_000;
 /// A stored object, shared between the listing and the scans.
 pub(crate) type Object = Arc<metlog_catalog::Object>;
 
-/// Returns an object's summary or rollup as an `Object` with the same partition and name. Both are small objects that
-/// some queries can read in place of the object itself. Returns `None` if there is no `summary`, or if the query has
+/// Returns the stored file `summary` as an `Object` that has the partition and name of `object`, which it summarises.
+///
+/// A summary is a small object that some queries can read in place of the object itself, such as a list of the time
+/// series in it, or a *rollup* with its totals by minute. Returns `None` if there is no `summary`, or if the query has
 /// found the summary unreadable.
 pub(crate) fn summary_of(object: &Object, summary: Option<&ObjectMeta>, gaps: &Gaps) -> Option<Object> {
     let meta = summary.filter(|meta| gaps.sides.allows(&meta.location))?.clone();
@@ -89,8 +91,9 @@ pub(crate) struct Reading {
     pub(crate) projection: Option<Vec<usize>>,
     /// The number of rows after which the scan may stop.
     pub(crate) limit: Option<usize>,
-    /// Whether to read the filter columns first, and then only the matching parts of the other columns. This costs an
-    /// extra request per condition and large object, but a trace lookup then decodes only about ten of 131,072 rows.
+    /// Whether to read the filter columns first, and then only the matching parts of the other columns. For each large
+    /// object, this costs an extra request per condition. But it can save much decoding: the lookup of one trace, for
+    /// example, decodes only about ten of a row group's 131,072 rows.
     pub(crate) filters_first: bool,
     /// True if few rows are wanted, so that the page index is worth loading.
     pub(crate) is_selective: bool,
@@ -109,9 +112,10 @@ pub(crate) struct Reading {
     pub(crate) latest_times: Arc<BTreeMap<ObjectPath, i64>>,
     /// True if the query has a join, whose keys may narrow the scan.
     pub(crate) has_join: bool,
-    /// Set if one output row may stand for several stored rows; see [`search::tally`].
+    /// Set if one output row may stand for several stored rows. Says which output columns then hold the count and the
+    /// other totals of these rows; see [`search::tally`].
     pub(crate) totals: Option<Totals>,
-    /// The filter of a series scan, which runs outside any SQL query.
+    /// Set if the scan reads chosen time series for a chart, without an SQL query. Says which series and times.
     pub(crate) series: Option<Arc<series::SeriesFilter>>,
 }
 
@@ -121,11 +125,15 @@ pub(crate) struct ObjectScan {
     /// The columns, filter and limit. The configuration's list of files is empty, because the objects are in `listed`.
     config: FileScanConfig,
     /// Filters that the scan applies itself, expressed on the table's columns. These are filters on maps, which
-    /// DataFusion's reader does not accept, and filters that can fail. A join's dynamic filter is replaced when the
-    /// scan starts; see [`join_keys`].
+    /// DataFusion's reader does not accept, and filters that can fail.
+    ///
+    /// There may also be *dynamic filters*, which a join or a sort fills in while the query runs. When the scan starts,
+    /// a join's filter is replaced by a list of the keys that the join has found; see [`join_keys`].
     conditions: Vec<Arc<dyn PhysicalExpr>>,
     reading: Reading,
     store: Arc<QueryStore>,
+    /// All objects of the scan as it was planned. A scan may later be split into several, which all keep this whole
+    /// list.
     listed: Arc<[Object]>,
     /// The range of `listed` that this scan reads.
     share: Range<usize>,
@@ -217,7 +225,7 @@ impl ObjectScan {
     /// the query cannot tell apart. For example, a count by logger needs only one row per logger.
     ///
     /// The new scan outputs `columns` and also applies `conditions`. Both refer to this scan's present output. Returns
-    /// `None` if the expressions need more of a row than a tally keeps, or if there is nothing to group by.
+    /// `None` if the expressions need more of a row than such a combined row keeps, or if there is nothing to group by.
     pub(crate) fn tallied(
         &self,
         columns: &ProjectionExprs,
@@ -370,7 +378,8 @@ impl DataSource for ObjectScan {
     }
 }
 
-/// A registry with the warehouse as the only store, so that DataFusion can open no other URL, not even a local file.
+/// A registry whose only store is the *warehouse*, where metlog keeps its objects, so that DataFusion can open no other
+/// URL, not even a local file.
 #[derive(Debug)]
 pub(crate) struct OnlyStore(pub(crate) Arc<dyn ObjectStore>);
 

@@ -32,16 +32,19 @@ use tokio::sync::OnceCell;
 /// The state that all pieces in one partition of a scan share.
 pub(super) struct Partition {
     pub(super) scan: ObjectScan,
-    /// DataFusion requires a store, although all reads go through [`ReaderFactory`].
+    /// Unused: DataFusion requires a store, although all reads go through [`ReaderFactory`].
     pub(super) store: Arc<dyn ObjectStore>,
     pub(super) batch_rows: usize,
-    /// `None` in a scan that is not part of an SQL query.
+    /// Lowers `batch_rows` for objects with large rows. `None` in a scan that is not part of an SQL query.
     pub(super) batch_size: Option<Arc<BatchSize>>,
     /// Limits the bytes that the partition has fetched but not yet decoded.
     pub(super) allowance: Allowance,
 }
 
-/// The row groups, or sections of the search index, that start in a byte range of an object.
+/// The row groups that start in a byte range of an object.
+///
+/// A search index that is a separate object divides the rows into *sections* of its own, and each section is assigned
+/// to a byte range. For a search with such an index, the piece consists of its sections instead.
 pub(super) struct Piece {
     pub(super) object: Object,
     pub(super) open: Arc<OpenObject>,
@@ -142,7 +145,8 @@ impl Partition {
         Ok(self.scan.metrics.track(source.metrics().clone()).during(rows))
     }
 
-    /// Builds a Parquet source for one object. A clone of the scan's source would share the original's metrics.
+    /// Builds a new Parquet source for one object, so that the object has metrics of its own. A clone of the scan's
+    /// source would share the scan's metrics.
     fn source(&self, piece: &Piece, request: &Request) -> Result<Arc<dyn FileSource>> {
         let planned = self.planned()?;
         let mut schema = planned.table_schema().clone();

@@ -1,12 +1,12 @@
-//! Asks *peers*, the other listeners, only for their newest rows, and asks for the rest only if the newest turn out to
-//! be too few.
+//! Asks *peers*, the other servers that hold rows which are not stored yet, only for their newest rows. The rest is
+//! requested only if the newest turn out to be too few.
 //!
 //! Suppose that a query wants the `n` newest rows, so each peer sends its `n` newest. A peer applies only some of the
 //! query's conditions, so the query may discard some of these rows, and then need rows that a peer has held back.
 //!
-//! No row that is held back is newer than the `n`th newest row received from all peers together. So if the query has
-//! kept `n` rows from that time on, no other rows are needed. With `n` = 2, and rows received for 10:03, 10:02 and
-//! 10:01:
+//! Take the time of the `n`th newest row received from all peers together. No row that is held back is newer, because
+//! its peer has sent `n` rows that are at least as new. So if the query has kept `n` rows from that time on, no other
+//! rows are needed. With `n` = 2, and rows received for 10:03, 10:02 and 10:01:
 //!
 //! | the query keeps | second request |
 //! |---|---|
@@ -20,7 +20,8 @@ use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// A session extension that says which portion of the peers' rows a scan reads.
+/// Says whether a scan reads the peers' newest rows or the rest. It reaches the scan as an extension of DataFusion's
+/// session.
 #[derive(Debug)]
 pub(crate) struct PeerPortion {
     pub(super) portion: Portion,
@@ -57,7 +58,9 @@ impl PeerPortion {
     pub(crate) fn rest(&self, kept: &[i64]) -> Option<PeerPortion> {
         let Portion::Newest(limit) = self.portion else { return None };
         let received = self.received.lock();
+        // If fewer rows than the limit have arrived in all, no peer has held any back.
         let Reverse(newest_held_back) = *received.peek().filter(|_| received.len() == limit.rows)?;
+        // Once the sort has enough rows, only rows newer than its oldest can change the result.
         let since = kept.iter().copied().min().filter(|_| kept.len() >= limit.rows).unwrap_or(i64::MIN);
         let rest = PeerPortion { portion: Portion::Rest(limit), since, ..PeerPortion::new(self.time_column, limit) };
         (since < newest_held_back).then_some(rest)

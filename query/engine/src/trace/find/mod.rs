@@ -1,8 +1,8 @@
 //! Reads traces from the `spans` table: lookup by id, search, and aggregates.
 //!
-//! All queries run in the pool of query worker processes, with the caller's permissions. Spans are read in pages of
-//! [`SPANS_A_PAGE`], up to [`SPANS_MAX`] spans in total. The memory for building a response from the spans is reserved
-//! in the server's budget for as long as the caller keeps the [`Found`].
+//! All queries run in the server's pool of worker processes, with the caller's permissions. Spans are read in pages of
+//! [`SPANS_A_PAGE`], up to [`SPANS_MAX`] spans in total. The loaded spans are returned in a [`Found`]. Until the caller
+//! drops that value, it keeps enough of the server's memory reserved to build a response from the spans.
 //!
 //! A read is *partial* if it may lack rows because part of the store could not be read.
 mod known_calls;
@@ -51,14 +51,15 @@ pub trait SpanSource: Send + Sync {
     /// Runs a query with these permissions.
     fn rows(&self, sql: String, permissions: Permissions) -> BoxFuture<'_, Result<Batches, Error>>;
 
-    /// Runs a scan with these permissions. Unlike SQL, a scan can bypass the query planner.
+    /// Runs a scan with these permissions. By default the scan is run as SQL, but an implementation may skip the query
+    /// planner to save time.
     #[doc(hidden)]
     fn scan(&self, scan: SpanScan, permissions: Permissions) -> BoxFuture<'_, Result<Batches, Error>> {
         self.rows(scan.sql(), permissions)
     }
 
-    /// Returns the reservation against which a result is charged while it becomes a response. By default there is no
-    /// limit.
+    /// Returns a reservation of the server's memory, to which a result is charged while a response is built from it. By
+    /// default there is no limit.
     fn memory(&self) -> ResultMemory {
         ResultMemory::default()
     }
@@ -95,8 +96,8 @@ type Reporter = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// Reads the traces that one user may see.
 ///
-/// Every read passes through `Traces::accept`. A partial read is an error, unless a reporter has been set with
-/// [`Traces::reporting`].
+/// A partial read is an error, unless the caller has chosen to accept such reads, for example with
+/// [`Traces::reporting`]. Every read passes through `Traces::accept`, which enforces that.
 #[derive(Clone)]
 pub struct Traces {
     rows: Arc<dyn SpanSource>,
@@ -116,7 +117,8 @@ impl Traces {
         Traces { reporter: Some(Arc::new(tell_reader)), ..self }
     }
 
-    /// Accepts partial reads silently. Only some kinds of results have a field that says that they are partial.
+    /// Accepts partial reads silently. The caller may not notice, because only some kinds of results have a field that
+    /// marks them as partial.
     #[deprecated(note = "use `Traces::complete`, and `Traces::reporting` to accept partial reads")]
     pub fn new(rows: Arc<dyn SpanSource>, permissions: Permissions) -> Traces {
         Traces::complete(rows, permissions).reporting(|_| ())

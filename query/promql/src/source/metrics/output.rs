@@ -22,7 +22,7 @@ use metlog_engine::Error;
 use metlog_model::sent::Link;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long a statsd row can still arrive after the end of its *window*, the period that the row sums up. In ms.
+/// How late a statsd row can arrive, measured from the end of its *window*: the period that the row sums up.
 const CLOSING_MILLISECONDS: i64 = 2_000;
 
 /// What a series was sent as. If statsd metrics of several kinds share a name, only the first kind in this order is
@@ -99,7 +99,8 @@ impl Cells {
 pub(super) enum Bounds {
     /// At the bounds that the sender declared, and at infinity.
     Declared(Vec<f64>),
-    /// At bounds chosen from the [`Ladder`], the list of candidates for histograms that declare no bounds.
+    /// For histograms that declare no bounds, such as statsd timers: at bounds from the [`Ladder`], a fixed list of
+    /// candidates.
     Any,
     /// For the rows of earlier releases, which did not store the bounds: at the bounds that newer rows with the same
     /// name declare, or else at the bounds of the [`Ladder`].
@@ -110,21 +111,21 @@ pub(super) enum Bounds {
 /// sender changed the bounds.
 pub(super) type Histogram = Vec<(Bounds, Counter<Cells>)>;
 
-/// The period that a row covers, from `since` to `end` in µs, and the row's place among its sender's running totals.
+/// The period that a row covers, from `since` to `end` in µs, and how the row relates to its sender's running total.
 #[derive(Clone, Copy)]
 pub(super) struct Stamp {
     pub(super) since: i64,
     pub(super) end: i64,
-    /// `None` if the row is a plain increase. Set if the sender reports running totals, or the row marks a series' end:
-    /// the ID of the sending process, and the [`Link`], which says whether the total is stored in this row or must be
-    /// added up from earlier rows.
+    /// `None` if the row is a plain increase. Otherwise the row is from a sender that reports running totals, or marks
+    /// the end of a series. The number then identifies the sending process, and the [`Link`] says whether the total is
+    /// stored in this row or must be added up from earlier rows.
     pub(super) point: Option<(u64, Link)>,
 }
 
 impl Stamp {
     /// Adds the row to a counter, and returns how many bytes the counter grew by. `value` is the increase during the
-    /// row's period, and `total` is the running total if the row stores one. Unless `has_values`, only the first row is
-    /// kept, which is enough to show that the counter exists.
+    /// row's period, and `total` is the running total if the row stores one. If the query needs only labels
+    /// (`has_values` is false), only the first row is kept, which shows that the counter exists.
     pub(super) fn add_to<T>(self, counter: &mut Counter<T>, has_values: bool, value: T, total: T) -> usize {
         let before = counter.memory_bytes();
         let increment = Increment { since: self.since, end: self.end, value };
@@ -235,7 +236,8 @@ struct Visitor<'v, 's> {
 }
 
 impl Visitor<'_, '_> {
-    /// Returns the settings for generating the samples of a series while it is idle, and for ending the series.
+    /// Returns the settings for filling in samples while a series is idle, and for ending the series. No samples are
+    /// filled in for the last [`CLOSING_MILLISECONDS`], because a real row may still arrive for that time.
     fn pace(&self, kind: Kind) -> Pace {
         let Reading { selection, now, idle_after, .. } = self.reading;
         let is_otlp = kind == Kind::Otlp;
@@ -259,14 +261,17 @@ impl Visitor<'_, '_> {
         if self.is_selected(times) { (self.visit)(labels, SeriesSamples::Floats(times, values)) } else { Ok(()) }
     }
 
-    /// Builds a counter's tracks (runs of samples that can each be read as one counter), and records any warnings.
-    /// Returns `None` if no sample is in the selected range.
+    /// Builds a counter's *tracks*, and records any warnings. A track is a sequence of samples, and processes that
+    /// count at the same time get separate tracks, so that their totals are not mixed. Returns `None` if no sample is
+    /// in the selected range.
     fn tracks<T: Amount>(&mut self, counter: Counter<T>, pace: Pace) -> Option<Vec<Track<T>>> {
         if !self.reading.has_values {
             return Some(Vec::new());
         }
         let Tracks { tracks, has_running_total, has_gaps } = counter.tracks(pace);
         let is_selected = tracks.iter().any(|track| self.is_selected(&track.times));
+        // A total that was added up from increments starts at 0 where the scan began, so its level is arbitrary. Warn
+        // of that, unless the query's function uses only the differences between totals.
         let needs_start = !self.reading.selection.function.is_some_and(|it| warnings::OF_DIFFERENCES.contains(&it));
         if has_running_total && needs_start && is_selected {
             self.warn(warnings::RUNNING_TOTALS);
@@ -317,7 +322,9 @@ impl Visitor<'_, '_> {
         for (labels, kind, mut histogram) in all {
             histogram.iter_mut().for_each(|(_, rows)| rows.sort());
             let of_name = declared.get(labels.get(NAME));
-            // For each bucket and layer: the bucket's bound, the layer's rows, and the bound of the last cell to count.
+            // For each bucket and layer: the bucket's `le`, the layer's rows, and the bound up to which each row's
+            // cells are counted. The two bounds differ only for `Bounds::Lost`. Its `le` is borrowed from newer rows,
+            // but its cells lie at the ladder's bounds, so they are counted up to the next ladder bound.
             let mut cuts: Vec<(f64, &Counter<Cells>, f64)> = Vec::new();
             for (bounds, rows) in histogram.iter().filter(|(_, rows)| !rows.is_empty()) {
                 match (bounds, of_name) {

@@ -1,7 +1,8 @@
 //! Runs one rule's query for all the windows that the rule has not seen yet. A window is the time range that one run of
 //! the query reads, and a breach is a value that crosses the rule's threshold.
 //!
-//! There are three kinds of window:
+//! Rows may still be on their way from the hosts that forward them. A window whose result may lack rows is *partial*,
+//! and the reason is called its *gap*. There are three kinds of window:
 //!
 //! | kind | ends | purpose |
 //! |---|---|---|
@@ -29,8 +30,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How far back a rule *catches up*, that is, evaluates missed windows, beyond its own interval. Older alerts would
-/// only confuse the recipients.
+/// A rule *catches up*, that is, evaluates missed windows, at most this far back, plus its own interval. Alerts about
+/// older windows would only confuse the recipients.
 const CATCH_UP_MAX: Micros = HOUR;
 /// The most time that one evaluation may spend on catching up.
 const CATCH_UP_TIME: Duration = Duration::from_secs(30);
@@ -38,13 +39,15 @@ const CATCH_UP_TIME: Duration = Duration::from_secs(30);
 const PROMQL_STEPS_MAX: i64 = 60;
 /// The most early windows in one evaluation.
 const EARLY_WINDOWS_MAX: i64 = 4;
+/// Decides when the rows after a past window are hidden from the query.
+///
 /// A query such as `t > now() - interval '5 minutes'` has no upper time bound, so for a past window it also sees later
-/// rows. Hiding these rows makes the query slower, so they are hidden only if the window ended more than its length
-/// divided by this number ago.
+/// rows. Hiding these rows makes the query slower. So they are hidden only if the time since the window's end exceeds
+/// the window's length divided by this number: 3 seconds for 5 minutes.
 const OVERSHOOT_FRACTION: i64 = 100;
 
-/// What the rules that are due together share: the time, and a [`Round`], through which their queries reuse one listing
-/// of the warehouse's files.
+/// What is shared by all rules that are due at the same time: that time, and a [`Round`], which lets their queries
+/// reuse one listing of the warehouse's files.
 pub(super) struct Occasion {
     pub now: Micros,
     /// The same moment as `now`, by the monotonic clock.
@@ -96,6 +99,8 @@ impl Examination<'_> {
         };
         // If the clock was set back, the rule forgets its progress and starts again from the present.
         let before = before.filter(|before| before.partly <= now && can_look_back);
+        // The present window ends where the stored rows end, but never before `before.partly`, the end of the last
+        // window that was read.
         let end = if can_look_back { stored_until } else { now };
         let end = before.map_or(end, |before| end.max(before.partly));
         // Nothing was received while this process was down, so just after a restart every service would seem to have
@@ -107,13 +112,15 @@ impl Examination<'_> {
         let examined = Examined { wholly: if gap.is_none() { end } else { before.wholly }, partly: end };
         let (mut findings, skipped) = match present.certainty {
             Certainty::Complete => self.catch_up(before.wholly, end).await,
-            // Rows are missing, so catch up only on the windows that were never read. `examined.wholly` stays behind,
-            // so the partial windows are read again once the rows are there.
+            // The result can prove breaches, but rows are missing. So catch up only on the windows after
+            // `before.partly`, which were never read. `examined.wholly`, the end of the last complete window, stays
+            // behind, so the partial windows are read again once the rows are there.
             Certainty::Breaches => (self.catch_up(before.partly, end).await.0, 0),
             Certainty::Nothing => (Vec::new(), 0),
         };
-        // A rule with `for` fires only after an unbroken series of breaches. An early window may show no breach merely
-        // because its rows have not arrived, which would break the series. Such a rule skips the early windows.
+        // A rule with `for` (here `hold`) fires only after an unbroken series of breaches. An early window may show no
+        // breach merely because its rows have not arrived, which would break the series. Such a rule skips the early
+        // windows.
         let looks_ahead = rule.hold == 0 && present.withstands_gaps && !reads_incidents(rule);
         findings.push(present);
         let early = (0..EARLY_WINDOWS_MAX).rev().map(|back| now.saturating_sub(window.saturating_mul(back)));
@@ -137,18 +144,19 @@ impl Examination<'_> {
         let window = self.window();
         let first = after.max(before - rule.every - CATCH_UP_MAX);
         let (step, last) = match rule.statement().language {
-            // Windows overlap by half, so that a burst lies wholly within one window. A rule with a longer interval
-            // gets less overlap.
+            // Windows overlap by half, so that a short burst lies wholly within one window. If the rule's interval is
+            // longer than half a window, they overlap less.
             Language::Sql => (rule.every.clamp(window / 2, window).max(SECOND), before - 1),
-            // A PromQL expression chooses its own ranges, so only the evaluations that were skipped entirely are
-            // repeated.
+            // A PromQL expression chooses its own ranges, as in `[5m]`, so there are no windows to overlap. Only make
+            // up for the regular evaluations that did not take place.
             Language::Promql => (rule.every.max((before - first) / PROMQL_STEPS_MAX), before - rule.every),
         };
         let deadline = Instant::now() + CATCH_UP_TIME;
         let mut findings = Vec::new();
         let mut skipped = (first + step - window - after).clamp(0, first - after);
         for end in (first + step..=last).step_by(step as usize) {
-            // This process received nothing while it was down, which must not be mistaken for silent senders.
+            // This process received nothing while it was down. A window that begins before its start may therefore lack
+            // rows, which must not be mistaken for silent senders.
             let is_settled = end - window >= self.started;
             let found = if Instant::now() < deadline { self.read(end, is_settled).await.ok() } else { None };
             if found.as_ref().is_none_or(|found| found.gap.is_some()) {
@@ -170,8 +178,9 @@ impl Examination<'_> {
         let rows = rule.rows(end, run).await?;
         let incidents = std::mem::take(&mut *incidents.lock());
         let gap: Option<String> = gap.get().cloned();
-        // A gap other than recent, unstored rows may hide an exception's earlier occurrences. An old exception would
-        // then seem new, so the result cannot prove a breach.
+        // A rule about new exceptions must know which exceptions have occurred before. A gap of "unstored rows"
+        // concerns only recent rows. Any other gap may hide older rows, so that an old exception can seem new, and the
+        // result cannot prove a breach.
         let lacks_history = reads_exceptions(rule) && gap.as_ref().is_some_and(|why| !why.starts_with("unstored rows"));
         let withstands_gaps = !lacks_history && withstands_gaps(rule, &rows);
         let certainty = match (is_settled && gap.is_none(), withstands_gaps) {
@@ -226,8 +235,8 @@ impl Examination<'_> {
         exceptions::news(&run, self.alerts.library(), &range, self.backlogs_since()).await.unwrap_or_default()
     }
 
-    /// Runs a query after filling in its `:new_exceptions` and `:incidents` tables. Stores the incidents in
-    /// `incidents`.
+    /// Runs a query. A query may use the parameters `:new_exceptions` and `:incidents` as tables, whose rows are
+    /// computed first, with further queries. The incidents are also stored in `incidents`.
     async fn rows_with_tables(
         &self,
         query: Prepared,
@@ -278,6 +287,7 @@ fn reads_exceptions(rule: &Rule) -> bool {
 fn withstands_gaps(rule: &Rule, rows: &[RecordBatch]) -> bool {
     let Some(schema) = rows.last().map(RecordBatch::schema) else { return false };
     let Ok(column) = compared_column(rule, &schema) else { return false };
+    // The engine marks each column with how missing rows could change its values. A count can only rise, for example.
     let bound = Bound::from_column(schema.field(column));
     match rule.comparison {
         Comparison::Any => bound != Bound::Doubtful,

@@ -1,4 +1,7 @@
-//! Works out which time range a rule's query reads, which decides how the rule can be evaluated for a past moment.
+//! Works out an alert rule's *reach*: which time range its query reads.
+//!
+//! The reach decides how the rule can be evaluated for a past moment, as is needed after a delay or a restart. A rule's
+//! *window* is the time range that one evaluation is about. The SQL gets it as the parameters `:from` and `:to`.
 //!
 //! | condition in the SQL | reach |
 //! |---|---|
@@ -21,12 +24,13 @@ static NOW: LazyLock<Regex> = LazyLock::new(|| {
 static STATUS: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"\b(?:from|join)\s+(?:senders|listeners)\b").expect("a constant pattern is valid"));
 
+/// The time range that a rule's query reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reach {
     /// The query reads exactly the window from `:from` to `:to`.
     Window,
-    /// The query starts this long ago and does not end at `:to`, so it must run as if the window's end were the
-    /// present.
+    /// The query reads this much time before the present, and does not use `:to`. To evaluate a past window, the query
+    /// must run with its clock set to that window's end.
     Since(Micros),
     /// The query has no time condition, or reads a table without history, so past windows cannot be evaluated.
     Timeless,
@@ -51,9 +55,9 @@ impl Reach {
         Reach::Since(match lengths[..] {
             [] => rule.window,
             [only] => only,
-            // The shortest interval may be only an allowance for late rows, like the 5 s in
-            // `t >= :from and t < now() - interval '5s'`. So take the time between evaluations instead, kept between
-            // the shortest and the longest interval.
+            // With several intervals, it is unclear which is the window. The shortest may be only an allowance for late
+            // rows, like the 5 s in `t >= :from and t < now() - interval '5s'`. So take the time between evaluations
+            // instead, kept between the shortest and the longest interval.
             [shortest, .., longest] => rule.every.clamp(shortest, longest),
         })
     }

@@ -1,5 +1,6 @@
 //! Applies the result of one window (the time range that one run of a rule's query reads) to the rule's alerts. A
-//! partial result changes only what it can prove:
+//! *breach* is a row of the result whose value crosses the threshold. A *partial* result, for which some rows could not
+//! be read, changes only what it can prove:
 //!
 //! | result | starts alerts | resolves alerts |
 //! |---|---|---|
@@ -18,9 +19,8 @@ use metlog_incidents::Incident;
 use metlog_model::time::MINUTE;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long an alert keeps firing if its breach (the crossing of the threshold) was found only when it was over.
-/// Without this wait, the alert would resolve before anyone is notified. It resolves sooner once the receiver accepts
-/// it.
+/// How long an alert keeps firing if its breach was found only when it was over. Without this wait, the alert would
+/// resolve before anyone is notified. The alert resolves sooner if the receiver has accepted the notification.
 const LATE_ALERT_TIME: Micros = MINUTE;
 
 /// How much a result proves, given that rows may be missing.
@@ -40,6 +40,7 @@ pub enum Certainty {
 pub struct Finding {
     /// The end of the window.
     pub end: Micros,
+    /// The breaches, and the worst value.
     pub evaluation: Evaluation,
     pub certainty: Certainty,
     /// True if the rule can fire although rows are missing.
@@ -50,8 +51,10 @@ pub struct Finding {
     pub gap: Option<String>,
     /// What kind of value was compared, which decides the time range of the alert's link.
     pub measure: Measure,
-    /// The incidents in the `:incidents` table, if the rule read that table.
+    /// The *incidents*, periods in which a service's requests fail or are slow, if the rule's query read the table
+    /// `:incidents`.
     pub incidents: Vec<Incident>,
+    /// The query engine's remarks on the result, such as that numbers were compared as text.
     pub notes: Vec<String>,
 }
 
@@ -74,7 +77,9 @@ impl RuleState {
         let mut breaches = details.describe(evaluation.breaches, &mut self.notes);
         self.continue_shortened(&mut breaches);
         let copies = breaches.iter().flat_map(|breach| receivers.iter().map(move |to| (breach, to.clone())));
-        // The rule for incidents keeps one alert for each fault, instead of one for each row.
+        // `pages` is true for the rule that alerts on incidents. Its rows are labelled with the suspected cause, and
+        // the next evaluation may blame another cause for the same fault. New labels would normally start a new alert,
+        // so for this rule `alert_for` looks for the fault's existing alert instead.
         let pages = is_paging_rule(&rule.sql);
         for ((labels, &Described { value, ref annotations }), receiver) in copies {
             let mut new = Tracked { receiver, ..Tracked::new(labels.clone(), &rule.title, &rule.severity, end) };
@@ -132,8 +137,8 @@ impl RuleState {
         self.resolve_all_but(&kept, now);
     }
 
-    /// Adds the firing alerts to `kept` whose breach has been over for less than `length`. As in Prometheus, that time
-    /// counts from the first evaluation without the breach.
+    /// Keeps an alert firing, by adding its key to `kept`, until its breach has been over for `length`. As in
+    /// Prometheus, that time counts from the first evaluation without the breach.
     fn keep_firing(&mut self, kept: &mut BTreeSet<String>, length: Micros, end: Micros) {
         for (key, tracked) in &mut self.alerts {
             let would_resolve = tracked.alert.phase == Phase::Firing && !kept.contains(key);
@@ -144,8 +149,8 @@ impl RuleState {
         }
     }
 
-    /// Lets a breach continue an open alert that an earlier release stored with shortened labels. The alert would
-    /// otherwise be sent as resolved while the breach lasts.
+    /// Shortens a breach's labels if an open alert has them in the short form, as earlier releases stored them. The
+    /// breach would otherwise not match that alert, which would be sent as resolved while the breach lasts.
     fn continue_shortened(&self, breaches: &mut BTreeMap<Labels, Described>) {
         let open = self.alerts.values().filter(|tracked| tracked.alert.phase != Phase::Resolved);
         let open = BTreeSet::from_iter(open.map(|tracked| &tracked.alert.labels));
@@ -181,13 +186,15 @@ impl Tracked {
         match certainty {
             _ if self.is_newer_than(end, now) => true,
             Certainty::Complete => awaits_receiver,
-            // A pending alert is dropped, or two short breaches during an outage would count as one long breach.
+            // Rows are missing, so a firing alert must stay. But a pending alert is dropped. Otherwise two short
+            // breaches, with only partial results between them, would count as one long breach.
             Certainty::Breaches => self.alert.phase != Phase::Pending,
             Certainty::Nothing => true,
         }
     }
 
-    /// Returns true if the breach was found late, and had already ended when another server resolved the same alert.
+    /// Returns true if this server found the breach only in a past window, and the breach had ended by `resolved_at`,
+    /// when another server resolved the same alert.
     pub(in crate::alert) fn is_old_news(&self, resolved_at: Micros) -> bool {
         self.found_late.is_some() && self.alert.told.is_none() && self.seen_until <= resolved_at
     }

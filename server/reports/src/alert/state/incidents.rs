@@ -1,12 +1,13 @@
 //! Manages the alerts of the rule for incidents: one alert for each fault that *pages*, that is, justifies calling
 //! someone.
 //!
-//! An *incident* is what one analysis of the services finds, and its *harm* says how badly requests are failing or
-//! slow. A *fault* is the underlying problem, followed across analyses: it keeps its alert even if a later incident
-//! names another cause.
+//! Each evaluation of the rule analyses the services' recent requests. An *incident* is a problem that one such
+//! analysis finds, with a suspected cause. Its *harm* says how badly requests are failing or slow. A *fault* is the
+//! underlying problem, followed across analyses: it keeps its alert even if a later incident names another cause.
 //!
-//! A fault that gets clearly worse is notified again. A higher severity takes a new alert, since receivers tell alerts
-//! apart by their labels. The milder alert stays open too, because its resolution would look like good news.
+//! A fault that gets clearly worse is notified again. A higher severity needs a new alert, since the severity is a
+//! label, and receivers tell alerts apart by their labels. The milder alert stays open too, because its resolution
+//! would look like good news.
 //!
 //! | minute | fault | notification |
 //! |---|---|---|
@@ -31,7 +32,7 @@ const CALM: Micros = 15 * MINUTE;
 /// fault if they begin within this time of each other.
 const SAME_ONSET: Micros = 5 * MINUTE;
 
-/// The history of the fault behind an alert.
+/// The *course* of the fault behind an alert: when the fault began and ended, and how bad receivers were told it is.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Course {
     /// When the fault first began.
@@ -46,8 +47,10 @@ pub(super) struct Course {
     told: Harm,
     /// When the fault was last about as bad as `told`.
     as_bad_until: Micros,
-    /// When the receiver accepted the last notification from before the fault got worse. Notifications up to this time,
-    /// even those of other servers, do not count as having reported the fault's present state.
+    /// If the fault has got worse, when the receiver last accepted a notification of the milder state.
+    ///
+    /// Servers share a record of what they have sent, and skip an alert that another server has sent already. An entry
+    /// up to this time describes the milder fault, and so must not suppress the new notification.
     outdated: Option<Micros>,
     /// The highest severity that has been notified for the fault.
     peak: Severity,
@@ -73,8 +76,9 @@ impl Course {
         }
     }
 
-    /// Records the current `harm`, and returns true if the receiver must be notified of it. If a fault has long been
-    /// milder than notified, the milder harm becomes the reference, so that a relapse is notified again.
+    /// Records the current `harm`, and returns true if the receiver must be notified of it. If the fault has been
+    /// clearly milder than `told` for [`CALM`], `told` is lowered to the current harm, so that a relapse is notified
+    /// again.
     fn weigh(&mut self, harm: Harm, now: Micros) -> bool {
         let is_news = harm.pages && harm.is_clearly_worse_than(&self.told);
         let is_milder = self.told.is_clearly_worse_than(&harm);
@@ -121,7 +125,7 @@ pub(super) fn named<'i>(incidents: &'i [Incident], labels: &Labels) -> Option<&'
 }
 
 impl Tracked {
-    /// Returns when the receiver accepted the last notification from before the fault got worse.
+    /// If the fault has got worse, returns when the receiver last accepted a notification of the milder state.
     pub(in crate::alert) fn outdated(&self) -> Option<Micros> {
         self.course.as_ref()?.outdated
     }
@@ -134,8 +138,9 @@ impl Tracked {
             && self.course.as_ref().is_none_or(|it| it.successor.is_none())
     }
 
-    /// Returns true if `incident` is this alert's fault under another cause. The alert's own labels must no longer name
-    /// a harmful incident in `incidents`.
+    /// Returns true if `incident` is this alert's fault, for which the analysis now names another cause. Returns false
+    /// if `incidents` still has a harmful incident with the alert's own cause, since the alert then belongs to that
+    /// one.
     fn has_become(&self, incident: &Incident, incidents: &[Incident]) -> bool {
         let is_orphan = named(incidents, &self.alert.labels).is_none_or(|own| own.harm.is_none());
         // An alert that an earlier release raised may name no environment or several, and may have no course.
@@ -169,9 +174,12 @@ impl Tracked {
 }
 
 impl RuleState {
-    /// Returns the alert that stands for `incident`. That is the open alert that the incident continues, or else `new`
-    /// with the incident's severity. If the fault has got clearly worse, the open alert is made due again, or `new`
-    /// takes over with the higher severity. Returns `None` if the incident should not page.
+    /// Returns the alert that stands for `incident`, or `None` if the incident should not page. `new` is the alert that
+    /// the incident would get if it had none.
+    ///
+    /// - If no open alert is about the incident's fault, the result is `new`, with the incident's severity.
+    /// - If the fault has got clearly worse and has reached a higher severity, `new` takes over from the open alert.
+    /// - Otherwise the result is the open alert, which is made due again if the fault has got clearly worse.
     pub(super) fn alert_for(
         &mut self,
         mut new: Tracked,
@@ -213,8 +221,8 @@ impl RuleState {
         Some(open.clone())
     }
 
-    /// Adds to `kept` the alerts whose fault has not been calm for long enough at the time `end`. Also rewrites the
-    /// summary of an ended fault in the past tense.
+    /// Keeps an alert open, by adding its key to `kept`, if its fault last did harm less than [`CALM`] before the time
+    /// `end`. Also rewrites the summary of an ended fault in the past tense.
     pub(super) fn await_calm(&mut self, kept: &mut BTreeSet<String>, incidents: &[Incident], end: Micros) {
         let receivers = Vec::from_iter(self.route.receivers().cloned());
         for (key, tracked) in &mut self.alerts {
@@ -222,7 +230,7 @@ impl RuleState {
             if kept.contains(key) || tracked.alert.phase != Phase::Firing || !tracked.is_leading() || !is_current {
                 continue;
             }
-            // Two alerts may turn out to be about one fault, of which only one matches the incident's row. Keep the
+            // Two alerts may turn out to be about one fault. The incident's row continues only one of them. Keep the
             // other open too, with the same summary, since the fault is not over.
             if let Some(joint) = incidents.iter().find(|it| it.harm.is_some() && tracked.has_become(it, incidents)) {
                 tracked.seen_until = tracked.seen_until.max(end);

@@ -1,5 +1,8 @@
-//! Runs the queries for a chart of measures or of a ratio. A page gets the top groups and one line (an entry of the
-//! [`ChartTable`]) for the rest, and a download gets every group.
+//! Runs the queries for a chart of measures or of a ratio, and collects the numbers in a [`ChartTable`].
+//!
+//! A *group* is the rows with the same values of the grouping fields, such as one service, and has one *line* in the
+//! table. A download gets every group. A page gets only the top groups, in two steps: one query ranks the groups, and
+//! another reads their values, with all remaining rows combined in a line "(other)".
 use super::table::{CURRENT, ChartTable, Line, PREVIOUS};
 use crate::cell::Cell;
 use crate::part::colour::severity_label;
@@ -18,14 +21,17 @@ const OTHER: &str = "(other)";
 /// The group and bucket that a row of [`Grouped::folded_sql`] belongs to.
 #[derive(Deserialize)]
 struct Position {
+    /// The group's index among those given to the query. The remaining rows have the index after the last group.
     place: usize,
     time: Option<Micros>,
 }
 
-/// Reads the table of one chart. `request` must already have the time range that the chart reads.
+/// Reads the table of one chart. `request` must come from [`described::with_its_range`], which adjusts the time range
+/// for the chart.
 pub(super) struct Reader<'r> {
     pub(super) request: &'r RequestContext,
     pub(super) chart: &'r Grouped,
+    /// Maps the time range to the previous period.
     pub(super) shift: Shift,
 }
 
@@ -58,7 +64,8 @@ impl Reader<'_> {
     /// Reads the table with up to `top` named groups, and a last line for all other groups if there are any.
     pub(super) async fn leading(&self, top: usize) -> Result<ChartTable, ViewError> {
         let (mut table, mut has_others) = self.ranked(top, false).await?;
-        // A frequent group without the measured field must not displace a group that has the field.
+        // When groups are ranked by their number of rows, a top group may have no row with the measured field. It would
+        // draw nothing and displace a group that has values, so rank again, counting only the rows with the field.
         let named = &table.lines[..table.lines.len() - 1];
         if has_others && self.chart.ranks_by_rows() && named.iter().any(|line| !table.has_data(line)) {
             (table, has_others) = self.ranked(top, true).await?;
@@ -80,9 +87,10 @@ impl Reader<'_> {
         ChartTable { title: chart.title(), keys: chart.key_names(), columns: chart.columns(), ..empty }
     }
 
-    /// Reads the current values of the top groups and of a line for the rest. With `needs_field`, a chart of one
-    /// measure ranks the groups only by the rows that have the measured field. Also returns whether any other groups
-    /// exist. A chart without grouping fields has all rows in the line for the rest.
+    /// Reads the current values of the top groups and of the line "(other)". Also returns whether any rows are left for
+    /// that line, which holds all rows if the chart has no grouping fields.
+    ///
+    /// With `needs_field`, a chart of one measure ranks the groups only by the rows that have the measured field.
     async fn ranked(&self, top: usize, needs_field: bool) -> Result<(ChartTable, bool), ViewError> {
         let Reader { request, chart, .. } = *self;
         let mut table = self.empty_table();
@@ -109,7 +117,8 @@ impl Reader<'_> {
     /// Adds the values of one period to the lines of [`Reader::ranked`].
     async fn measure(&self, table: &mut ChartTable, period: usize, range: &Range) -> Result<(), ViewError> {
         let named = table.lines.len() - 1;
-        // Sort the groups by name, so that the SQL stays the same, and stays cached, when the ranking changes.
+        // Sort the groups by name, so that the SQL stays the same when they only swap places, and a cached result can
+        // be used.
         let mut ranks = Vec::from_iter(0..named);
         ranks.sort_by_key(|rank| &table.lines[*rank].group);
         let groups = Vec::from_iter(ranks.iter().map(|rank| table.lines[*rank].group.clone()));
@@ -129,6 +138,7 @@ impl Reader<'_> {
         Vec::from_iter(words).join(" · ")
     }
 
+    /// Gives the table, and each column of each line, the URL of a search for the rows behind its values.
     fn add_links(&self, table: &mut ChartTable) {
         let Reader { request, chart, .. } = *self;
         let link = |narrowing: &[&str]| {
@@ -137,8 +147,8 @@ impl Reader<'_> {
         };
         let named = table.lines.iter().filter(|line| !line.group.is_empty());
         let of_others = all_of(named.map(|line| format!("not ({})", chart.group_search(&line.group))));
-        // When grouping by tokens, one row can be in a top group and in another group, so no search selects exactly the
-        // other groups.
+        // A list field, such as a message's tokens, puts one row in several groups. Excluding the top groups would then
+        // also exclude rows that count for "(other)", so that line gets no link.
         let is_by_list = chart.by.iter().any(|field| field.is_list());
         for line in table.lines.iter_mut().filter(|line| !line.group.is_empty() || !is_by_list) {
             let of_group = if line.group.is_empty() { of_others.clone() } else { chart.group_search(&line.group) };

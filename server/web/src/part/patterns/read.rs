@@ -1,4 +1,6 @@
 //! Queries the most frequent patterns of the messages that match a filter.
+//!
+//! A *pattern* is a message's text with numbers, IDs and addresses masked, such as `took <*>`.
 use crate::part::measure::periods;
 use crate::query::ViewError;
 use crate::query::periods::over;
@@ -13,7 +15,7 @@ pub(super) struct Pattern {
     pub(super) counts: [f64; 2],
     pub(super) first: i64,
     pub(super) last: i64,
-    /// The number of messages in each bucket, by the bucket's start.
+    /// The number of messages in each *bucket* (an interval of time), by the bucket's start.
     pub(super) trend: BTreeMap<i64, f64>,
 }
 
@@ -22,6 +24,7 @@ pub(super) struct Pattern {
 struct Bucket {
     pattern: String,
     n: u64,
+    /// The pattern's count in the previous period. `n` is its count in the time range.
     before: u64,
     earliest: i64,
     latest: i64,
@@ -39,7 +42,8 @@ pub(super) async fn most_frequent(
     limit: usize,
 ) -> Result<(Vec<(String, Pattern)>, u64), ViewError> {
     let start = request.calendar().bucket_sql(bucket, "timestamp");
-    // The engine takes the pattern from the search index only if the pattern is a column of a subquery.
+    // Compute the pattern in a subquery of its own. Only in that form can the engine read patterns from the search
+    // index, instead of computing one for each message.
     let buckets = over(&periods(request), |time| {
         format!(
             "select pattern, {start} as at, count(*) as n, \
@@ -49,6 +53,8 @@ pub(super) async fn most_frequent(
             filter.to_sql()
         )
     });
+    // `over` has added the column `period`, which is 0 for the time range, and 1 for the previous period. Fold each
+    // pattern's buckets into arrays, so that the limit counts patterns, and then unnest the arrays into rows again.
     let sql = format!(
         "select pattern, n, before, earliest, latest, patterns, unnest(ats) as at, unnest(ns) as in_bucket from ( \
            select *, count(*) over () as patterns from ( \

@@ -1,5 +1,8 @@
-//! Builds the links of a described chart (a chart defined by keys instead of SQL): to the chart's controls, rows and
-//! query, and to the forms that save the chart.
+//! Builds the links of a *described chart*, which is defined by keys instead of SQL. They lead to the chart's controls,
+//! rows and query, and to the forms that save the chart.
+//!
+//! The *keys* are settings such as `kind=measure` and `by=service`. They appear as the parameters of a chart page's
+//! URL, and with a prefix as the fields of the report form.
 use super::{alert_link, report_links};
 use crate::part::block;
 use crate::part::source::in_explore;
@@ -38,7 +41,8 @@ pub(crate) fn address(request: &RequestContext, keys: &Keys) -> String {
         ("exceptions", _) => "/exceptions",
         ("incidents", _) => metlog_incidents::PAGE,
         ("metric", _) => "/series",
-        // PromQL gives OTLP metrics names that the Metrics page does not list, so link to the chart page.
+        // This chart uses PromQL, where OpenTelemetry metrics have other names than the Metrics page (`/series`) lists.
+        // So link to the page that shows only the chart.
         ("scraped", _) => return request.link_with_range("/series/chart", &Vec::from_iter(keys.pairs())),
         (_, Ok(Source::Spans)) => "/traces/chart",
         (_, Ok(Source::Counters)) => "/series/chart",
@@ -68,15 +72,17 @@ pub(crate) fn fields(keys: &Keys, title: &str) -> Fields {
     fields
 }
 
+/// Returns the initial fields of the alert form for a chart.
 fn alert_fields(chart: &Description) -> Fields {
-    // An alert has one value, so it takes the last of several statistics or percentiles.
+    // An alert compares a single value with its threshold. If the chart has several statistics or percentiles, take the
+    // last.
     let single = match &chart.kind {
         Kind::Metric(metric) => metric.statistics.last().map(|last| chart.with("stat", &last.name())),
         _ => chart.keys.get("measure").and_then(|all| Some(chart.with("measure", all.rsplit_once(',')?.1))),
     };
     let single = single.and_then(Result::ok);
     let chart = single.as_ref().unwrap_or(chart);
-    // Without a title, the alert is named after the measure and the filter that it has when it is saved.
+    // Leave the title empty. Saving then names the alert after its measure and filter, which the user may still change.
     let mut fields = fields(&chart.keys, "");
     fields.extend(chart.alert_window().map(|seconds| ("alert.window".to_owned(), length(seconds))));
     match &chart.kind {
@@ -106,7 +112,8 @@ pub(crate) fn file(request: &RequestContext, chart: &Description, format: &str) 
     request.link_with_range("/explore/export", &[&[("format", format)], borrowed(&fields).as_slice()].concat())
 }
 
-/// Renders links that open the chart's query in the editor, and download the numbers, and the toggle of the footnotes.
+/// Renders a link that opens the chart's query in Explore, a link that downloads the numbers, and the toggle that shows
+/// the chart's footnotes.
 pub(crate) fn query_links(request: &RequestContext, chart: &Description) -> Markup {
     let read = with_its_range(request, chart);
     let statement = chart.statement(&read.range, read.now);

@@ -1,5 +1,8 @@
 //! Finds the fields and values that occur in the time range, for completion in a search box and for resolving short
 //! field names.
+//!
+//! A *field* is a key in a map column, and its full name has that column as a *prefix*: `fields.user` in messages, or
+//! `attributes.user` in spans. Users usually type only the short name, `user`.
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use axum::Json;
@@ -23,7 +26,7 @@ const VALUE_MAX: usize = 200;
 /// The columns whose values are offered, in the tables that have them.
 const COLUMNS: [&str; 7] = ["service", "type", "logger", "hostname", "name", "kind", "status"];
 
-/// Returns the map columns in which a field without a prefix is looked up.
+/// Returns the map columns to look in for a field that was typed without a prefix.
 pub(super) fn maps(table: Table) -> Vec<String> {
     filter::names(table).iter().filter_map(|name| Some(name.strip_suffix(".<key>")?.to_owned())).take(2).collect()
 }
@@ -83,6 +86,8 @@ async fn names(request: &RequestContext, table: Table, prefix: &str) -> Result<V
         let Some((map, key)) = field.split_once('.') else { continue };
         let is_plain =
             key.starts_with(char::is_alphabetic) && key.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
+        // Offer the short name, unless it has unusual characters or is also a column's name, or the user has begun to
+        // type the full name.
         let needs_prefix = !is_plain || prefix.starts_with(&format!("{map}.")) || columns.iter().any(|it| it == key);
         names.push(if needs_prefix { format!("{map}.{}", quoted(key)) } else { key.to_owned() });
     }

@@ -1,5 +1,5 @@
 //! Helps with a search that found nothing, by linking to similar searches that find rows: with other capitalization, in
-//! another field, in another view, or outside the time range.
+//! another field, on another page (logs or traces), or outside the time range.
 use super::count::count;
 use super::{complete, names};
 use crate::request::RequestContext;
@@ -12,7 +12,8 @@ use metlog_reports::number::iso;
 use metlog_reports::range::{Micros, timestamp};
 use std::time::Duration;
 
-/// The time limit for all the counts together, since the whole warehouse can be far larger than the time range.
+/// The time limit for trying all the similar searches. One of them reads all stored data, which can be far more than
+/// the time range has.
 const TIME_MAX: Duration = Duration::from_secs(10);
 const SECOND: Micros = 1_000_000;
 /// This much time on both sides of the range is searched first, in case searching everything times out.
@@ -34,9 +35,11 @@ fn list(items: Vec<Markup>) -> Markup {
     html! { @if !items.is_empty() { ul.elsewhere { @for item in items { li { (item) } } } } }
 }
 
-/// Renders links to the views that contain a pasted ID, for a search box that has no table of its own.
+/// If the URL parameter `name` holds an ID, such as a trace's, renders links to the logs and spans that contain it.
+/// This is for pages that search something else, such as the list of services.
 pub(crate) async fn with_pasted_id(request: RequestContext, name: &'static str) -> Markup {
     let mut items = Vec::new();
+    // `in_other_views` skips the table that was searched. Name one that is not in `WITH_IDS`, so that none is skipped.
     Searched::new(&request, Table::Metrics, name).in_other_views(&mut items).await;
     list(items)
 }
@@ -74,6 +77,7 @@ impl Searched {
         self.request.get(self.name).unwrap_or_default()
     }
 
+    /// Suggests variants of the filter that find rows, such as one that ignores capitalization.
     async fn with_other_filters(&self, items: &mut Vec<Markup>) {
         let within = format!("{} and {}", self.request.range.condition("timestamp"), self.others);
         let mut in_other_case = 0;
@@ -104,7 +108,8 @@ impl Searched {
         }
         let Ok(known) = complete::fields(&self.request, self.table, None).await else { return };
         let (longer, mut missing) = typed::with_longer_names(self.table, self.text(), &known);
-        // `version:1` is written out with many alternatives, of which only the first is worth naming.
+        // A short name such as `version` expands to several fields that might hold it. If no row has any of them,
+        // report only the first.
         let firsts = typed::missing_names(self.table, self.text(), &known);
         missing.retain(|key| firsts.iter().any(|name| places::key_of(self.table, name).as_ref() == Some(key)));
         let within = format!("{} and {}", self.request.range.condition("timestamp"), self.others);
@@ -122,6 +127,7 @@ impl Searched {
         }
     }
 
+    /// If the search is for an ID, links to the other views that have rows with that ID.
     async fn in_other_views(&self, items: &mut Vec<Markup>) {
         let Some(id) = typed::pasted_id(self.table, self.text()) else { return };
         for (table, path) in WITH_IDS {
@@ -137,6 +143,8 @@ impl Searched {
         }
     }
 
+    /// Suggests a time range in which the same search finds rows. Searches the neighbouring days first, and then all
+    /// time. The second suggestion replaces the first, if it arrives before the timeout.
     async fn outside_the_range(&self, items: &mut Vec<Markup>) {
         let range = &self.request.range;
         let others = &self.others;
@@ -146,7 +154,8 @@ impl Searched {
         // The range itself has no matches, so these conditions need not exclude it.
         for (condition, how) in [(&near, "within a day of this range"), (others, "outside this range")] {
             let Some(found) = count(&self.request, self.table, self.text(), condition).await else { continue };
-            // The matches are inside the range, so they arrived after the original search.
+            // If all matches are inside the range, they arrived after the original search, and no other range is
+            // needed.
             if range.start <= found.earliest && found.latest < range.end {
                 return;
             }

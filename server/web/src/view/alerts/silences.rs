@@ -58,7 +58,8 @@ pub(super) fn card(request: &RequestContext, rules: &[Row], silences: &[SavedSil
     } }
 }
 
-/// Reads the labels from the form's URL. Form fields are not used because browsers change line breaks in them.
+/// Reads the labels from the form's URL. In a form field, a browser would change a label's line breaks, and the label
+/// would no longer match.
 fn labels_of(request: &RequestContext) -> Labels {
     let label = |(name, value): &(String, String)| {
         Some((name.strip_prefix(LABEL)?.to_owned(), value.strip_prefix('=').unwrap_or(value).to_owned()))
@@ -71,6 +72,7 @@ fn end_of(calendar: Calendar, typed: &str, now: Micros) -> Result<Micros, Silenc
     let invalid = || {
         SilenceError::Invalid("The end must be a duration such as 2h, or a time such as 2030-01-31 18:00.".to_owned())
     };
+    // `moment` parses relative times such as `-2h`. Counted from time 0, that gives the negated duration.
     moment(&format!("-{}", typed.trim()), 0)
         .map(|ago| now.saturating_sub(ago))
         .ok()

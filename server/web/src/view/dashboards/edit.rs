@@ -13,7 +13,7 @@ use maud::{Markup, html};
 use metlog_reports::saved::{Error, Kind, Library};
 use std::collections::BTreeMap;
 
-/// The prefix of the form fields that hold the defaults of parameters.
+/// The prefix of the form fields that hold the dashboard's default values for the parameters of its reports.
 const DEFAULT: &str = "defaults.";
 
 /// Shows the form for an existing or a new dashboard. In the URL, `add` names a report to append, and `copy` names a
@@ -66,6 +66,8 @@ fn first_range(request: &RequestContext, catalog: &ReportCatalog) -> Fields {
     fields
 }
 
+/// Handles every button of the form, and also a choice in the "Add to dashboard" menu. `name` is `None` for a new
+/// dashboard.
 pub(super) async fn submit(
     name: Option<Path<String>>,
     library: Library,
@@ -76,6 +78,7 @@ pub(super) async fn submit(
         return refusal(&request, &Error::NotAnEditor).into_response();
     }
     let mut draft = Draft::new(Kind::Dashboard, name.map(|Path(name)| name), Fields::posted(&body));
+    // The "Add to dashboard" menu posts the chosen dashboard as a field, and names the report in the URL.
     if let Some(panel) = draft.fields.find(CHOSEN).and(added(&request)) {
         return add_to_chosen(&request, &library, &draft.fields, panel).await.into_response();
     }
@@ -86,8 +89,8 @@ pub(super) async fn submit(
     // Keep only the defaults that differ from the reports' own, so that later changes to a report's defaults apply.
     if catalog.error.is_none() {
         let own = Dashboard { panels: dashboard.panels.clone(), ..Dashboard::default() }.parameters(&catalog);
-        // Keep the default of an unknown parameter if a report is missing, since that report might be only temporarily
-        // invalid.
+        // A default for a parameter that no report has is dropped, unless a report is missing. That report may have the
+        // parameter, and may be only temporarily invalid.
         let is_any_missing = dashboard.panels.iter().any(|panel| catalog.find(&panel.report).is_none());
         dashboard.defaults.retain(|name, value| {
             own.iter().find(|own| own.name == *name).map_or(is_any_missing, |own| own.default != *value)
@@ -127,6 +130,7 @@ fn rearrange(panels: &mut Vec<Panel>, action: &str) -> Option<String> {
     Some(format!("{verb} {to}"))
 }
 
+/// Converts a dashboard into form fields, such as `title` and `panels.0.report`. [`dashboard_of`] does the reverse.
 pub(super) fn fields_of(dashboard: &Dashboard) -> Fields {
     let mut fields = Fields::default();
     fields.set("title", &dashboard.title);
@@ -173,6 +177,7 @@ fn dashboard_of(fields: &Fields) -> Dashboard {
     }
 }
 
+/// Renders the form. `focus` is the action of the control that gets the keyboard's focus, such as `up 1`.
 fn show(
     request: &RequestContext,
     catalog: &ReportCatalog,

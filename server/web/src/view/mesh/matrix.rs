@@ -1,8 +1,9 @@
 //! Computes the cells of the heat map from measurements, without any I/O. A cell belongs to a pair of a source and a
 //! target, each of which is a zone, a rack or a node.
 //!
-//! A pair without a value is classified by the reason: the source is silent, the pair is not probed, or the target is
-//! leaving.
+//! The source sends probes (test packets) to the target, and reports the results at a fixed interval. A cell without a
+//! value gives the reason: the source has stopped reporting, the source does not probe this target, or the target is
+//! leaving the *mesh*, the set of nodes that probe each other.
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The quantity that the heat map shows.
@@ -17,6 +18,7 @@ pub(super) enum Measure {
 }
 
 impl Measure {
+    /// Each measure, with its name in URLs, its title and its unit.
     pub(super) const ALL: [(Measure, &'static str, &'static str, &'static str); 3] = [
         (Measure::Loss, "loss", "packet loss", "%"),
         (Measure::Median, "p50", "median RTT", "ms"),
@@ -32,8 +34,8 @@ impl Measure {
         found.map_or(("loss", "packet loss", "%"), |(_, key, title, unit)| (key, title, unit))
     }
 
-    /// Returns the thresholds for suspicious and for bad values. The round-trip thresholds come from the Pingmesh
-    /// paper, and the loss thresholds are beyond any healthy network.
+    /// Returns the thresholds for suspicious and for bad values. Those for round trips come from Microsoft's paper on
+    /// Pingmesh, its network monitor. Those for loss are above what any healthy network loses.
     pub(super) fn thresholds(self) -> (f64, f64) {
         match self {
             Measure::Loss => (0.1, 1.0),
@@ -68,7 +70,8 @@ pub(super) enum Cell {
     NoData,
     /// The source is reporting, but does not probe this target.
     NotProbed,
-    /// The target is no longer probed, because the target announced that it is leaving, or all nodes have lost contact.
+    /// The target is no longer probed, because it told the other nodes that it is leaving, or they have all lost
+    /// contact with it.
     Leaving,
 }
 
@@ -84,7 +87,8 @@ pub(super) struct Measured {
     pub(super) interval: i64,
 }
 
-/// A group counts as silent once its last report is this many intervals older than the newest report of any group.
+/// A zone, rack or node counts as silent once its last report is this many intervals older than the newest report in
+/// the map.
 const SILENT_INTERVALS: i64 = 4;
 
 /// The heat map's cells, with the same groups as rows and as columns.
@@ -103,9 +107,13 @@ impl Matrix {
         let interval = measured.iter().map(|pair| pair.interval).max().unwrap_or_default();
         let newest = measured.iter().map(|pair| pair.last).max().unwrap_or_default().min(end);
         let is_recent = |last: i64| newest - last < SILENT_INTERVALS * interval.max(1);
+        // Finds the time of the last probe for each source, or for each target. Probes within a zone or rack count only
+        // if that group probes no other.
+        let is_within = |pair: &Measured| pair.source == pair.target;
+        let outgoing = BTreeSet::from_iter(measured.iter().filter(|pair| !is_within(pair)).map(|pair| &pair.source));
         let last_of = |of: fn(&Measured) -> &str| {
             let mut last: BTreeMap<&str, i64> = BTreeMap::new();
-            for pair in measured.iter().filter(|pair| pair.source != pair.target || measured.len() == 1) {
+            for pair in measured.iter().filter(|pair| !is_within(pair) || !outgoing.contains(&pair.source)) {
                 let known = last.entry(of(pair)).or_insert(i64::MIN);
                 *known = pair.last.max(*known);
             }
@@ -160,6 +168,12 @@ pub(super) mod tests {
         assert_eq!(matrix.cells[3], [Cell::NoData, Cell::NoData, Cell::NoData, Cell::NoData, Cell::NoData]);
         assert_eq!(matrix.cells[4][2], v(1.0));
         assert_eq!(Matrix::new(&[], 0), Matrix::default());
+    }
+
+    #[test]
+    fn zones_that_probe_only_within_themselves_show_their_values() {
+        let matrix = Matrix::new(&[measured("a", "a", 0.5, 1_000), measured("b", "b", 2.0, 995)], 2_000);
+        assert_eq!(matrix.cells, [[Cell::Value(0.5), Cell::NotProbed], [Cell::NotProbed, Cell::Value(2.0)]]);
     }
 
     #[test]

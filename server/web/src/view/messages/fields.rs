@@ -1,5 +1,5 @@
-//! The sidebar of columns and fields with their most frequent values. A click on a value includes or excludes the
-//! value.
+//! The sidebar of columns and fields with their most frequent values. A click on a value narrows the search to the
+//! messages with that value, or to those without it.
 use super::facets::{self, Facet, SAMPLE};
 use super::rows::toggled;
 use crate::part::bars::track;
@@ -28,9 +28,11 @@ pub(super) async fn lists(request: RequestContext, search: Search) -> Result<Mar
         facets::tokens(&request, &condition),
         facets::fields(&request, &condition, FIELDS_MAX)
     );
-    // Each message has exactly one service, so the total over services is the number of messages.
+    // Fields are counted only in the newest `SAMPLE` messages, so their counts are exact only if at most `SAMPLE`
+    // messages match. The number of matches is the total over all services, since each message has exactly one.
     let is_sample = !services.as_ref().is_ok_and(|all| !all.is_cut && all.total <= SAMPLE);
-    // In a few files, many columns are the same in every line.
+    // On a server that only shows a few log files, many columns have the same value in every line. Hide such columns
+    // and fields, because filtering by them would change nothing.
     let total = services.as_ref().map_or(0, |all| all.total);
     let is_constant =
         |facet: &Facet, rows: u64| request.site.watch.has_only_logs() && facet.distinct == 1 && facet.total == rows;

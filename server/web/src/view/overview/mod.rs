@@ -1,9 +1,12 @@
 //! The Overview page, which says what is wrong with the services, and the Pipeline page, which says where every message
 //! is.
 //!
-//! Both pages start with the one-word status from `state`. The overview adds cards from other views, or `first` on an
-//! empty installation. On the Pipeline page, `ledger` draws the flow, `fleet` lists the listeners, `servers` lists the
-//! servers that share queries, `rates` shows incoming data, and `places` shows the sinks, journal and senders.
+//! Both pages start with the one-word status from the module `state`. The overview adds cards from other pages. On an
+//! empty installation, it also shows the examples in `first`.
+//!
+//! On the Pipeline page, `ledger` draws the counts of messages at each stage, and `rates` shows incoming data. `fleet`
+//! lists the *listeners*, the processes that receive data, and `servers` lists the servers that share queries. `places`
+//! shows the senders, the sinks, and the *journal*, which holds data on disk until the sinks have it.
 mod first;
 mod fleet;
 mod ledger;
@@ -104,8 +107,10 @@ async fn show(library: Library, request: RequestContext, headers: HeaderMap) -> 
 }
 
 /// Returns a copy of the request. If the time range ends now and is at least an hour long, widens it to whole minutes.
-/// The stored object in which a range begins must be read again whenever the start moves, and rounding moves the start
-/// only once a minute.
+///
+/// A query's result for each stored file is cached. For the file in which the range begins, that result depends on the
+/// exact start, and "the last hour" has a new start at every refresh. After rounding, the start moves only once a
+/// minute, so the cached result can be reused.
 fn by_whole_minutes(request: &RequestContext) -> RequestContext {
     let mut request = request.clone();
     let range = &mut request.range;
@@ -125,11 +130,13 @@ fn add_state(
     listeners: fleet::PendingStatus,
     health: Option<&Health>,
 ) {
-    // A server without a listener counts as healthy, since only the other listeners can lose messages.
+    // A server without a listener receives no messages and so cannot lose any. Give it a healthy status, so that the
+    // banner depends only on the other listeners.
     let status = status.unwrap_or_else(|| Snapshot { ok: true, ..Snapshot::default() });
     let is_allowed = !request.rights.is_restricted();
     let banner = is_allowed.then(|| state::Banner::read(request.clone(), status, listeners).boxed().shared());
-    // Show pipeline trouble first and without waiting for a query, because the trouble may be why services look silent.
+    // The banner appears at one of two places. If the pipeline itself has a problem, the banner comes first and waits
+    // for no query, because that problem may be why services look silent. Otherwise it follows the incidents.
     if let Some(banner) = banner.clone() {
         page.when_ready(banner.map(|banner| html! { @if banner.is_urgent() { (banner.show(true)) } }));
     }
@@ -166,6 +173,7 @@ async fn pipeline(request: RequestContext) -> Page {
     page
 }
 
+/// Adds the Pipeline page's cards, as far as this server has the data and the user may see it.
 fn add_pipeline(page: &mut Page, request: &RequestContext, listeners: fleet::PendingStatus) {
     let live = request.site.live.clone().filter(|_| !request.rights.is_restricted());
     if let Some(live) = &live {

@@ -28,6 +28,7 @@ pub(in crate::view) const PANELS_MAX: usize = 24;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(in crate::view) struct Dashboard {
     pub(in crate::view) title: String,
+    /// The description: the question that the dashboard answers.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(in crate::view) answers: String,
     /// The start of the time range, used unless the URL gives a range.
@@ -43,6 +44,7 @@ pub(in crate::view) struct Dashboard {
     pub(in crate::view) panels: Vec<Panel>,
 }
 
+/// One report's place on a dashboard.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(in crate::view) struct Panel {
     /// The name of a report, which can be built in, a file or saved.
@@ -98,7 +100,7 @@ impl Dashboard {
         dashboard.check().map(|()| dashboard)
     }
 
-    /// Reads a dashboard that is saved in the library.
+    /// Parses and validates a saved dashboard.
     ///
     /// # Errors
     /// If the item is damaged, or as for [`Dashboard::read`].
@@ -175,7 +177,7 @@ pub(super) async fn showing(request: &RequestContext, library: &Library, report:
 }
 
 /// Returns a page with a button for each dashboard that the user may change. A button posts `inputs` and its dashboard
-/// to `address`. `last` is the entry for a new dashboard.
+/// to `address`. `last` is the menu's last entry, which creates a new dashboard.
 pub(in crate::view) async fn menu(
     request: &RequestContext,
     library: &Library,
@@ -192,7 +194,8 @@ pub(in crate::view) async fn menu(
     own.sort_by_cached_key(|(_, title)| title.to_lowercase());
     let mut page = request.page("Add to a dashboard");
     page.now(html! { form.menu method="post" action=(address) {
-        // Enter in a field would otherwise choose the first dashboard.
+        // Pressing Enter in a field triggers the form's first button. This disabled one keeps Enter from choosing the
+        // first dashboard.
         button type="submit" disabled hidden {}
         input type="hidden" name="action" value="save";
         (inputs)
@@ -210,6 +213,7 @@ pub(in crate::view) async fn add_to_chosen(
     fields: &Fields,
     panel: Panel,
 ) -> Redirect {
+    // Redirects to a page that finishes the job, with the panel in the URL.
     let continue_at =
         |path: &str| Redirect::to(&request.link(path, &[("add", &panel.report), (ADD_WITH, &panel.parameters_json())]));
     let Some(name) = fields.text(CHOSEN) else { return continue_at("/dashboards") };

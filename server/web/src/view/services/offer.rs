@@ -1,5 +1,7 @@
-//! The links "Alert on this" and "Add to dashboard" below a service's charts, and the chart descriptions that the links
-//! save.
+//! The links "Alert on this" and "Add to dashboard" below a service's charts.
+//!
+//! Each link opens a form that is filled in with a *description* of the chart: keys and values such as `of=spans` and
+//! `measure=rate`, from which the chart's query can be built again.
 use super::service::{ACCESSES, ERRORS, FAILED_ACCESSES, REQUESTS, Service, Source};
 use crate::part::save::{self, described};
 use crate::query::ViewError;
@@ -17,7 +19,8 @@ pub(super) enum Subject {
     ErrorMessages,
 }
 
-/// Renders both links, with the initial fields of their forms, or nothing for users who cannot save.
+/// Renders both links, or nothing for users who cannot save. `panel` has the initial fields of the dashboard's form,
+/// and `alert` those of the alert's form.
 pub(super) fn links(request: &RequestContext, panel: &[(&str, &str)], alert: &[(&str, &str)]) -> Markup {
     html! { @if request.rights.can_edit() { p.offers {
         (save::alert_link(request, alert))
@@ -25,14 +28,15 @@ pub(super) fn links(request: &RequestContext, panel: &[(&str, &str)], alert: &[(
     } } }
 }
 
-/// Renders the links for one chart. `source` is where the service's requests come from, if there are any.
+/// Renders the links for one chart. `source` is the data in which the service's requests are counted: spans, an access
+/// log or a timer metric. It is `None` if no requests were found.
 pub(super) fn of_chart(
     service: &Service,
     source: Option<&Source>,
     subject: Subject,
     title: &str,
 ) -> Result<Markup, ViewError> {
-    // A timer's error rate cannot be saved, because no kind of chart divides one metric by another.
+    // An error rate from a timer divides one metric by another. No description can express that, so offer no links.
     if subject == Subject::ErrorRate && matches!(source, Some(Source::Timer(_))) {
         return Ok(html! {});
     }
@@ -43,6 +47,7 @@ pub(super) fn of_chart(
     };
     let panel = fields("p50,p95,p99")?;
     let mut alert = fields("p95")?;
+    // The alert form suggests a threshold: the usual value times `factor`, kept between `min` and `max`.
     let (comparison, suggestion) = match subject {
         Subject::Traffic => ("<=", Suggestion::new(0.25)),
         Subject::RequestTime => (">", Suggestion::new(2.0)),
@@ -54,6 +59,7 @@ pub(super) fn of_chart(
     Ok(links(&service.request, &described::borrowed(&panel), &described::borrowed(&alert)))
 }
 
+/// Returns the description of one chart. `percentiles` lists the lines of a chart of request time, as in `p50,p95`.
 fn describe(service: &Service, source: Option<&Source>, subject: Subject, percentiles: &str) -> Keys {
     let rows = |more: &str| Keys::default().with("filter", &service.rows(more));
     let spans = || rows(REQUESTS).with("of", "spans").with("scaled", "true");

@@ -44,7 +44,8 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
-/// Returns a reader of traces with the user's permissions.
+/// Returns a reader of traces with the user's permissions. If some rows cannot be read, the reader adds a warning to
+/// the page. A download has no place for a warning, so there the reader fails.
 pub(super) fn traces(request: &RequestContext) -> Result<Traces, ViewError> {
     let traces = Traces::complete(Arc::new(Arc::clone(request.pool()?)), request.rights.clone());
     Ok(if partial::can_be_shown() { traces.reporting(|reason| partial::note(Some(reason))) } else { traces })
@@ -63,15 +64,17 @@ fn duration_terms(request: &RequestContext) -> impl Iterator<Item = String> {
     })
 }
 
-/// Returns the URL's search as two filters: one for the service and operation, and one for the other conditions on
-/// spans.
+/// Returns the URL's search as two filters, so that the Compare tab can contrast the matches with similar spans.
+///
+/// The first filter selects the service and operation (span name), unless the URL gives this filter in the parameter
+/// `base`. The second has the other conditions on spans.
 fn searched(request: &RequestContext) -> [String; 2] {
     let service =
         request.get("service").map(|name| term("service", "=", if name == shown_service("") { "" } else { name }));
     let among = service.into_iter().chain(request.get("operation").map(|name| term("name", "=", name)));
     let selected = [
         request.get("filter").map(str::to_owned),
-        request.get("errors").map(|_| "status=error or attributes.error=true".to_owned()),
+        (request.get("errors") == Some("1")).then(|| "status=error or attributes.error=true".to_owned()),
     ];
     let selected = selected.into_iter().flatten().chain(duration_terms(request));
     [request.get("base").map_or_else(|| all_of(among), str::to_owned), all_of(selected)]

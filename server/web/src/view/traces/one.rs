@@ -57,11 +57,13 @@ pub(super) async fn show(Path(text): Path<String>, request: RequestContext) -> P
     page
 }
 
+/// Loads the trace's outline (its spans without attributes, events or links), and lays it out. Returns `None` if the
+/// trace is not found.
 async fn load(request: &RequestContext, id: TraceId) -> Result<Option<(Outline, View)>, ViewError> {
     let Some(mut outline) = traces(request)?.outline(id).await? else { return Ok(None) };
     let is_moved = request.get("skew") == Some("on");
     // Adjustments repair a trace for display: they separate spans that share an ID, drop duplicates, and find clock
-    // skew. The skew is only reported, unless the user asks for a correction.
+    // skew. `delta_max` is how far a span may be moved to correct the skew. With zero, the skew is only reported.
     let delta_max = if is_moved { SKEW_MAX } else { std::time::Duration::ZERO };
     let adjustments =
         Adjustments { shared_ids: true, duplicates: true, clock_skew: Some(delta_max), ..Adjustments::NONE };
@@ -70,6 +72,8 @@ async fn load(request: &RequestContext, id: TraceId) -> Result<Option<(Outline, 
     Ok(Some((outline, view)))
 }
 
+/// Adds the header and the selected view to the page. `partial::collect` runs a future, and also returns the reason if
+/// its queries could not read all rows.
 async fn parts(page: &mut Page, request: &RequestContext, outline: Outline, view: View) {
     // Show the spans even if the trace's messages cannot be read.
     let (logs, of_logs) = partial::collect(Logs::read(request, &outline.trace)).await;

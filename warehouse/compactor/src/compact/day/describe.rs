@@ -1,10 +1,10 @@
 //! *Describes* busy hours: records the row count and time range of each object in the manifest, so that queries can
 //! skip or count an object without opening it. An hour is *busy* if a query would read many objects for it.
 //!
-//! The counts and times come from the objects' footers. When `integrity::losses` checks an hour for damage, it already
-//! reads the footers of the table's new merged objects and large unmerged objects. This module reads the remaining
-//! footers: of merged objects that are not in the table yet, and of objects that an earlier release has checked without
-//! recording their times.
+//! The counts and times come from the objects' Parquet footers. Many footers have been read already, when
+//! `integrity::losses` checked the new objects in the hour's directory for damage. This module reads the footers that
+//! are left, in two cases. A merged object may still lie outside the table, in `merged/`. Or an earlier release of
+//! metlog may have checked an object without recording its times.
 use super::DayJob;
 use crate::catalog::{Checked, HourState, Outline, State};
 use crate::error::Result;
@@ -13,8 +13,8 @@ use crate::storage::{CONCURRENT_REQUESTS, Listed};
 use futures::{StreamExt, TryStreamExt, stream};
 use metlog_model::time::Hour;
 
-/// A background pass describes no further day of a table once it has read this many footers, so that a long history
-/// does not hold up merging.
+/// A periodic run of the compactor describes no further day of a table once it has read this many footers, so that a
+/// long history does not hold up merging.
 pub(super) const FOOTERS_MAX: usize = 20_000;
 
 impl DayJob<'_> {
@@ -28,8 +28,7 @@ impl DayJob<'_> {
         self.may_describe && is_busy && !outline.head.hour(hour).is_described
     }
 
-    /// Describes an hour's merged objects, and the `staying` objects, which listeners have stored and which are large
-    /// enough to stay unmerged.
+    /// Describes an hour's merged objects, and the `staying` objects, which are large enough to stay unmerged.
     pub(super) async fn describe(
         &mut self,
         state: &mut HourState,
@@ -65,6 +64,8 @@ impl DayJob<'_> {
             stream::iter(&objects).map(&check).buffered(CONCURRENT_REQUESTS).try_collect().await?;
         for (object, checked) in objects.iter().zip(checks) {
             let key = storage.key(&object.meta.location);
+            // The outer `None` means that the store has refused to deliver the object, and the inner one that its
+            // footer is damaged.
             match checked {
                 None => (),
                 Some(Some(checked)) => drop(state.checked.insert(key.to_owned(), checked)),

@@ -1,12 +1,12 @@
-//! Notices within one pass that a bucket's lifecycle rule has deleted objects.
+//! Notices within one *pass*, or run of the compactor, that a bucket's lifecycle rule has deleted objects.
 //!
 //! An hour is *sealed* once the manifest names all the hour's objects. Queries count a sealed hour's rows from the
 //! manifest, and the compactor lists such an hour only twice a day, so a deletion could go unnoticed for hours. But a
 //! lifecycle rule deletes the oldest objects first. So each pass lists a table's oldest hour, and goes on to the next
 //! hour for as long as the listings differ from the manifests.
 //!
-//! Late rows and erasures put young objects into old hours. So the pass makes the same check a second time, with the
-//! hours ordered by the age of their oldest object.
+//! The oldest hour need not have the oldest objects, because late rows and erasures put young objects into old hours.
+//! So the pass makes the same check a second time, with the hours ordered by the age of their oldest object.
 use crate::catalog::{self, CLOSED_AFTER_MICROS, Fingerprint, Versions};
 use crate::compact::context::Context;
 use crate::compact::outlines::Outlines;
@@ -21,8 +21,8 @@ const LISTED_OBJECTS_MAX: u64 = 10_000;
 /// The number of objects in the start of a listing. A large hour counts as unchanged if it still has this many.
 const PAGE_OBJECTS: usize = 1_000;
 
-/// Returns the hours whose objects no longer match their manifests. Only the oldest hours are listed. The hours of a
-/// day that is not among the `existing` days count as changed without a listing.
+/// Returns the hours whose objects no longer match their manifests. Only the oldest hours are listed. `existing` has
+/// the days that have a directory. The hours of any other day count as changed, without being listed.
 pub(in crate::compact) async fn changed_hours(
     context: &Context,
     outlines: &mut Outlines,

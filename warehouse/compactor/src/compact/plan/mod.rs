@@ -11,9 +11,10 @@
 //! | `Replacing` | the hour is old enough, and no listener will store an input again |
 //! | `Replaced` | a listing shows the object in the table, and none of its inputs |
 //!
-//! An *original* is an object that a listener has stored. A *copy* is a merged object that lies outside the table. A
-//! *swap* puts a copy into the table and deletes the copy's inputs. The *export* is the Iceberg metadata for other
-//! engines.
+//! An *original* is an object that a *listener*, a receiving process, has stored. A listener may store its newest
+//! original again, as after a crash. A *copy* is a merged object that lies outside the table. A *swap* puts a copy into
+//! the table and deletes the copy's inputs. The *export* is the Iceberg metadata for other engines, and a *pass* is one
+//! run of the compactor over the warehouse.
 pub(super) mod rules;
 
 use super::context::{Context, is_guard};
@@ -55,7 +56,7 @@ pub(super) struct Planner<'a> {
 
 impl Planner<'_> {
     /// True if an hour must be listed in this pass. `is_wanted` means that the caller has a reason of its own, such as
-    /// a newly announced object. An hour is also listed if its last listing is older than `age_max` µs.
+    /// a listener's report of a late object. An hour is also listed if its last listing is older than `age_max` µs.
     pub(super) fn needs_planning(&self, hour: Hour, outline: &Outline, is_wanted: bool, age_max: i64) -> bool {
         let state = outline.head.hour(hour);
         let now = self.context.now();
@@ -81,7 +82,7 @@ impl Planner<'_> {
         // The reasons to list the hour, in the order of the conditions:
         // - a command such as `metlog compact` lists all hours, or the caller wants this one;
         // - the size cap has spared the hour, so it must be exported again;
-        // - a copy no longer has to wait for its listeners, or other work is unfinished;
+        // - a copy was waiting until no listener could store its inputs again and now may go on, or work is unfinished;
         // - the last listing is too old or dated in the future;
         // - objects are lost, or the hour may still get objects;
         // - a copy can start or finish replacing its inputs;
@@ -100,8 +101,8 @@ impl Planner<'_> {
             || outline.is_modified(&self.context.storage, self.table, hour)
     }
 
-    /// Returns how long objects are kept after a commit has hidden them, in µs. Queries that began before the commit
-    /// may still be reading these objects.
+    /// Returns how long objects are kept after a commit has told readers to stop using them, in µs. Queries that began
+    /// before the commit may still be reading these objects.
     pub(super) fn wait(&self) -> i64 {
         let wait = micros(self.context.settings.replace_after.unwrap_or(REPLACE_AFTER)).min(GRACE_MICROS);
         if self.task.waits && !self.context.is_disk_full() { wait } else { 0 }
@@ -140,12 +141,14 @@ impl Planner<'_> {
         state.merged.iter().filter(|it| it.state == State::Replacing).filter(is_due).map(|merged| merged.id).collect()
     }
 
-    /// Records a listing in the hour's state, and marks the hour as one that readers must list. The listing must have
-    /// been checked for missing and damaged objects already.
+    /// Records a listing in the hour's state. Until the caller has finished the hour, the manifest no longer claims to
+    /// name all the hour's objects, so readers list the hour themselves. The listing must have been checked for missing
+    /// and damaged objects already.
     ///
     /// The merged objects are brought up to date too. Copies and their summaries and rollups are dropped if they no
-    /// longer exist, and finished swaps become `Replaced`. A copy without expired rows, which has been *held back* from
-    /// its swap (see `replace::filter`), is released once no listener will store its inputs again.
+    /// longer exist, and finished swaps become `Replaced`. A copy that was written to remove expired rows may have been
+    /// *held back* from its swap (see `replace::filter`). That hold ends once no listener will store the copy's inputs
+    /// again.
     pub(super) fn reconcile(&self, state: &mut HourState, hour: Hour, listing: &Listing, copies: &BTreeMap<Path, u64>) {
         let objects = &listing.objects;
         state.merged.retain_mut(|merged| {
@@ -159,6 +162,8 @@ impl Planner<'_> {
             true
         });
         let listed = catalog::fingerprint(objects);
+        // `checked_rules` says that some retention rules match none of the hour's rows. That holds only while the hour
+        // has the same objects.
         state.checked_rules = state.checked_rules.filter(|_| listed == state.listed);
         // Another compactor, with a shorter retention, may have marked the hour as expired. If no object has gone
         // since, and this compactor would keep the hour, remove the mark. Should the other compactor resume deleting,
@@ -189,8 +194,8 @@ impl Planner<'_> {
         });
     }
 
-    /// True for an original that appeared after its hour's first listing, and is left to the next pass. An erasure
-    /// leaves nothing, since it has no next pass.
+    /// True for an original that appeared after its hour's first listing, and is left to the next pass. Always false in
+    /// an *erasure*, which removes the rows that match a condition, and has no next pass.
     pub(super) fn is_newcomer(&self, hour: Hour, path: &ObjectPath) -> bool {
         self.task.erase.is_none()
             && Kind::from(path) == Kind::Original
@@ -224,6 +229,7 @@ impl Planner<'_> {
     /// A copy with unsettled inputs stays a `Copy`. If it has too few settled inputs for a separate copy, it is also
     /// marked with `is_held`, so that passes do not list the hour again for its sake.
     pub(super) fn start_replacing(&self, state: &mut HourState, hour: Hour, objects: &[Listed]) -> Vec<MergedId> {
+        // Queries that began before a copy was made may still be reading its inputs, so a young copy has to wait.
         let created_before = self.context.now() - self.wait();
         let is_due = self.is_replace_due(hour);
         let mut started = Vec::new();

@@ -1,8 +1,8 @@
-//! Divides the compactor's memory among the jobs that run side by side.
+//! Divides the compactor's memory among the merge jobs that run side by side.
 //!
-//! Each job reserves twice the stored size of its inputs, plus working memory that depends on the unpacked size of
-//! their rows. With 512 MiB, for example, two jobs of 32 MiB run together if each unpacks to 160 MiB, but one after the
-//! other if each unpacks to 400 MiB.
+//! Each job reserves twice the stored size of its inputs, plus working memory that depends on their *unpacked* size,
+//! the memory that their rows take when decoded. With 512 MiB, for example, two jobs of 32 MiB run together if each
+//! unpacks to 160 MiB, but one after the other if each unpacks to 400 MiB.
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -15,7 +15,8 @@ const UNPACKED_BYTES_PER_BYTE: u64 = 2;
 /// The most working memory that a job reserves.
 const WORKING_BYTES_MAX: u64 = 160 * MIB;
 
-/// The memory that concurrent jobs share. The default has no limit, and is for jobs that run one at a time.
+/// The memory that concurrent jobs share: a semaphore with one permit for each MiB, and the total number of permits.
+/// The default has no limit, and is for jobs that run one at a time.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Memory(Option<(Arc<Semaphore>, u32)>);
 

@@ -16,9 +16,12 @@ const EXAMPLE_CHARS_MAX: usize = 300;
 #[derive(Deserialize)]
 pub(super) struct Group {
     pub(super) exception: String,
-    /// A span's name, or the pattern of a message without an exception.
+    /// For spans, the span's name. For messages without an exception, their text with numbers, IDs and addresses
+    /// masked.
     pub(super) detail: String,
+    /// The number of errors in the time range.
     pub(super) n: u64,
+    /// The number of errors in the previous period.
     pub(super) before: u64,
     pub(super) earliest: i64,
     pub(super) latest: i64,
@@ -56,7 +59,8 @@ pub(super) async fn in_spans(service: &Service, failed: &str) -> Result<Vec<Grou
     largest(service, rows).await
 }
 
-/// Returns the query for a group's spans. The link needs SQL, because filters cannot look into a span's events.
+/// Returns the query for a group's spans. A link to them needs SQL, because the exception is in a span's events, which
+/// a search filter cannot look into.
 pub(super) fn spans_sql(failed: &str, group: &Group) -> String {
     format!(
         "select timestamp, trace_id, status_message, duration_nanos / 1e6 as duration_ms\nfrom spans\n\
@@ -70,6 +74,8 @@ pub(super) fn spans_sql(failed: &str, group: &Group) -> String {
 /// Queries the largest groups. `rows` takes a condition on time, and returns SQL with the columns `exception`,
 /// `detail`, `timestamp` and `example`.
 async fn largest(service: &Service, rows: impl Fn(&str) -> String) -> Result<Vec<Group>, ViewError> {
+    // `over` runs the query for both periods, and adds the column `period`: 0 for the time range, 1 for the previous
+    // one.
     let periods = over(&service.periods, |time| {
         format!(
             "select exception, detail, count(*) as n, min(timestamp) as earliest, max(timestamp) as latest, \
