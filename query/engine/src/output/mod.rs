@@ -113,8 +113,14 @@ enum Inner<W: Write> {
     Table(table::Table<W>),
     /// The result of `EXPLAIN` in [`Format::Table`], which is written as plain text instead of in cells.
     Plan(W),
-    Json { writer: JsonWriter<W, JsonArray>, schema: SchemaRef },
-    Ndjson { writer: JsonWriter<W, LineDelimited>, schema: SchemaRef },
+    Json {
+        writer: JsonWriter<W, JsonArray>,
+        schema: SchemaRef,
+    },
+    Ndjson {
+        writer: JsonWriter<W, LineDelimited>,
+        schema: SchemaRef,
+    },
     Csv(Box<csv::Writer<W>>),
     Spreadsheet(Box<csv::Writer<W>>),
     Arrow(StreamWriter<W>),
