@@ -1,15 +1,20 @@
-//! The *shape* of a text: the text with `0` in place of each number and hexadecimal ID.
+//! Finds the *shape* of a text, which is the text with `0` in place of each number, and extracts the text's IDs.
 //!
 //! ```text
 //! text    order 7f3a paid in 35ms
 //! shape   order 0 paid in 0ms
 //! ```
 //!
-//! Millions of log lines typically have only a few thousand shapes, and an ordinary word is in a line if, and only if,
-//! it is in the line's shape. So a search for such words needs to test only the shapes.
+//! A *word* is a run of letters and digits. A *hexadecimal number*, a word that is all hexadecimal and has a digit, is
+//! replaced whole. In any other word, each run of digits is replaced.
 //!
-//! A word is a run of letters and digits. A word that is all hexadecimal and has a digit is replaced whole. In any
-//! other word, each run of digits is replaced.
+//! Millions of log lines typically have only a few thousand shapes. A word that has no digit and is not all
+//! hexadecimal, such as `paid`, is in a line if, and only if, it is in the line's shape. So a search for such words
+//! needs to test only the shapes.
+//!
+//! An *ID* is a run of at least 16 ASCII letters, digits, `-` and `_` that has a digit, such as a UUID. The shape loses
+//! an ID's digits, so shapes cannot answer a search for an ID. The scan that makes the shape therefore also extracts
+//! the IDs, and the index stores [keys](crate::keys) for them.
 use metlog_model::wire::short::append;
 
 /// The class of decimal digits. Each class of bytes is an index into [`Masks`].
@@ -22,7 +27,8 @@ const WORD: usize = 2;
 const ID: usize = 3;
 /// A run of fewer bytes does not count as an ID.
 const ID_BYTES_MIN: usize = 16;
-/// The shortest of the [`fragments`]. A shorter one rules out too few shapes to be worth searching for.
+/// The least length of a *fragment*, a piece of a search's literal that can be looked for in shapes (see
+/// [`fragments`]). A shorter one rules out too few shapes to be worth searching for.
 const FRAGMENT_BYTES_MIN: usize = 3;
 
 /// Describes 64 bytes of a text. Each class has a mask, whose bit `n` is set if byte `n` is of that class.
@@ -47,8 +53,11 @@ static CLASSES: [u64; 256] = {
     classes
 };
 
-/// True for a byte of a word. All non-ASCII characters count, because some of them match ASCII letters when case is
-/// ignored.
+/// True for a byte of a word.
+///
+/// All non-ASCII characters count, because some of them match ASCII letters when case is ignored, and so must not split
+/// a word. For example, `ka` matches the Kelvin sign followed by `a1`. If that sign ended a word, `a1` would be
+/// replaced whole as a hexadecimal number, and `ka` would match the text but not its shape.
 const fn is_of_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || !byte.is_ascii()
 }
@@ -148,12 +157,14 @@ impl Scanner {
     }
 }
 
+/// True if `word` is all hexadecimal, and so may be a hexadecimal number or a piece of one. Despite the name, this has
+/// nothing to do with the IDs that [`Scanner::scan`] extracts.
 fn may_be_id(word: &[u8]) -> bool {
     !word.is_empty() && word.iter().all(u8::is_ascii_hexdigit)
 }
 
 /// True if searching shapes for this literal gives the same matches as searching texts, with or without regard to case.
-/// That holds if the literal has no digit, and neither of its ends can be a piece of a hexadecimal ID.
+/// That holds if the literal has no digit, and neither of its ends can be a piece of a hexadecimal number.
 ///
 /// For example, `timeout` qualifies. `face` does not: the text `face7` has that literal, but its shape `0` does not.
 pub fn preserves(literal: &str) -> bool {

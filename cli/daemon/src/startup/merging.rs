@@ -1,4 +1,8 @@
-//! Warns when no compactor is merging the warehouse's small objects, in a listener that leaves merging to others.
+//! [`Merging`] holds the latest status that compactors have written to the warehouse, and warns if they stop reporting.
+//!
+//! A compactor merges the warehouse's small objects. One run of it over the warehouse is a *pass*. A *listener*, a
+//! process that receives rows and stores them, may leave merging to a compactor in another process. Only such a
+//! listener gives the warning.
 use super::warehouse;
 use metlog_http::Process;
 use metlog_model::merge_status::MergeStatus;
@@ -34,8 +38,14 @@ impl Merging {
         Merging { warehouse, progress, is_unattended: Arc::default() }
     }
 
-    /// Reads the status now, every `interval`, and after each of this process's `passes`. If the process
-    /// `relies_on_others` to merge, logs a warning each time that they stop. Must be called within a Tokio runtime.
+    /// Starts a task that keeps the status up to date. Must be called within a Tokio runtime.
+    ///
+    /// The task reads the status from `store` at once, then at least once per `interval`, and whenever `passes`
+    /// delivers an item. That channel has one item for each pass of this process's own compactor: the error message if
+    /// the pass failed, and otherwise `None`.
+    ///
+    /// `relies_on_others` says that this process leaves merging to other processes. If so, the task logs a warning each
+    /// time that their compactors stop reporting.
     pub fn follow(
         store: Store,
         interval: Duration,
@@ -70,8 +80,8 @@ impl Process for Merging {
 
 /// Returns whether no compactor has reported lately.
 ///
-/// A compactor works in *passes* over the warehouse, and updates `warehouse` only at the end of each. During a long
-/// pass it reports its backlog in `merging`, so those reports count too. `now` is in microseconds since the epoch.
+/// A compactor updates `warehouse` only at the end of a pass. During a long pass it reports its backlog in `merging`,
+/// so those reports count too. `now` is in microseconds since the epoch.
 fn is_silent(warehouse: &WarehouseStatus, merging: &MergeStatus, interval: Duration, now: i64) -> bool {
     let last = merging.backlogs.values().map(|backlog| backlog.updated_at).fold(warehouse.updated_at, i64::max);
     let silence = Duration::from_micros(u64::try_from(now.saturating_sub(last)).unwrap_or(0));

@@ -55,6 +55,9 @@ fn correct(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
         {
             binary_expr(*left, op, seal(Seal::Hidden, *right)?)
         }
+        // When two `IN` lists are combined as sets, their items are compared as written, which is wrong for columns and
+        // nulls. `x IN (y, 7) AND x IN (10, 8)` would become false, even if `x` and `y` are both 10. And
+        // `x IN (10, 20) AND x NOT IN (20, NULL)` would become `x IN (10)`, although it can never be true.
         Expr::InList(ref test) if test.list.iter().any(|item| item.any_column_refs() || has_null(item)) => {
             seal(Seal::Hidden, expr)?
         }
@@ -187,6 +190,8 @@ fn guard_by_filter<'e>(
     for argument in arguments.filter(|argument| argument.any_column_refs() && can_fail(argument, schema)) {
         *argument = Expr::Case(Case::new(None, vec![(filter.clone(), Box::new(std::mem::take(argument)))], None));
     }
+    // `FILTER` rejects null just as it rejects false, and `IS TRUE` tells `short_circuit::protect` so. Otherwise
+    // `FILTER (WHERE a AND b)` would fail on a row for which `a` is null and `b` fails, whereas `WHERE` skips that row.
     if can_fail(filter, schema) {
         **filter = std::mem::take(&mut **filter).is_true();
     }

@@ -63,15 +63,15 @@ pub(super) fn wanted(request: &RequestContext) -> Result<Search, ViewError> {
         Ok(u64::try_from(parsed).ok())
     };
     let number = |name: &str, usual: usize| request.get(name).and_then(|text| text.parse().ok()).unwrap_or(usual);
-    let micros = |at: i64| u64::try_from(at).unwrap_or_default().saturating_mul(1_000);
+    let micros_to_nanos = |at: i64| u64::try_from(at).unwrap_or_default().saturating_mul(1_000);
     let status = (request.get("errors") == Some("1")).then(|| ("error".to_owned(), "true".to_owned()));
     Ok(Search {
         service: request.get("service").map(str::to_owned),
         operation: request.get("operation").map(str::to_owned),
         tags: status.into_iter().collect(),
         filter,
-        from: micros(request.range.start),
-        until: micros(request.range.end).saturating_sub(1),
+        from: micros_to_nanos(request.range.start),
+        until: micros_to_nanos(request.range.end).saturating_sub(1),
         duration_min: nanos("min")?,
         duration_max: nanos("max")?,
         trace_min: nanos("tracemin")?,

@@ -2,16 +2,26 @@
 //! the day's *manifest*, the catalog's record of these objects. The result is a list of problems, each with the fix
 //! that a repair would apply. Nothing here writes to the store.
 //!
-//! An *original* is an object as a *listener*, a process that receives rows, has stored it. A merged object is a *copy*
-//! while it lies outside the table, and a *replacement* once it takes the place of its inputs. During that exchange,
-//! rows are in the table twice, so a *guard* file makes other query engines fail instead of miscounting. Some problems
-//! and their fixes:
+//! A *listener* is a process that receives rows and stores them. An object as a listener has stored it is an
+//! *original*.
+//!
+//! The compactor merges several objects, the *inputs*, into one. The merged object is a *copy* while it lies outside
+//! the table. It is a *replacement* once it takes the place of its inputs.
+//!
+//! During that exchange, rows are in the table twice. So a *guard* file makes other query engines fail instead of
+//! miscounting.
+//!
+//! Some problems and their fixes follow. `Fix::Pass` leaves the problem to a *pass*, an ordinary run of the compactor.
 //!
 //! ```text
+//! web-6 is still there, although it was replaced   Fix::Pass
 //! web-7 is missing, but a copy has its rows        Fix::PutBack
 //! web-8 is damaged only in its search index        Fix::Rewrite
 //! web-9 is missing, and nothing else has its rows  Fix::None
 //! ```
+//!
+//! One partition is not an hour: the *unknown partition* is the directory for rows that have no hour's directory yet. A
+//! *move* later takes these rows to their hours, and uses guards too.
 use super::content::{Content, Format};
 use super::remedy::{Fix, Source};
 use super::{ATTEMPTS_MAX, Inspector, Problem, directory};
@@ -32,7 +42,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 /// If a guard is older than this many µs, the work that it guards is taken to have been interrupted. That work is a
-/// replacement, or a *move* of rows to their hours.
+/// replacement or a move.
 const REPLACING_MICROS_MAX: i64 = 10 * 60 * SECOND;
 
 const NOT_DELETED: &str = "metlog did not delete it";
@@ -40,8 +50,7 @@ const NOT_DELETED: &str = "metlog did not delete it";
 /// The result of inspecting one partition.
 pub(super) struct Inspection {
     pub(super) problems: Vec<Problem>,
-    /// The day's manifest, with the hour's state corrected to match the objects. `None` for the *unknown partition*,
-    /// the directory for rows that have no hour's directory yet.
+    /// The day's manifest, with the hour's state corrected to match the objects. `None` for the unknown partition.
     pub(super) manifest: Option<Manifest>,
     /// The objects that are not damaged.
     pub(super) listing: Vec<Listed>,
@@ -132,8 +141,9 @@ impl Inspector<'_> {
         let storage = self.context.storage.clone();
         let table = self.table;
         let stored = self.manifest(hour.into()).await?;
-        // List the copies before the hour. A copy is written after its inputs, so an input that the hour's listing
-        // lacks is really gone. In the other order, the input could just be newer than that listing.
+        // List the copies first, and only then the hour's own objects. A copy is written after its inputs, so an input
+        // that the later listing lacks is really gone. In the other order, the input could just have been stored after
+        // the hour was listed.
         let copies = storage.list(&layout::directory(&format!("{COPIES}/{}", table.name()), hour)).await?;
         // Besides the objects in the manifest, expect those that listeners have reported. If the manifest has never
         // listed the hour, also expect those in the hour's *inventory*, a list in `history/` that survives the loss of
@@ -151,8 +161,8 @@ impl Inspector<'_> {
         let mut problems = self.update_marks(state, &all);
         problems.extend(self.drop_wrong_counts(state, hour, &all));
         // A copy's footer names its originals. So even a copy that the manifest does not know shows which originals
-        // should exist. Ignore such copies in an expired hour, though: their upload may have finished after the
-        // originals were deleted for their age.
+        // should exist. Ignore such a copy in an expired hour, though. The originals were deleted there on purpose, and
+        // the copy may remain only because its upload finished after that deletion.
         let has_expired = all.is_empty() && stored.expired.objects > 0;
         let sizes = copies.into_iter().map(|meta| (meta.location, meta.size)).collect();
         if !has_expired {
@@ -162,8 +172,9 @@ impl Inspector<'_> {
         self.surveyor.survey((table, hour), state, &mut listing, &sizes, &BTreeSet::new()).await?;
 
         for loss in manifest.hour(hour).losses.iter(table, hour) {
-            // `survey` reads footers, and may have marked an object as damaged although its rows are intact. That
-            // object has a `Rewrite` problem already, and is not a loss.
+            // The call of `survey` above has recorded the missing and damaged objects in `losses`. It checks footers,
+            // so it may have recorded an object whose rows are intact. `update_marks` has already reported such an
+            // object with `Fix::Rewrite`, so do not report it again as a loss.
             if problems.iter().all(|problem| !matches!(&problem.fix, Fix::Rewrite(path) if *path == loss.path)) {
                 problems.push(self.explain(&loss, &manifest, hour, &all).await?);
             }
@@ -206,9 +217,9 @@ impl Inspector<'_> {
         problems
     }
 
-    /// Finds what a move out of the unknown partition (see `moves`) has left behind: guards, and objects whose rows are
-    /// already in their hours. They remain if the move was interrupted, or if a restore from a backup has partly undone
-    /// it.
+    /// Finds what a move has left behind in the unknown partition: guards, and objects whose rows are already in their
+    /// hours. They remain if the move was interrupted, or if a restore from a backup has partly undone it. The steps of
+    /// a move are described in [`crate::compact::moves`].
     async fn look_at_moves(&self, manifest: &Manifest, listing: &[Listed]) -> Result<Vec<Problem>> {
         if listing.is_empty() {
             return Ok(Vec::new());
@@ -247,20 +258,22 @@ impl Inspector<'_> {
     }
 
     /// Looks for another source of a missing or damaged object's rows: a copy, the object's inputs, or the *daily
-    /// object* that repeats the day's small merged objects.
+    /// object*. That is one file with a duplicate of the rows of the day's small merged objects.
     async fn find_fix(&mut self, loss: &Loss, manifest: &Manifest, hour: Hour, all: &[Listed]) -> Result<Fix> {
         let table = self.table;
         let state = manifest.hour(hour);
-        // The *holders* are the merged objects that have the lost rows: the lost object's own entry, and the objects
-        // into which it was merged. Try the holder with the most inputs first.
+        // The *holders* are the manifest's entries for the merged objects that contain the lost rows: the lost object
+        // itself if it is a merged one, and any object into which it was merged. Try the holder with the most inputs
+        // first.
         let is_itself = |merged: &Merged| Kind::from(&loss.path) == Kind::Replacement(merged.id);
         let entries = state.losses.merged.iter().chain(&state.merged);
         let mut holders: Vec<&Merged> = entries.filter(|it| is_itself(it) || it.cover.contains(&loss.path)).collect();
         holders.sort_by_key(|merged| std::cmp::Reverse(merged.cover.len()));
         for merged in holders {
             let put_back = |source| Fix::PutBack { merged: Box::new(merged.clone()), source };
-            // If the size has changed, an earlier release has erased rows from the object in place. The copy and the
-            // inputs would bring these rows back, so neither may be used.
+            // `merged.size` is the merged object's size as it was written, and `checked.size` is its size in the table
+            // when its footer was last read. If the two differ, an earlier release has erased rows from the object in
+            // place. The copy and the inputs would bring these rows back, so neither may be used.
             let checked = state.checked.get(&merged.id.path(table, hour).key());
             if checked.is_none_or(|checked| checked.size == merged.size) {
                 let key = merged.id.copy_key(table, hour);
@@ -335,7 +348,12 @@ impl Inspector<'_> {
         problems
     }
 
-    /// Returns the keys of the hour's copies, summaries, rollups and separate search indexes that queries may read.
+    /// Returns the keys and formats of the files that are derived from the hour's objects, and that queries may read:
+    ///
+    /// - copies;
+    /// - *summaries*, which describe an object's traces or list its series;
+    /// - *rollups*, which have the totals of each metric series by minute or by hour;
+    /// - search indexes that earlier releases stored as separate files.
     async fn derived_files(&self, state: &HourState, hour: Hour) -> Result<Vec<(String, Format)>> {
         let storage = &self.context.storage;
         let mut files = Vec::new();
