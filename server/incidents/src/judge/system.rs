@@ -10,6 +10,7 @@ use super::rules::CALM;
 use crate::requests::is_more_complete;
 use metlog_model::time::minute_of;
 use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -35,13 +36,32 @@ pub struct Charts {
 }
 
 /// Requests or calls of one kind.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Operation {
     /// The environment, or the empty string if the rows name none.
     pub environment: String,
     /// The name of the spans. The empty name collects the spans that are too rare to be judged alone, and all rows
     /// without a name.
     pub name: String,
+}
+
+impl Ord for Operation {
+    fn cmp(&self, other: &Operation) -> Ordering {
+        let [own, other] = [self, other].map(|it| sort_key([&it.environment, &it.name]));
+        own.cmp(&other)
+    }
+}
+
+impl PartialOrd for Operation {
+    fn partial_cmp(&self, other: &Operation) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+/// Returns a key that sorts like `texts`, but is faster to compare if some of them are empty. An empty string points to
+/// no memory, and glibc's `memcmp` takes many times as long for such a pointer on processors with AVX-512.
+pub(crate) fn sort_key<const N: usize>(texts: [&String; N]) -> [Option<&String>; N] {
+    texts.map(|text| (!text.is_empty()).then_some(text))
 }
 
 /// The figures of each operation.
@@ -119,7 +139,7 @@ impl Sent {
 }
 
 /// What a span says about its peer. Any part may be empty.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Target {
     /// The kind of database or cache, such as `postgresql`.
     pub store: String,
@@ -129,6 +149,19 @@ pub struct Target {
     pub host: String,
     /// The peer's port, as the span spells it.
     pub port: String,
+}
+
+impl Ord for Target {
+    fn cmp(&self, other: &Target) -> Ordering {
+        let [own, other] = [self, other].map(|it| sort_key([&it.store, &it.queue, &it.host, &it.port]));
+        own.cmp(&other)
+    }
+}
+
+impl PartialOrd for Target {
+    fn partial_cmp(&self, other: &Target) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 /// Something that services call: a database, a cache, a queue or a host.

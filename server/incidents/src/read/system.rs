@@ -15,7 +15,7 @@ use crate::judge::activity::{Seen, Sender};
 use crate::judge::deploys::{self, Deploy};
 use crate::judge::figures::{Figures, Micros};
 use crate::judge::memory::Memory;
-use crate::judge::system::{Operations, Source, System};
+use crate::judge::system::{Operations, Source, System, sort_key};
 use crate::requests::REQUESTS;
 use crate::version;
 use futures::try_join;
@@ -210,16 +210,17 @@ fn of_spans(wanted: &str, chosen: &Chosen) -> Result<String, Error> {
 
 /// Summarises what each version sent since `from`.
 fn senders(rows: &[Versioned], from: Micros) -> Vec<Sender> {
-    let mut versions: BTreeMap<[&String; 3], BTreeMap<Micros, Seen>> = BTreeMap::new();
+    let mut versions: BTreeMap<[Option<&String>; 3], BTreeMap<Micros, Seen>> = BTreeMap::new();
     for Versioned { counted, version, .. } in rows.iter().filter(|row| row.counted.at >= minute_of(from)) {
         let Figures { stored: count, first, last, .. } = counted.figures;
         let seen = Seen { count, errors: 0.0, buckets: 1, busy: MINUTE, first, last };
-        let minutes = versions.entry([&counted.service, &counted.operation.environment, version]).or_default();
+        let names = sort_key([&counted.service, &counted.operation.environment, version]);
+        let minutes = versions.entry(names).or_default();
         let in_same_minute = |known: &mut Seen| *known = Seen { buckets: 1, busy: MINUTE, ..known.and(seen) };
         minutes.entry(counted.at).and_modify(in_same_minute).or_insert(seen);
     }
     let senders = versions.into_iter().filter_map(|(names, minutes)| {
-        let [service, environment, version] = names.map(String::clone);
+        let [service, environment, version] = names.map(|name| name.cloned().unwrap_or_default());
         Some(Sender { service, environment, version, period: 0, seen: minutes.into_values().reduce(Seen::and)? })
     });
     senders.collect()
