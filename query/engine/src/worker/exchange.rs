@@ -331,6 +331,9 @@ impl Exchange {
                 let taken = tokio::spawn(async move {
                     let backlog = hot.backlog();
                     let rows = hot.rows().await?;
+                    if rows.cold.is_empty() {
+                        return Ok((describe(&rows, backlog), rows));
+                    }
                     // Hot rows that are no longer in memory are in *cold segments*, files on the local disk. `describe`
                     // accesses these files, so keep it off the threads that serve connections.
                     let described = tokio::task::spawn_blocking(move || (describe(&rows, backlog), rows));
