@@ -30,7 +30,7 @@ use crate::plan::distribution::{Attempt, Distribution, LocalPasses, Terms};
 use crate::plan::failed_cast::RowSearch;
 use crate::plan::steps::Sharing;
 use crate::plan::workarounds::physical::joins::HeldSides;
-use crate::plan::{explain, guards, iox, steps, workarounds};
+use crate::plan::{explain, guards, iox, passes, steps, workarounds};
 use crate::plan::{newest_first, orderings, rollups, single_stage, spilling, window_batches, window_memory};
 use crate::scan::objects::estimate::HasJoin;
 use crate::scan::snapshot::{Snapshot, Sources};
@@ -329,6 +329,8 @@ impl Run {
         workarounds::before_optimizing(written, state.config_mut().options_mut());
         if is_cautious {
             workarounds::after_failed_planning(state.config_mut().options_mut());
+        } else {
+            state.config_mut().options_mut().optimizer.max_passes = passes::needed(written);
         }
         // Three cases bypass the plan cache, because the same query is optimised differently in them. For a restricted
         // reader, other filters can be pushed down into the tables. The plan that spills and the cautious plan use
@@ -337,6 +339,8 @@ impl Run {
             true => state.optimize(written),
             false => self.engine.plans.optimize(written, state),
         };
+        // Later rewrites optimise other plans with this session.
+        state.config_mut().options_mut().optimizer.max_passes = passes::PASSES_MAX;
         let optimized = optimized.map_err(|error| workarounds::blame_subquery(error, written))?;
         workarounds::check_optimized(&optimized, written)?;
         Ok(optimized)
@@ -357,7 +361,8 @@ impl Run {
         let optimized = guards::apply(optimized, state)?;
         workarounds::after_optimizing(&optimized, state.config_mut().options_mut());
         if spilling::has_join(&optimized) {
-            state.config_mut().set_extension(Arc::new(HasJoin));
+            let newest_first = newest_first::sorted_table(&optimized);
+            state.config_mut().set_extension(Arc::new(HasJoin { newest_first }));
         }
         if spilling::has_sets(&optimized) {
             self.memory.expect_sets();

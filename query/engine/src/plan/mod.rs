@@ -17,6 +17,7 @@ pub(crate) mod meaning;
 pub(crate) mod newest_first;
 mod operands;
 pub(crate) mod orderings;
+pub(crate) mod passes;
 pub(crate) mod plan_cache;
 pub(crate) mod prepare;
 pub(crate) mod rollups;

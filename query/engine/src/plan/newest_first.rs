@@ -10,7 +10,7 @@
 //! Rows that are not stored yet are read with the first window. Some are held by other servers, the *peers*. The first
 //! window asks each peer for only its newest rows. If those turn out not to be enough, an extra window, which covers no
 //! stored hours, fetches the rest.
-use crate::plan::distribution;
+use crate::plan::{distribution, spilling};
 use crate::scan::forward::forward_scan;
 use crate::scan::partition::{HourWindow, Hours, Pruning, WantedRows};
 use crate::scan::peers::Limit;
@@ -96,8 +96,24 @@ pub(crate) fn apply(plan: LogicalPlan, state: &SessionState, sources: &Arc<Sourc
     rewritten.map(|rewritten| rewritten.data)
 }
 
+/// Returns the table whose newest rows a sort with a limit wants, even if there are joins between the two.
+pub(crate) fn sorted_table(plan: &LogicalPlan) -> Option<Table> {
+    match plan {
+        LogicalPlan::Sort(sort) => sorted_scan(sort).map(|(table, _)| table),
+        _ => plan.inputs().into_iter().find_map(sorted_table),
+    }
+}
+
+/// If `sort` keeps only the rows with the latest times of a table, returns that table and its scan.
+fn sorted_scan(sort: &Sort) -> Option<(Table, &TableScan)> {
+    let key = sort.expr.first().filter(|key| !key.asc && sort.fetch.is_some())?;
+    let (scan, name) = origin(&sort.input, key.expr.try_as_col()?)?;
+    let table = Table::from_name(scan.table_name.table())?;
+    (name == table.definition().time).then_some((table, scan))
+}
+
 /// Returns the scan that a column comes from unchanged, and the column's name in that scan. Returns `None` unless every
-/// node in between treats each row independently.
+/// node in between is a join or treats each row independently.
 fn origin<'p>(plan: &'p LogicalPlan, column: &Column) -> Option<(&'p TableScan, String)> {
     let at = plan.schema().maybe_index_of_column(column)?;
     let mut has_subquery = false;
@@ -109,7 +125,7 @@ fn origin<'p>(plan: &'p LogicalPlan, column: &Column) -> Option<(&'p TableScan, 
     match plan {
         _ if has_subquery => None,
         LogicalPlan::TableScan(scan) => Some((scan, column.name.clone())),
-        LogicalPlan::Filter(filter) => origin(&filter.input, column),
+        LogicalPlan::Filter(_) | LogicalPlan::Join(_) => plan.inputs().into_iter().find_map(|it| origin(it, column)),
         LogicalPlan::SubqueryAlias(alias) => origin(&alias.input, &alias.input.schema().qualified_field(at).into()),
         LogicalPlan::Projection(projection) => {
             origin(&projection.input, projection.expr[at].clone().unalias().try_as_col()?)
@@ -135,16 +151,15 @@ struct NewestRows {
 impl NewestRows {
     fn from_sort(sort: &Sort, state: &SessionState, sources: &Arc<Sources>) -> Option<NewestRows> {
         let limit = sort.fetch.filter(|limit| *limit <= LIMIT_MAX)?;
-        let column = sort.expr.first().filter(|key| !key.asc)?.expr.try_as_col()?;
-        let (scan, name) = origin(&sort.input, column)?;
-        let table = Table::from_name(scan.table_name.table())?;
+        let (table, scan) = sorted_scan(sort)?;
         let filters = unnormalize_cols(scan.filters.iter().cloned());
         // If the filters name trace IDs, the index of traces narrows the scan to fewer objects than any window would.
         let names_traces = || trace_index::wanted(&Predicate::of_filters(&filters)).is_some();
-        if name != table.definition().time || scan.fetch.is_some() || names_traces() {
+        // A window applies to every scan below the sort, and so would hide rows from the other side of a join.
+        if spilling::has_join(&sort.input) || scan.fetch.is_some() || names_traces() {
             return None;
         }
-        let time = sort.input.schema().maybe_index_of_column(column)?;
+        let time = sort.input.schema().maybe_index_of_column(sort.expr.first()?.expr.try_as_col()?)?;
         let state = Arc::new(state.clone());
         let sources = Arc::clone(sources);
         Some(NewestRows { sort: sort.clone(), limit, table, filters, time, state, sources })

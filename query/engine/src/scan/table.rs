@@ -153,9 +153,12 @@ impl FactTable {
             let is_outside = |(earliest, latest): (i64, i64)| last < earliest || (is_short && latest < first);
             objects.retain(|it| times.hold_throughout(it.path.partition) || !times_of(it).is_some_and(is_outside));
         }
-        // A search for the newest rows goes back in steps, and each step scans one *window* of hours. Such a scan reads
-        // the newest objects first, and so needs each object's latest time.
-        let ordered = if pruning.has_window() { objects.as_slice() } else { &[] };
+        // A search for the newest rows goes back in steps, and each step scans one *window* of hours. With a join, it
+        // scans all hours at once. Either scan reads the newest objects first, and so needs each object's latest time.
+        let join = state.config().get_extension::<HasJoin>();
+        let is_newest_first =
+            pruning.has_window() || join.as_ref().is_some_and(|it| it.newest_first == Some(self.table));
+        let ordered = if is_newest_first { objects.as_slice() } else { &[] };
         let latest_times = Arc::new(ordered.iter().filter_map(|it| Some((it.path.clone(), times_of(it)?.1))).collect());
         let reading = Reading {
             // `filters_first` makes the reader filter before it decodes the other columns. That is not worthwhile for a
@@ -168,13 +171,13 @@ impl FactTable {
                 && !filters.is_empty(),
             required: terms::clauses(&predicates).into(),
             times: times.range().map(|(first, last)| TimeBounds { column: time, first, last }),
-            newest_first_by: pruning.has_window().then_some(time),
+            newest_first_by: is_newest_first.then_some(time),
             newest_rows: state.config().get_extension::<WantedRows>().map_or(0, |wanted| wanted.0),
             latest_times,
-            has_join: state.config().get_extension::<HasJoin>().is_some(),
+            has_join: join.is_some(),
             ..Reading::default()
         };
-        if pruning.has_window() {
+        if is_newest_first {
             // A large object has been merged from many small ones, and its name does not say how new its rows are. So
             // load its Parquet footer into the cache, where the scan looks up the times. Errors are ignored here,
             // because the scan reports them.

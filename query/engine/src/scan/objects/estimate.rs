@@ -15,6 +15,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::memory::LazyMemoryExec;
 use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use datafusion::physical_plan::unnest::UnnestExec;
+use metlog_model::table::Table;
 use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -39,7 +40,11 @@ const LOOKUP_FRACTION: usize = 20;
 
 /// A session extension that marks a query with a join. Other queries need no estimates.
 #[derive(Debug)]
-pub(crate) struct HasJoin;
+pub(crate) struct HasJoin {
+    /// The table whose newest rows the query wants, as in `order by m.timestamp desc limit 100`. If its scan begins
+    /// with the newest objects, the sort soon knows that the older ones can be skipped.
+    pub(crate) newest_first: Option<Table>,
+}
 
 /// The inputs of a scan, from which the number of rows is estimated.
 pub(crate) struct Extent<'o> {

@@ -106,7 +106,7 @@ pub(crate) struct Reading {
     /// The time column, if the query wants the newest rows. Newer rows are then read first, so that older rows can be
     /// skipped.
     pub(crate) newest_first_by: Option<&'static str>,
-    /// How many of the newest rows the query wants.
+    /// How many of the newest rows the query wants, or 0 if a join between the scan and the sort makes that unknown.
     pub(crate) newest_rows: usize,
     /// The latest time in each object, where the catalog knows it. Used to order the objects for `newest_first_by`.
     pub(crate) latest_times: Arc<BTreeMap<ObjectPath, i64>>,

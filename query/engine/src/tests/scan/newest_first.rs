@@ -82,6 +82,37 @@ fn agrees_with_a_full_sort_wherever_the_newest_rows_are() {
     });
 }
 
+#[test]
+fn a_join_passes_on_only_the_newest_rows() {
+    on_a_workers_stack(async {
+        const HOURS: i64 = 12;
+        const ROWS: usize = 9_000;
+        let store = FakeStore::new(Arc::default());
+        for age in 0..HOURS {
+            let hour = Hour(HOUR.0 - age);
+            let payload = age.to_string();
+            let some = messages(hour, &[payload.as_str(); 1_000]);
+            let rows = arrow::compute::concat_batches(&some.schema(), [&some; ROWS / 1_000]).unwrap();
+            put(&*store.inner, &key(Table::Messages, hour, "b", 1), &rows).await;
+        }
+        let engine = store.engine(Config { memory_bytes: 64 << 20, ..Config::default() }, None);
+        let newest_of = |ages: &str| {
+            format!(
+                "select m.payload, m.timestamp from (select cast(unnest({ages}) as text) as age) a \
+                 join messages m on m.payload = a.age order by m.timestamp desc limit 5"
+            )
+        };
+        for (ages, newest) in [("range(12)", "0"), ("[7, 11]", "7"), ("[11, 12]", "11")] {
+            let sql = format!("select payload, count(*) as n from ({}) group by 1", newest_of(ages));
+            check(ask(&engine, &sql).await, json!([{"payload": newest, "n": 5}]));
+        }
+        let plan = ask(&engine, &format!("explain analyze {}", newest_of("range(12)"))).await.unwrap().to_string();
+        let (_, probed) = plan.split_once(" input_rows=").unwrap();
+        let thousands: f64 = probed.split_once(" K").unwrap().0.parse().unwrap();
+        assert!(thousands <= (4 * ROWS / 1_000) as f64, "{plan}");
+    });
+}
+
 #[tokio::test]
 async fn a_restricted_reader_also_reads_only_the_newest_hours() {
     let store = filled(100).await;

@@ -201,7 +201,7 @@ impl ObjectSearch {
             let uses_time = collect_columns(expr).iter().any(|column| Some(column.name()) == time);
             let is_settled_by_time = time.filter(|_| uses_time).is_some_and(|time| match snapshot_generation(expr) {
                 0 => times::Window::from_condition(expr, time).is_exact,
-                _ => scan.reading.newest_first_by.is_some(),
+                _ => scan.reading.newest_rows > 0,
             });
             Condition {
                 expr: Arc::clone(expr),
@@ -219,7 +219,7 @@ impl ObjectSearch {
         let fields = fields_of(&projection, &table)?;
         // `order by timestamp desc limit n` decodes only a few of the selected rows. Computing the projection for those
         // rows is cheaper than computing it for a whole dictionary.
-        let is_for_newest = scan.reading.newest_first_by.is_some();
+        let is_for_newest = scan.reading.newest_rows > 0;
         let derived = if is_for_newest { Vec::new() } else { Derived::find_all(&projection, &table)? };
         // `is_searched`: an index may help, because the scan tests more than labels, sorts by a field, or outputs
         // fields.
