@@ -7,17 +7,26 @@
 //! **Invariant.** The offsets are only guesses, and no key is lost or repeated if they are bad, or if a store ignores,
 //! refuses or overshoots one. Each listing ends at the first key that the next listing has really returned, and the
 //! last listing runs to the end. This needs a store that lists in order, which the first page must show.
+//!
+//! As in a plain listing, the first request covers the first keys and the last request the last keys. Readers rely on
+//! that to notice a concurrent merge, which leaves a *guard* object at either end of the directory.
 use super::listings::Listing;
 use futures::future::{join, join_all, ready};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
 use object_store::{ObjectMeta, Result};
+use parking_lot::Mutex;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
 
 /// The number of keys in a full page of S3's or Google's store.
 const PAGE_KEYS: usize = 1_000;
 /// The most offsets for one listing. Each costs up to one request more than listing page by page.
 const OFFSETS_MAX: usize = 8;
+/// A listing from a guessed offset is given up if its first page takes longer than this, since it is not needed.
+const GUESS_WAIT: Duration = Duration::from_secs(1);
 
 /// Lists all objects below `directory`, in no particular order. `list` makes one listing of that directory, from the
 /// start or from an offset.
@@ -34,8 +43,7 @@ pub fn list(directory: Path, list: impl Fn(Option<&Path>) -> Listing + Send + 's
             if offsets.is_empty() || Pin::new(&mut rest).peek().now_or_never().is_some() {
                 return rest.boxed();
             }
-            let guessed = offsets.iter().map(|offset| list(Some(offset))).collect();
-            merge(rest.boxed(), guessed).await
+            list_ranges(rest.boxed(), offsets, list).await
         };
         Result::<_>::Ok(stream::iter(page).map(Ok).chain(later.flatten_stream()))
     };
@@ -70,10 +78,14 @@ fn guess_offsets(directory: &Path, page: &[ObjectMeta]) -> Option<Vec<Path>> {
     Some((1..).map_while(|steps| offset(to + steps * step)).take(OFFSETS_MAX).collect())
 }
 
-/// Returns the objects of `rest`, the remainder of a plain listing. Their later ranges are taken from those of the
-/// `guessed` listings that turn out to be usable.
-async fn merge(rest: Listing, guessed: Vec<Listing>) -> Listing {
-    let guessed = join_all(guessed.into_iter().map(StreamExt::into_future));
+/// Returns the objects of `rest`, the remainder of a plain listing. The later ranges of keys are taken from those
+/// listings from `offsets` that turn out to be usable.
+async fn list_ranges(
+    rest: Listing,
+    offsets: Vec<Path>,
+    list: impl Fn(Option<&Path>) -> Listing + Send + 'static,
+) -> Listing {
+    let guessed = join_all(offsets.iter().map(|offset| timeout(GUESS_WAIT, list(Some(offset)).into_future())));
     let ((head, tail), guessed) = join(rest.into_future(), guessed).await;
     let mut current = match head {
         Some(Ok(head)) => (head, tail),
@@ -81,7 +93,7 @@ async fn merge(rest: Listing, guessed: Vec<Listing>) -> Listing {
     };
     let resume = |(head, tail): (ObjectMeta, Listing)| stream::iter([Ok(head)]).chain(tail);
     let mut ranges = Vec::new();
-    for (head, tail) in guessed {
+    for (head, tail) in guessed.into_iter().flatten() {
         // A listing that fails, is empty or does not start after the previous one leaves its range to the previous one.
         let Some(head) = head.and_then(Result::ok).filter(|head| head.location > current.0.location) else { continue };
         let end = head.location.clone();
@@ -89,8 +101,18 @@ async fn merge(rest: Listing, guessed: Vec<Listing>) -> Listing {
         ranges.push(range.boxed());
         current = (head, tail);
     }
-    ranges.push(resume(current).boxed());
-    stream::select_all(ranges).boxed()
+    if ranges.is_empty() {
+        return resume(current).boxed();
+    }
+    let last_key = Arc::new(Mutex::new(Path::default()));
+    let noted = Arc::clone(&last_key);
+    ranges.push(resume(current).inspect_ok(move |object| noted.lock().clone_from(&object.location)).boxed());
+    // The last range may end before the others, so look at the end of the directory again when all have ended.
+    let added = async move {
+        let last_key = last_key.lock().clone();
+        list(Some(&last_key)).try_filter(move |object| ready(object.location > last_key))
+    };
+    stream::select_all(ranges).chain(added.flatten_stream()).boxed()
 }
 
 #[cfg(test)]
@@ -98,16 +120,18 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
     use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-    use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
-    use std::time::Duration;
     use tokio::time::{Instant, sleep};
+
+    const ROUND_TRIP: Duration = Duration::from_millis(100);
+    const GUARD: &str = "t/h/zzzz.guard";
 
     #[derive(Debug, Clone, Copy, PartialEq)]
     enum Quirk {
         Plain,
         IgnoresOffsets,
         RefusesOffsets,
+        HangsOnOffsets,
         NothingAfterOffsets,
         OvershootsOffsets,
         Unsorted,
@@ -115,22 +139,26 @@ mod tests {
         SmallPages,
         /// Every page but the first of a listing fails.
         FailsLaterPages,
+        /// [`GUARD`] appears after three round trips.
+        GainsGuard,
     }
 
     fn hash(value: impl std::hash::Hash) -> u64 {
         BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
     }
 
-    /// Lists `keys` in a store that takes a second for each page. Returns the listed keys, the seconds and the requests.
-    async fn listed(keys: &BTreeSet<String>, quirk: Quirk, wanted: usize) -> (Result<Vec<String>>, u64, usize) {
+    /// Lists up to `wanted` of `keys`. Returns the keys, the time in round trips, and the number of requests.
+    async fn listed(keys: &BTreeSet<String>, quirk: Quirk, wanted: usize) -> (Result<Vec<String>>, u128, usize) {
         let mut keys = Vec::from_iter(keys.iter().map(|key| Path::parse(key).unwrap()));
         if quirk == Quirk::Unsorted {
             keys.sort_by_cached_key(|key| hash(key));
         }
         let requests = Arc::new(AtomicUsize::new(0));
         let counted = Arc::clone(&requests);
+        let began = Instant::now();
         let one_listing = move |offset: Option<&Path>| {
-            let later = keys.iter().filter(|key| Some(*key) > offset).cloned();
+            let guard = (quirk == Quirk::GainsGuard && began.elapsed() >= 3 * ROUND_TRIP).then(|| Path::from(GUARD));
+            let later = keys.iter().filter(|key| Some(*key) > offset).cloned().chain(guard);
             let found: Vec<Path> = match (offset, quirk) {
                 (Some(_), Quirk::IgnoresOffsets) => keys.clone(),
                 (Some(_), Quirk::NothingAfterOffsets) => Vec::new(),
@@ -145,10 +173,12 @@ mod tests {
             let mut pages = Vec::from_iter(found.chunks(page_keys).map(<[Path]>::to_vec));
             pages.resize(pages.len().max(1), Vec::new());
             let is_refused = offset.is_some() && quirk == Quirk::RefusesOffsets;
+            let delay =
+                if offset.is_some() && quirk == Quirk::HangsOnOffsets { 1_000 * ROUND_TRIP } else { ROUND_TRIP };
             let counted = Arc::clone(&counted);
             let pages = stream::iter(pages).enumerate().then(move |(number, page)| {
                 counted.fetch_add(1, Ordering::Relaxed);
-                sleep(Duration::from_secs(1)).map(move |()| {
+                sleep(delay).map(move |()| {
                     if is_refused || (number > 0 && quirk == Quirk::FailsLaterPages) {
                         return Err(object_store::Error::Generic { store: "test", source: "refused".into() });
                     }
@@ -160,10 +190,9 @@ mod tests {
             });
             pages.try_flatten().boxed()
         };
-        let began = Instant::now();
         let keys = list("t/h".into(), one_listing).take(wanted).map_ok(|object| object.location.to_string());
         let keys = keys.try_collect().await;
-        (keys, began.elapsed().as_secs(), requests.load(Ordering::Relaxed))
+        (keys, began.elapsed().as_millis() / ROUND_TRIP.as_millis(), requests.load(Ordering::Relaxed))
     }
 
     fn fleet(hosts: u64, objects: u64, name: impl Fn(u64) -> String) -> BTreeSet<String> {
@@ -187,7 +216,7 @@ mod tests {
         for seed in 0..21 {
             let hosts = 1 + hash((seed, "hosts")) % 60;
             let keys = fleet(hosts, (900 + hash((seed, "keys")) % 4_000) / hosts, names[seed % names.len()]);
-            let of_offsets = [IgnoresOffsets, RefusesOffsets, NothingAfterOffsets, OvershootsOffsets];
+            let of_offsets = [IgnoresOffsets, RefusesOffsets, HangsOnOffsets, NothingAfterOffsets, OvershootsOffsets];
             for quirk in [Plain, Unsorted, LargePages, SmallPages].into_iter().chain(of_offsets) {
                 let mut found = listed(&keys, quirk, usize::MAX).await.0.unwrap();
                 found.sort_unstable();
@@ -197,9 +226,28 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_hour_of_a_hundred_hosts_takes_two_round_trips_instead_of_six() {
-        let (keys, seconds, requests) = listed(&fleet(97, 60, |it| format!("web_{it:04}")), Quirk::Plain, 9_999).await;
-        assert_eq!((keys.unwrap().len(), seconds, requests), (5_820, 2, 7));
+    async fn an_hour_of_a_hundred_hosts_takes_three_round_trips_instead_of_six() {
+        let (keys, trips, requests) = listed(&fleet(97, 60, |it| format!("web_{it:04}")), Quirk::Plain, 9_999).await;
+        assert_eq!((keys.unwrap().len(), trips, requests), (5_820, 3, 8));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_guess_that_hangs_costs_a_second() {
+        let (keys, trips, _) = listed(&fleet(97, 60, |it| format!("web_{it:04}")), Quirk::HangsOnOffsets, 9_999).await;
+        assert_eq!((keys.unwrap().len(), trips), (5_820, 1 + 10 + 4));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_end_of_the_directory_is_requested_last() {
+        // The first page ends at host 16. Host 20 has several pages, so its range ends after that of the last host.
+        let name = |host: u64| match host {
+            0..20 => format!("web_{host:04}"),
+            20..90 => format!("web_0020_{host}"),
+            _ => "web_0040".to_owned(),
+        };
+        let keys = fleet(91, 60, name);
+        let found = listed(&keys, Quirk::GainsGuard, usize::MAX).await.0.unwrap();
+        assert_eq!((found.len(), found.last().unwrap().as_str()), (keys.len() + 1, GUARD));
     }
 
     #[tokio::test(start_paused = true)]
