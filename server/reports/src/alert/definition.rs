@@ -144,7 +144,8 @@ fn details(report: &Report, alert: &mut Section<'_>) -> Details {
             }
         }
     }
-    let has_prefix = |name: &&str| report.text.contains(&format!("exported_{name}"));
+    let words = || report.text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    let has_prefix = |name: &&str| words().any(|word| word.strip_prefix("exported_") == Some(name));
     Details {
         labels,
         annotations,

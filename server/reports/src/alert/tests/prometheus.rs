@@ -102,6 +102,7 @@ fn a_label_with_the_prefix_exported_keeps_it_if_the_rule_names_that_label() {
         details.describe([(labels(row), 1.0)].into(), &mut Vec::new()).into_keys().next().unwrap()
     };
     assert_eq!(alert("value", &[("exported_value", "a")]), labels(&[("copy", "a"), ("value", "a")]));
+    assert_eq!(alert("value }}{{ $labels.exported_values", &[("exported_value", "a")])["copy"], "a");
     assert_eq!(alert("exported_rule", &[("exported_rule", "a")]), labels(&[("copy", "a"), ("exported_rule", "a")]));
     assert_eq!(
         alert("exported_value", &[("exported_value", "a"), ("exported_exported_value", "b")]),
