@@ -56,6 +56,10 @@ use tokio::time::{Instant, timeout_at};
 /// when aggregates have large states, or when a sort has brought long rows together.
 const LAST_BATCH_ROWS: usize = 16;
 
+/// The most rows per batch in a join of which only the newest rows are wanted. A join holds rows back until it has a
+/// full batch, and until then the sort above cannot tell the scan which older rows to skip.
+const SORTED_JOIN_ROWS: usize = 1_024;
+
 /// How often a query checks whether the previous attempt's tasks have released their memory.
 const RELEASE_INTERVAL: Duration = Duration::from_millis(2);
 /// After this many checks, the next attempt starts anyway.
@@ -363,6 +367,9 @@ impl Run {
         if spilling::has_join(&optimized) {
             let newest_first = newest_first::sorted_table(&optimized);
             state.config_mut().set_extension(Arc::new(HasJoin { newest_first }));
+            if newest_first.is_some() {
+                *state.config_mut() = state.config().clone().with_batch_size(self.batch.rows.min(SORTED_JOIN_ROWS));
+            }
         }
         if spilling::has_sets(&optimized) {
             self.memory.expect_sets();

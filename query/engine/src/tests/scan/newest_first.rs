@@ -91,7 +91,7 @@ fn a_join_passes_on_only_the_newest_rows() {
         for age in 0..HOURS {
             let hour = Hour(HOUR.0 - age);
             let payload = age.to_string();
-            let some = messages(hour, &[payload.as_str(); 1_000]);
+            let some = messages(hour, &[&[payload.as_str(); 150][..], &["other"; 850]].concat());
             let rows = arrow::compute::concat_batches(&some.schema(), [&some; ROWS / 1_000]).unwrap();
             put(&*store.inner, &key(Table::Messages, hour, "b", 1), &rows).await;
         }
