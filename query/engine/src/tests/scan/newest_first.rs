@@ -102,11 +102,12 @@ fn a_join_passes_on_only_the_newest_rows() {
                  join messages m on m.payload = a.age order by m.timestamp desc limit 5"
             )
         };
-        for (ages, newest) in [("range(12)", "0"), ("[7, 11]", "7"), ("[11, 12]", "11")] {
+        let all_ages = format!("{:?}", Vec::from_iter(0..HOURS));
+        for (ages, newest) in [(all_ages.as_str(), "0"), ("[7, 11]", "7"), ("[11, 12]", "11")] {
             let sql = format!("select payload, count(*) as n from ({}) group by 1", newest_of(ages));
             check(ask(&engine, &sql).await, json!([{"payload": newest, "n": 5}]));
         }
-        let plan = ask(&engine, &format!("explain analyze {}", newest_of("range(12)"))).await.unwrap().to_string();
+        let plan = ask(&engine, &format!("explain analyze {}", newest_of(&all_ages))).await.unwrap().to_string();
         let (_, probed) = plan.split_once(" input_rows=").unwrap();
         let thousands: f64 = probed.split_once(" K").unwrap().0.parse().unwrap();
         assert!(thousands <= (4 * ROWS / 1_000) as f64, "{plan}");
