@@ -96,17 +96,18 @@ pub(crate) fn apply(plan: LogicalPlan, state: &SessionState, sources: &Arc<Sourc
     rewritten.map(|rewritten| rewritten.data)
 }
 
-/// Returns the table whose newest rows a sort with a limit wants, even if there are joins between the two.
+/// Returns the table whose newest rows a sort with a limit wants, if there is a join between the two.
 pub(crate) fn sorted_table(plan: &LogicalPlan) -> Option<Table> {
     match plan {
-        LogicalPlan::Sort(sort) => sorted_scan(sort).map(|(table, _)| table),
+        LogicalPlan::Sort(sort) if spilling::has_join(&sort.input) => sorted_scan(sort).map(|(table, _)| table),
         _ => plan.inputs().into_iter().find_map(sorted_table),
     }
 }
 
-/// If `sort` keeps only the rows with the latest times of a table, returns that table and its scan.
+/// If `sort` keeps only the newest rows of a table, and at most [`LIMIT_MAX`], returns that table and its scan.
 fn sorted_scan(sort: &Sort) -> Option<(Table, &TableScan)> {
-    let key = sort.expr.first().filter(|key| !key.asc && sort.fetch.is_some())?;
+    let has_low_limit = sort.fetch.is_some_and(|limit| limit <= LIMIT_MAX);
+    let key = sort.expr.first().filter(|key| !key.asc && has_low_limit)?;
     let (scan, name) = origin(&sort.input, key.expr.try_as_col()?)?;
     let table = Table::from_name(scan.table_name.table())?;
     (name == table.definition().time).then_some((table, scan))
@@ -150,7 +151,7 @@ struct NewestRows {
 
 impl NewestRows {
     fn from_sort(sort: &Sort, state: &SessionState, sources: &Arc<Sources>) -> Option<NewestRows> {
-        let limit = sort.fetch.filter(|limit| *limit <= LIMIT_MAX)?;
+        let limit = sort.fetch?;
         let (table, scan) = sorted_scan(sort)?;
         let filters = unnormalize_cols(scan.filters.iter().cloned());
         // If the filters name trace IDs, the index of traces narrows the scan to fewer objects than any window would.
