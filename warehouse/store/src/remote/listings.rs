@@ -2,9 +2,9 @@
 //!
 //! Stores differ most in listings from an *offset*, which ask only for the keys that sort after a given key. SeaweedFS
 //! skips a directory that the offset names, Google's and Azure's stores may include the offset itself, some stores
-//! ignore the offset, and OneLake has returned nothing at all. So an offset is sent only once a probe of the same
-//! directory has shown that the store leaves out no later key. The *probe* compares such a listing with a sample from a
-//! plain one. It only lists, and so needs no further permissions.
+//! ignore the offset, and OneLake has returned nothing at all. So a caller's offset is sent only once a probe of the
+//! same directory has shown that the store leaves out no later key. The *probe* compares such a listing with a sample
+//! from a plain one. It only lists, and so needs no further permissions.
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use object_store::path::{DELIMITER, Path};
