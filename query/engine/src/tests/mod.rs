@@ -14,6 +14,7 @@ mod functions;
 mod http;
 mod limits;
 mod memory;
+mod optimizer;
 mod permissions;
 mod rejections;
 mod rounded_times;
