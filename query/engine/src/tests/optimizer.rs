@@ -14,10 +14,17 @@ async fn session() -> SessionState {
     context.state()
 }
 
+/// Returns the plan of `sql` after at most `passes`. The session is new, because a session numbers its subqueries.
+async fn optimized(sql: &str, passes: usize) -> String {
+    let mut state = session().await;
+    state.config_mut().options_mut().optimizer.max_passes = passes;
+    state.optimize(&state.create_logical_plan(sql).await.unwrap()).unwrap().display_indent().to_string()
+}
+
 #[test]
 fn fewer_passes_give_the_same_plan() {
     on_a_workers_stack(async {
-        let mut state = session().await;
+        let state = session().await;
         for (sql, expected) in [
             ("select count(*) from messages", 1),
             ("select upper(payload) from messages where severity <= 1 + 2 and payload like '%a%'", 1),
@@ -31,11 +38,7 @@ fn fewer_passes_give_the_same_plan() {
         ] {
             let written = state.create_logical_plan(sql).await.unwrap();
             assert_eq!(passes::needed(&written), expected, "{sql}");
-            let [fewer, all] = [expected, passes::PASSES_MAX].map(|passes| {
-                state.config_mut().options_mut().optimizer.max_passes = passes;
-                state.optimize(&written).unwrap().display_indent().to_string()
-            });
-            assert_eq!(fewer, all, "{sql}");
+            assert_eq!(optimized(sql, expected).await, optimized(sql, passes::PASSES_MAX).await, "{sql}");
         }
     });
 }
