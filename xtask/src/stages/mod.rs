@@ -193,19 +193,25 @@ fn formatting() -> TaskResult {
     output(&mut cargo(&["fmt", "--all", "--check"])).map(drop)
 }
 
+/// The unit tests, with `factor` times the random cases of a long run.
+fn long_unit_tests(factor: &str) -> Command {
+    let mut test = cargo_test(&["--lib", "--no-fail-fast"]);
+    // Unoptimised, the tests of these crates would exceed the time limit of a test program.
+    for package in ["metlog-incidents", "metlog-logs"] {
+        test.arg("--config").arg(format!("profile.dev.package.{package}.opt-level=1"));
+    }
+    test.env("METLOG_CASES_FACTOR", factor);
+    test
+}
+
 /// The tests that run only their first few random cases in the stage `rust`, here with all cases.
 fn simulations() -> TaskResult {
-    run(cargo_test(&["--lib", "--no-fail-fast", "--", "random", "simulation"]).env("METLOG_CASES_FACTOR", "1"))
+    run(long_unit_tests("1").args(["--", "random", "simulation"]))
 }
 
 /// The unit tests, with four times as many random cases as the stage `simulations`.
 fn cases() -> TaskResult {
-    let mut test = cargo_test(&["--lib", "--no-fail-fast"]);
-    // Unoptimised, the tests of these crates would exceed the stage's time limit.
-    for package in ["metlog-incidents", "metlog-logs"] {
-        test.arg("--config").arg(format!("profile.dev.package.{package}.opt-level=1"));
-    }
-    run(test.env("METLOG_CASES_FACTOR", "4").env("METLOG_SCENARIO_SEEDS", "0..300"))
+    run(long_unit_tests("4").env("METLOG_SCENARIO_SEEDS", "0..300"))
 }
 
 /// The tests with one more table and format than users get; see `xtask/src/tidy/registries.rs`.
