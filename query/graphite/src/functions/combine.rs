@@ -211,7 +211,7 @@ fn group_by(
     let mut made = Vec::new();
     for (key, group) in groups(series, key) {
         let one = match (name, group.len()) {
-            ("multiply" | "multiplySeries", 1) if name == "multiplySeries" => group,
+            ("multiplySeries", 1) => group,
             _ => by_factor(group, name, context.x_files_factor)?,
         };
         made.extend(one.into_iter().map(|series| Series { name: key.clone(), ..series }));
