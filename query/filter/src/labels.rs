@@ -14,7 +14,7 @@ use metlog_model::table::Table;
 /// The labels that can name a series' service, with the preferred one first.
 const OF_SERVICE: [&str; 3] = ["service", "service_name", "job"];
 /// The labels that can name a series' host. `scraped_by` names the *listener*, the metlog process that fetched the
-/// series. If that fetched it from `localhost`, `instance` does not tell the host, but the listener's name does.
+/// series. For a series from `localhost`, `instance` does not name the host, but the listener's name does.
 const OF_HOST: [&str; 4] = ["instance", "hostname", "host_name", "scraped_by"];
 
 /// A condition on the labels of a series.

@@ -1,7 +1,7 @@
 //! Opens the object store that a URL names, and checks the store's options.
 //!
-//! The binary opens the store once, and hands it to both the sink, which writes rows, and the query engine, which do
-//! not depend on each other.
+//! The binary opens the store once, and hands it to the sink that writes rows and to the query engine. Those two
+//! crates therefore need not depend on each other.
 use crate::address::{self, Address, public_endpoint};
 use crate::error::StoreError;
 use crate::remote::{Connector, RETRY_TIME, Remote, S3Signer, redacted};

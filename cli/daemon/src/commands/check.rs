@@ -79,9 +79,9 @@ fn online(config: &Config, mut broken: Vec<String>) -> Result<(), Failure> {
     let mut sinks = sinks::open(config, warehouse.clone())?;
     let runtime = runtime()?;
     let mut tried = runtime.block_on(probe_all(&mut sinks));
-    // The first sink writes to the *store*, the directory or bucket for Parquet files. A store can pass its probe and
-    // still lack something that metlog relies on, such as conditional writes. Look for such *quirks*, and count the
-    // store as unusable if it has any.
+    // Unless the listener forwards its rows, the first sink writes to the *store*, the directory or bucket for Parquet
+    // files. A store can pass its probe and still lack something that metlog relies on, such as conditional writes.
+    // Look for such *quirks*, and count the store as unusable if it has any.
     if let Some((_, usable @ Ok(()))) = tried.first_mut() {
         let quirks: Vec<_> =
             runtime.block_on(metlog_store::quirks(&warehouse)).iter().map(ToString::to_string).collect();

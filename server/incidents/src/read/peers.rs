@@ -198,7 +198,7 @@ fn names(targets: &BTreeSet<Target>) -> BTreeMap<Target, Name> {
 /// Reads a few successful calls to each host, among the calls that meet `condition`. Maps each call's trace ID and span
 /// ID, concatenated, to the index of the peer.
 async fn examples(spans: &Spans<'_>, condition: &str, peers: &[Peer]) -> Result<BTreeMap<String, usize>, Error> {
-    // If there are too many hosts, the most frequently called ones come first.
+    // If there are too many hosts, prefer those that have successful calls at the most times.
     let mut busiest = Vec::from_iter(peers);
     busiest.sort_by_key(|peer| std::cmp::Reverse(peer.successes.len()));
     let times: BTreeSet<Micros> = busiest.into_iter().flat_map(Peer::example_times).take(EXAMPLES_MAX).collect();

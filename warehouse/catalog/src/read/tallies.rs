@@ -15,7 +15,7 @@ use std::sync::Arc;
 /// What can be counted of a day without looking at its objects.
 #[derive(Debug, Default)]
 pub struct BusyHours {
-    /// The totals of the busy hours for which the reader trusts the manifest to name all objects.
+    /// The totals of the busy hours. An hour is left out if the day's manifest may lack some of its objects.
     pub totals: Vec<HourTotals>,
     /// The day's up-to-date tallies, starting with the one that has the most hours. An hour may be in two tallies.
     pub tallies: Vec<Tally>,
@@ -28,7 +28,7 @@ pub struct Tally {
     pub object: Arc<Object>,
     /// The hours whose messages were counted.
     pub hours: Vec<Hour>,
-    /// The groupings that the tally has.
+    /// The ways in which the tally has grouped the messages before counting them.
     pub groupings: Vec<Grouping>,
 }
 
@@ -40,8 +40,8 @@ impl TableView {
     #[boxed]
     pub async fn busy_hours(&self, day: Day) -> Result<BusyHours> {
         let outline = self.outline(day).await?;
-        // In a local directory, `totals` makes system calls to check that each hour is unchanged. Skip that cost for a
-        // day without busy hours.
+        // In a local directory, `self.totals` makes system calls to check that each hour is unchanged. Skip that cost
+        // for a day without busy hours.
         let is_quiet = day.hours().filter_map(|hour| outline.totals(hour)).all(|hour| hour.objects < BUSY_OBJECTS_MIN);
         if is_quiet && outline.head.tallies.is_empty() {
             return Ok(BusyHours::default());

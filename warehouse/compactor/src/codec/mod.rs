@@ -54,8 +54,8 @@ use sort::Sorter;
 /// The most inputs of one merge that are read [lazily](Reading::Lazy). Each such input keeps in memory a page of every
 /// column, a few MiB in all.
 const LAZY_INPUTS_MAX: usize = 12;
-/// An input is read lazily only if its batches have at least this many rows. Longer rows would make the open pages take
-/// too much memory.
+/// An input is read lazily only if its batches have at least this many rows. A batch has fewer only if its rows are
+/// long, and the input's open pages would then take too much memory.
 const LAZY_BATCH_ROWS_MIN: usize = 16;
 
 /// Selects rows to erase.

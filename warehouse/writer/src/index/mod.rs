@@ -70,7 +70,8 @@ fn survey(column: &Column<'_>, rows: &Rows) -> Option<Survey> {
 impl Index {
     /// Surveys the columns, and counts the tally. A column with nulls, which metlog never writes, is not indexed.
     pub fn new(columns: &[Column<'_>], rows: &Rows) -> Index {
-        Index { surveys: columns.iter().map(|column| survey(column, rows)).collect(), tally: tally::of(columns, rows) }
+        let surveys = columns.iter().map(|column| survey(column, rows)).collect();
+        Index { surveys, tally: tally::count(columns, rows) }
     }
 
     /// Stably sorts messages by logger, shape and stream. Similar lines then compress together, and a search for a word

@@ -87,7 +87,7 @@ pub(super) async fn show(request: &RequestContext, search: &Search, message: &Me
         Stretch { times: at + 1..at + after.reach, is_newest_first: false, limit: after.count + 1 },
     ];
     let rows = request.query(&lookup::around(message, columns, &stretches)).await?;
-    let mut messages = message::of(&rows)?;
+    let mut messages = message::from_rows(&rows)?;
     if !messages.contains(message) {
         messages.push(message.clone());
     }

@@ -43,7 +43,7 @@ pub(super) async fn find(request: &RequestContext) -> Result<Message, ViewError>
         .and_then(|at| at.parse().ok())
         .ok_or_else(|| ViewError::new("`at` must be a message timestamp in µs"))?;
     let sql = format!("select {WHOLE} from messages where timestamp = {} limit {SAME_TIME_MAX}", timestamp(at));
-    let messages = message::of(&request.query(&sql).await?)?;
+    let messages = message::from_rows(&request.query(&sql).await?)?;
     let id = request.get("id").unwrap_or_default();
     let gone = || {
         ViewError::new(
@@ -91,5 +91,5 @@ pub(super) async fn of_trace(
         range.condition("timestamp"),
         TRACE_KEYS.map(|key| format!("fields['{key}'] in {ids}")).join(" or ")
     );
-    message::of(&request.query(&sql).await?)
+    message::from_rows(&request.query(&sql).await?)
 }

@@ -46,7 +46,7 @@ pub(super) struct Message {
 const PLAIN: [&str; 8] = ["type", "logger", "severity", "hostname", "pid", "payload", "received_at", "env_version"];
 
 /// Reads all rows of a result as messages.
-pub(super) fn of(rows: &ResultSet) -> Result<Vec<Message>, ViewError> {
+pub(super) fn from_rows(rows: &ResultSet) -> Result<Vec<Message>, ViewError> {
     let each = rows.batches.iter().flat_map(|batch| (0..batch.num_rows()).map(move |row| read(batch, row)));
     each.collect::<Option<_>>().ok_or_else(|| ViewError::new("the result does not have the columns of `messages`"))
 }

@@ -81,7 +81,7 @@ pub(super) async fn matching(request: RequestContext, search: Search, condition:
     let (rows, scanned) = lookup::newest(&request, &condition, ROWS + 1, skip).await?;
     let scanned =
         html! { @if let Some(scanned) = scanned { p.note.scanned { "Rows: " (block::scanned(scanned)) "." } } };
-    let mut messages = message::of(&rows)?;
+    let mut messages = message::from_rows(&rows)?;
     let has_more = messages.len() > ROWS;
     messages.truncate(ROWS);
     if messages.is_empty() {
