@@ -3,6 +3,7 @@
 import time
 from collections import Counter
 
+import clock
 import pytest
 from metlog_process import Carbon, until
 
@@ -49,3 +50,16 @@ def test_counts_with_and_without_a_timestamp_add_up(start_metlog, running_totals
     received = values(carbon, "orders")
     assert sum(value for _, value in received) == 120
     assert max(Counter(at for at, _ in received).values()) == 1
+
+
+def test_an_aggregator_gets_a_count_that_no_window_follows(start_metlog):
+    """The count leaves the journal long after the last window, whose time the aggregator has by then forgotten."""
+    carbon = Carbon()
+    extra = sink(carbon, "running_totals = false\n")
+    metlog = start_metlog(command="listen", extra=extra, statsd='idle_after = "1s"\n', roll="8s")
+    metlog.send(metlog.statsd, [f"orders:10|c\norders:1|c|T{int(clock.now())}"])
+    given_up = metlog.folder / "data/graphite/given_up.json"
+    until("the count leaves the queue", lambda: len(values(carbon, "orders")) == 2 or given_up.exists())
+    metlog.stop()
+    carbon.close()
+    assert [value for _, value in values(carbon, "orders")] == [10, 1], metlog.log()

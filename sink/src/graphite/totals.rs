@@ -5,7 +5,8 @@
 //! receiver, such as carbon-aggregator, instead adds up every point that it gets.
 //!
 //! - If a counter also appears in windows, a count with a timestamp is *held*, and is added to the next window's point.
-//!   That point is written once, which suits both kinds of receiver.
+//!   That point is written once, which suits both kinds of receiver. An idle listener has no next window, so the count
+//!   is *released* with the time that the window would have had.
 //! - Any other value keeps its own time. An interval's values may arrive in several journal segments, so each point is
 //!   sent as the total so far: the sum of the counts, or of each gauge's latest value.
 //!
@@ -51,6 +52,9 @@ pub struct Totals {
     windowed: HashMap<u64, i64>,
     /// The counts that will be added to the next window, by the path under which carbon stores them.
     held: BTreeMap<String, FloatBits>,
+    /// The end of the interval in which values were last added, in seconds since 1970 UTC. Released counts get this
+    /// time. It is saved, so that a release that is repeated after a crash is recognised.
+    held_until: i64,
     /// Whether a total or a held count has changed, or a counter is new, since the last save.
     #[serde(skip)]
     pub is_unsaved: bool,
@@ -141,14 +145,15 @@ impl<F: FnOnce(&mut Totals) -> Added + Send + 'static> MakePoints for F {}
 
 impl Totals {
     /// Adds all values of a segment that have their own timestamp, and returns a point for each total that has changed.
-    /// A held count gives no point yet. `interval` is in µs.
-    pub fn add_values(&mut self, segment: u64, shares: Vec<Share>, interval: i64) -> Added {
+    /// A held count gives no point yet. `interval` and the present time `now` are in µs.
+    pub fn add_values(&mut self, segment: u64, shares: Vec<Share>, interval: i64, now: i64) -> Added {
         let mut added = Added::default();
         let is_replay = self.segment == Some(segment);
         if is_replay {
             return added;
         }
         self.segment = Some(segment);
+        self.held_until = (now - now.rem_euclid(interval) + interval).div_euclid(SECOND);
         self.is_unsaved = true;
         // The point of each changed total, by interval and path, so that a total is sent once however often it changes.
         let mut changed = BTreeMap::<(i64, String), Point>::new();
@@ -211,25 +216,40 @@ impl Totals {
             return Added { points, ..Added::default() };
         }
         for point in &mut points {
-            let held_count = held.remove(&*stored_path(&point.path));
-            point.value += held_count.map_or(0.0, FloatBits::get);
+            let path = stored_path(&point.path);
+            let held_count = held.remove(&*path).map_or(0.0, FloatBits::get);
+            // The window's point replaces any that was sent earlier in this interval, so include that point's counts.
+            let sent_count =
+                interval_totals.and_then(|totals| totals.get(&*path)).map_or(0.0, |total| total.count.get());
+            point.value += held_count + sent_count;
         }
-        // A held count whose counter is not in this window becomes a point of its own.
-        points.extend(held.into_iter().map(|(path, count)| Point { path, value: count.get(), at }));
-        // The window's points replace any that were sent with a timestamp in this interval, so include those counts.
-        for point in &mut points {
-            let total = interval_totals.and_then(|totals| totals.get(&*stored_path(&point.path)));
-            point.value += total.map_or(0.0, |total| total.count.get());
-        }
+        // The remaining counts belong to counters that are not in this window.
+        points.extend(self.add_held_to_totals(held, at));
         Added { points, ..Added::default() }
     }
 
-    /// Returns the held counts as the points of an otherwise empty window that follows the latest one. `interval` is in
-    /// µs.
+    /// Returns points for the held counts, whose window has not come. `interval` is in µs.
     pub fn release(&mut self, interval: i64) -> Added {
-        let at = self.last_window + interval / SECOND;
-        // The highest segment number makes the window take the held counts.
-        self.add_window(u64::MAX, WindowPoints { points: Vec::new(), at, counters: Vec::new() })
+        // After the clock was set back, `held_until` may be the time of a window that was already sent.
+        let at = self.held_until.max(self.last_window + interval / SECOND);
+        let held = take(&mut self.held);
+        self.is_unsaved |= !held.is_empty();
+        Added { points: self.add_held_to_totals(held, at), ..Added::default() }
+    }
+
+    /// Adds held counts to the running totals of the interval that starts at `at`, and returns those totals' points. A
+    /// later point of that interval, from a value or from a delayed window, then includes the counts that it replaces.
+    fn add_held_to_totals(&mut self, held: BTreeMap<String, FloatBits>, at: i64) -> Vec<Point> {
+        let segment = self.segment.unwrap_or(0);
+        let mut points = Vec::with_capacity(held.len());
+        for (path, count) in held {
+            let entry = self.intervals.entry(at).or_default().entry(path.clone());
+            let total = entry.or_insert(Total { at, first_segment: segment, ..Total::default() });
+            total.last_segment = segment;
+            total.count.add(count.get());
+            points.push(Point { path, value: total.count.get(), at });
+        }
+        points
     }
 
     /// The segment of the latest values, if any counts are held.

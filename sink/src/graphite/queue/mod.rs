@@ -47,7 +47,7 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-/// The pause before a failed disk write is retried, and between checks for held counts (see `release_held_counts`).
+/// The pause before a failed disk write is retried. Held counts wait twice as long for a window that is overdue.
 const TICK: Duration = Duration::from_secs(1);
 /// The further reason for which a summing receiver's windows are given up.
 const TOO_OLD: &str = "they were too old for the aggregator (after an outage, or as `|T` values, which wait for \
@@ -235,18 +235,22 @@ impl Queue {
     /// and waits to be added to its counter's next window (see `totals`).
     async fn release_held_counts(&self) {
         let interval = self.receiver.interval;
+        let mut summaries = self.summary.subscribe();
         loop {
-            let held = self.summary().held;
-            if held.is_some() {
-                // Give the next window time to arrive.
-                sleep(Duration::from_micros(interval as u64) + TICK).await;
-            }
-            // This sleep is separate so that, after the process was suspended, the overdue window can arrive first.
-            sleep(TICK).await;
-            let Some((segment, _)) = held else { continue };
-            if self.summary().held != held {
-                // A window has taken the counts meanwhile.
-                continue;
+            let held = summaries.wait_for(|summary| summary.held.is_some()).await.map(|summary| summary.held);
+            let Ok(held @ Some((segment, _))) = held else { return };
+            let window_is_overdue = async {
+                let rest_of_interval = interval - micros_now().rem_euclid(interval);
+                sleep(Duration::from_micros(rest_of_interval as u64) + TICK).await;
+                // This sleep is separate so that, after the process was suspended, the overdue window can arrive first.
+                sleep(TICK).await;
+            };
+            tokio::select! {
+                biased;
+                // A window has taken the counts. Any that are held now need a wait of their own, which must begin at
+                // once, or they become too old for a summing receiver.
+                _ = summaries.wait_for(|summary| summary.held != held) => continue,
+                () = window_is_overdue => (),
             }
             // The counts' statsd values were counted when they were added, so 0 values are added here.
             if let Err(error) = self.add(segment, 0, move |totals: &mut Totals| totals.release(interval)).await {

@@ -58,8 +58,18 @@ fn share(at: i64, value: f64) -> Share {
 
 /// Adds a count of `a` that has its own timestamp.
 fn add_count(spool: &mut Spool, segment: u64, at: i64, value: f64) {
-    let shares = vec![share(at, value)];
-    spool.add(segment, 1, move |totals: &mut Totals| totals.add_values(segment, shares, INTERVAL)).unwrap();
+    add_count_at(spool, segment, share(at, value), EARLY);
+}
+
+/// Like [`add_count`], at the time `now`.
+fn add_count_at(spool: &mut Spool, segment: u64, count: Share, now: i64) {
+    let add = move |totals: &mut Totals| totals.add_values(segment, vec![count], INTERVAL, now * SECOND);
+    spool.add(segment, 1, add).unwrap();
+}
+
+/// Queues the counts of this segment that still wait for a window.
+fn release(spool: &mut Spool, segment: u64) {
+    spool.add(segment, 0, |totals: &mut Totals| totals.release(INTERVAL)).unwrap();
 }
 
 /// Adds a window with a count of 1 for each time, all from the same segment.
@@ -191,7 +201,7 @@ fn a_summing_receiver_gets_no_point_that_it_is_about_to_forget() {
     let mut spool = open(directory.path(), UNLIMITED, SUMMING);
     // The counts share a part. At the time 146, the interval from 100 is too old, and so is its count at 109.
     let shares = vec![share(109, 1.0), share(110, 2.0)];
-    spool.add(1, 2, move |totals: &mut Totals| totals.add_values(1, shares, INTERVAL)).unwrap();
+    spool.add(1, 2, move |totals: &mut Totals| totals.add_values(1, shares, INTERVAL, EARLY)).unwrap();
     add_windows(&mut spool, &[80, 90, 120, 140]);
     assert_eq!(batch_at(&mut spool, 146), [(110, 2.0), (120, 1.0), (140, 1.0)]);
     assert_eq!(noted(&spool, Note::GivenUp), times(80, 109));
@@ -254,6 +264,22 @@ fn the_first_count_after_a_restart_does_not_replace_the_last_window() {
 }
 
 #[test]
+fn a_release_that_is_repeated_after_a_crash_is_queued_once() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut spool = open(directory.path(), UNLIMITED, SUMMING);
+    add_window(&mut spool, 1, 100, Some(100.0));
+    add_count_at(&mut spool, 1, share(95, 1.0), 125);
+    let totals = directory.path().join("totals.v1.json.zst");
+    let with_held_count = fs::read(&totals).unwrap();
+    release(&mut spool, 1);
+    // The crash comes after the part is written, and before the totals are.
+    fs::write(&totals, with_held_count).unwrap();
+    let mut spool = open(directory.path(), UNLIMITED, SUMMING);
+    release(&mut spool, 1);
+    assert_eq!(batch(&mut spool), [(100, 100.0), (130, 1.0)]);
+}
+
+#[test]
 fn a_damaged_file_is_given_up_and_later_windows_are_sent() {
     let directory = tempfile::tempdir().unwrap();
     let mut spool = open(directory.path(), UNLIMITED, CARBON);
@@ -274,11 +300,11 @@ fn a_value_whose_total_was_forgotten_is_in_doubt() {
     let mut totals = Totals::default();
     // With intervals of one second, each time has its own total. `Totals` remembers 100,000 totals, so the total at the
     // time 0, which changed least recently, is forgotten.
-    totals.add_values(1, vec![share(0, 1.0)], SECOND);
-    totals.add_values(2, (1..=100_000).map(|at| share(at, 1.0)).collect(), SECOND);
+    totals.add_values(1, vec![share(0, 1.0)], SECOND, EARLY);
+    totals.add_values(2, (1..=100_000).map(|at| share(at, 1.0)).collect(), SECOND, EARLY);
     totals.shrink(CARBON);
     // The total at the time 0 starts afresh, and the total at the time 1 grows.
-    let added = totals.add_values(3, vec![share(0, 1.0), share(1, 1.0)], SECOND);
+    let added = totals.add_values(3, vec![share(0, 1.0), share(1, 1.0)], SECOND, EARLY);
     assert_eq!(Vec::from_iter(added.points.iter().map(|point| point.value)), [1.0, 2.0]);
     assert_eq!(Vec::from_iter(added.doubtful), [0]);
 }
@@ -319,7 +345,7 @@ proptest::proptest! {
         }
         // Release any counts that still wait for a next window.
         let later_segment = 99;
-        spool.add(later_segment, 0, |totals: &mut Totals| totals.release(INTERVAL)).unwrap();
+        release(&mut spool, later_segment);
         received.extend(batch(&mut spool));
         // Carbon keeps only the last point of each ten-second interval.
         let kept: BTreeMap<i64, f64> = received.iter().map(|(at, value)| (at / 10, *value)).collect();
@@ -329,5 +355,57 @@ proptest::proptest! {
         if is_always_in_windows || receiver_sums {
             assert_eq!(received.iter().map(|(_, value)| value).sum::<f64>(), total, "{received:?}");
         }
+    }
+}
+
+proptest::proptest! {
+    #![proptest_config(proptest::test_runner::Config::with_cases(128))]
+
+    /// Scenario: a listener with little traffic. Each segment has a window, and its count leaves the journal up to a
+    /// minute later. The next window comes on time or after idle intervals, and before or after the count is released.
+    /// Guarantees: the receiver ends up with the right total, and no point is too old for a summing receiver.
+    #[test]
+    fn counts_add_up_on_an_idle_listener(
+        segments in proptest::collection::vec(
+            (proptest::prelude::any::<(bool, bool)>(), 0..3_i64, 0..60_i64, -30..10_i64),
+            1..8,
+        ),
+        receiver_sums: bool,
+    ) {
+        let directory = tempfile::tempdir().unwrap();
+        let mut spool = open(directory.path(), UNLIMITED, receiver_sums);
+        let mut received = Vec::new();
+        let mut deliver = |spool: &mut Spool, now: i64| {
+            received.extend(batch_at(spool, now));
+            spool.finish_batch(Close::Prompt, now * SECOND);
+        };
+        let end_of_interval = |at: i64| at - at % 10 + 10;
+        // Counts are released when their window is this many seconds overdue.
+        let overdue = 2;
+        let mut now = 100;
+        let mut total = 0.0;
+        let last_segment = segments.len() as u64;
+        for (segment, ((has_counter, is_released), idle_intervals, roll_delay, count_offset)) in (1..).zip(segments) {
+            let window_end = end_of_interval(now) + 10 * idle_intervals;
+            if is_released {
+                now = end_of_interval(now) + overdue;
+                release(&mut spool, segment - 1);
+                deliver(&mut spool, now);
+            }
+            now = now.max(window_end);
+            let count = has_counter.then_some(100.0);
+            add_window(&mut spool, segment, window_end, count);
+            deliver(&mut spool, now);
+            now += roll_delay;
+            add_count_at(&mut spool, segment, share(now + count_offset, 1.0), now);
+            deliver(&mut spool, now);
+            total += count.unwrap_or(0.0) + 1.0;
+        }
+        release(&mut spool, last_segment);
+        deliver(&mut spool, end_of_interval(now) + overdue);
+        assert_eq!([Note::GivenUp, Note::InDoubt].map(|note| noted(&spool, note)), [None, None], "{received:?}");
+        let kept: BTreeMap<i64, f64> = received.iter().map(|(at, value)| (at / 10, *value)).collect();
+        let found: f64 = if receiver_sums { received.iter().map(|(_, value)| value).sum() } else { kept.values().sum() };
+        assert_eq!(found, total, "{received:?}");
     }
 }
