@@ -174,8 +174,7 @@ impl Graphite {
             let interval = self.receiver.interval;
             // A share is what one value contributes to one of carbon's points.
             let shares = shares(&values, interval, &self.config);
-            let add = move |totals: &mut Totals| totals.add_values(segment, shares, interval, micros_now());
-            self.send(segment, count, add).await?;
+            self.send(segment, count, move |totals: &mut Totals| totals.add_values(segment, shares, interval)).await?;
         }
         if let Some(queue) = &self.queue {
             // Wait until the queued points are safe, because the journal may delete the segment after `Ok`.

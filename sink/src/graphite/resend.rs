@@ -5,7 +5,6 @@
 //! only the last point of a path and interval, so an interval's input is collected and combined first. The points then
 //! join a *batch*, which is sent over one connection, and which carbon *confirms* by closing the connection.
 use super::merge::{Point, stored_path};
-use super::micros_now;
 use super::points::{PART_POINTS_MAX, Share, WindowPoints, encode, shares, window_points};
 use super::queue::rfc3339_seconds;
 use super::receiver::Receiver;
@@ -125,8 +124,7 @@ impl Resend {
         // by journal segment, so the values get a number that makes them older than the windows.
         let values_segment = 0;
         let windows_segment = 1;
-        let shares = take(&mut self.shares);
-        let mut timestamped = totals.add_values(values_segment, shares, self.receiver.interval, micros_now()).points;
+        let mut timestamped = totals.add_values(values_segment, take(&mut self.shares), self.receiver.interval).points;
         let mut points: Vec<Point> = Vec::new();
         for window in take(&mut self.windows) {
             points.extend(totals.add_window(windows_segment, window).points);

@@ -5,8 +5,8 @@
 //! receiver, such as carbon-aggregator, instead adds up every point that it gets.
 //!
 //! - If a counter also appears in windows, a count with a timestamp is *held*, and is added to the next window's point.
-//!   That point is written once, which suits both kinds of receiver. An idle listener has no next window, so the count
-//!   is *released* with the time that the window would have had.
+//!   That point is written once, which suits both kinds of receiver. A listener without statsd traffic has no next
+//!   window, so the count is *released*: it is sent alone, as the point of the interval that has just ended.
 //! - Any other value keeps its own time. An interval's values may arrive in several journal segments, so each point is
 //!   sent as the total so far: the sum of the counts, or of each gauge's latest value.
 //!
@@ -52,9 +52,9 @@ pub struct Totals {
     windowed: HashMap<u64, i64>,
     /// The counts that will be added to the next window, by the path under which carbon stores them.
     held: BTreeMap<String, FloatBits>,
-    /// The end of the interval in which values were last added, in seconds since 1970 UTC. Released counts get this
-    /// time. It is saved, so that a release that is repeated after a crash is recognised.
-    held_until: i64,
+    /// While the queue writes the files of a release, the ID of the first of those files. If the saved totals have
+    /// this ID, a crash has interrupted the release, and the counts are still held.
+    pub first_released_part: Option<u64>,
     /// Whether a total or a held count has changed, or a counter is new, since the last save.
     #[serde(skip)]
     pub is_unsaved: bool,
@@ -136,6 +136,8 @@ pub struct Added {
     pub points: Vec<Point>,
     /// The times of points that may overwrite an earlier total in carbon, because that total is no longer remembered.
     pub doubtful: BTreeSet<i64>,
+    /// Whether the points are released counts, which no replay of the journal makes again.
+    pub is_release: bool,
 }
 
 /// Work that turns a window or values into points, on the thread that owns the totals.
@@ -145,15 +147,14 @@ impl<F: FnOnce(&mut Totals) -> Added + Send + 'static> MakePoints for F {}
 
 impl Totals {
     /// Adds all values of a segment that have their own timestamp, and returns a point for each total that has changed.
-    /// A held count gives no point yet. `interval` and the present time `now` are in µs.
-    pub fn add_values(&mut self, segment: u64, shares: Vec<Share>, interval: i64, now: i64) -> Added {
+    /// A held count gives no point yet. `interval` is in µs.
+    pub fn add_values(&mut self, segment: u64, shares: Vec<Share>, interval: i64) -> Added {
         let mut added = Added::default();
         let is_replay = self.segment == Some(segment);
         if is_replay {
             return added;
         }
         self.segment = Some(segment);
-        self.held_until = (now - now.rem_euclid(interval) + interval).div_euclid(SECOND);
         self.is_unsaved = true;
         // The point of each changed total, by interval and path, so that a total is sent once however often it changes.
         let mut changed = BTreeMap::<(i64, String), Point>::new();
@@ -167,7 +168,7 @@ impl Totals {
                 && let Some(last) = self.windowed.get_mut(&id)
                 && *last >= start.min(self.last_window)
             {
-                // The held count puts the counter into the next window.
+                // The next window will have a point for this counter, so later counts must be held too.
                 *last = self.last_window + interval / SECOND;
                 self.held.entry(path).or_default().add(share.point.value);
                 continue;
@@ -228,13 +229,15 @@ impl Totals {
         Added { points, ..Added::default() }
     }
 
-    /// Returns points for the held counts, whose window has not come. `interval` is in µs.
-    pub fn release(&mut self, interval: i64) -> Added {
-        // After the clock was set back, `held_until` may be the time of a window that was already sent.
-        let at = self.held_until.max(self.last_window + interval / SECOND);
+    /// Returns points for the held counts, whose window has not come. The points get a recent time, because a summing
+    /// receiver may have forgotten the time at which the counts were held. `interval` and `now` are in µs.
+    pub fn release(&mut self, interval: i64, now: i64) -> Added {
+        let last_interval_end = (now - now.rem_euclid(interval)).div_euclid(SECOND);
+        // If the clock was set back, that time may be the time of a window that was already sent.
+        let at = last_interval_end.max(self.last_window + interval / SECOND);
         let held = take(&mut self.held);
         self.is_unsaved |= !held.is_empty();
-        Added { points: self.add_held_to_totals(held, at), ..Added::default() }
+        Added { points: self.add_held_to_totals(held, at), is_release: true, ..Added::default() }
     }
 
     /// Adds held counts to the running totals of the interval that starts at `at`, and returns those totals' points. A

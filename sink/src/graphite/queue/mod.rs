@@ -30,7 +30,7 @@ pub(super) use label::rfc3339_seconds;
 use super::micros_now;
 use super::receiver::Receiver;
 use super::sender::Sender;
-use super::totals::{MakePoints, Totals};
+use super::totals::MakePoints;
 use crate::set_aside::write_synced;
 use crate::{Receipt, SinkError, in_background};
 use label::Times;
@@ -238,7 +238,7 @@ impl Queue {
         let mut summaries = self.summary.subscribe();
         loop {
             let held = summaries.wait_for(|summary| summary.held.is_some()).await.map(|summary| summary.held);
-            let Ok(held @ Some((segment, _))) = held else { return };
+            let Ok(held) = held else { return };
             let window_is_overdue = async {
                 let rest_of_interval = interval - micros_now().rem_euclid(interval);
                 sleep(Duration::from_micros(rest_of_interval as u64) + TICK).await;
@@ -247,13 +247,12 @@ impl Queue {
             };
             tokio::select! {
                 biased;
-                // A window has taken the counts. Any that are held now need a wait of their own, which must begin at
-                // once, or they become too old for a summing receiver.
+                // A window has taken the counts. Any that are held now need a wait of their own.
                 _ = summaries.wait_for(|summary| summary.held != held) => continue,
                 () = window_is_overdue => (),
             }
-            // The counts' statsd values were counted when they were added, so 0 values are added here.
-            if let Err(error) = self.add(segment, 0, move |totals: &mut Totals| totals.release(interval)).await {
+            let released = self.with_spool(|spool| spool.release(micros_now())).await;
+            if let Err(error) = released.and_then(|result| result.map_err(|error| self.disk_error(error))) {
                 tracing::error!("graphite: {error}");
             }
         }

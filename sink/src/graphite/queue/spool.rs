@@ -150,12 +150,25 @@ impl Spool {
             sync_directory(&spool.directory)?;
         }
         spool.state.held = spool.totals.held_segment().map(|segment| (segment, SystemTime::now()));
+        spool.undo_interrupted_release();
         // A batch that the earlier process was sending has failed.
         spool.fail_batch();
         if receiver.sums {
             spool.doubt(&spool.ids(|part| part.stage == Stage::Written));
         }
         Ok(spool)
+    }
+
+    /// Cancels the parts of a release that a crash has interrupted. Their counts are still held, and would count twice.
+    fn undo_interrupted_release(&mut self) {
+        let (Some(first), Some(segment)) = (self.totals.first_released_part.take(), self.totals.held_segment()) else {
+            return;
+        };
+        // If the totals could not be written after the release, windows of later segments may follow its parts.
+        let mut ids = self.ids(|part| part.stage == Stage::Waiting && part.label.segment <= segment);
+        ids.retain(|id| *id >= first);
+        self.set_stages(&ids, Stage::Read);
+        self.totals.is_unsaved = true;
     }
 
     /// Returns `state`, completed with the time ranges and the oldest segment of the current parts.
@@ -200,7 +213,8 @@ impl Spool {
             let Some(times) = Times::from_seconds(points.iter().map(|point| point.at)) else { continue };
             let values = std::mem::take(&mut self.values);
             // Skip a part that the previous process has already queued.
-            if let Some(count) = self.inherited.get_mut(&(segment, times))
+            if !added.is_release
+                && let Some(count) = self.inherited.get_mut(&(segment, times))
                 && *count > 0
             {
                 *count -= 1;
@@ -220,6 +234,19 @@ impl Spool {
         // A caller that depends on the files repeats `save` until it succeeds.
         let _ = self.save();
         Ok(bytes)
+    }
+
+    /// *Releases* the held counts, which means queuing them without a window. `now` is in µs.
+    pub fn release(&mut self, now: i64) -> io::Result<()> {
+        let Some((segment, _)) = self.state.held else { return Ok(()) };
+        // The parts and the totals cannot be written in one step, so first record which parts a restart must cancel.
+        self.totals.first_released_part = Some(self.next_id);
+        self.totals.is_unsaved = true;
+        let _ = self.save();
+        self.totals.first_released_part = None;
+        let interval = self.receiver.interval;
+        // The counts' statsd values were counted when they were added, so 0 values are added here.
+        self.add(segment, 0, move |totals: &mut Totals| totals.release(interval, now)).map(drop)
     }
 
     /// Removes the delivered parts that are no longer needed once the journal has moved on to this segment.

@@ -58,18 +58,13 @@ fn share(at: i64, value: f64) -> Share {
 
 /// Adds a count of `a` that has its own timestamp.
 fn add_count(spool: &mut Spool, segment: u64, at: i64, value: f64) {
-    add_count_at(spool, segment, share(at, value), EARLY);
+    let shares = vec![share(at, value)];
+    spool.add(segment, 1, move |totals: &mut Totals| totals.add_values(segment, shares, INTERVAL)).unwrap();
 }
 
-/// Like [`add_count`], at the time `now`.
-fn add_count_at(spool: &mut Spool, segment: u64, count: Share, now: i64) {
-    let add = move |totals: &mut Totals| totals.add_values(segment, vec![count], INTERVAL, now * SECOND);
-    spool.add(segment, 1, add).unwrap();
-}
-
-/// Queues the counts of this segment that still wait for a window.
-fn release(spool: &mut Spool, segment: u64) {
-    spool.add(segment, 0, |totals: &mut Totals| totals.release(INTERVAL)).unwrap();
+/// Queues the counts that still wait for a window, at the time `now`.
+fn release(spool: &mut Spool, now: i64) {
+    spool.release(now * SECOND).unwrap();
 }
 
 /// Adds a window with a count of 1 for each time, all from the same segment.
@@ -201,7 +196,7 @@ fn a_summing_receiver_gets_no_point_that_it_is_about_to_forget() {
     let mut spool = open(directory.path(), UNLIMITED, SUMMING);
     // The counts share a part. At the time 146, the interval from 100 is too old, and so is its count at 109.
     let shares = vec![share(109, 1.0), share(110, 2.0)];
-    spool.add(1, 2, move |totals: &mut Totals| totals.add_values(1, shares, INTERVAL, EARLY)).unwrap();
+    spool.add(1, 2, move |totals: &mut Totals| totals.add_values(1, shares, INTERVAL)).unwrap();
     add_windows(&mut spool, &[80, 90, 120, 140]);
     assert_eq!(batch_at(&mut spool, 146), [(110, 2.0), (120, 1.0), (140, 1.0)]);
     assert_eq!(noted(&spool, Note::GivenUp), times(80, 109));
@@ -264,19 +259,59 @@ fn the_first_count_after_a_restart_does_not_replace_the_last_window() {
 }
 
 #[test]
-fn a_release_that_is_repeated_after_a_crash_is_queued_once() {
+fn a_release_that_a_crash_interrupts_counts_once() {
+    for (receiver_sums, is_window_next) in [(CARBON, false), (CARBON, true), (SUMMING, false), (SUMMING, true)] {
+        let directory = tempfile::tempdir().unwrap();
+        let mut spool = open(directory.path(), UNLIMITED, receiver_sums);
+        add_window(&mut spool, 1, 100, Some(100.0));
+        add_count(&mut spool, 1, 95, 1.0);
+        add_count(&mut spool, 2, 96, 2.0);
+        // A directory in the place of the release's part stops the save there, before the totals are written again.
+        let part = directory.path().join("waiting_1_1_130_130_8_2.v1.zst");
+        fs::create_dir(&part).unwrap();
+        release(&mut spool, 132);
+        // The crash comes just after the part is written.
+        fs::remove_dir(&part).unwrap();
+        fs::write(&part, zstd::encode_all(&b"a 3 130\n"[..], 1).unwrap()).unwrap();
+        let mut spool = open(directory.path(), UNLIMITED, receiver_sums);
+        if is_window_next {
+            add_window(&mut spool, 3, 150, None);
+        } else {
+            release(&mut spool, 152);
+        }
+        // A second restart must cancel nothing.
+        let mut spool = open(directory.path(), UNLIMITED, receiver_sums);
+        release(&mut spool, 162);
+        assert_eq!(batch(&mut spool), [(100, 100.0), (150, 3.0)]);
+    }
+}
+
+#[test]
+fn a_restart_cancels_nothing_after_a_finished_release() {
     let directory = tempfile::tempdir().unwrap();
-    let mut spool = open(directory.path(), UNLIMITED, SUMMING);
+    let mut spool = open(directory.path(), UNLIMITED, CARBON);
     add_window(&mut spool, 1, 100, Some(100.0));
-    add_count_at(&mut spool, 1, share(95, 1.0), 125);
-    let totals = directory.path().join("totals.v1.json.zst");
-    let with_held_count = fs::read(&totals).unwrap();
-    release(&mut spool, 1);
-    // The crash comes after the part is written, and before the totals are.
-    fs::write(&totals, with_held_count).unwrap();
-    let mut spool = open(directory.path(), UNLIMITED, SUMMING);
-    release(&mut spool, 1);
-    assert_eq!(batch(&mut spool), [(100, 100.0), (130, 1.0)]);
+    add_count(&mut spool, 1, 95, 1.0);
+    release(&mut spool, 112);
+    add_window(&mut spool, 2, 140, Some(100.0));
+    add_count(&mut spool, 2, 135, 2.0);
+    let mut spool = open(directory.path(), UNLIMITED, CARBON);
+    release(&mut spool, 152);
+    assert_eq!(batch(&mut spool), [(100, 100.0), (110, 1.0), (140, 100.0), (150, 2.0)]);
+}
+
+#[test]
+fn a_release_after_a_restart_is_not_taken_for_a_replay() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut spool = open(directory.path(), UNLIMITED, CARBON);
+    add_window(&mut spool, 1, 100, Some(100.0));
+    // The count of another counter is queued at once, in a part with the segment and time that the release will have.
+    let point = Point { path: "b".into(), value: 2.0, at: 130 };
+    let shares = vec![share(95, 1.0), Share { point, time: 130 * SECOND, series: Series::Counter(COUNTER_ID + 1) }];
+    spool.add(1, 2, move |totals: &mut Totals| totals.add_values(1, shares, INTERVAL)).unwrap();
+    let mut spool = open(directory.path(), UNLIMITED, CARBON);
+    release(&mut spool, 132);
+    assert_eq!(batch(&mut spool), [(100, 100.0), (130, 2.0), (130, 1.0)]);
 }
 
 #[test]
@@ -300,11 +335,11 @@ fn a_value_whose_total_was_forgotten_is_in_doubt() {
     let mut totals = Totals::default();
     // With intervals of one second, each time has its own total. `Totals` remembers 100,000 totals, so the total at the
     // time 0, which changed least recently, is forgotten.
-    totals.add_values(1, vec![share(0, 1.0)], SECOND, EARLY);
-    totals.add_values(2, (1..=100_000).map(|at| share(at, 1.0)).collect(), SECOND, EARLY);
+    totals.add_values(1, vec![share(0, 1.0)], SECOND);
+    totals.add_values(2, (1..=100_000).map(|at| share(at, 1.0)).collect(), SECOND);
     totals.shrink(CARBON);
     // The total at the time 0 starts afresh, and the total at the time 1 grows.
-    let added = totals.add_values(3, vec![share(0, 1.0), share(1, 1.0)], SECOND, EARLY);
+    let added = totals.add_values(3, vec![share(0, 1.0), share(1, 1.0)], SECOND);
     assert_eq!(Vec::from_iter(added.points.iter().map(|point| point.value)), [1.0, 2.0]);
     assert_eq!(Vec::from_iter(added.doubtful), [0]);
 }
@@ -344,8 +379,7 @@ proptest::proptest! {
             }
         }
         // Release any counts that still wait for a next window.
-        let later_segment = 99;
-        release(&mut spool, later_segment);
+        release(&mut spool, EARLY);
         received.extend(batch(&mut spool));
         // Carbon keeps only the last point of each ten-second interval.
         let kept: BTreeMap<i64, f64> = received.iter().map(|(at, value)| (at / 10, *value)).collect();
@@ -384,12 +418,11 @@ proptest::proptest! {
         let overdue = 2;
         let mut now = 100;
         let mut total = 0.0;
-        let last_segment = segments.len() as u64;
         for (segment, ((has_counter, is_released), idle_intervals, roll_delay, count_offset)) in (1..).zip(segments) {
             let window_end = end_of_interval(now) + 10 * idle_intervals;
             if is_released {
                 now = end_of_interval(now) + overdue;
-                release(&mut spool, segment - 1);
+                release(&mut spool, now);
                 deliver(&mut spool, now);
             }
             now = now.max(window_end);
@@ -397,12 +430,13 @@ proptest::proptest! {
             add_window(&mut spool, segment, window_end, count);
             deliver(&mut spool, now);
             now += roll_delay;
-            add_count_at(&mut spool, segment, share(now + count_offset, 1.0), now);
+            add_count(&mut spool, segment, now + count_offset, 1.0);
             deliver(&mut spool, now);
             total += count.unwrap_or(0.0) + 1.0;
         }
-        release(&mut spool, last_segment);
-        deliver(&mut spool, end_of_interval(now) + overdue);
+        now = end_of_interval(now) + overdue;
+        release(&mut spool, now);
+        deliver(&mut spool, now);
         assert_eq!([Note::GivenUp, Note::InDoubt].map(|note| noted(&spool, note)), [None, None], "{received:?}");
         let kept: BTreeMap<i64, f64> = received.iter().map(|(at, value)| (at / 10, *value)).collect();
         let found: f64 = if receiver_sums { received.iter().map(|(_, value)| value).sum() } else { kept.values().sum() };
