@@ -145,6 +145,12 @@ pub trait MakePoints: FnOnce(&mut Totals) -> Added + Send + 'static {}
 
 impl<F: FnOnce(&mut Totals) -> Added + Send + 'static> MakePoints for F {}
 
+/// The first second of the interval that contains `time`, which is the key of that interval's totals. Both arguments
+/// are in µs.
+fn interval_start(time: i64, interval: i64) -> i64 {
+    (time - time.rem_euclid(interval)).div_euclid(SECOND)
+}
+
 impl Totals {
     /// Adds all values of a segment that have their own timestamp, and returns a point for each total that has changed.
     /// A held count gives no point yet. `interval` is in µs.
@@ -159,8 +165,7 @@ impl Totals {
         // The point of each changed total, by interval and path, so that a total is sent once however often it changes.
         let mut changed = BTreeMap::<(i64, String), Point>::new();
         for share in shares {
-            // The first second of the value's interval.
-            let start = (share.time - share.time.rem_euclid(interval)).div_euclid(SECOND);
+            let start = interval_start(share.time, interval);
             let path = stored_path(&share.point.path).into_owned();
             // Hold the count if its counter is in the latest window, or was in a window that may already have written
             // this interval's point.
@@ -232,7 +237,7 @@ impl Totals {
     /// Returns points for the held counts, whose window has not come. The points get a recent time, because a summing
     /// receiver may have forgotten the time at which the counts were held. `interval` and `now` are in µs.
     pub fn release(&mut self, interval: i64, now: i64) -> Added {
-        let last_interval_end = (now - now.rem_euclid(interval)).div_euclid(SECOND);
+        let last_interval_end = interval_start(now, interval);
         // If the clock was set back, that time may be the time of a window that was already sent.
         let at = last_interval_end.max(self.last_window + interval / SECOND);
         let held = take(&mut self.held);
