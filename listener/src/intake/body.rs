@@ -97,7 +97,7 @@ pub async fn read(submit: &Submit, head: &Parts, body: Incoming, bytes_max: usiz
         room.grow(capacity)?;
         Ok(())
     };
-    let bytes = collect(body, expected, reserve, |error| Failure::Invalid(error.to_string())).await?;
+    let bytes = collect(body, expected, reserve, |error| Failure::CutOff(error.to_string())).await?;
     Ok((bytes, room))
 }
 

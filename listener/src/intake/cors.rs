@@ -1,4 +1,7 @@
 //! CORS: decides which web pages may send data, and sets the headers that tell the browser.
+use super::failure::{Failure, Reasons, WRONG_ORIGIN};
+use super::peer::peer_of;
+use super::submit::Submit;
 use crate::config::is_listed_origin;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
@@ -8,6 +11,11 @@ use std::sync::Arc;
 
 /// How long a browser may cache a preflight response, in seconds.
 pub const PREFLIGHT_SECONDS: &str = "7200";
+/// The refusal of a preflight, after which the page cannot send its data.
+const NOT_ALLOWED: Failure = Failure::Forbidden {
+    reason: WRONG_ORIGIN,
+    message: "this origin is not allowed: see `cors_origins` in [listener]",
+};
 
 /// Origins such as `https://www.example.org`, or `*` for any.
 pub type Origins = Arc<[String]>;
@@ -24,19 +32,21 @@ pub fn allow(headers: &mut HeaderMap, origin: Option<HeaderValue>) {
 
 /// Middleware that allows POST from pages of the listed origins. Other methods stay closed to those pages, because
 /// Zipkin's read API shares its paths with intake.
-pub async fn open_posts(State(origins): State<Origins>, request: Request, next: Next) -> Response {
+pub async fn open_posts(State(submit): State<Submit>, request: Request, next: Next) -> Response {
+    let origins = &submit.cors_origins;
+    let headers = request.headers();
+    let is_preflight = request.method() == Method::OPTIONS
+        && headers.get(header::ACCESS_CONTROL_REQUEST_METHOD).is_some_and(|method| method == "POST");
+    let origin = headers.get(header::ORIGIN).filter(|origin| is_listed_origin(origins, origin)).cloned();
+    if is_preflight && origin.is_none() {
+        submit.note_refusal(Reasons::GENERAL, peer_of(&request), request.uri().path(), &NOT_ALLOWED);
+    }
     if origins.is_empty() {
         return next.run(request).await;
     }
-    let headers = request.headers();
-    let origin = headers.get(header::ORIGIN).filter(|origin| is_listed_origin(&origins, origin)).cloned();
-    let is_preflight = request.method() == Method::OPTIONS
-        && headers.get(header::ACCESS_CONTROL_REQUEST_METHOD).is_some_and(|method| method == "POST");
     let mut response = match (is_preflight, &origin) {
         (true, Some(_)) => preflight(headers),
-        (true, None) => {
-            (StatusCode::FORBIDDEN, "this origin is not allowed: see `cors_origins` in [listener]\n").into_response()
-        }
+        (true, None) => (StatusCode::FORBIDDEN, format!("{NOT_ALLOWED}\n")).into_response(),
         (false, _) if request.method() == Method::POST => {
             let mut response = next.run(request).await;
             // Let the page read `Retry-After`, because exporters wait as long as that header says.

@@ -1,10 +1,13 @@
 //! Why a request was not acknowledged, whatever its protocol. Each protocol has its own form for the response.
+use crate::config::submit::Denied;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use std::time::Duration;
 
 /// Retry delay while the listener is stopping, or cannot store.
 const OUTAGE_WAIT: Duration = Duration::from_secs(5);
+/// The reason for a request from a web page whose origin is not allowed.
+pub const WRONG_ORIGIN: &str = "wrong_origin";
 
 /// Why no part of a request was accepted. The request can be retried, unless it is too large.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,14 +32,23 @@ pub enum Failure {
     TooMany(String),
     #[error("the request needs more memory than `limits.memory` allows: send less at a time")]
     OverBudget,
-    /// The body cannot be parsed, or did not arrive whole.
+    /// The body cannot be parsed.
     #[error("{0}")]
     Invalid(String),
+    #[error("the body has no messages")]
+    Empty,
+    /// The body did not arrive whole. A sender that has timed out may send it again.
+    #[error("{0}")]
+    CutOff(String),
     /// The content type or encoding is not supported.
     #[error("{0}")]
     Unsupported(&'static str),
+    #[error("{message}")]
+    Forbidden { reason: &'static str, message: &'static str },
+    #[error("`listener.keys` admits only signed messages: use a token of [listener.submit]")]
+    Unsigned,
     #[error("{0}")]
-    Forbidden(&'static str),
+    NotFound(&'static str),
     #[error("{}: nothing was accepted, retry later", cause(.0))]
     Unavailable(Unavailable),
     /// Requests are acknowledged only once they are stored, and the store is failing.
@@ -61,14 +73,41 @@ impl From<Unavailable> for Failure {
     }
 }
 
+impl From<Denied> for Failure {
+    fn from(denied: Denied) -> Failure {
+        let message = denied.message();
+        let reason = match denied {
+            Denied::UnknownLogger => return Failure::NotFound(message),
+            Denied::NoToken => "no_token",
+            Denied::WrongToken => "wrong_token",
+            Denied::Expired => "expired_token",
+            Denied::Origin => WRONG_ORIGIN,
+        };
+        Failure::Forbidden { reason, message }
+    }
+}
+
+/// The reasons under which one protocol's requests are counted if they are too large, or cannot be read.
+#[derive(Debug, Clone, Copy)]
+pub struct Reasons {
+    pub too_long: &'static str,
+    pub unreadable: &'static str,
+}
+
+impl Reasons {
+    /// For a protocol without reasons of its own.
+    pub const GENERAL: Reasons = Reasons { too_long: "request_too_long", unreadable: "request_unreadable" };
+}
+
 impl Failure {
+    /// Every failure that asks for a retry is 503. Prometheus and many OTLP exporters drop a request after 429.
     pub fn status(&self) -> StatusCode {
         match self {
             Failure::TooLong(_) | Failure::TooMany(_) | Failure::OverBudget => StatusCode::PAYLOAD_TOO_LARGE,
-            Failure::Invalid(_) => StatusCode::BAD_REQUEST,
+            Failure::Invalid(_) | Failure::Empty | Failure::CutOff(_) => StatusCode::BAD_REQUEST,
             Failure::Unsupported(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            Failure::Forbidden(_) => StatusCode::FORBIDDEN,
-            Failure::Unavailable(Unavailable::Busy(_)) => StatusCode::TOO_MANY_REQUESTS,
+            Failure::Forbidden { .. } | Failure::Unsigned => StatusCode::FORBIDDEN,
+            Failure::NotFound(_) => StatusCode::NOT_FOUND,
             Failure::Unavailable(_) | Failure::NotStoring | Failure::NotSynced => StatusCode::SERVICE_UNAVAILABLE,
         }
     }
@@ -82,13 +121,22 @@ impl Failure {
         }
     }
 
-    /// The reason under which this failure is counted as a rejection: `too_long` for a request that is too large, and
-    /// otherwise `unreadable`. `None` if the sender will retry, since nothing is lost then.
-    pub fn reason(&self, too_long: &'static str, unreadable: &'static str) -> Option<&'static str> {
-        if self.retry_after().is_some() {
-            return None;
+    /// The reason under which the refusal is counted.
+    pub fn reason(&self, reasons: Reasons) -> &'static str {
+        match self {
+            Failure::TooLong(_) | Failure::TooMany(_) | Failure::OverBudget => reasons.too_long,
+            Failure::Invalid(_) | Failure::Unsupported(_) => reasons.unreadable,
+            Failure::Empty => "empty",
+            Failure::CutOff(_) => "request_cut_off",
+            Failure::Forbidden { reason, .. } => reason,
+            Failure::Unsigned => "unsigned",
+            Failure::NotFound(_) => "wrong_path",
+            Failure::Unavailable(Unavailable::Busy(_)) => "busy",
+            Failure::Unavailable(Unavailable::Full(_)) => "journal_full",
+            Failure::Unavailable(Unavailable::Stopping) => "stopping",
+            Failure::NotStoring => "not_storing",
+            Failure::NotSynced => "not_synced",
         }
-        Some(if self.status() == StatusCode::PAYLOAD_TOO_LARGE { too_long } else { unreadable })
     }
 
     /// Gives a response its status and `Retry-After`.

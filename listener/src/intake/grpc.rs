@@ -45,11 +45,11 @@ pub enum Code {
     InvalidArgument = 3,
     /// The requested path does not exist.
     NotFound = 5,
-    /// Overloaded, or the message is too long.
+    /// The message is too long.
     ResourceExhausted = 8,
     /// The method or compression is not supported.
     Unimplemented = 12,
-    /// Temporarily unavailable.
+    /// Busy or unavailable for now. This is the one code after which all exporters retry.
     Unavailable = 14,
 }
 
@@ -108,7 +108,8 @@ impl Status {
 impl From<Failure> for Status {
     fn from(failure: Failure) -> Status {
         let code = match failure.status() {
-            StatusCode::PAYLOAD_TOO_LARGE | StatusCode::TOO_MANY_REQUESTS => Code::ResourceExhausted,
+            StatusCode::PAYLOAD_TOO_LARGE => Code::ResourceExhausted,
+            StatusCode::UNSUPPORTED_MEDIA_TYPE => Code::Unimplemented,
             StatusCode::SERVICE_UNAVAILABLE => Code::Unavailable,
             _ => Code::InvalidArgument,
         };
@@ -137,11 +138,11 @@ pub struct Call {
 /// Reads a call's single message, up to `bytes_max`.
 ///
 /// # Errors
-/// The status to respond with.
-pub async fn receive(submit: &Submit, request: Request, bytes_max: usize) -> Result<Call, Status> {
+/// If the message is too long, incomplete or compressed in an unknown way, or there is no memory for it.
+pub async fn receive(submit: &Submit, request: Request, bytes_max: usize) -> Result<Call, Failure> {
     let (head, body) = request.into_parts();
     let (mut bytes, room) = body::read(submit, &head, body, bytes_max + PREFIX_BYTES).await?;
-    let malformed = || Status::new(Code::InvalidArgument, "the call must contain exactly one complete message");
+    let malformed = || Failure::Invalid("the call must contain exactly one complete message".to_owned());
     let (prefix, message) = bytes.split_first_chunk::<PREFIX_BYTES>().ok_or_else(malformed)?;
     let [compressed, length @ ..] = *prefix;
     if u32::from_be_bytes(length) as usize != message.len() {
@@ -153,13 +154,7 @@ pub async fn receive(submit: &Submit, request: Request, bytes_max: usize) -> Res
         COMPRESSED => Encoding::from_name(encoding_name).filter(|encoding| *encoding != Encoding::Identity),
         _ => return Err(malformed()),
     };
-    let unknown = || {
-        Status::new(
-            Code::Unimplemented,
-            format!("`{encoding_name}` is not supported: use gzip, zstd, snappy or identity"),
-        )
-    };
-    let encoding = encoding.ok_or_else(unknown)?;
+    let encoding = encoding.ok_or(Failure::Unsupported("`grpc-encoding` must be gzip, zstd, snappy or identity"))?;
     bytes.drain(..PREFIX_BYTES);
     Ok(Call { message: bytes, encoding, room })
 }
@@ -183,13 +178,14 @@ impl IntoResponse for Status {
     }
 }
 
+/// True if the request is a gRPC call.
+pub fn is_call(request: &Request) -> bool {
+    request.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+}
+
 /// The response for a path that no service handles.
-pub async fn unimplemented(request: Request) -> Response {
-    let is_grpc = request
-        .headers()
-        .get(header::CONTENT_TYPE)
-        .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
-    if is_grpc {
+pub fn unimplemented(request: &Request) -> Response {
+    if is_call(request) {
         Status::new(Code::Unimplemented, format!("no such method: {}", request.uri().path())).into_response()
     } else {
         (StatusCode::UNSUPPORTED_MEDIA_TYPE, "this address only serves gRPC\n").into_response()

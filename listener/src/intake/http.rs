@@ -5,12 +5,13 @@
 //! once. The response says how many messages were accepted, and lists the rejected ones with their reasons.
 use super::bagheera::{self, Repeats};
 use super::body::{BODY_BYTES_MAX, Body, ITEMS_MAX, split_within};
-use super::failure::Failure;
+use super::failure::{Failure, Reasons};
 use super::peer::peer_of;
 use super::remote_write::{self, ActiveSeries};
-use super::response::{answer, refusal};
+use super::response::{answer, own_refusal, refusal};
 use super::shippers;
 use super::submit::{Room, Submit};
+use crate::clock::wall_seconds;
 use crate::config::submit::SubmitConfig;
 use crate::pipeline::Trust;
 use axum::Router;
@@ -37,32 +38,30 @@ pub fn router(submit: Submit, config: Arc<SubmitConfig>, series: Arc<ActiveSerie
         .register(Router::new(), Router::route, [("/api/messages", methods), ("/api/v1/write", samples)])
         .with_state((submit.clone(), Arc::clone(&config)))
         .merge(shippers::router(submit.clone(), Arc::clone(&config)))
-        .merge(bagheera::router(submit, config, repeats))
-        .fallback(|| async { refusal(StatusCode::NOT_FOUND, NOT_FOUND) })
+        .merge(bagheera::router(submit.clone(), config, repeats))
+        .fallback(|request: Request| async move {
+            submit.note_wrong_path(&request, NOT_FOUND);
+            refusal(StatusCode::NOT_FOUND, NOT_FOUND)
+        })
 }
 
-async fn messages(
-    State((submit, config)): State<(Submit, Arc<SubmitConfig>)>,
-    request: Request,
-) -> Result<Response, Failure> {
-    let options = shippers::lines::options(request.uri().query().unwrap_or_default());
-    let is_metlog_json = matches!(options, Ok(None));
-    // Only count a denied request as a rejection if it is from a log shipper. A client of Metlog JSON sees the
-    // response, and so knows that its messages were not accepted.
-    if is_metlog_json {
-        submit.denials.check(&config, &request).map_err(|denied| Failure::Forbidden(denied.message()))?;
-    } else {
-        shippers::allow(&submit, &config, &request)?;
-    }
-    let options = options?;
+async fn messages(State((submit, config)): State<(Submit, Arc<SubmitConfig>)>, request: Request) -> Response {
+    let taken = submit.attempt(Reasons::GENERAL, request, |request| take(&submit, &config, request)).await;
+    taken.unwrap_or_else(own_refusal)
+}
+
+/// Journals a request's messages, and responds once they are on disk.
+async fn take(submit: &Submit, config: &SubmitConfig, request: Request) -> Result<Response, Failure> {
+    config.allow_any(request.headers(), wall_seconds())?;
+    let options = shippers::lines::options(request.uri().query().unwrap_or_default())?;
     if request.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == "application/msgpack") {
         return Err(Failure::Unsupported(NO_MESSAGEPACK));
     }
     if let Some(options) = options {
-        return shippers::lines::respond(&submit, request, options).await;
+        return shippers::lines::respond(submit, request, options).await;
     }
     let source = peer_of(&request);
-    let (body, room) = Body::read(&submit, request, BODY_BYTES_MAX).await?;
+    let (body, room) = Body::read(submit, request, BODY_BYTES_MAX).await?;
     let append = move |submit: &Submit, room: &mut Room| {
         let text = body.into_text(room)?;
         let items = split_within(&text, ITEMS_MAX, room)?;

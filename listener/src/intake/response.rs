@@ -1,6 +1,6 @@
 //! The JSON responses that the routes of `listener.http` share: why a request was refused, or what became of its
 //! messages.
-use super::failure::Failure;
+use super::failure::{Failure, Unavailable};
 use super::submit::Submitted;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -18,6 +18,14 @@ impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         self.respond_with(refusal(self.status(), &self.to_string()))
     }
+}
+
+/// The response to a failed request at `/api/messages` or `/submit`. These routes are metlog's own, and their clients
+/// rely on 429 for "busy".
+pub(super) fn own_refusal(failure: Failure) -> Response {
+    let is_busy = matches!(failure, Failure::Unavailable(Unavailable::Busy(_)));
+    let status = if is_busy { StatusCode::TOO_MANY_REQUESTS } else { failure.status() };
+    (status, failure).into_response()
 }
 
 /// The response to a request of Metlog JSON.

@@ -16,7 +16,7 @@ pub static SAMPLING: Server = Server {
     key: "sampling",
     name: "listener.sampling",
     default_port: 5778,
-    service: |submit| Service::HttpOrGrpc(router(submit)),
+    service: |submit| Service::Http(router(submit)),
 };
 
 /// The method path of Jaeger's sampling manager.
@@ -64,7 +64,7 @@ fn router(submit: Submit) -> Router {
 
 async fn fallback(request: Request) -> Response {
     if request.uri().path().starts_with("/jaeger.") {
-        return unimplemented(request).await;
+        return unimplemented(&request);
     }
     let text = "not found: the paths are /sampling, /api/sampling and /, each with ?service=NAME\n";
     (StatusCode::NOT_FOUND, text).into_response()
@@ -101,7 +101,7 @@ fn service(query: &str) -> Option<String> {
 pub async fn grpc(State(submit): State<Submit>, request: Request) -> Response {
     let Call { message, encoding, mut room } = match receive(&submit, request, NAME_BYTES_MAX).await {
         Ok(call) => call,
-        Err(status) => return status.into_response(),
+        Err(failure) => return Status::from(failure).into_response(),
     };
     let message = match crate::intake::inflate::inflate(encoding, message, NAME_BYTES_MAX, &mut room) {
         Ok(message) => message,

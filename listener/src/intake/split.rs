@@ -25,6 +25,7 @@ impl From<Unsplit> for Failure {
     fn from(unsplit: Unsplit) -> Failure {
         match unsplit {
             Unsplit::TooMany(_) => Failure::TooMany(unsplit.to_string()),
+            Unsplit::Empty => Failure::Empty,
             _ => Failure::Invalid(unsplit.to_string()),
         }
     }

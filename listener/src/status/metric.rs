@@ -133,6 +133,9 @@ impl Metric {
 /// The metric that counts the messages that rules have dropped, by `rule`.
 pub(crate) const FILTERED: &str = "metlog_messages_filtered_total";
 
+/// The metric that counts the requests that were refused since the process started, by `reason`.
+pub(crate) const REQUESTS_REFUSED: &str = "metlog_requests_refused_total";
+
 /// The metric that counts the idle gauges whose value was forgotten for lack of room.
 pub(crate) const GAUGES_FORGOTTEN: &str = "metlog_gauges_forgotten_total";
 
@@ -164,7 +167,7 @@ mod tests {
     #[test]
     fn each_has_its_line_in_the_manual() {
         let manual = std::fs::read_to_string("../docs/reference/monitoring.md").unwrap();
-        for name in Metric::ALL.map(Metric::name).into_iter().chain([FILTERED, GAUGES_FORGOTTEN]) {
+        for name in Metric::ALL.map(Metric::name).into_iter().chain([FILTERED, GAUGES_FORGOTTEN, REQUESTS_REFUSED]) {
             // Match the whole name, with or without labels: some names are prefixes of others.
             let is_documented = manual.contains(&format!("`{name}`")) || manual.contains(&format!("`{name}{{"));
             assert!(is_documented, "{name} is not in docs/reference/monitoring.md");

@@ -95,7 +95,7 @@ impl Listener {
         text.value(Metric::DroppedByClients, ledger.dropped_by_clients);
     }
 
-    /// Adds the metrics of the datagram sockets, the journal, the statsd series and the senders.
+    /// Adds the metrics of the datagram sockets, refused requests, the journal, the statsd series and the senders.
     fn intake_metrics(&self, text: &mut Exposition) {
         let pipeline = &self.inner.pipeline;
         let sockets = &self.inner.sockets;
@@ -104,6 +104,9 @@ impl Listener {
         text.metric(Metric::KernelDropped, (0..sockets.len()).map(dropped));
         let granted = |index: usize| (socket(index), sockets[index].receive_buffer as u64);
         text.metric(Metric::ReceiveBuffer, (0..sockets.len()).map(granted));
+        let refused = self.submit().refused_requests().into_iter();
+        text.0
+            .metric(super::metric::REQUESTS_REFUSED, refused.map(|(reason, count)| (Some(("reason", reason)), count)));
         let journal = self.journal();
         text.value(Metric::JournalBytes, journal.bytes);
         text.value(Metric::JournalSegments, journal.segments);

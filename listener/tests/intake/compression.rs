@@ -9,6 +9,8 @@ use std::io::Write;
 
 type Compress = fn(&[u8]) -> Vec<u8>;
 
+pub const EXPORT_TRACES: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
+
 // Status codes of gRPC.
 const GRPC_OK: &str = "0";
 const GRPC_INVALID_ARGUMENT: &str = "3";
@@ -51,12 +53,17 @@ fn http(listener: &Listener, server: &str, encoding: &str, body: &[u8]) -> u16 {
 
 /// Sends a compressed OTLP request over gRPC; returns the call's status code.
 async fn grpc(listener: &Listener, encoding: &str, message: &[u8]) -> String {
-    let stream = TokioIo::new(tokio::net::TcpStream::connect(address(listener, "otlp_grpc")).await.unwrap());
+    grpc_at(&address(listener, "otlp_grpc"), EXPORT_TRACES, encoding, message).await
+}
+
+/// Calls the gRPC method at `path` with a compressed message; returns the call's status code.
+pub async fn grpc_at(to: &str, path: &str, encoding: &str, message: &[u8]) -> String {
+    let stream = TokioIo::new(tokio::net::TcpStream::connect(to).await.unwrap());
     let (mut client, connection) = hyper::client::conn::http2::handshake(TokioExecutor::new(), stream).await.unwrap();
     tokio::spawn(connection);
     // A gRPC message begins with a flag (1 for compressed) and its length.
     let body = [&[1][..], &(message.len() as u32).to_be_bytes(), message].concat();
-    let request = hyper::Request::post("http://localhost/opentelemetry.proto.collector.trace.v1.TraceService/Export")
+    let request = hyper::Request::post(format!("http://localhost{path}"))
         .header("content-type", "application/grpc")
         .header("grpc-encoding", encoding)
         .body(Full::new(bytes::Bytes::from(body)));
@@ -106,7 +113,7 @@ async fn rejects_truncated_and_oversized_compressed_requests() {
     }
     assert_eq!(grpc(&listener, "br", b"x").await, GRPC_UNIMPLEMENTED);
     let ledger = listener.ledger();
-    // Four encodings, two bodies and two protocols. The request with an unknown encoding is not counted.
-    assert_eq!((ledger.received, ledger.rejected), (16, 16));
+    // Four encodings, two bodies and two protocols, and the request with an unknown encoding.
+    assert_eq!((ledger.received, ledger.rejected), (17, 17));
     stop(&listener).await;
 }

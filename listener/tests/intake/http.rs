@@ -61,9 +61,9 @@ async fn each_item_of_a_request_is_accepted_or_rejected_by_itself() {
     assert_eq!(post_status(&to, &format!("[{}]", " ".repeat(20 << 20))), 413);
     let ledger = listener.ledger();
     assert!(ledger.is_balanced(), "{ledger:?}");
-    // Two single messages, an array of four, three lines, and the message without a type. The other refused bodies have
-    // no items to count.
-    assert_eq!((ledger.received, ledger.rejected), (2 + 4 + 3 + 1, 4));
+    // Two single messages, an array of four, three lines, and the message without a type. Each of the three
+    // bodies that cannot be read counts as one message.
+    assert_eq!((ledger.received, ledger.rejected), (2 + 4 + 3 + 1 + 3, 4 + 3));
     assert_eq!(stop(&listener).await, 0);
     assert_eq!(store.payloads().len(), 6);
 }
@@ -146,7 +146,7 @@ async fn early_responses_reach_a_client_that_is_still_sending() {
         stream.read_exact(&mut status).unwrap();
         assert_eq!(&status, b"HTTP/1.1 413");
     }
-    assert_eq!(listener.ledger().received, 0);
+    assert_eq!((listener.ledger().received, listener.ledger().rejected), (5, 5));
     stop(&listener).await;
 }
 

@@ -21,6 +21,7 @@ mod otlp;
 mod privacy;
 mod probe;
 mod redeliver;
+mod refusals;
 mod registry;
 mod remote_write;
 mod retries;

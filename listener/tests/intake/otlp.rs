@@ -138,8 +138,8 @@ async fn invalid_requests_get_an_error_in_their_own_encoding_and_are_counted() {
     }
     let ledger = listener.ledger();
     let rejected: Vec<_> = ledger.rejected_by_reason.into_iter().collect();
-    // The ledger counts the requests with the statuses 413 and 400, but not those with 415 or 404.
-    assert_eq!(rejected, [("otlp_too_long".to_owned(), 1), ("otlp_unreadable".to_owned(), 6)]);
+    let expected = [("otlp_too_long", 1), ("otlp_unreadable", 9), ("wrong_path", 1)];
+    assert_eq!(rejected, expected.map(|(reason, count)| (reason.to_owned(), count)));
     stop(&listener).await;
 }
 

@@ -149,7 +149,9 @@ async fn unauthorised_and_malformed_requests_are_refused_and_store_nothing() {
         assert!(head.contains(wanted), "{wanted}: {head}");
     }
     let ledger = listener.ledger();
-    assert_eq!((ledger.received, ledger.rejected), (1, 1), "only one malformed body counts as a message: {ledger:?}");
+    // Two of the bodies are empty, and three requests have methods that carry no data.
+    let with_data = cases.len() as u64 - 5;
+    assert_eq!((ledger.received, ledger.rejected), (with_data, with_data), "{ledger:?}");
     assert_eq!(stop(&listener).await, 0);
     assert!(store.payloads().is_empty());
 }

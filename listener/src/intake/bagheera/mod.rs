@@ -17,12 +17,12 @@ pub use repeats::Repeats;
 
 use super::body::{Body, split_within};
 use super::cors::{self, PREFLIGHT_SECONDS};
-use super::failure::{Failure, Unavailable};
+use super::failure::{Failure, Reasons, Unavailable};
 use super::peer::peer_of;
-use super::response::refusal;
-use super::submit::{Room, Submit, Submitted};
+use super::response::{own_refusal, refusal};
+use super::submit::{Room, Submit};
 use crate::clock::wall_seconds;
-use crate::config::submit::{Denied, SubmitConfig};
+use crate::config::submit::SubmitConfig;
 use crate::pipeline::Trust;
 use axum::Router;
 use axum::extract::{Request, State};
@@ -70,11 +70,18 @@ pub fn router(submit: Submit, config: Arc<SubmitConfig>, repeats: Repeats) -> Ro
 async fn answer(State(intake): State<Intake>, request: Request) -> Response {
     let origin = match intake.config.allow_origin(request.headers()) {
         Ok(origin) => origin,
-        Err(denied) => return refused(denied),
+        Err(denied) => {
+            let failure = Failure::from(denied);
+            intake.submit.note_refusal(Reasons::GENERAL, peer_of(&request), request.uri().path(), &failure);
+            return own_refusal(failure);
+        }
     };
     let mut response = match *request.method() {
         Method::OPTIONS => preflight(origin.is_some()),
-        Method::POST | Method::PUT => intake.post(request).await,
+        Method::POST | Method::PUT => {
+            let posted = intake.submit.attempt(Reasons::GENERAL, request, |request| intake.post(request)).await;
+            posted.unwrap_or_else(own_refusal)
+        }
         _ => refusal(StatusCode::FORBIDDEN, "only POST and PUT are allowed here: nothing can be read or deleted"),
     };
     cors::allow(response.headers_mut(), origin);
@@ -94,28 +101,15 @@ fn preflight(has_origin: bool) -> Response {
     (StatusCode::NO_CONTENT, headers).into_response()
 }
 
-fn refused(denied: Denied) -> Response {
-    let status = if denied == Denied::UnknownLogger { StatusCode::NOT_FOUND } else { StatusCode::FORBIDDEN };
-    refusal(status, denied.message())
-}
-
 impl Intake {
     /// Handles a POST or PUT: journals the body's messages, unless the same document was accepted before.
-    async fn post(&self, request: Request) -> Response {
-        let (logger, id) = match address(request.uri().path()) {
-            Ok(found) => found,
-            Err(reason) => return refusal(StatusCode::NOT_FOUND, reason),
-        };
-        if let Err(denied) = self.config.allow(&logger, request.headers(), wall_seconds()) {
-            return refused(denied);
-        }
+    async fn post(&self, request: Request) -> Result<Response, Failure> {
+        let (logger, id) = address(request.uri().path()).map_err(Failure::NotFound)?;
+        self.config.allow(&logger, request.headers(), wall_seconds())?;
         let source = peer_of(&request);
-        let ReadBody { body, items, room } = match read_items(&self.submit, request).await {
-            Ok(read) => read,
-            Err(failure) => return failure.into_response(),
-        };
+        let ReadBody { body, items, room } = read_items(&self.submit, request).await?;
         if items.is_empty() {
-            return refusal(StatusCode::BAD_REQUEST, "the body has no messages");
+            return Err(Failure::Empty);
         }
         // Only a document with an id can be recognised as a retry. `under_way` marks a new document as in flight:
         // `done` remembers the document, and dropping the mark forgets it, so that a failed request can be retried.
@@ -124,9 +118,9 @@ impl Intake {
             Some(id) => match self.repeats.begin(&logger, id, &body) {
                 Begun::Repeated => {
                     self.submit.refuse_many("repeated_id", items.len() as u64, source);
-                    return created(id, &[]);
+                    return Ok(created(id, &[]));
                 }
-                Begun::UnderWay => return Failure::from(Unavailable::Busy(UNDER_WAY_WAIT)).into_response(),
+                Begun::UnderWay => return Err(Unavailable::Busy(UNDER_WAY_WAIT).into()),
                 Begun::New(under_way) => Some(under_way),
             },
         };
@@ -146,14 +140,14 @@ impl Intake {
             {
                 under_way.done();
             }
-            Ok(submitted)
+            Ok::<_, Failure>(submitted)
         });
-        match journaled.await.unwrap_or(Err(Failure::Unavailable(Unavailable::Stopping))) {
-            Err(failure) => failure.into_response(),
-            // With nothing accepted, there is no id to return, so the response lists the rejections instead.
-            Ok(submitted) if submitted.accepted == 0 => super::response::answer(&submitted),
-            Ok(Submitted { rejected, .. }) => created(&id.unwrap_or_else(new_id), &rejected),
+        let submitted = journaled.await.map_err(|_| Unavailable::Stopping)??;
+        // With nothing accepted, there is no id to return, so the response lists the rejections instead.
+        if submitted.accepted == 0 {
+            return Ok(super::response::answer(&submitted));
         }
+        Ok(created(&id.unwrap_or_else(new_id), &submitted.rejected))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Describes a protocol's server, such as OTLP's or Zipkin's, for the list `SERVERS`, and passes connections to it.
 use super::roster::Peer;
-use super::{Limits, accept_each, serve_http1};
+use super::{Limits, accept_each};
 use crate::intake::submit::Submit;
 use crate::intake::tls::Tls;
 use axum::Router;
@@ -26,12 +26,8 @@ pub struct Server {
 
 /// The kind of service that a server provides. Connections are counted and timed the same way for all kinds.
 pub enum Service {
-    /// Requests over HTTP/1.1.
+    /// Requests over HTTP/1.1 or, as in gRPC, over HTTP/2. A connection's first bytes decide which.
     Http(Router),
-    /// Requests over HTTP/2 from the first byte, as in gRPC.
-    Grpc(Router),
-    /// Either, detected from a connection's first bytes.
-    HttpOrGrpc(Router),
     /// Any other protocol; a future serves one connection and enforces its own deadlines.
     Stream(ServeStream),
 }
@@ -51,8 +47,6 @@ impl std::fmt::Debug for Service {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Service::Http(_) => "Http",
-            Service::Grpc(_) => "Grpc",
-            Service::HttpOrGrpc(_) => "HttpOrGrpc",
             Service::Stream(_) => "Stream",
         })
     }
@@ -69,19 +63,7 @@ impl Server {
         tls: Option<Tls>,
     ) {
         match ((self.service)(submit), tls) {
-            (Service::Http(router), None) => {
-                accept_each(listener, self.name, limits, budget, move |stream, peer| {
-                    let router = router.clone();
-                    async move { serve_http1(stream, &peer, router, limits).await }
-                })
-                .await;
-            }
-            (Service::Grpc(router), tls) => {
-                super::serve_grpc(listener, router, self.name, limits, budget, tls).await;
-            }
-            (Service::Http(router) | Service::HttpOrGrpc(router), tls) => {
-                super::serve(listener, router, self.name, limits, budget, tls).await;
-            }
+            (Service::Http(router), tls) => super::serve(listener, router, self.name, limits, budget, tls).await,
             (Service::Stream(serve), tls) => {
                 let name = self.name;
                 let served = move |stream, peer: Arc<Peer>| {

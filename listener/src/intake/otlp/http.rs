@@ -1,39 +1,33 @@
 //! OTLP over HTTP: `POST /v1/traces`, `/v1/logs` and `/v1/metrics`, protobuf or JSON, compressed or not.
 //!
-//! A response uses the request's format. 429 and 503 say when to retry; other errors are final.
-use super::{Form, PartialSuccess, REQUEST_BYTES_MAX, Received, export, partial, rejected_name, response};
+//! A response uses the request's format. 503 says when to retry; other errors are final.
+use super::{
+    Form, PartialSuccess, REFUSAL_REASONS, REQUEST_BYTES_MAX, Received, export, partial, rejected_name, response,
+};
 use crate::intake::body;
-use crate::intake::connections::service::{Server, Service};
 use crate::intake::cors;
 use crate::intake::failure::Failure;
-use crate::intake::grpc::{Code, Status};
+use crate::intake::grpc::{self, Code, Status};
 use crate::intake::inflate::{Encoding, UNSUPPORTED};
-use crate::intake::submit::Submit;
-use axum::extract::connect_info::ConnectInfo;
+use crate::intake::peer::peer_of;
+use crate::intake::submit::{Submit, Whole};
+use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, post};
-use axum::{Extension, Router};
 use metlog_formats::otlp::Signal;
 use serde_json::json;
-use std::net::SocketAddr;
-
-/// This server's entry in `SERVERS`.
-pub static HTTP: Server = Server {
-    key: "otlp_http",
-    name: "listener.otlp_http",
-    default_port: 4318,
-    service: |submit| Service::Http(router(submit)),
-};
 
 const PROTOBUF: HeaderValue = HeaderValue::from_static("application/x-protobuf");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
+const CONTENT_TYPES: &str = "the content type must be application/x-protobuf or application/json";
+const NOT_FOUND: &str = "not found: the paths are /v1/traces, /v1/logs and /v1/metrics";
 
 /// The handlers of one signal's path.
 fn methods(signal: Signal) -> MethodRouter<Submit> {
-    let handler = move |state, peer, request| async move { handle_export(state, peer, request, signal).await };
+    let handler = move |state, request| handle_export(state, request, signal);
     post(handler).fallback(|headers: HeaderMap| async move {
         let form = form_of(&headers).unwrap_or(Form::Json);
         let mut refused = refusal(form, StatusCode::METHOD_NOT_ALLOWED, Code::Unimplemented, "POST an OTLP request");
@@ -42,7 +36,8 @@ fn methods(signal: Signal) -> MethodRouter<Submit> {
     })
 }
 
-fn router(submit: Submit) -> Router {
+/// The routes for HTTP, and the response to any unknown path.
+pub(super) fn router(submit: &Submit) -> Router<Submit> {
     let routes = [
         ("/v1/traces", methods(Signal::Traces)),
         ("/v1/logs", methods(Signal::Logs)),
@@ -50,12 +45,17 @@ fn router(submit: Submit) -> Router {
     ];
     crate::intake::openapi::OTLP
         .register(Router::new(), Router::route, routes)
-        .fallback(|headers: HeaderMap| async move {
-            let paths = "not found: the paths are /v1/traces, /v1/logs and /v1/metrics";
-            refusal(form_of(&headers).unwrap_or(Form::Json), StatusCode::NOT_FOUND, Code::NotFound, paths)
-        })
-        .layer(from_fn_with_state(submit.cors_origins.clone(), cors::open_posts))
-        .with_state(submit)
+        .fallback(not_found)
+        .layer(from_fn_with_state(submit.clone(), cors::open_posts))
+}
+
+async fn not_found(State(submit): State<Submit>, request: Request) -> Response {
+    if grpc::is_call(&request) {
+        submit.note_wrong_path(&request, "this address takes only OTLP's traces, logs and metrics");
+        return grpc::unimplemented(&request);
+    }
+    submit.note_wrong_path(&request, NOT_FOUND);
+    refusal(form_of(request.headers()).unwrap_or(Form::Json), StatusCode::NOT_FOUND, Code::NotFound, NOT_FOUND)
 }
 
 /// The body's declared format; `None` if unsupported.
@@ -68,27 +68,10 @@ fn form_of(headers: &HeaderMap) -> Option<Form> {
     }
 }
 
-async fn handle_export(
-    State(submit): State<Submit>,
-    peer: Option<Extension<ConnectInfo<SocketAddr>>>,
-    request: Request,
-    signal: Signal,
-) -> Response {
-    let source = peer.map(|Extension(ConnectInfo(address))| address);
-    let (head, body) = request.into_parts();
-    let Some(form) = form_of(&head.headers) else {
-        let types = "the content type must be application/x-protobuf or application/json";
-        return refusal(Form::Json, StatusCode::UNSUPPORTED_MEDIA_TYPE, Code::InvalidArgument, types);
-    };
-    let Some(encoding) = Encoding::from_headers(&head.headers) else {
-        return refusal(form, StatusCode::UNSUPPORTED_MEDIA_TYPE, Code::InvalidArgument, UNSUPPORTED);
-    };
-    let (bytes, room) = match body::read(&submit, &head, body, REQUEST_BYTES_MAX).await {
-        Ok(read) => read,
-        Err(failure) => return failure_response(form, failure),
-    };
-    match export(&submit, Received { signal, form, encoding, bytes }, source, room).await {
-        Err(failure) => failure_response(form, failure),
+async fn handle_export(State(submit): State<Submit>, request: Request, signal: Signal) -> Response {
+    let form = form_of(request.headers()).unwrap_or(Form::Json);
+    match submit.attempt(REFUSAL_REASONS, request, |request| take(&submit, request, signal)).await {
+        Err(failure) => status_response(form, failure.status(), &failure.into()),
         Ok(outcome) if form == Form::Protobuf => {
             ([(header::CONTENT_TYPE, PROTOBUF)], response(&outcome)).into_response()
         }
@@ -104,8 +87,14 @@ async fn handle_export(
     }
 }
 
-fn failure_response(form: Form, failure: Failure) -> Response {
-    status_response(form, failure.status(), &failure.into())
+/// Reads a request, and returns once it is on disk.
+async fn take(submit: &Submit, request: Request, signal: Signal) -> Result<Whole, Failure> {
+    let source = peer_of(&request);
+    let (head, body) = request.into_parts();
+    let form = form_of(&head.headers).ok_or(Failure::Unsupported(CONTENT_TYPES))?;
+    let encoding = Encoding::from_headers(&head.headers).ok_or(Failure::Unsupported(UNSUPPORTED))?;
+    let (bytes, room) = body::read(submit, &head, body, REQUEST_BYTES_MAX).await?;
+    export(submit, Received { signal, form, encoding, bytes }, source, room).await
 }
 
 fn refusal(form: Form, status: StatusCode, code: Code, message: &str) -> Response {

@@ -1,4 +1,5 @@
-//! Receives OTLP traces, logs and metrics, over gRPC and HTTP.
+//! Receives OTLP traces, logs and metrics, over gRPC and HTTP. Both addresses take both protocols, because
+//! SDKs differ in their default, and say little if they meet the other one.
 //!
 //! A request's outer structure is validated before it is journaled, and its single items afterwards. The request is
 //! acknowledged once it is on disk.
@@ -6,10 +7,8 @@ mod grpc;
 mod http;
 mod unique;
 
-pub use grpc::GRPC;
-pub use http::HTTP;
-
-use super::failure::Failure;
+use super::connections::service::{Server, Service};
+use super::failure::{Failure, Reasons};
 use super::inflate::{Encoding, inflate};
 use super::submit::{Room, Submit, Whole};
 use crate::pipeline::Source;
@@ -17,12 +16,16 @@ use metlog_formats::otlp::proto::put_bytes;
 use metlog_formats::otlp::proto::put_number;
 use metlog_formats::otlp::{self, Signal, json};
 
+/// The entry in `SERVERS` for the usual port of OTLP over gRPC.
+pub static GRPC: Server = Server { key: "otlp_grpc", name: "listener.otlp_grpc", default_port: 4317, service };
+/// The entry in `SERVERS` for the usual port of OTLP over HTTP.
+pub static HTTP: Server = Server { key: "otlp_http", name: "listener.otlp_http", default_port: 4318, service };
+
 /// Maximum uncompressed request size: what the OpenTelemetry Collector accepts over HTTP.
 pub const REQUEST_BYTES_MAX: usize = 20 << 20;
 /// Maximum number of reasons listed in a response.
 const REASONS_MAX: usize = 8;
-/// The rejection reason for a completely unreadable request.
-const UNREADABLE: &str = "otlp_unreadable";
+const REFUSAL_REASONS: Reasons = Reasons { too_long: "otlp_too_long", unreadable: "otlp_unreadable" };
 
 /// The memory to reserve while JSON is converted to protobuf, as a multiple of the JSON's size.
 const JSON_COPIES: usize = 3;
@@ -48,8 +51,12 @@ struct Received {
     bytes: Vec<u8>,
 }
 
-/// Journals a request, and returns once the request is on disk. An unreadable or oversized request counts as one
-/// rejected message. The result has the numbers of accepted and rejected items (spans, log records or data points).
+fn service(submit: Submit) -> Service {
+    Service::Http(http::router(&submit).merge(grpc::router()).with_state(submit))
+}
+
+/// Journals a request, and returns once the request is on disk. The result has the numbers of accepted and rejected
+/// items (spans, log records or data points).
 async fn export(submit: &Submit, received: Received, source: Source, room: Room) -> Result<Whole, Failure> {
     let signal = received.signal;
     // Two identical requests with span IDs or timestamps can only be a retry, so the second is not stored.
@@ -64,13 +71,7 @@ async fn export(submit: &Submit, received: Received, source: Source, room: Room)
         }
         Ok(request)
     };
-    let exported = submit.submit_request(signal.code(), source, room, is_unique, prepare).await;
-    match &exported {
-        Err(Failure::TooLong(_) | Failure::TooMany(_)) => submit.refuse("otlp_too_long", source, b""),
-        Err(Failure::Invalid(_)) => submit.refuse(UNREADABLE, source, b""),
-        _ => (),
-    }
-    exported
+    submit.submit_request(signal.code(), source, room, is_unique, prepare).await
 }
 
 /// The request as protobuf, with its outer structure validated.

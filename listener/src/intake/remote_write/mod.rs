@@ -1,7 +1,7 @@
 //! `POST /api/v1/write`: Prometheus's remote write 1.0 and 2.0.
 //!
 //! 204 means that every sample is on disk. After 400 the valid samples are on disk, and the `…-Written` headers count
-//! them. Senders must retry 5xx, but Prometheus by default drops a request after 429, so all back-pressure uses 503.
+//! them. Senders retry after 503.
 //!
 //! A request has samples and *metadata*: the type, help text and unit of each metric. `prometheus::prepare` splits the
 //! request into one record for each (`Prepared`). Meanwhile it asks an `Admission` whether each series is within the
@@ -12,11 +12,11 @@ mod valid;
 pub use active::{ActiveSeries, Admission};
 
 use super::body::Body;
-use super::failure::{Failure, Unavailable};
+use super::failure::{Failure, Reasons, Unavailable};
 use super::peer::peer_of;
 use super::response::refusal;
-use super::shippers::allow;
 use super::submit::{Room, Submit};
+use crate::clock::wall_seconds;
 use crate::config::scale::decoded_bytes_max;
 use crate::config::submit::SubmitConfig;
 use crate::pipeline::{Source, Trust};
@@ -32,6 +32,7 @@ use std::sync::{Arc, OnceLock};
 
 /// Maximum body size after decompression.
 const BODY_BYTES_MAX: usize = 20 << 20;
+const REASONS: Reasons = Reasons { too_long: "remote_write_too_long", unreadable: "remote_write_unreadable" };
 const CONTENT_TYPES: &str = "the content type must be application/x-protobuf, \
     optionally with proto=prometheus.WriteRequest or proto=io.prometheus.write.v2.Request";
 
@@ -48,14 +49,8 @@ where
 
 /// Handles one request, and adds the headers that count the written samples.
 async fn respond(submit: &Submit, config: &SubmitConfig, active: Arc<ActiveSeries>, request: Request) -> Response {
-    if let Err(failure) = allow(submit, config, &request) {
-        return failure.into_response();
-    }
-    let (samples, mut response) =
-        write(submit, active, request).await.unwrap_or_else(|failure| (0, failure.into_response()));
-    if response.status() == StatusCode::TOO_MANY_REQUESTS {
-        *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-    }
+    let outcome = submit.attempt(REASONS, request, |request| write(submit, config, active, request)).await;
+    let (samples, response) = outcome.unwrap_or_else(|failure| (0, failure.into_response()));
     let written = [
         ("x-prometheus-remote-write-samples-written", samples),
         ("x-prometheus-remote-write-histograms-written", 0),
@@ -80,7 +75,13 @@ fn version(headers: &HeaderMap) -> Option<Version> {
 }
 
 /// Journals a request. Returns the number of samples on disk, and the response.
-async fn write(submit: &Submit, active: Arc<ActiveSeries>, mut request: Request) -> Result<(u64, Response), Failure> {
+async fn write(
+    submit: &Submit,
+    config: &SubmitConfig,
+    active: Arc<ActiveSeries>,
+    mut request: Request,
+) -> Result<(u64, Response), Failure> {
+    config.allow_any(request.headers(), wall_seconds())?;
     if metlog_formats::name(CODE).is_none() {
         let why = "this program was built without the feature `samples` of metlog-schemas";
         return Ok((0, refusal(StatusCode::NOT_FOUND, why)));
@@ -95,27 +96,16 @@ async fn write(submit: &Submit, active: Arc<ActiveSeries>, mut request: Request)
     let series_max = active.series_max;
     // `make` runs on another thread and returns only the record, so it leaves the counts of rejected samples here.
     let outcome = Arc::new(OnceLock::new());
-    // The block collects every failure of reading and journaling, so that one place below can count it.
-    let journaled = async {
-        let (body, room) = Body::read(submit, request, BODY_BYTES_MAX).await?;
-        let this = submit.clone();
-        let outcome = Arc::clone(&outcome);
-        let make = move |room: &mut Room| {
-            let (record, prepared) = prepare(&this, &active, version, body, source, room)?;
-            outcome.get_or_init(|| prepared);
-            Ok::<_, Failure>(record)
-        };
-        // Samples have timestamps, so an identical request that has any samples can only be a retry.
-        submit.submit_request(CODE, source, room, |samples| !samples.is_empty(), make).await
+    let (body, room) = Body::read(submit, request, BODY_BYTES_MAX).await?;
+    let this = submit.clone();
+    let left_outcome = Arc::clone(&outcome);
+    let make = move |room: &mut Room| {
+        let (record, prepared) = prepare(&this, &active, version, body, source, room)?;
+        left_outcome.get_or_init(|| prepared);
+        Ok::<_, Failure>(record)
     };
-    let journaled = journaled.await;
-    // A body that is too long or unreadable counts as one rejected message. A temporary failure has no reason.
-    if let Err(failure) = &journaled
-        && let Some(reason) = failure.reason("remote_write_too_long", "remote_write_unreadable")
-    {
-        submit.refuse(reason, source, b"");
-    }
-    let totals = journaled?;
+    // Samples have timestamps, so an identical request that has any samples can only be a retry.
+    let totals = submit.submit_request(CODE, source, room, |samples| !samples.is_empty(), make).await?;
     let problems = match outcome.get() {
         Some(prepared) => report_rejections(submit, prepared, version, source, series_max),
         None => Vec::new(),

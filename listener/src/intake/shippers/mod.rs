@@ -14,7 +14,7 @@ use super::body::{BODY_BYTES_MAX, Body};
 use super::failure::{Failure, Unavailable};
 use super::openapi::SHIPPERS_OPENAPI;
 use super::peer::peer_of;
-use super::submit::{Appended, BUSY_WAIT, Room, Submit, denials, turns};
+use super::submit::{Appended, BUSY_WAIT, Room, Submit, turns};
 use crate::config::submit::SubmitConfig;
 use crate::ledger::Totals;
 use crate::pipeline::{Source, Trust};
@@ -28,10 +28,6 @@ use std::sync::Arc;
 
 /// Copies of a message in memory: its datagram, its journal record and its row.
 const COPIES: usize = 3;
-/// The rejection reason for a request that exceeds a limit.
-const TOO_LONG: &str = "request_too_long";
-/// The response to a shipper without a token, if the listener requires signatures.
-const UNSIGNED: &str = "`listener.keys` admits only signed messages: use a token of [listener.submit]";
 
 /// The state that the handlers share: the way into the journal, and who may post.
 #[derive(Debug, Clone)]
@@ -63,41 +59,19 @@ impl From<Error> for Failure {
     }
 }
 
-/// Checks a shipper's token. A request that is not allowed counts as one rejected message.
-pub(super) fn allow(submit: &Submit, config: &SubmitConfig, request: &Request) -> Result<(), Failure> {
-    if let Err(denied) = submit.denials.check(config, request) {
-        submit.refuse(denials::reason(denied), peer_of(request), request.uri().path().as_bytes());
-        return Err(Failure::Forbidden(denied.message()));
-    }
-    Ok(())
-}
-
 impl Intake {
-    /// Journals a request of the Loki or Elasticsearch protocol, and returns once it is on disk. A request that fails
-    /// permanently counts as one rejected message, with the reason `unreadable` or [`TOO_LONG`].
+    /// Journals a request of the Loki or Elasticsearch protocol, and returns once it is on disk.
     async fn take<T: Send + 'static>(
         &self,
         request: Request,
-        unreadable: &'static str,
         unpack: impl FnOnce(Body, &mut Room) -> Result<Vec<u8>, Failure> + Send + 'static,
         decode: impl FnOnce(&[u8], &mut Batch<'_>) -> Result<T, Error> + Send + 'static,
     ) -> Result<Journaled<T>, Failure> {
-        let source = peer_of(&request);
         // No shipper can sign messages, so a token replaces the signature, as it does at `/submit`.
         let trust = if self.config.tokens.is_empty() { Trust::Signature } else { Trust::Authorised };
         let decode = |body: Vec<u8>, batch: &mut Batch<'_>| decode(&body, batch);
-        let journaled = journal(&self.submit, request, trust, unpack, decode).await;
-        if let Err(failure) = &journaled
-            && let Some(reason) = failure.reason(TOO_LONG, unreadable)
-        {
-            self.submit.refuse(reason, source, failure.to_string().as_bytes());
-        }
-        let journaled = journaled?;
-        if journaled.counts.rejected.contains_key("unsigned") {
-            Err(Failure::Forbidden(UNSIGNED))
-        } else {
-            Ok(journaled)
-        }
+        let journaled = journal(&self.submit, request, trust, unpack, decode).await?;
+        if journaled.counts.rejected.contains_key("unsigned") { Err(Failure::Unsigned) } else { Ok(journaled) }
     }
 }
 

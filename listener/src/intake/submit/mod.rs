@@ -13,8 +13,8 @@
 //!
 //! A request that cannot be accepted now is refused with a retry delay. The submodules hold shared state: `uploads`
 //! limits the memory of unfinished bodies, `turns` queues requests that wait for memory, `storing` lets requests wait
-//! for the *store* (the warehouse), and `denials` logs requests that were not allowed.
-pub(super) mod denials;
+//! for the *store* (the warehouse), and `refusals` counts and logs the requests that were refused.
+mod refusals;
 mod storing;
 pub(super) mod turns;
 pub(super) mod uploads;
@@ -31,8 +31,8 @@ use crate::positions::Positions;
 use crate::retries::DUPLICATE;
 use crate::sampling::Sampling;
 use axum::Router;
-use denials::Denials;
 use metlog_runtime::budget::{Reservation, Use};
+use refusals::Refusals;
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -189,7 +189,7 @@ pub struct Submit {
     threads: Arc<Semaphore>,
     pub(super) uploads: Arc<Uploads>,
     pub(super) turns: Arc<Turns>,
-    pub(super) denials: Arc<Denials>,
+    refusals: Arc<Refusals>,
     pub(super) former_fields: Arc<FormerFields>,
     /// Set once the listener stops accepting requests.
     end: Arc<AtomicBool>,
@@ -224,7 +224,7 @@ impl Submit {
             threads: Arc::new(Semaphore::new(threads)),
             uploads: Arc::new(Uploads::new(bytes_max)),
             turns: Arc::new(Turns::new(bytes_max)),
-            denials: Arc::default(),
+            refusals: Arc::default(),
             former_fields: Arc::default(),
             end,
             sampling,

@@ -1,9 +1,10 @@
 //! Jaeger's collector over gRPC: `PostSpans`, and the strategies of its sampling manager.
-use super::{REQUEST_BYTES_MAX, RequestFormat, Unreadable, refused, take};
+use super::{JAEGER_REASONS, REQUEST_BYTES_MAX, RequestFormat, Unreadable, refused, take};
 use crate::intake::connections::service::{Server, Service};
+use crate::intake::failure::Failure;
 use crate::intake::grpc::{Call, Code, Status, receive, respond, unimplemented};
 use crate::intake::peer::peer_of;
-use crate::intake::submit::Submit;
+use crate::intake::submit::{Submit, Whole};
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
@@ -15,12 +16,12 @@ pub static JAEGER_GRPC: Server = Server {
     key: "jaeger_grpc",
     name: "listener.jaeger_grpc",
     default_port: 14250,
-    service: |submit| Service::Grpc(router(submit)),
+    service: |submit| Service::Http(router(submit)),
 };
 
 const POST_SPANS: RequestFormat = RequestFormat {
     code: jaeger::CODE,
-    unreadable: "jaeger_unreadable",
+    reasons: JAEGER_REASONS,
     has_spans: |_| true,
     to_journal: |bytes| if jaeger::request::is_post_spans(&bytes) { Ok(bytes) } else { Err(Unreadable::JaegerProto) },
 };
@@ -29,21 +30,28 @@ fn router(submit: Submit) -> Router {
     Router::new()
         .route("/jaeger.api_v2.CollectorService/PostSpans", post(post_spans))
         .route(crate::intake::sampling::GRPC_PATH, post(crate::intake::sampling::grpc))
-        .fallback(unimplemented)
+        .fallback(not_found)
         .with_state(submit)
 }
 
-async fn post_spans(State(submit): State<Submit>, request: Request) -> Response {
+async fn not_found(State(submit): State<Submit>, request: Request) -> Response {
+    submit.note_wrong_path(&request, "this address takes only Jaeger's gRPC");
+    unimplemented(&request)
+}
+
+/// Reads a call's spans, and returns once they are on disk.
+async fn take_call(submit: &Submit, request: Request) -> Result<Whole, Failure> {
     let source = peer_of(&request);
-    let Call { message, encoding, room } = match receive(&submit, request, REQUEST_BYTES_MAX).await {
-        Ok(call) => call,
-        Err(status) => return status.into_response(),
-    };
+    let Call { message, encoding, room } = receive(submit, request, REQUEST_BYTES_MAX).await?;
     // An empty request has no spans to journal, and no bytes by which the decoder could identify its format.
     if message.is_empty() {
-        return respond(b"");
+        return Ok(Whole::default());
     }
-    match take(&submit, POST_SPANS, encoding, message, source, room).await {
+    take(submit, POST_SPANS, encoding, message, source, room).await
+}
+
+async fn post_spans(State(submit): State<Submit>, request: Request) -> Response {
+    match submit.attempt(JAEGER_REASONS, request, |request| take_call(&submit, request)).await {
         Ok(outcome) if outcome.accepted == 0 && !outcome.rejected.is_empty() => {
             Status::new(Code::InvalidArgument, refused(&outcome)).into_response()
         }

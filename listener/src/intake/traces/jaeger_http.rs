@@ -1,6 +1,8 @@
 //! Jaeger's collector over HTTP: `POST /api/traces` with a Thrift `Batch` in the binary protocol.
-use super::{RequestFormat, Unreadable, content_type, take_http};
+use super::{JAEGER_REASONS, RequestFormat, Unreadable, content_type, take_http};
 use crate::intake::connections::service::{Server, Service};
+use crate::intake::failure::Failure;
+use crate::intake::peer::peer_of;
 use crate::intake::submit::Submit;
 use axum::Router;
 use axum::extract::{Request, State};
@@ -19,7 +21,7 @@ pub static JAEGER_HTTP: Server = Server {
 
 const BATCH: RequestFormat = RequestFormat {
     code: jaeger::CODE,
-    unreadable: "jaeger_unreadable",
+    reasons: JAEGER_REASONS,
     has_spans: |_| true,
     to_journal: |bytes| jaeger::request::batch(&bytes).map_err(Unreadable::JaegerThrift),
 };
@@ -30,15 +32,24 @@ fn router(submit: Submit) -> Router {
         // Jaeger's clients can also fetch strategies from the collector. The OpenAPI description lists this path with
         // the sampling server.
         .route("/api/sampling", get(crate::intake::sampling::strategy))
+        .fallback(not_found)
         .with_state(submit)
 }
 
+async fn not_found(State(submit): State<Submit>, request: Request) -> StatusCode {
+    submit.note_wrong_path(&request, "this address takes only Jaeger's Thrift, at /api/traces");
+    StatusCode::NOT_FOUND
+}
+
 async fn traces(State(submit): State<Submit>, request: Request) -> Response {
-    match content_type(&request).as_deref() {
+    let cause = match content_type(&request).as_deref() {
         Some("application/x-thrift" | "application/vnd.apache.thrift.binary") => {
-            take_http(&submit, request, BATCH).await
+            return take_http(&submit, request, BATCH).await;
         }
-        None => (StatusCode::BAD_REQUEST, "Cannot parse content type: mime: no media type\n").into_response(),
-        Some(other) => (StatusCode::BAD_REQUEST, format!("Unsupported content type: {other}\n")).into_response(),
-    }
+        None => "Cannot parse content type: mime: no media type".to_owned(),
+        Some(other) => format!("Unsupported content type: {other}"),
+    };
+    let failure = Failure::Invalid(cause);
+    submit.note_refusal(JAEGER_REASONS, peer_of(&request), request.uri().path(), &failure);
+    failure.respond_with(format!("{failure}\n").into_response())
 }

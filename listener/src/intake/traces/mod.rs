@@ -13,7 +13,7 @@ pub use scribe::{MILO, SCRIBE};
 pub use zipkin::ZIPKIN;
 
 use super::body;
-use super::failure::Failure;
+use super::failure::{Failure, Reasons};
 use super::inflate::{Encoding, UNSUPPORTED, inflate};
 use super::peer::peer_of;
 use super::submit::{Room, Submit, Whole};
@@ -24,6 +24,8 @@ use axum::response::{IntoResponse, Response};
 
 /// Maximum uncompressed request size, in bytes.
 pub(super) const REQUEST_BYTES_MAX: usize = 20 << 20;
+
+const JAEGER_REASONS: Reasons = Reasons { unreadable: "jaeger_unreadable", ..Reasons::GENERAL };
 
 /// Why a request's body cannot be read in the expected format.
 #[derive(Debug, thiserror::Error)]
@@ -47,16 +49,14 @@ enum Unreadable {
 pub(super) struct RequestFormat {
     /// The journal record code.
     code: u8,
-    /// The rejection reason for an unreadable request.
-    unreadable: &'static str,
+    reasons: Reasons,
     /// Validates a body, and returns the bytes to journal.
     to_journal: fn(Vec<u8>) -> Result<Vec<u8>, Unreadable>,
     /// Whether the bytes to journal have any spans, in which case an identical request must be a retry.
     has_spans: fn(&[u8]) -> bool,
 }
 
-/// Journals a request, and returns once the request is on disk. An unreadable or oversized request counts as one
-/// rejected message.
+/// Journals a request, and returns once the request is on disk.
 async fn take(
     submit: &Submit,
     format: RequestFormat,
@@ -71,31 +71,19 @@ async fn take(
         room.grow(2 * bytes.len())?;
         (format.to_journal)(bytes).map_err(|error| Failure::Invalid(error.to_string()))
     };
-    let taken = submit.submit_request(format.code, source, room, format.has_spans, prepare).await;
-    if matches!(taken, Err(Failure::TooLong(_) | Failure::TooMany(_) | Failure::Invalid(_))) {
-        submit.refuse(format.unreadable, source, b"");
-    }
-    taken
+    submit.submit_request(format.code, source, room, format.has_spans, prepare).await
 }
 
-/// Reads and accepts an HTTP request: 202 once it is on disk, 400 if none of it is acceptable, 429 and 503 with a retry
-/// delay.
+/// Reads and accepts an HTTP request: 202 once it is on disk, 400 if none of it is acceptable, 503 with a retry delay.
 async fn take_http(submit: &Submit, request: Request, format: RequestFormat) -> Response {
-    let source = peer_of(&request);
-    let (head, body) = request.into_parts();
-    let Some(encoding) = Encoding::from_headers(&head.headers) else {
-        return (StatusCode::UNSUPPORTED_MEDIA_TYPE, format!("{UNSUPPORTED}\n")).into_response();
+    let read_and_take = |request: Request| async move {
+        let source = peer_of(&request);
+        let (head, body) = request.into_parts();
+        let encoding = Encoding::from_headers(&head.headers).ok_or(Failure::Unsupported(UNSUPPORTED))?;
+        let (bytes, room) = body::read(submit, &head, body, REQUEST_BYTES_MAX).await?;
+        take(submit, format, encoding, bytes, source, room).await
     };
-    let (bytes, room) = match body::read(submit, &head, body, REQUEST_BYTES_MAX).await {
-        Ok(read) => read,
-        Err(failure) => {
-            if matches!(failure, Failure::TooLong(_)) {
-                submit.refuse(format.unreadable, source, b"");
-            }
-            return failure_response(&failure);
-        }
-    };
-    match take(submit, format, encoding, bytes, source, room).await {
+    match submit.attempt(format.reasons, request, read_and_take).await {
         Err(failure) => failure_response(&failure),
         Ok(outcome) if outcome.accepted == 0 && !outcome.rejected.is_empty() => {
             failure_response(&Failure::Invalid(refused(&outcome)))

@@ -6,10 +6,10 @@
 //! which is journaled as it is.
 use super::{REQUEST_BYTES_MAX, RequestFormat, Unreadable, take};
 use crate::intake::connections::service::{Server, Service, Stream};
-use crate::intake::failure::Failure;
+use crate::intake::failure::{Failure, Reasons, Unavailable};
 use crate::intake::inflate::Encoding;
 use crate::intake::submit::uploads::Upload;
-use crate::intake::submit::{Room, Submit};
+use crate::intake::submit::{BUSY_WAIT, Room, Submit};
 use futures::FutureExt;
 use metlog_formats::scribe;
 use metlog_formats::thrift::write::{Writer, call, code};
@@ -59,7 +59,7 @@ const COPIES: usize = 3;
 /// Tells `take`, which journals the requests of all tracing protocols, how to check and count a list of entries.
 const LOG: RequestFormat = RequestFormat {
     code: scribe::CODE,
-    unreadable: "scribe_unreadable",
+    reasons: Reasons { unreadable: "scribe_unreadable", ..Reasons::GENERAL },
     has_spans: scribe::has_spans,
     to_journal: |bytes| if scribe::is_list(&bytes) { Ok(bytes) } else { Err(Unreadable::Scribe) },
 };
@@ -80,6 +80,7 @@ fn service(submit: Submit) -> Service {
 /// Serves a connection's calls one after another. Returns `Ok` if the client closes the connection or stays idle, and
 /// an error if the connection must be cut.
 async fn serve(mut stream: Stream, peer: SocketAddr, submit: Submit) -> std::io::Result<()> {
+    let note_refusal = |failure: &Failure| submit.note_refusal(LOG.reasons, Some(peer), "Log", failure);
     loop {
         let Ok(length) = timeout(IDLE, stream.read_u32()).await else { return Ok(()) };
         let length = match length {
@@ -87,52 +88,57 @@ async fn serve(mut stream: Stream, peer: SocketAddr, submit: Submit) -> std::io:
             Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => return Ok(()),
             Err(error) => return Err(error),
         };
-        // A frame beyond the fixed limit for requests ends the connection.
-        if length > REQUEST_BYTES_MAX {
-            submit.refuse(LOG.unreadable, Some(peer), b"");
-            return Err(std::io::Error::other(format!("a frame of {length} bytes is too long")));
-        }
-        // A frame that can never fit into this listener's memory gets an exception, since a retry would not help.
-        if length > submit.body_bytes_max() {
-            let head = timeout(CALL_TIMEOUT, skip_frame(&mut stream, length)).await??;
-            reply(&mut stream, &head, Reply::Exception(PROTOCOL_ERROR, Failure::OverBudget.to_string())).await?;
-            continue;
-        }
-        // If there is no memory for the call, skip its bytes, so that replies still match their calls.
-        let Ok(mut room) = submit.begin(FIRST_BYTES) else {
-            let head = timeout(CALL_TIMEOUT, skip_frame(&mut stream, length)).await??;
-            reply(&mut stream, &head, Reply::Result(TRY_LATER)).await?;
-            continue;
-        };
-        let upload = submit.uploads.begin(Some(peer.ip()));
-        let frame = timeout(CALL_TIMEOUT, read(&mut stream, length, &mut room, upload)).await??;
-        let Some(frame) = frame else { return Err(std::io::Error::other("not enough memory for the call")) };
-        let response = match method(&frame) {
-            Err(error) => {
-                submit.refuse(LOG.unreadable, Some(peer), &frame[..frame.len().min(HEAD_BYTES)]);
-                return Err(std::io::Error::other(error.reason()));
-            }
-            Ok(Method::Unknown) => Reply::Exception(UNKNOWN_METHOD, "unknown method".to_owned()),
-            Ok(Method::Log { start, end }) => journal_entries(&submit, frame[start..end].to_vec(), peer, room).await,
+        let call = take_call(&mut stream, length, peer, &submit).await;
+        let Taken { frame, outcome } = call.inspect_err(note_refusal).map_err(std::io::Error::other)?;
+        let response = match outcome.inspect_err(note_refusal) {
+            Ok(response) => response,
+            Err(failure) if failure.retry_after().is_some() => Reply::Result(TRY_LATER),
+            Err(Failure::Invalid(_)) => Reply::Exception(PROTOCOL_ERROR, "bad arguments".to_owned()),
+            Err(failure) => Reply::Exception(PROTOCOL_ERROR, failure.to_string()),
         };
         reply(&mut stream, &frame, response).await?;
     }
 }
 
-/// Journals the list of entries of a `Log` call, and returns the reply.
-async fn journal_entries(submit: &Submit, list: Vec<u8>, peer: SocketAddr, room: Room) -> Reply {
-    match take(submit, LOG, Encoding::Identity, list, Some(peer), room).await {
-        // Reply OK even if some entries were rejected: those are counted, and a retry would be rejected too.
-        Ok(_) => Reply::Result(OK),
-        Err(Failure::Unavailable(_) | Failure::NotStoring | Failure::NotSynced) => Reply::Result(TRY_LATER),
-        Err(failure @ (Failure::OverBudget | Failure::TooMany(_))) => {
-            Reply::Exception(PROTOCOL_ERROR, failure.to_string())
-        }
-        Err(_) => Reply::Exception(PROTOCOL_ERROR, "bad arguments".to_owned()),
-    }
+/// A call that can be answered.
+struct Taken {
+    /// At least the call's header.
+    frame: Vec<u8>,
+    outcome: Result<Reply, Failure>,
 }
 
-/// Bytes kept from the head of a call that is skipped or unreadable.
+/// Reads a call whose frame has this length, and journals its entries. An error ends the connection without a reply.
+async fn take_call(stream: &mut Stream, length: usize, peer: SocketAddr, submit: &Submit) -> Result<Taken, Failure> {
+    if length > REQUEST_BYTES_MAX {
+        return Err(Failure::TooLong(REQUEST_BYTES_MAX));
+    }
+    let can_fit = length <= submit.body_bytes_max();
+    let room = if can_fit { submit.begin(FIRST_BYTES).map_err(Failure::from) } else { Err(Failure::OverBudget) };
+    let mut room = match room {
+        Ok(room) => room,
+        // If there is no memory for the call, skip its bytes, so that replies still match their calls.
+        Err(failure) => return Ok(Taken { frame: in_time(skip_frame(stream, length)).await?, outcome: Err(failure) }),
+    };
+    let upload = submit.uploads.begin(Some(peer.ip()));
+    let frame = in_time(read(stream, length, &mut room, upload)).await?.ok_or(Unavailable::Busy(BUSY_WAIT))?;
+    let outcome = match method(&frame).map_err(|error| Failure::Invalid(error.reason().to_owned()))? {
+        Method::Unknown => Ok(Reply::Exception(UNKNOWN_METHOD, "unknown method".to_owned())),
+        Method::Log { start, end } => {
+            let taken = take(submit, LOG, Encoding::Identity, frame[start..end].to_vec(), Some(peer), room).await;
+            // Reply OK even if some entries were rejected: those are counted, and a retry would be rejected too.
+            taken.map(|_| Reply::Result(OK))
+        }
+    };
+    Ok(Taken { frame, outcome })
+}
+
+/// Waits for the rest of a call, for at most [`CALL_TIMEOUT`].
+async fn in_time<T>(reading: impl Future<Output = std::io::Result<T>>) -> Result<T, Failure> {
+    let read = timeout(CALL_TIMEOUT, reading).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
+    read.map_err(|error| Failure::CutOff(format!("the call did not arrive whole: {error}")))
+}
+
+/// Bytes kept from the head of a call that is skipped.
 const HEAD_BYTES: usize = 256;
 
 /// Skips a frame of this length, and returns its first bytes, which a reply needs.

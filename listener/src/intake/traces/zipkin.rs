@@ -3,6 +3,7 @@
 use super::{RequestFormat, Unreadable, content_type, take_http};
 use crate::intake::connections::service::{Server, Service};
 use crate::intake::cors;
+use crate::intake::failure::Reasons;
 use crate::intake::submit::Submit;
 use axum::Router;
 use axum::extract::{Request, State};
@@ -21,11 +22,12 @@ pub static ZIPKIN: Server = Server {
     service: |submit| Service::Http(router(submit)),
 };
 
-const UNREADABLE: &str = "zipkin_unreadable";
+const REASONS: Reasons = Reasons { unreadable: "zipkin_unreadable", ..Reasons::GENERAL };
+const NOT_FOUND: &str = "no such path: send spans to /api/v2/spans";
 
 const JSON: RequestFormat = RequestFormat {
     code: zipkin::CODE,
-    unreadable: UNREADABLE,
+    reasons: REASONS,
     has_spans: |_| true,
     to_journal: |bytes| {
         let list = bytes.trim_ascii();
@@ -36,14 +38,14 @@ const JSON: RequestFormat = RequestFormat {
 
 const THRIFT: RequestFormat = RequestFormat {
     code: zipkin::CODE,
-    unreadable: UNREADABLE,
+    reasons: REASONS,
     has_spans: |_| true,
     to_journal: |bytes| if request::is_thrift(&bytes) { Ok(bytes) } else { Err(Unreadable::ZipkinThrift) },
 };
 
 const PROTO: RequestFormat = RequestFormat {
     code: zipkin::CODE,
-    unreadable: UNREADABLE,
+    reasons: REASONS,
     has_spans: |_| true,
     to_journal: |bytes| {
         if !request::is_proto(&bytes) {
@@ -60,15 +62,17 @@ fn router(submit: Submit) -> Router {
         router.route(path, methods.clone()).route(&format!("/zipkin{path}"), methods)
     };
     let router = crate::intake::openapi::ZIPKIN.register(Router::new(), add, routes);
-    let cors = from_fn_with_state(submit.cors_origins.clone(), cors::open_posts);
+    let cors = from_fn_with_state(submit.clone(), cors::open_posts);
     router.route_layer(cors).fallback(read).with_state(submit)
 }
 
 /// Passes any other request to the read API, if one is installed.
 async fn read(State(submit): State<Submit>, request: Request) -> Response {
+    // The read API has no route that takes data.
+    submit.note_wrong_path(&request, NOT_FOUND);
     match submit.reads() {
         Some(routes) => routes.clone().oneshot(request).await.into_response(),
-        None => (StatusCode::NOT_FOUND, "no such path: send spans to /api/v2/spans\n").into_response(),
+        None => (StatusCode::NOT_FOUND, format!("{NOT_FOUND}\n")).into_response(),
     }
 }
 

@@ -170,7 +170,7 @@ async fn valid_samples_are_kept_and_the_response_names_the_rest() {
     }
     stop(&listener).await;
     let expected = json!({"native_histogram": 1, "exemplar": 2, "no_metric_name": 1, "too_many_series": 1,
-        "remote_write_unreadable": 2, "remote_write_too_long": 1});
+        "remote_write_unreadable": 5, "remote_write_too_long": 1});
     assert_eq!((rejected_by_reason(&listener), listener.ledger().stored), (expected, 6));
 }
 
