@@ -31,7 +31,7 @@ jobs:
       matrix:
         stages:
           - tidy lint dependencies rust simulations advisories promql
-          - cases toy crates targets
+          - cases toy crates targets oldest-rust
     uses: ./.github/workflows/ci.yml
     with:
       stages: ${{ matrix.stages }}

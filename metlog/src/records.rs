@@ -160,9 +160,7 @@ impl Log {
         if record.file().is_some() {
             message = message.field("source", source.as_str());
         }
-        if let Some(module) = record.module_path()
-            && module != record.target()
-        {
+        if let Some(module) = record.module_path().filter(|module| *module != record.target()) {
             message = message.field("module", module);
         }
         message.send_record();
@@ -185,23 +183,17 @@ impl log::Log for Log {
     }
 
     fn log(&self, record: &Record<'_>) {
-        let is_enabled = self.is_enabled(record.metadata());
+        let emitter = if self.is_enabled(record.metadata()) { self.emitter() } else { None };
         let Some(_guard) = LoggingGuard::enter() else {
-            if let Some(emitter) = self.emitter()
-                && is_enabled
-            {
+            if let Some(emitter) = emitter {
                 emitter.pipes.current().count_dropped();
             }
             return;
         };
-        if let Some(emitter) = self.emitter()
-            && is_enabled
-        {
+        if let Some(emitter) = emitter {
             self.send(emitter, record);
         }
-        if let Some((logger, _)) = &self.other
-            && logger.enabled(record.metadata())
-        {
+        if let Some((logger, _)) = self.other.as_ref().filter(|(logger, _)| logger.enabled(record.metadata())) {
             logger.log(record);
         }
     }

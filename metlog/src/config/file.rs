@@ -15,6 +15,7 @@ use crate::destination::Destination;
 use crate::filter::Filters;
 use crate::sampling::parse_sampling;
 use metlog_wire::Severity;
+use metlog_wire::short::truncated;
 use metlog_wire::v1::secret;
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
@@ -223,13 +224,13 @@ impl SettingError {
 
     /// Formats the error as shown at the top of this file: the position, the line of `text` at fault, and the message.
     fn describe(&self, text: &str) -> String {
-        let (before, rest) = text.split_at(text.floor_char_boundary(self.span.start));
+        let (before, rest) = text.split_at(truncated(text, self.span.start).len());
         let line_number = before.matches('\n').count() + 1;
         // The line at fault is `line_start` followed by `line_end`, and the fault begins between the two.
         let line_start = before.rsplit('\n').next().unwrap_or_default();
         let line_end = rest.lines().next().unwrap_or_default();
         let column = line_start.chars().count() + 1;
-        let marked = line_end[..line_end.floor_char_boundary(self.span.len())].chars().count();
+        let marked = truncated(line_end, self.span.len()).chars().count();
         let gutter = " ".repeat(line_number.to_string().len());
         let lines = [
             format!("TOML parse error at line {line_number}, column {column}"),

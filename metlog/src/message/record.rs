@@ -8,6 +8,7 @@
 use super::{Fields, MessageBuilder};
 use crate::emitter::VERSION;
 use metlog_wire::limits::NAME_BYTES_MAX;
+use metlog_wire::short::truncated;
 use std::borrow::Cow;
 use std::collections::HashMap;
 
@@ -38,7 +39,7 @@ impl MessageBuilder<'_> {
         if !service.is_empty() && !names_service {
             self = self.field(SERVICE, service);
         }
-        self.logger = self.logger.map(|logger| &logger[..logger.floor_char_boundary(NAME_BYTES_MAX)]);
+        self.logger = self.logger.map(|logger| truncated(logger, NAME_BYTES_MAX));
         // `room` is what the largest datagram leaves for the payload and the fields, after its header, the message's
         // logger and type, and the field with the service's version.
         let name_bytes = self.logger.map_or(0, str::len) + self.r#type.unwrap_or(&settings.r#type).len();
@@ -142,8 +143,8 @@ fn truncate(text: &str, limit: usize) -> Cow<'_, str> {
     if size(text) <= limit {
         return text.into();
     }
-    let end = text.floor_char_boundary(limit.saturating_sub(size(ELLIPSIS)));
-    format!("{}{ELLIPSIS}", &text[..end]).into()
+    let kept = truncated(text, limit.saturating_sub(size(ELLIPSIS)));
+    format!("{kept}{ELLIPSIS}").into()
 }
 
 #[cfg(test)]

@@ -29,6 +29,7 @@ use crate::config::Settings;
 use crate::origin::{self, Origin};
 use crate::outcome::{Outcome, Stats};
 use lane::{Datagram, Lane, Lines};
+use metlog_wire::short::truncated;
 use metlog_wire::v1::{DoesNotFit, Draft, Encoder, Ping, Probe, SpanDraft};
 use send::Blocked;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -151,7 +152,7 @@ const CLIPPED_BYTES: usize = 256;
 fn shrink(span: &mut SpanDraft<'_>) -> bool {
     for text in [&mut span.status_message, &mut span.name] {
         if text.len() > CLIPPED_BYTES {
-            *text = &text[..text.floor_char_boundary(CLIPPED_BYTES)];
+            *text = truncated(text, CLIPPED_BYTES);
             return true;
         }
     }
@@ -166,9 +167,7 @@ fn shrink(span: &mut SpanDraft<'_>) -> bool {
         (&mut span.attributes, dropped_attributes),
     ];
     for (part, dropped) in parts {
-        if let Some(left_out) = part.take()
-            && !left_out.is_empty()
-        {
+        if let Some(left_out) = part.take().filter(|items| !items.is_empty()) {
             *dropped = dropped.saturating_add(left_out.len());
             return true;
         }

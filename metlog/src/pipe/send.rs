@@ -273,9 +273,8 @@ impl Outlet {
                 // A resolver may rotate its answers, so their order is no reason to move.
                 let stays = found.is_empty() || current.is_some_and(|address| found.contains(&address));
                 let address = if stays { current } else { found.first().copied() };
-                if (!stays || self.has_failed)
-                    && let Some(Ok(opened)) = address.map(open_udp)
-                {
+                let reopen_at = if !stays || self.has_failed { address } else { None };
+                if let Some(Ok(opened)) = reopen_at.map(open_udp) {
                     self.has_failed = false;
                     if let (Some(moves), Socket::Udp(new)) = (&mut self.moves, &opened) {
                         moves.announce(socket, new);

@@ -40,9 +40,7 @@ impl<T> Table<T> {
                 let new = created.get_or_insert_with(|| Arc::new(make()));
                 slot.replace(None, Some(new.clone())); // fails if another thread filled the slot first
             }
-            if let Some(value) = slot.get()
-                && is_match(value)
-            {
+            if let Some(value) = slot.get().filter(|value| is_match(value)) {
                 return Ok(value);
             }
         }

@@ -27,7 +27,7 @@ impl<B: http_body::Body> Body<B> {
         let remaining_bytes = length.or_else(|| inner.size_hint().exact());
         let mut exchange = exchange;
         let is_empty = inner.is_end_stream() || remaining_bytes == Some(0);
-        if is_empty && let Some(mut exchange) = exchange.take() {
+        if let Some(mut exchange) = exchange.take_if(|_| is_empty) {
             exchange.complete();
         }
         Body { exchange, remaining_bytes, inner }

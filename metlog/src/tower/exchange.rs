@@ -316,10 +316,10 @@ where
             Ok(response) => {
                 if let Some(exchange) = &mut exchange {
                     // A handler can give the cause of a server error as an `Exception` in the response's extensions.
-                    if response.status().is_server_error()
-                        && let Some(exception) = response.extensions().get::<Exception>()
-                    {
-                        exchange.record_exception(exception);
+                    if response.status().is_server_error() {
+                        if let Some(exception) = response.extensions().get::<Exception>() {
+                            exchange.record_exception(exception);
+                        }
                     }
                     exchange.response(response.status(), response.headers());
                 }

@@ -6,6 +6,7 @@ use crate::SpanKind;
 use crate::client::Client;
 use crate::trace::{ClientRef, Span};
 use http::{Extensions, HeaderMap, Method, Request, Uri};
+use metlog_wire::short::truncated;
 use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
@@ -115,8 +116,8 @@ impl Layer {
         }
         if is_grpc {
             describe_grpc(span, uri.path());
-        } else if let Some(route) = &self.route
-            && let Some(route) = route(&Head { method, uri, headers, extensions })
+        } else if let Some(route) =
+            self.route.as_ref().and_then(|route| route(&Head { method, uri, headers, extensions }))
         {
             span.rename(&format!("{method_name} {route}")).attribute("http.route", &*route);
         }
@@ -125,7 +126,7 @@ impl Layer {
 
 /// Truncates a value that the HTTP client chooses, so that it cannot crowd the other attributes out of the datagram.
 fn clip(text: &str) -> &str {
-    &text[..text.floor_char_boundary(CLIPPED_BYTES)]
+    truncated(text, CLIPPED_BYTES)
 }
 
 /// Names a gRPC call's span after its path, such as `pkg.Service/Method`, and adds the `rpc.…` attributes.

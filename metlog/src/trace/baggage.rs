@@ -32,9 +32,7 @@ impl Item {
 pub(super) fn parse<'h>(headers: impl Iterator<Item = &'h str>, items: &mut Vec<Item>) {
     for member in headers.flat_map(|header| header.split(',')).take(ITEMS_MAX) {
         let (pair, properties) = member.split_once(';').unwrap_or((member, ""));
-        if let Some((key, value)) = pair.split_once('=')
-            && is_token(key.trim())
-        {
+        if let Some((key, value)) = pair.split_once('=').filter(|(key, _)| is_token(key.trim())) {
             let properties = properties.split(';').filter_map(property).collect();
             push(Item { key: key.trim().to_owned(), value: decoded(value.trim()), properties }, items);
         }

@@ -94,8 +94,8 @@ impl fmt::Display for Context {
 pub(super) fn hex_of<const N: usize, const M: usize>(id: [u8; N]) -> [u8; M] {
     let mut text = [b'0'; M];
     // Each byte fills two digits, the high half first.
-    for (digits, byte) in text.as_chunks_mut::<2>().0.iter_mut().zip(id) {
-        *digits = [DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]];
+    for (digits, byte) in text.chunks_exact_mut(2).zip(id) {
+        digits.copy_from_slice(&[DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]]);
     }
     text
 }

@@ -11,6 +11,7 @@ use crate::emitter::Emitter;
 use crate::lock::lock;
 use crate::origin;
 use crate::outcome::Outcome;
+use metlog_wire::short::truncated;
 use metlog_wire::span::{SpanKind, Status, Value};
 use metlog_wire::v1::{Encoded, SpanDraft};
 use std::marker::PhantomData;
@@ -160,7 +161,7 @@ impl Span {
 
     /// Overrides the service name, which defaults to the logger; at most 255 bytes.
     pub fn service(&self, service: &str) -> &Self {
-        let service = &service[..service.floor_char_boundary(metlog_wire::limits::NAME_BYTES_MAX)];
+        let service = truncated(service, metlog_wire::limits::NAME_BYTES_MAX);
         self.change(|record| record.service = Some(service.to_owned()))
     }
 

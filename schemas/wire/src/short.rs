@@ -41,12 +41,12 @@ pub fn append(to: &mut Vec<u8>, bytes: &[u8]) {
     fn copy<const N: usize>(to: &mut [MaybeUninit<u8>], bytes: &[u8]) {
         // The pieces are read into arrays first. Otherwise the compiler would merge the copies of all sizes into one
         // call of `memcpy`.
-        let piece = |at: usize| std::array::from_fn::<_, N, _>(|index| bytes[at..][..N][index]);
+        let piece = |at: usize| std::array::from_fn::<_, N, _>(|index| MaybeUninit::new(bytes[at..][..N][index]));
         let last = bytes.len() - N;
         let head = piece(0);
         let tail = piece(last);
-        to[..N].write_copy_of_slice(&head);
-        to[last..][..N].write_copy_of_slice(&tail);
+        to[..N].copy_from_slice(&head);
+        to[last..][..N].copy_from_slice(&tail);
     }
     let start = to.len();
     let len = bytes.len();
@@ -65,6 +65,16 @@ pub fn append(to: &mut Vec<u8>, bytes: &[u8]) {
     }
     // SAFETY: there were `len` bytes of spare capacity, and each arm that gets here has written all of them.
     unsafe { to.set_len(start + len) };
+}
+
+/// The longest beginning of `text` that has at most `bytes_max` bytes, and ends at a character boundary.
+#[inline]
+pub fn truncated(text: &str, bytes_max: usize) -> &str {
+    if text.len() <= bytes_max {
+        return text;
+    }
+    let end = (0..=bytes_max).rfind(|at| text.is_char_boundary(*at));
+    &text[..end.unwrap_or_default()]
 }
 
 /// Repeats the items from `start` on until they occur `times` times. Each step doubles the tail, so there are few
@@ -86,8 +96,7 @@ pub fn repeat_tail<T: Copy>(items: &mut Vec<T>, start: usize, times: usize) {
 /// ```
 #[inline(always)]
 pub fn find(bytes: &[u8], matches: impl Fn(u64) -> u64) -> Option<usize> {
-    let (words, rest) = bytes.as_chunks();
-    for (index, word) in words.iter().enumerate() {
+    for (index, word) in words(bytes).enumerate() {
         let marks = matches(u64::from_le_bytes(*word));
         if marks != 0 {
             // The lowest set bit is in the first marked byte.
@@ -95,7 +104,14 @@ pub fn find(bytes: &[u8], matches: impl Fn(u64) -> u64) -> Option<usize> {
         }
     }
     // Each of the remaining bytes is checked as the lowest byte of a word of its own.
-    rest.iter().position(|byte| matches(u64::from(*byte)) & 0x80 != 0).map(|at| 8 * words.len() + at)
+    let words_end = bytes.len() / 8 * 8;
+    bytes[words_end..].iter().position(|byte| matches(u64::from(*byte)) & 0x80 != 0).map(|at| words_end + at)
+}
+
+/// The whole words of a slice, without the up to seven bytes that remain.
+#[inline(always)]
+fn words(bytes: &[u8]) -> impl Iterator<Item = &[u8; 8]> {
+    bytes.chunks_exact(8).map(|word| word.first_chunk().unwrap_or(&[0; 8]))
 }
 
 /// Sets the high bit of the first byte of `word` that equals `byte`. Later bytes may be marked falsely, so only the
@@ -146,7 +162,7 @@ fn ends<const N: usize>(a: &[u8], b: &[u8], combine: impl Fn(&[u8; N], &[u8; N])
 #[inline(never)]
 fn fold_long(a: &[u8], b: &[u8], combine: impl Fn(&[u8; 8], &[u8; 8]) -> u64) -> u64 {
     let last = ends(a, b, &combine).unwrap_or(u64::MAX);
-    a.as_chunks().0.iter().zip(b.as_chunks().0).fold(last, |bits, (a, b)| bits | combine(a, b))
+    words(a).zip(words(b)).fold(last, |bits, (a, b)| bits | combine(a, b))
 }
 
 #[cfg(test)]
@@ -172,5 +188,11 @@ mod tests {
             }
         }
         assert_eq!(utf8("größer".as_bytes()), Ok("größer"));
+    }
+
+    #[test]
+    fn truncates_between_characters() {
+        let found: Vec<_> = (0..=8).map(|bytes_max| truncated("👍aé", bytes_max)).collect();
+        assert_eq!(found, ["", "", "", "", "👍", "👍a", "👍a", "👍aé", "👍aé"]);
     }
 }

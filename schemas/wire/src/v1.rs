@@ -339,7 +339,7 @@ fn utf8(bytes: &[u8]) -> Result<&str, Refusal> {
 fn read_header<'a>(reader: &mut Reader<'a>, signed: bool) -> Result<Header<'a>, Refusal> {
     let sender = reader.u64()?;
     let sequence = reader.u64()?;
-    let opened_at = reader.u64()?.cast_signed();
+    let opened_at = reader.u64()? as i64;
     let dropped = reader.u64()?;
     let pid = u32::from_le_bytes(reader.array()?);
     let hostname = reader.name()?;
@@ -406,12 +406,12 @@ fn read_texts<'a>(reader: &mut Reader<'a>, texts_per_item: u64) -> Result<(Texts
 
 /// The inverse of [`zigzag`].
 fn unzigzag(value: u64) -> i64 {
-    (value >> 1).cast_signed() ^ -(value & 1).cast_signed()
+    (value >> 1) as i64 ^ -((value & 1) as i64)
 }
 
 /// Maps 0, -1, 1, -2, … to 0, 1, 2, 3, …, so that a number near zero makes a short varint.
 fn zigzag(value: i64) -> u64 {
-    ((value << 1) ^ (value >> 63)).cast_unsigned()
+    ((value << 1) ^ (value >> 63)) as u64
 }
 
 /// Starts the HMAC-SHA256 that serves as a datagram's signature.
@@ -441,7 +441,7 @@ pub fn secret(text: &str) -> Result<Vec<u8>, &'static str> {
 
 /// Decodes one or more pairs of hexadecimal digits; `None` for any other text.
 fn decode_hex(digits: &str) -> Option<Vec<u8>> {
-    let is_hex = digits.len().is_multiple_of(2) && !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_hexdigit());
+    let is_hex = digits.len() % 2 == 0 && !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_hexdigit());
     if !is_hex {
         return None;
     }

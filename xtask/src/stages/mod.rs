@@ -139,6 +139,7 @@ pub const STAGES: &[Stage] = &[
     ci("dependencies", Static, &[lint::CARGO_DENY], |_| lint::dependencies()),
     ci("lint", Lint, lint::NEEDS, |_| lint::check()),
     ci("rust", Source, &[], |_| run(&mut cargo_test(&["--no-fail-fast"]))),
+    ci("oldest-rust", Source, &[packages::OLDEST_RUST], |_| packages::check_oldest_rust()),
     full("simulations", Source, &[], |_| simulations()),
     Stage { obstacle: lint::missing_advisories, ..full("advisories", Source, &[lint::CARGO_DENY], |_| lint::advisories()) },
     Stage { obstacle: promql::missing_scripts, ..full("promql", Source, &[], |_| promql::test()) },

@@ -1,11 +1,14 @@
 //! Checks of the crates that applications link: they can be published, their documentation builds, and they are portable.
 use crate::command::run;
 use crate::paths::target;
+use crate::tools::Tool;
 use crate::workspace::cargo;
 use std::process::Command;
 
 /// The published packages, in publication order.
 const PACKAGES: [&str; 2] = ["metlog-wire", "metlog"];
+/// The compiler that their `rust-version` names.
+pub const OLDEST_RUST: Tool = Tool::Conda("oldest-rust", &["rust=1.85.0"]);
 
 /// Packages each crate and builds it with all features from the packages alone, as users will; also builds its
 /// documentation.
@@ -22,6 +25,20 @@ pub fn check() -> crate::TaskResult {
     packaged?;
     let mut doc = cargo(&[&["doc", "--locked", "--all-features", "--no-deps"][..], &named].concat());
     run(doc.env("RUSTDOCFLAGS", "-D warnings"))
+}
+
+/// Compiles an application with the oldest supported Rust: with the client's default features, and with all of them.
+pub fn check_oldest_rust() -> crate::TaskResult {
+    let programs = OLDEST_RUST.path().join("bin");
+    // That directory also has Cargo, and the linker that this compiler calls for build scripts.
+    let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
+    for features in ["", "optional"] {
+        let mut check = cargo(&["check", "--locked", "--features", features]);
+        check.args(["--manifest-path", "tests/environments/rust/oldest/Cargo.toml"]);
+        check.env("PATH", &path).env("RUSTC", programs.join("rustc"));
+        run(check.env("CARGO_TARGET_DIR", target().join("oldest-rust")))?;
+    }
+    Ok(())
 }
 
 /// Lints the client for the other systems that applications run on. This needs their standard library, but no linker.

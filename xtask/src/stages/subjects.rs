@@ -11,6 +11,7 @@ const SUBJECTS: &[(&str, &str, &str)] = &[
     ("page", "", "tests/page server/web server/reports server/incidents server/src cli/src/commands/up"),
     ("views", "tests/page", "server/web server/reports server/incidents query/filter query/engine"),
     ("clients", "clients/js clients/python", "schemas/examples schemas/wire listener/src/senders"),
+    ("oldest-rust", "", "metlog schemas/wire"),
     ("logs", "tests/logs tests/rules tests/tracing", "listener schemas/formats query/filter cli/src cli/daemon"),
     ("fleet", "tests/fleet tests/reload", "server/fleet server/http query/read listener/src sink cli/daemon cli/agent"),
     ("warehouse", "tests/warehouse tests/stores", "warehouse sink listener/src query/engine cli/src cli/daemon"),

@@ -295,7 +295,7 @@ impl Encoder {
     /// [`Encoder::clear`].
     pub fn finish(&mut self, sequence: u64, dropped: u64) -> &[u8] {
         // The three numbers follow each other in the header, and take 8 bytes each.
-        for (i, value) in [sequence, self.opened_at.cast_unsigned(), dropped].into_iter().enumerate() {
+        for (i, value) in [sequence, self.opened_at as u64, dropped].into_iter().enumerate() {
             self.bytes[SEQUENCE_AT + 8 * i..SEQUENCE_AT + 8 * (i + 1)].copy_from_slice(&value.to_le_bytes());
         }
         let Some(key) = &self.key else { return &self.bytes[..self.body_end] };
@@ -325,7 +325,7 @@ impl Encoder {
         sender.copy_from_slice(&bytes[SENDER_AT..SEQUENCE_AT]);
         // Overwrite the header's `sender`, `sequence`, `opened_at` and `dropped`. A reader recognises a heartbeat by
         // the placeholder sender and the sequence number 0. The real values are then appended to the header.
-        for (i, value) in [HEARTBEAT_SENDER, 0, now.cast_unsigned(), mark].into_iter().enumerate() {
+        for (i, value) in [HEARTBEAT_SENDER, 0, now as u64, mark].into_iter().enumerate() {
             bytes[SENDER_AT + 8 * i..SENDER_AT + 8 * (i + 1)].copy_from_slice(&value.to_le_bytes());
         }
         Heartbeat { sender: u64::from_le_bytes(sender), next, dropped }.write(&mut bytes);
@@ -456,7 +456,7 @@ fn put_header_length(bytes: &mut [u8]) {
 
 /// Writes at most [`NAME_BYTES_MAX`] bytes of a name, truncated at a character boundary.
 fn put_name(bytes: &mut Vec<u8>, name: &str) {
-    let name = &name[..name.floor_char_boundary(NAME_BYTES_MAX)];
+    let name = crate::short::truncated(name, NAME_BYTES_MAX);
     bytes.push(name.len() as u8);
     bytes.extend_from_slice(name.as_bytes());
 }
