@@ -134,7 +134,7 @@ mod tests {
         let (old, revision) = Begin::decode_with_revision(old.as_bytes()).unwrap();
         assert_eq!(old.context.gauge_deltas, GaugeDeltas::Etsy, "what 0.1 did");
         assert_eq!(revision, Revision::First);
-        assert_eq!(Begin::decode_with_revision(&old.encode()), Some((old.clone(), Revision::Fourth)));
+        assert_eq!(Begin::decode_with_revision(&old.encode()), Some((old.clone(), Revision::Fifth)));
         let rebuilt = old.to_json(Revision::First).to_string();
         assert_eq!(Begin::decode_with_revision(rebuilt.as_bytes()), Some((old.clone(), Revision::First)));
         for (name, gauge_deltas) in GaugeDeltas::ALL {

@@ -351,9 +351,11 @@ pub enum Revision {
     Second,
     /// The items of a request are rejected once their copies of resources and scopes exceed a limit.
     Third,
+    /// Any statsd counter or gauge may have several values, so `http.status:404:1|c` counts 405.
+    Fourth,
     /// The current rules, as each format's documentation describes them.
     #[default]
-    Fourth,
+    Fifth,
 }
 
 impl Revision {
@@ -371,7 +373,8 @@ impl From<u32> for Revision {
             ..=1 => Revision::First,
             2 => Revision::Second,
             3 => Revision::Third,
-            _ => Revision::Fourth,
+            4 => Revision::Fourth,
+            _ => Revision::Fifth,
         }
     }
 }

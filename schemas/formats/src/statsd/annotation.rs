@@ -8,9 +8,10 @@
 //! `hostname` comes from `h:` and `timestamp` from `d:`, if given; `severity` is 3 for an `error` alert or a critical
 //! check, 4 for `warning`, 5 for an unknown check, and 6 otherwise. `fields` holds, if given, an event's `title`,
 //! `aggregation_key`, `priority`, `source_type_name` and `alert_type`, or a check's `name` and `status` (0 to 3), plus
-//! `tag.<key>` for each tag (`true` if it has no value). Unknown sections are ignored.
-use super::Reason;
+//! `tag.<key>` for each tag (`true` if it has no value). Unknown sections are ignored, and so is a `d:` that is no
+//! number, as in DogStatsD.
 use super::series::tag_list;
+use super::{Lines, Reason};
 use crate::grammar::{Parsed, until};
 use metlog_model::rows::{Row, Text};
 use metlog_model::time::{SECOND, TIMESTAMP_END, TIMESTAMP_MIN};
@@ -19,7 +20,7 @@ use nom::Parser;
 use nom::branch::alt;
 use nom::bytes::complete::{tag, take_till1, take_until};
 use nom::character::complete::{anychar, char};
-use nom::combinator::{all_consuming, cut, not, opt, rest, verify};
+use nom::combinator::{all_consuming, cut, not, opt, peek, rest, verify};
 use nom::multi::fold_many0;
 use nom::sequence::{preceded, separated_pair, terminated};
 use std::borrow::Cow;
@@ -74,16 +75,34 @@ pub struct Check<'a> {
     pub message: &'a str,
 }
 
-/// Reads a line that begins with `_e{` or `_sc|`.
-pub(super) fn parse(line: &[u8]) -> Result<Annotation<'_>, Reason> {
+/// The rule for a section: [`section`], or that of an earlier revision.
+type SectionRule = fn(&str) -> Parsed<'_, Section<'_>>;
+
+/// True if the line begins like an event or a service check.
+pub(super) fn begins(line: &[u8]) -> bool {
+    line.starts_with(b"_e{") || line.starts_with(b"_sc|")
+}
+
+/// Passes such a line's message, or the reason for rejecting it, to `lines`.
+pub(super) fn read(line: &[u8], section: SectionRule, lines: &mut impl Lines) {
+    match parse(line, section) {
+        Ok(annotation) => lines.message(&annotation),
+        Err(reason) => lines.bad(line, reason),
+    }
+}
+
+/// `event / check`
+fn parse(line: &[u8], section: SectionRule) -> Result<Annotation<'_>, Reason> {
     let line = std::str::from_utf8(line).map_err(|_| Reason::NotUtf8)?;
     let reason = if line.starts_with("_sc|") { Reason::BadServiceCheck } else { Reason::BadEvent };
+    let event = |input| event(input, section);
+    let check = |input| check(input, section);
     let parsed = all_consuming(alt((event.map(Annotation::Event), check.map(Annotation::Check)))).parse(line);
     parsed.map(|(_, annotation)| annotation).map_err(|_| reason)
 }
 
 /// `"_e{" length "," length "}:" title "|" text *section`. The title and the text may contain `|`.
-fn event(input: &str) -> Parsed<'_, Event<'_>> {
+fn event(input: &str, section: SectionRule) -> Parsed<'_, Event<'_>> {
     let length = |end| terminated(take_until(end), tag(end)).map_res(|digits: &str| digits.trim().parse::<usize>());
     let (input, (title_bytes, text_bytes)) = preceded(tag("_e{"), (length(","), length("}:"))).parse(input)?;
     let title = verify(bytes(title_bytes), |title: &str| !title.is_empty());
@@ -103,7 +122,7 @@ fn event(input: &str) -> Parsed<'_, Event<'_>> {
 }
 
 /// `"_sc|" name "|" status *section [ "|m:" message ]`. The message may contain `|`.
-fn check(input: &str) -> Parsed<'_, Check<'_>> {
+fn check(input: &str, section: SectionRule) -> Parsed<'_, Check<'_>> {
     let name = preceded(tag("_sc|"), take_till1(|letter| letter == '|'));
     let status = anychar.map_opt(|digit| digit.to_digit(4)).map(|status| status as u8);
     let (input, (name, status)) = separated_pair(name, char('|'), status).parse(input)?;
@@ -119,7 +138,7 @@ fn check(input: &str) -> Parsed<'_, Check<'_>> {
 }
 
 /// An optional part of an event or a service check.
-enum Section<'a> {
+pub(super) enum Section<'a> {
     /// In µs since 1970 UTC.
     Time(i64),
     Tags(&'a str),
@@ -127,9 +146,11 @@ enum Section<'a> {
     Text(Option<char>, &'a str),
 }
 
-/// `"|" ( "d:" seconds / "#" tags / [ letter ":" ] text )`. An invalid time makes the whole line invalid.
-fn section(input: &str) -> Parsed<'_, Section<'_>> {
-    let time = preceded(tag("d:"), cut(until(b"|").map_opt(timestamp))).map(Section::Time);
+/// `"|" ( "d:" seconds / "#" tags / [ letter ":" ] text )`. A number that is no valid time makes the whole line
+/// invalid.
+pub(super) fn section(input: &str) -> Parsed<'_, Section<'_>> {
+    let number = verify(until(b"|"), |text: &str| text.trim().parse::<f64>().is_ok());
+    let time = preceded((tag("d:"), peek(number)), cut(until(b"|").map_opt(timestamp))).map(Section::Time);
     let tags = preceded(char('#'), until(b"|")).map(Section::Tags);
     let key = terminated(verify(anychar, char::is_ascii_lowercase), char(':'));
     let other = (opt(key), until(b"|")).map(|(key, text)| Section::Text(key, text));
@@ -225,7 +246,7 @@ mod tests {
     fn message(line: &str) -> metlog_wire::Message {
         let mut rows = MessageRows::default();
         let mut row = rows.begin();
-        parse(line.as_bytes()).unwrap().write(&mut row);
+        parse(line.as_bytes(), section).unwrap().write(&mut row);
         row.to_message(1)
     }
 
@@ -262,6 +283,14 @@ mod tests {
     }
 
     #[test]
+    fn a_time_that_is_no_number_is_ignored() {
+        for line in ["_e{1,1}:a|b|d:abc|h:web1", "_e{1,1}:a|b|d:|h:web1", "_sc|a|0|d:abc|h:web1|m:b"] {
+            let found = message(line);
+            assert_eq!((found.timestamp, found.hostname.as_str(), found.payload.as_str()), (1, "web1", "b"), "{line}");
+        }
+    }
+
+    #[test]
     fn what_is_neither_is_refused() {
         for line in [
             "_e{1,1}:a",
@@ -273,16 +302,15 @@ mod tests {
             "_e{1,1:a|b",
             "_e{99999999999999999999,1}:a|b",
             "_e{1,1}:é|b",
-            "_e{1,1}:a|b|d:soon",
             "_e{1,1}:a|b|d:-1",
             "_e{1,1}:a|b|d:253402300800",
         ] {
-            assert_eq!(parse(line.as_bytes()), Err(Reason::BadEvent), "{line:?}");
+            assert_eq!(parse(line.as_bytes(), section), Err(Reason::BadEvent), "{line:?}");
         }
-        for line in ["_sc|", "_sc|a", "_sc|a|", "_sc|a|4", "_sc|a|01", "_sc||0", "_sc|a|0x", "_sc|a|0|d:x"] {
-            assert_eq!(parse(line.as_bytes()), Err(Reason::BadServiceCheck), "{line:?}");
+        for line in ["_sc|", "_sc|a", "_sc|a|", "_sc|a|4", "_sc|a|01", "_sc||0", "_sc|a|0x", "_sc|a|0|d:-1"] {
+            assert_eq!(parse(line.as_bytes(), section), Err(Reason::BadServiceCheck), "{line:?}");
         }
-        assert_eq!(parse(b"_sc|\xff|0"), Err(Reason::NotUtf8));
+        assert_eq!(parse(b"_sc|\xff|0", section), Err(Reason::NotUtf8));
     }
 
     proptest! {
@@ -303,11 +331,11 @@ mod tests {
             let line = format!("_e{{{},{}}}:{title}|{text}{sections}", title.len(), text.len());
             let event =
                 Event { title: &title, text: &text, timestamp, hostname: &hostname, tags: &tags, ..Event::default() };
-            prop_assert_eq!(parse(line.as_bytes()), Ok(Annotation::Event(event)));
+            prop_assert_eq!(parse(line.as_bytes(), section), Ok(Annotation::Event(event)));
 
             let line = format!("_sc|db|{status}{sections}|m:{text}");
             let check = Check { name: "db", status, timestamp, hostname: &hostname, tags: &tags, message: &text };
-            prop_assert_eq!(parse(line.as_bytes()), Ok(Annotation::Check(check)));
+            prop_assert_eq!(parse(line.as_bytes(), section), Ok(Annotation::Check(check)));
         }
     }
 }

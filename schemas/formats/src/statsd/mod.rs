@@ -1,18 +1,18 @@
 //! The statsd line parser: etsy's grammar, DogStatsD's, and extensions to both.
 //!
-//! ```text
-//! line    = name ":" group *( ":" group )          several groups: etsy's `key:1|c:2|c`
-//! group   = value *( ":" value ) "|" type *( "|" section )   several values: DogStatsD's packing, not for sets
-//! type    = "c" counter | "g" gauge | "ms" "h" "d" timer | "s" set | another word: a counter
-//! section = "@" rate | "#" tags | "T" time | anything else, ignored ("c:…", "e:…", "card:…")
-//! ```
-//! A `:` starts a new group only directly after the type or the rate. So `k:1|c:2|c` has two values, but `k:1|c|c:2f4a`
-//! has one value and a container ID. The first `|#` gives the tags of the whole line. `_e{…}` and `_sc|…` are events
-//! and service checks, see [`Annotation`].
+//! `line` has the grammar of values, and `values` their meaning. `_e{…}` and `_sc|…` are events and service checks, see
+//! [`Annotation`]. `earlier` has what differs when an old journal is replayed.
 //!
-//! A line is accepted or rejected as a whole, and a rejected line counts as one message. A line is also rejected if its
-//! name has `;`, `,` or `#` tags and a further `:` follows before the type: in `a,to=db:80:1|c`, 80 may be a port or a
-//! value.
+//! A `:` starts a new group of values only directly after the type, the rate or a `|`. So `k:1|c:2|c` has two values,
+//! but `k:1|c|c:2f4a` has one value and a container ID. The first `|#` gives the tags of the whole line.
+//!
+//! A timer may have several values, as in `k:1:2|ms`. A counter or gauge may only in a line with DogStatsD's sections.
+//! Otherwise its last value counts and the line is also reported as rejected, both as in etsy's server:
+//! `http.status:404:1|c` adds 1 to `http.status`.
+//!
+//! Any other line is accepted or rejected as a whole, and a rejected line counts as one message. A line is also
+//! rejected if its name has `;`, `,` or `#` tags and a further `:` follows before the type: in `a,to=db:80:1|c`, 80 may
+//! be a port or a value.
 //!
 //! Deliberate differences from etsy's server:
 //! * a type that is empty, or looks like a damaged one (`g@0.5`, `msec`, `G`), is rejected; etsy counts it;
@@ -29,6 +29,7 @@
 //! A counter or gauge with a `|T…` section (seconds since 1970) is not aggregated, as in DogStatsD: it becomes a row of
 //! its own. All other values belong to the window in which they were received.
 mod annotation;
+mod earlier;
 mod format;
 mod gauge;
 mod line;
@@ -36,6 +37,7 @@ mod number;
 mod redact;
 mod series;
 pub mod timestamped;
+mod values;
 
 pub use crate::sample::{Sample, Value};
 pub use annotation::{Annotation, Check, Event};
@@ -49,6 +51,7 @@ use super::Revision;
 use memchr::{memchr, memchr2};
 use metlog_model::sent::TimerTypes;
 use metlog_wire::short::{find, is_byte};
+use values::Line;
 
 /// Why a value was refused.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -88,6 +91,10 @@ impl Reason {
     }
 }
 
+/// The name under which the listener counts a [`Lines::colon_in_name`]. It is no [`Reason`], because programs match
+/// those exhaustively.
+const COLON_IN_NAME: &str = "colon_in_name";
+
 /// Receives a datagram's contents, in order.
 pub trait Lines {
     /// Receives a metric value.
@@ -107,6 +114,11 @@ pub trait Lines {
     fn message(&mut self, message: &Annotation<'_>);
     /// Receives a rejected line.
     fn bad(&mut self, line: &[u8], reason: Reason);
+    /// Receives a line whose name was cut at a colon, after the line's values.
+    #[doc(hidden)]
+    fn colon_in_name(&mut self, line: &[u8]) {
+        self.bad(line, Reason::BadValue);
+    }
 }
 
 /// Parses a datagram's lines and returns their count. Empty lines are skipped, and both `\r\n` and `\n` end a line.
@@ -128,14 +140,38 @@ fn parse_in(revision: Revision, datagram: &[u8], lines: &mut impl Lines) -> u64 
             continue;
         }
         let end = memchr(b'\n', rest).unwrap_or(rest.len());
-        let text = line::trimmed(revision, &rest[..end]);
-        if !text.is_empty() {
-            line::read(revision, text, lines);
-            count += 1;
-        }
+        let text = &rest[..end];
+        let is_line = if revision < Revision::Fifth { earlier::read(revision, text, lines) } else { read(text, lines) };
+        count += u64::from(is_line);
         rest = rest.get(end + 1..).unwrap_or_default();
     }
     count
+}
+
+/// Parses one line by the full grammar, and passes its values, its event or the reason for rejecting it to `lines`.
+/// False if the line is empty.
+// Inlined into the fast path's loop, this function would slow down the plain lines.
+#[inline(never)]
+fn read(text: &[u8], lines: &mut impl Lines) -> bool {
+    let text = trimmed(text);
+    if text.is_empty() {
+        return false;
+    }
+    if annotation::begins(text) {
+        annotation::read(text, annotation::section, lines);
+        return true;
+    }
+    match Line::new(text, line::name) {
+        Some(line) => line.read(line::group, lines),
+        None => lines.bad(text, Reason::NoValue),
+    }
+    true
+}
+
+/// Strips trailing `\r` and NUL bytes from a line. Clients written in C may send the NUL that ends their string.
+fn trimmed(line: &[u8]) -> &[u8] {
+    let ending_bytes = line.iter().rev().take_while(|byte| matches!(byte, b'\r' | 0)).count();
+    &line[..line.len() - ending_bytes]
 }
 
 /// The fast path for nearly all lines: one number, a type, and optionally a rate and tags. Returns the sample, its

@@ -52,6 +52,9 @@ impl Lines for Recorder {
         assert!(!line.is_empty() && !line.contains(&b'\n'));
         self.results.push(reason.reason().to_owned());
     }
+    fn colon_in_name(&mut self, _: &[u8]) {
+        self.results.push(COLON_IN_NAME.to_owned());
+    }
 }
 
 /// Checks that parsing the datagram gives the `expected` results.
@@ -130,8 +133,8 @@ fn reads_dogstatsds_packed_values_sections_events_and_service_checks() {
     check("page.views:1:2:32|d", &["page.views t 1", "page.views t 2", "page.views t 32"]);
     check("a:1:2:3|ms|@0.5|#t", &["a t 1@0.5#t", "a t 2@0.5#t", "a t 3@0.5#t"]);
     check("a:1:x:-3|ms", &["bad_value"]);
-    check("a:1::+3|g", &["no_value"]);
-    check("a:1:2|q", &["a c 1", "a c 2"]);
+    check("a:1::+3|g|#t", &["no_value"]);
+    check("a:1:2|q|#t", &["a c 1#t", "a c 2#t"]);
     check("a:1:2|c|@x", &["bad_rate"]);
     check("a:-1|h\na:-1.5|d", &["a t -1", "a t -1.5"]);
     check("ip:fe80::1|s|#x:y", &["ip s 'fe80::1'#x:y"]);
@@ -182,7 +185,7 @@ fn rejects_a_line_whole_if_a_colon_may_belong_to_its_name() {
         "took#remote=db:5432:12|ms|#a:b",
         "calls,remote=db:80,env=x:1|c",
         "users,remote=db:80:jo|s",
-        "pool.db:5432.idle:4|g",
+        "pool.db:5432.idle:4|g|#a:b",
         "app.Shop::Cart.pay:5|ms:6|ms:x|c",
         "a:1|c:x|c",
     ] {
@@ -196,6 +199,31 @@ fn rejects_a_line_whole_if_a_colon_may_belong_to_its_name() {
     check("a[to=db:80,k=v]:1:2|ms", &["a[to=db:80,k=v] t 1", "a[to=db:80,k=v] t 2"]);
     check("a[to=db:80]x[k=::1]:1|c", &["a[to=db:80]x[k=::1] c 1"]);
     check("a[k=v:1|c|#b]:2", &["a[k=v c 1#b]:2"]);
+}
+
+#[test]
+fn a_counter_or_gauge_has_several_values_only_with_dogstatsds_sections() {
+    check("http.status:404:1|c", &["http.status c 1", "colon_in_name"]);
+    check("http.status:404:1|c|@0.5|future", &["http.status c 1@0.5", "colon_in_name"]);
+    check("http.status:404:1|meter", &["http.status c 1", "colon_in_name"]);
+    check("pool.db:5432.idle:-4|g", &["pool.db g by -4", "colon_in_name"]);
+    check("Shop::Cart:8:1|c", &["Shop c 1", "colon_in_name"]);
+    check("a[k=v]:404:1|c", &["a[k=v] c 1", "colon_in_name"]);
+    check("a:7:1|c:8:2|g:3:4|ms", &["a c 1", "a g 2", "a t 3", "a t 4", "colon_in_name"]);
+    check("a:404:x|c", &["bad_value"]);
+    check("a:404:|c", &["no_value"]);
+    check(":404:1|c", &["no_name"]);
+    for section in ["#", "c:2f4a", "e:it-false", "card:low"] {
+        check(&format!("a:404:1|c|{section}"), &["a c 404", "a c 1"]);
+        check(&format!("a:404:1|g|@1|{section}"), &["a g 404", "a g 1"]);
+    }
+}
+
+#[test]
+fn a_bar_may_stand_between_groups() {
+    check("a:0|ms|:1|ms", &["a t 0", "a t 1"]);
+    check("a:1|c|@0.5|:2|c|:3|g|#t", &["a c 1@0.5#t", "a c 2#t", "a g 3#t"]);
+    check("a:1|c|:future", &["a c 1"]);
 }
 
 #[test]
@@ -242,6 +270,21 @@ fn first_revision_reads_each_value_alone() {
     assert_eq!(recorder.results, expected);
 }
 
+#[test]
+fn revisions_before_the_fifth_keep_their_meaning() {
+    for revision in [Revision::First, Revision::Second, Revision::Third, Revision::Fourth] {
+        let mut recorder = Recorder::default();
+        let lines = b"a:404:1|c\nb:5:-6|g\nc:0|ms|:1|ms\n_e{1,1}:t|x|d:abc\n_sc|n|0|d:abc|m:x\n_sc|n|0|d:7\n\r";
+        assert_eq!(parse_in(revision, lines, &mut recorder), 6);
+        let expected =
+            ["a c 404", "a c 1", "b g 5", "b g by -6", "c t 0", "bad_event", "bad_service_check", "check n 0"];
+        assert_eq!(recorder.results, expected, "{revision:?}");
+    }
+    let mut recorder = Recorder::default();
+    parse_in(Revision::Fourth, b"a:x:4|g\nb[k=:1]:2|c|T5\0\nc:1|gauge", &mut recorder);
+    assert_eq!(recorder.results, ["bad_value", "b[k=:1] c 2 at 5000000", "no_type"]);
+}
+
 proptest! {
     #[test]
     fn any_groups_of_packed_values_are_read_back(
@@ -253,13 +296,19 @@ proptest! {
         let section = |text: &str| if text.is_empty() { String::new() } else { format!("|{text}") };
         let mut line = name.clone();
         let mut expected = Vec::new();
-        for (values, r#type, rate) in &groups {
+        let mut has_colon_in_name = false;
+        for (index, (values, r#type, rate)) in groups.iter().enumerate() {
             let kind = if r#type == "c" || r#type == "g" { r#type } else { "t" };
-            for value in values {
-                line += &format!(":{value}");
-                expected.push(format!("{name} {kind} {value}{rate}{tags}"));
-            }
+            // The ignored sections follow the last group, and those with a colon are DogStatsD's.
+            let is_dogstatsd = !tags.is_empty() || (index + 1 == groups.len() && ignored.contains(':'));
+            let skipped = if kind == "t" || is_dogstatsd { 0 } else { values.len() - 1 };
+            has_colon_in_name |= skipped > 0;
+            line.extend(values.iter().map(|value| format!(":{value}")));
+            expected.extend(values[skipped..].iter().map(|value| format!("{name} {kind} {value}{rate}{tags}")));
             line += &format!("|{type}{}", section(rate));
+        }
+        if has_colon_in_name {
+            expected.push(COLON_IN_NAME.to_owned());
         }
         line += &format!("{ignored}{}", section(&tags));
         check(&line, &expected.iter().map(String::as_str).collect::<Vec<_>>());
