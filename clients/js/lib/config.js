@@ -117,10 +117,10 @@ function allowed(read) {
   }
 }
 
-/** Reads the `METLOG_…` variables. */
+/** Reads the `METLOG_…` variables. An empty one counts as unset. */
 function fromEnvironment(environment = process.env) {
   const given = {}
-  const variable = (key) => allowed(() => environment[`METLOG_${key.replace(/[A-Z]/g, '_$&').toUpperCase()}`])
+  const variable = (key) => allowed(() => environment[`METLOG_${key.replace(/[A-Z]/g, '_$&').toUpperCase()}`] || undefined)
   for (const key of KEYS) {
     if (key !== 'filters' && key !== 'destinations' && variable(key) !== undefined) given[key] = variable(key)
   }

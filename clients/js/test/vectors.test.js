@@ -104,6 +104,14 @@ test('nested fields are those of Metlog JSON', () => {
   assert.deepEqual(made, expected.flat())
 })
 
+test('an empty variable is unset', () => {
+  const variables = JSON.parse(fs.readFileSync(path.join(EXAMPLES, 'client.variables.json'), 'utf8'))
+  for (const [name, value] of Object.entries({ ...variables, METLOG_HANDLE_SIGNALS: 'false' })) {
+    assert.equal(Object.keys(fromEnvironment({ [name]: value })).length, 1, name)
+    assert.deepEqual(fromEnvironment({ [name]: '' }), {}, name)
+  }
+})
+
 test('`host` moves messages and statsd values', () => {
   const { valid, invalid } = JSON.parse(fs.readFileSync(path.join(EXAMPLES, 'client.hosts.json'), 'utf8'))
   const address = (destination) => (destination ? `${destination.host} ${destination.port}` : null)

@@ -108,6 +108,14 @@ def test_nested_fields_are_those_of_metlog_json():
     assert made == [[key, "2" if value == "2.0" else value] for key, value in expected]
 
 
+def test_an_empty_variable_is_unset():
+    variables = json.loads((EXAMPLES / "client.variables.json").read_text())
+    for name, value in variables.items():
+        assert len(_config.from_environment({name: value})) == 1, name
+        assert _config.from_environment({name: ""}) == {}, name
+    assert _config.from_environment({"METLOG_" + key.upper(): "" for key in _config.KEYS}) == {}
+
+
 def test_host_moves_messages_and_statsd_values():
     def address(destination):
         return destination and f"{destination.host} {destination.port}"

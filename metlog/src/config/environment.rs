@@ -17,7 +17,7 @@ impl Config {
         Config::default().with_env()
     }
 
-    /// Overrides this configuration with the environment variables that are set.
+    /// Overrides this configuration with the environment variables that are set. An empty one counts as unset.
     ///
     /// - Destinations: `METLOG_HOST` and `METLOG_DESTINATION` (a comma-separated list).
     /// - statsd: `METLOG_STATSD` (`true` or `false`), `METLOG_STATSD_DESTINATION`, `METLOG_STATSD_PREFIX`,
@@ -55,8 +55,9 @@ impl Config {
         mut self,
         get: impl Fn(&'static str) -> Option<String>,
     ) -> Result<Config, ConfigError> {
-        self.read_destinations_and_names(&get)?;
-        self.read_sizes_and_timeouts(&get)?;
+        let get = |name| get(name).filter(|value| !value.is_empty());
+        self.read_destinations_and_names(get)?;
+        self.read_sizes_and_timeouts(get)?;
         if let Some(text) = get("METLOG_SEVERITY") {
             self.severity = severity("METLOG_SEVERITY", &text)?;
         }

@@ -214,6 +214,21 @@ fn environment_variables_override_options() {
 }
 
 #[test]
+fn empty_variables_are_unset_as_in_the_shared_vectors() {
+    let vectors = std::fs::read_to_string("../schemas/examples/client.variables.json").unwrap();
+    let vectors: std::collections::BTreeMap<String, String> = serde_json::from_str(&vectors).unwrap();
+    let described = |config: Result<Config, ConfigError>| format!("{:?}", config.unwrap());
+    let unset = described(from_variables(&[]));
+    for (name, value) in &vectors {
+        let set = from_variables(&[(name, value)]).unwrap();
+        let set_text = format!("{set:?}");
+        assert_ne!(set_text, unset, "{name}");
+        assert_eq!(described(from_variables(&[(name, "")])), unset, "{name}");
+        assert_eq!(described(set.with_variables(|_| Some(String::new()))), set_text, "{name}");
+    }
+}
+
+#[test]
 fn errors_name_the_invalid_variable_or_its_value() {
     for (variable, value) in
         [("METLOG_STATSD", "maybe"), ("METLOG_SEVERITY", "8"), ("METLOG_SEVERITY", "x"), ("METLOG_QUEUE_BYTES", "1M")]

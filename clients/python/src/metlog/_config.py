@@ -11,7 +11,7 @@ import ipaddress
 import os
 import re
 import threading
-from typing import Any, Dict, FrozenSet, List, Mapping, NamedTuple, Optional, Tuple, Union
+from typing import Any, Dict, FrozenSet, Iterable, List, Mapping, NamedTuple, Optional, Tuple, Union
 
 from . import _wire
 from ._outlet import Captured, Destination
@@ -207,18 +207,15 @@ def from_ini(path: "str | os.PathLike[str]", section: str = "metlog") -> Dict[st
 
 
 def from_environment(environment: Optional[Mapping[str, str]] = None) -> Dict[str, Any]:
-    """Reads the ``METLOG_<OPTION>`` variables. The one for ``destinations`` is ``METLOG_DESTINATION``."""
+    """Reads the ``METLOG_<OPTION>`` variables that are not empty. That of ``destinations`` is singular."""
     environment = os.environ if environment is None else environment
-    found = {}
-    for key in KEYS - {"destinations", "filters"}:
-        value = environment.get("METLOG_" + key.upper())
-        if value is not None:
-            found[key] = value
-    destinations = environment.get("METLOG_DESTINATION")
-    if destinations is not None:
-        found["destinations"] = destinations
-    given = _from_texts(found)
-    filters = {key: environment["METLOG_" + key.upper()] for key in _FILTERS if "METLOG_" + key.upper() in environment}
+
+    def read(keys: Iterable[str]) -> Dict[str, str]:
+        names = {key: "METLOG_DESTINATION" if key == "destinations" else "METLOG_" + key.upper() for key in keys}
+        return {key: environment[name] for key, name in names.items() if environment.get(name)}
+
+    given = _from_texts(read(KEYS - {"filters"}))
+    filters = read(_FILTERS)
     if filters:
         given["filters"] = filters
     return given

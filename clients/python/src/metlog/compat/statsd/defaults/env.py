@@ -6,9 +6,9 @@ from .. import defaults
 from ..client import StatsClient
 
 statsd = StatsClient(
-    host=os.getenv("STATSD_HOST", defaults.HOST),
-    port=int(os.getenv("STATSD_PORT", defaults.PORT)),
-    prefix=os.getenv("STATSD_PREFIX", defaults.PREFIX),
-    maxudpsize=int(os.getenv("STATSD_MAXUDPSIZE", defaults.MAXUDPSIZE)),
-    ipv6=bool(int(os.getenv("STATSD_IPV6", defaults.IPV6))),
+    host=os.getenv("STATSD_HOST") or defaults.HOST,
+    port=int(os.getenv("STATSD_PORT") or defaults.PORT),
+    prefix=os.getenv("STATSD_PREFIX") or defaults.PREFIX,
+    maxudpsize=int(os.getenv("STATSD_MAXUDPSIZE") or defaults.MAXUDPSIZE),
+    ipv6=bool(int(os.getenv("STATSD_IPV6") or defaults.IPV6)),
 )
