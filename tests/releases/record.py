@@ -14,11 +14,13 @@ import record_graphite
 import record_senders
 import record_shop
 import record_stored
+import record_teams
 
 # Of a server's directory, these are kept. Its configuration and its log have ports and paths of the recording.
 SERVER_PARTS = ["data", "warehouse"]
-SERVERS = ["site", "feeder", "shop", "charts", "erased", *(f"batches/{name}" for name in record_graphite.OUTCOMES)]
-OTHERS = ["bucket", "erased/backup", "interrupted", "opened", "recorded.json"]
+BATCHES = [f"batches/{name}" for name in record_graphite.OUTCOMES]
+SERVERS = ["site", "feeder", "shop", "charts", "erased", "teams", *BATCHES]
+OTHERS = ["bucket", "erased/backup", "interrupted", "opened", "teams/reports", "recorded.json"]
 KEPT = [*(f"{name}/{part}" for name in SERVERS for part in SERVER_PARTS), *OTHERS]
 
 
@@ -43,6 +45,7 @@ def main(checkout, programs, archive):
             "charts": record_shop.shop(programs / "metlog", directory / "shop"),
             "batches": record_graphite.batches(programs / "metlog", directory / "batches"),
             "saved": record_charts.charts(programs / "metlog", directory / "charts"),
+            "teams": record_teams.teams(programs / "metlog", directory / "teams"),
             "erased": record_erasure.warehouse(programs / "metlog", directory / "erased"),
             "interrupted": record_erasure.interrupted(
                 programs / "metlog", directory / "eraser", directory / "interrupted"

@@ -114,10 +114,13 @@ def agent_as_peer(programs, directory):
     own_address = f"127.0.0.1:{free_port()}"
     channel = grpc.insecure_channel(own_address, [("grpc.enable_http_proxy", 0)])
 
-    def pass_on(name, request, ticket):
+    def pass_on(name, request, ticket, context):
         messages = []
         calls[name] = {"request": request, "messages": messages}
-        for message in channel.unary_stream(f"/{FLIGHT}/DoGet")(ticket):
+        response = channel.unary_stream(f"/{FLIGHT}/DoGet")(ticket)
+        # A snapshot's response stays open until it is cancelled, and would keep one of the proxy's threads for ever.
+        context.add_callback(response.cancel)
+        for message in response:
             messages.append(message.hex())
             yield message
 

@@ -103,7 +103,7 @@ def test_agent_that_forwards_and_repeats_a_segment(recorded, server):
 def test_agent_as_a_peer(recorded, server, tmp_path):
     calls = recorded["peer"]["calls"]
 
-    def respond(name, asked, _):
+    def respond(name, asked, *_):
         assert has_shape(asked, calls[name]["request"]), f"the agent would not understand {asked}"
         yield from map(bytes.fromhex, calls[name]["messages"])
 

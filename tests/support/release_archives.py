@@ -71,13 +71,13 @@ def run(*command, environment=None, cwd=None):
 
 @contextlib.contextmanager
 def peer(respond):
-    """Serves the fleet's protocol, and yields its address. `respond` takes a call's name, its request and its encoded
-    ticket, and yields encoded messages. A call for rows is named after its table."""
+    """Serves the fleet's protocol, and yields its address. `respond` takes a call's name, its request, its encoded
+    ticket and its context, and yields encoded messages. A call for rows is named after its table."""
 
-    def do_get(ticket, _):
+    def do_get(ticket, context):
         request = json.loads(ticket[ticket.index(b'{"') :])
         call = request["call"]
-        return respond(call if isinstance(call, str) else call["rows"]["selection"]["table"], request, ticket)
+        return respond(call if isinstance(call, str) else call["rows"]["selection"]["table"], request, ticket, context)
 
     methods = {"DoGet": grpc.unary_stream_rpc_method_handler(do_get)}
     server = grpc.server(ThreadPoolExecutor(16), [grpc.method_handlers_generic_handler(FLIGHT, methods)])
