@@ -1,8 +1,11 @@
 #!/usr/bin/env python3
-"""Syslog over one TCP connection: messages per CPU second of metlog, into its journal and Parquet, and of rsyslog, into
-a plain file. Both get the same bytes, in turns, and must store every message."""
+"""Syslog messages per CPU second: of metlog, into its journal and Parquet, from one TCP connection and from a followed
+file, and of rsyslog, from such a connection into a plain file. All get the same bytes, in turns, and must store every
+message. metlog also runs with one privacy rule."""
 
 import argparse
+import functools
+import json
 import random
 import socket
 import statistics
@@ -14,7 +17,8 @@ from metlog_process import Metlog, all_stored, free_port, until
 from otlp_bench import cpu, peak_mib
 from rsyslog import rsyslog
 
-PROTOCOLS = ("RFC 3164", "RFC 5424")
+PROTOCOLS = ("RFC 3164", "RFC 5424", "RFC 5424 with JSON")
+PRIVACY_RULE = '[[privacy.rules]]\nfields = "client"\naction = "mask"\n'
 LAST = b"<13>Jan  1 00:00:00 host bench: the last message\n"
 
 
@@ -28,6 +32,8 @@ def stream(protocol: str, count: int) -> bytes:
             ("nginx", f'{address} "GET /api/items/{bits(17)} HTTP/1.1" 200 {bits(14)} "Mozilla/5.0 (X11; Linux)"'),
             ("shop", f"order {bits(24)} was paid in {bits(9)} ms, request={bits(64):016x}"),
         )[bits(8) % 3]
+        if protocol.endswith("JSON"):
+            text = json.dumps({"level": "info", "msg": text, "client": address, "ms": bits(9)})
         at, host, pid = start + n * 3600 / count, f"web-{bits(8) % 20}", 1000 + bits(5)
         if protocol == "RFC 3164":
             lines.append(f"<30>{time.ctime(at)[4:19]} {host} {application}[{pid}]: {text}\n")
@@ -42,14 +48,22 @@ def send(port: int, data: bytes) -> None:
         connection.sendall(data)
 
 
-def run_metlog(binary: str, directory: Path, data: bytes, count: int) -> tuple[float, int, int]:
+def run_metlog(
+    binary: str, is_file: bool, rules: str, directory: Path, data: bytes, count: int
+) -> tuple[float, int, int]:
     """Returns CPU seconds, peak MiB and stored bytes."""
     port = free_port()
-    metlog = Metlog(binary, directory, listener=f'syslog_tcp = "127.0.0.1:{port}"\n', roll="5s", flush="10s")
+    inputs = f'syslog_tcp = "127.0.0.1:{port}"\nfiles = [{{paths = ["{directory}/syslog"]}}]\n'
+    if is_file:
+        (directory / "next").write_bytes(data)
+    metlog = Metlog(binary, directory, listener=inputs, extra=rules, roll="5s", flush="10s")
     try:
         pid = metlog.process.pid
         before = cpu(pid)
-        send(port, data)
+        if is_file:
+            (directory / "next").rename(directory / "syslog")
+        else:
+            send(port, data)
         until("all are received", lambda: metlog.ledger()["received"] == count, 300)
         all_stored(metlog)
         seconds = cpu(pid) - before
@@ -83,15 +97,21 @@ def main() -> None:
     parser.add_argument("--turns", type=int, default=3)
     options = parser.parse_args()
     count = options.messages
+    programs = {
+        f"metlog, {route}{suffix}": functools.partial(run_metlog, options.binary, route == "file", rules)
+        for suffix, rules in [("", ""), (", one rule", PRIVACY_RULE)]
+        for route in ["socket", "file"]
+    }
+    programs["rsyslog"] = run_rsyslog
     print("| input | program | messages per CPU second, median | against rsyslog | peak MiB | bytes per message |")
     print("|---|---|---|---|---|---|")
     for protocol in PROTOCOLS:
         data = stream(protocol, count)
-        runs: dict[str, list[tuple[float, int, int]]] = {"metlog": [], "rsyslog": []}
+        runs: dict[str, list[tuple[float, int, int]]] = {name: [] for name in programs}
         for _ in range(options.turns):
-            with tempfile.TemporaryDirectory() as ours, tempfile.TemporaryDirectory() as theirs:
-                runs["metlog"].append(run_metlog(options.binary, Path(ours), data, count))
-                runs["rsyslog"].append(run_rsyslog(Path(theirs), data, count))
+            for name, program in programs.items():
+                with tempfile.TemporaryDirectory() as directory:
+                    runs[name].append(program(Path(directory), data, count))
         rates = {name: count / statistics.median(run[0] for run in turns) for name, turns in runs.items()}
         for name, turns in runs.items():
             rate, peak, stored = rates[name], max(run[1] for run in turns), turns[0][2] / count

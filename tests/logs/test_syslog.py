@@ -137,3 +137,47 @@ def test_rsyslog_forwards_in_each_template_and_framing(start, tmp_path, monkeypa
     }
     assert columns == {(socket.gethostname().split(".")[0], "smtpd", 9, 3, "mail")}
     assert max(row["lag"] for row in found) < 600
+
+
+def test_rsyslog_gives_the_same_level_and_fields_in_its_file_and_forwarded(start, tmp_path):
+    file = tmp_path / "messages"
+    metlog, _, tcp, _ = start(f'files = [{{paths = ["{file}"]}}]\n')
+    templates = ["RSYSLOG_TraditionalForwardFormat", "RSYSLOG_SyslogProtocol23Format"]
+    forward = f'type="omfwd" target="127.0.0.1" protocol="tcp" port="{tcp}"'
+    actions = [f'action(type="omfile" file="{file}")', *(f'action({forward} template="{it}")' for it in templates)]
+    texts = [
+        '{"level":"error","msg":"refused","n":"1"}',
+        '@cee: {"level":"warn","msg":"slow","n":"2"}',
+        "level=debug msg=cached n=3",
+    ]
+    port = free_port()
+    with rsyslog(tmp_path, port, "\n".join(actions)):
+        command = ["logger", "--server", "127.0.0.1", "--tcp", "--port", str(port), "--rfc3164", "-t", "shop", "--id=9"]
+        subprocess.run(command, input="\n".join(texts), text=True, check=True)
+        found = rows(metlog, len(actions) * len(texts))
+    levels = sorted((row["fields"]["n"], row["severity"]) for row in found)
+    assert levels == sorted([("1", 3), ("2", 4), ("3", 7)] * len(actions))
+    forwarded = [row["payload"].strip() for row in found if "facility" in row["fields"]]
+    assert sorted(forwarded) == sorted(texts * len(templates))
+
+
+def test_header_wins_over_the_text_and_needs_no_signature(start_metlog):
+    udp, tcp = free_port(socket.SOCK_DGRAM), free_port()
+    keys = f'syslog = "127.0.0.1:{udp}"\nsyslog_tcp = "127.0.0.1:{tcp}"\n'
+    metlog = start_metlog(listener=keys, extra='[listener.keys]\nmain = "not-a-secret-0123456789"\n')
+    members = {"msg": "a", "level": "debug", "facility": "b", "hostname": "c", "logger": "d", "pid": "8"}
+    text = json.dumps(members) + "\n\x1b[31mmore"
+    message = f"<11>1 2025-03-04T05:06:07Z web1 shop 7 - - {text}"
+    metlog.send(udp, [message])
+    with socket.create_connection(("127.0.0.1", tcp)) as connection:
+        connection.sendall(f"{len(message)} {message}".encode())
+    fields = {"facility": "user", "facility#2": "b", "hostname": "c", "logger": "d", "pid": "8"}
+    found = [[row[key] for key in COLUMNS.split(", ")] for row in rows(metlog, 2)]
+    assert found == [["web1", "shop", 7, 3, text, fields]] * 2
+
+
+def test_rule_drops_a_message_with_its_traceback(start_metlog):
+    udp = free_port(socket.SOCK_DGRAM)
+    metlog = start_metlog(listener=f'syslog = "127.0.0.1:{udp}"\n', extra='[[rules]]\nwhere = "noise"\ndrop = true\n')
+    metlog.send(udp, ["<11>shop: noise\nTraceback (most recent call last):\nValueError: a", "<11>shop: kept"])
+    assert [row["payload"] for row in rows(metlog, 2)] == ["kept"]

@@ -4,7 +4,6 @@
 //! feeds the pipeline directly. The registry of formats in `metlog_formats` decides which sockets exist, and the
 //! configuration decides where they listen. Protocols that send a response, such as HTTP and gRPC, are in the
 //! submodules, and reach the pipeline through `submit`.
-mod arrivals;
 mod backlog;
 pub mod bagheera;
 pub mod bind;
@@ -31,6 +30,7 @@ mod shippers;
 mod split;
 mod stream;
 pub mod submit;
+mod syslog;
 pub mod tls;
 mod traces;
 
@@ -38,7 +38,6 @@ pub use receive::SocketState;
 
 use crate::config::{At, Config, Listen, Options};
 use crate::pipeline::{Ingest, Inlet};
-use arrivals::Arrivals;
 use backlog::Backlog;
 use bind::Bound;
 use ending::Ending;
@@ -55,8 +54,8 @@ pub struct Source {
     /// The bound address, as text.
     pub address: String,
     kind: SourceKind,
-    /// Set if the format needs each message prefixed with its time of arrival and its sender.
-    arrivals: Option<Arrivals>,
+    /// Set for a socket of syslog.
+    syslog: Option<syslog::Collector>,
 }
 
 #[derive(Debug)]
@@ -104,8 +103,9 @@ fn bind_one(
     let socket = listen.socket;
     let unix = &options.unix;
     let zone = options.syslog_time_zone.as_deref().unwrap_or("UTC");
-    let arrivals = metlog_formats::needs_arrival(socket.code).then(|| Arrivals::new(zone, &config.hostname));
-    let mut add = |address, kind| sources.push(Source { socket, address, kind, arrivals: arrivals.clone() });
+    let is_syslog = socket.code == metlog_formats::syslog::CODE;
+    let collector = || is_syslog.then(|| syslog::Collector::new(zone, &config.hostname));
+    let mut add = |address, kind| sources.push(Source { socket, address, kind, syslog: collector() });
     match (&listen.at, socket.transport) {
         (At::Path(path), Transport::UnixLines) => {
             let listener = bind::unix_stream(path, unix)?;
@@ -161,7 +161,7 @@ impl Source {
         end: Ending,
         tls: &PortTls,
     ) -> std::io::Result<JoinHandle<()>> {
-        let Source { socket, address, kind, arrivals } = self;
+        let Source { socket, address, kind, syslog } = self;
         let thread = std::thread::Builder::new().name(format!("{}-{worker}", socket.name));
         match (kind, state) {
             (SourceKind::Datagrams(bound), Some(state)) => thread.spawn(move || {
@@ -172,7 +172,7 @@ impl Source {
                     &bound,
                     &state,
                     end,
-                    arrivals,
+                    syslog,
                 )
             }),
             // A datagram socket needs the statistics from `Source::state`.
@@ -180,8 +180,7 @@ impl Source {
             (SourceKind::Lines(listener), _) => {
                 let tls = if socket.transport == Transport::TcpLines { tls.for_input(socket.key) } else { None };
                 thread.spawn(move || {
-                    if let Err(error) = stream::accept(&ingest, worker, &socket, listener, end, tls.as_ref(), arrivals)
-                    {
+                    if let Err(error) = stream::accept(&ingest, worker, &socket, listener, end, tls.as_ref(), syslog) {
                         tracing::error!("{} on {address}: {error}", socket.name);
                     }
                 })

@@ -13,9 +13,9 @@
 //! statsd values are aggregated in *windows* of time. While the process is suspended, datagrams queue up in the socket.
 //! The loop then *reads late*: it asks the kernel when each datagram arrived, so that each value gets into the window
 //! of that time.
-use super::arrivals::Arrivals;
 use super::bind::{self, Bound};
 use super::ending::Ending;
+use super::syslog::Collector;
 use crate::config::scale::scaled;
 use crate::pipeline::{Ingest, Inlet, Source};
 use nix::cmsg_space;
@@ -129,7 +129,7 @@ impl LateReading {
 /// Receives datagrams from one socket into the pipeline (`ingest`), until asked to stop.
 ///
 /// `inlet` selects the pipeline's worker and the configured fields of the rows, and `code` is the format's code in the
-/// journal. `arrivals` is set only for syslog, and prefixes each message with its time and sender.
+/// journal. `syslog` is set for a socket of syslog.
 pub fn receive(
     ingest: &Ingest,
     inlet: Inlet<'static>,
@@ -137,7 +137,7 @@ pub fn receive(
     bound: &Bound,
     state: &SocketState,
     mut end: Ending,
-    mut arrivals: Option<Arrivals>,
+    mut syslog: Option<Collector>,
 ) {
     crate::scheduling::Urgency::Urgent.apply();
     // Only the pages that datagrams reach become resident.
@@ -190,7 +190,7 @@ pub fn receive(
         let may_share_record = |a: &Part, b: &Part| late_reader.is_none() || a.arrival_step() == b.arrival_step();
         for record in parts.chunk_by(may_share_record).flat_map(records) {
             wait_for_window(ingest, late_reader, record[0].arrived_at);
-            journal_record(ingest, inlet, code, record, &memory, arrivals.as_mut());
+            journal_record(ingest, inlet, code, record, &memory, syslog.as_mut());
         }
         // With little traffic, let datagrams accumulate. `is_patient` means that the socket can buffer them.
         if parts.len() < BATCH_AT_REST && bound.is_patient && !must_not_block {
@@ -224,26 +224,28 @@ fn reject_truncated(ingest: &Ingest, code: u8, parts: &mut Vec<Part>, memory: &[
     parts.retain(|part| !part.is_truncated);
 }
 
-/// Passes the datagrams of one record to the pipeline. With `arrivals`, each first gets its time and sender.
+/// Passes the datagrams of one record to the pipeline. Those of `syslog` are parsed first.
 fn journal_record(
     ingest: &Ingest,
     inlet: Inlet<'static>,
     code: u8,
     record: &[Part],
     memory: &[u8],
-    arrivals: Option<&mut Arrivals>,
+    syslog: Option<&mut Collector>,
 ) {
     let datagrams = record.iter().flat_map(|part| part.datagrams(memory));
-    let Some(arrivals) = arrivals else {
+    let Some(collector) = syslog else {
         ingest.take(inlet, code, datagrams);
         return;
     };
     let now = crate::clock::wall();
-    arrivals.clear();
     for (message, source) in datagrams {
-        arrivals.push(message, source, now, &ingest.undated);
+        collector.push(message, source, now, ingest);
     }
-    ingest.take(inlet, code, arrivals.datagrams());
+    let only_source = record[0].source.filter(|first| record.iter().all(|part| part.source == Some(*first)));
+    if let Some(batch) = collector.take(only_source) {
+        batch.journal_or_drop(ingest, inlet);
+    }
 }
 
 /// Receives one batch with one system call, into the slots of `memory`, and adds a part to `parts` for each filled

@@ -2,8 +2,8 @@
 //! full, reading pauses and the senders wait.
 //!
 //! A port has one of two modes. In *line mode*, all that has arrived up to the last newline is journaled as one piece.
-//! In *syslog mode*, a `Framer` splits the input into single messages, and a batch (`Arrivals`) prefixes each message
-//! with its time and sender. The pipeline (`Ingest`) calls each such piece or message a *datagram*.
+//! In *syslog mode*, a `Framer` splits the input into single messages, and the port's `Collector` parses them
+//! into batches. The pipeline (`Ingest`) calls each such piece a *datagram*.
 //!
 //! A stopping listener signals to each thread through an `Ending`, in two stages:
 //!
@@ -13,10 +13,10 @@
 //!
 //! A thread checks both flags *before* it reads. Only a read that began after the signal proves, by finding nothing,
 //! that no earlier input is left.
-use super::arrivals::Arrivals;
 use super::connections::{Limits, TurnedAway};
 use super::ending::Ending;
 use super::submit::TOO_LONG;
+use super::syslog::Collector;
 use super::tls::Tls;
 use crate::pipeline::{Ingest, IngestOutcome, Inlet, Source, Trust};
 use metlog_formats::syslog::{Flow, Frame, Framer};
@@ -59,8 +59,8 @@ const WARN_EVERY: Duration = Duration::from_secs(10);
 /// Accepts connections until asked to stop, then waits for the open connections to end. Each connection has its own
 /// thread, and all share one worker of the pipeline.
 ///
-/// `socket` describes the input and its format, and `listener` is the bound socket. `syslog_batch` is an empty batch in
-/// syslog mode, and `None` in line mode.
+/// `socket` describes the input and its format, and `listener` is the bound socket. `collector` is set in syslog
+/// mode.
 pub fn accept(
     ingest: &Arc<Ingest>,
     worker: usize,
@@ -68,9 +68,9 @@ pub fn accept(
     listener: Socket,
     mut end: Ending,
     tls: Option<&Tls>,
-    syslog_batch: Option<Arrivals>,
+    collector: Option<Collector>,
 ) -> io::Result<()> {
-    let connection_bytes = CONNECTION_BYTES + if syslog_batch.is_some() { 2 * BATCH_BYTES as u64 } else { 0 };
+    let connection_bytes = CONNECTION_BYTES + if collector.is_some() { 2 * BATCH_BYTES as u64 } else { 0 };
     listener.set_nonblocking(true)?;
     let port = Arc::new(Port {
         ingest: Arc::clone(ingest),
@@ -78,7 +78,7 @@ pub fn accept(
         code: socket.code,
         name: socket.name,
         tls: tls.cloned(),
-        syslog_batch,
+        collector: collector.map(Mutex::new),
         open: AtomicUsize::new(0),
         connections_max: Limits::default().connections,
         warned_at: Mutex::new(None),
@@ -118,8 +118,8 @@ struct Port {
     code: u8,
     name: &'static str,
     tls: Option<Tls>,
-    /// In syslog mode, an empty batch that each connection copies; `None` in line mode.
-    syslog_batch: Option<Arrivals>,
+    /// Set in syslog mode. A connection holds the lock while it fills a batch, so that idle ones need no buffers.
+    collector: Option<Mutex<Collector>>,
     /// The number of open connections.
     open: AtomicUsize,
     connections_max: usize,
@@ -135,12 +135,11 @@ impl Port {
     /// Starts the thread that reads a connection. The thread holds `memory` until the connection has ended.
     fn spawn_reader(self: &Arc<Self>, stream: Socket, peer: Source, end: Ending, memory: Reservation) {
         self.open.fetch_add(1, Ordering::Relaxed);
-        let syslog = self.syslog_batch.clone().map(|batch| (Framer::default(), batch));
         let port = Arc::clone(self);
         let thread = std::thread::Builder::new().name(self.name.into()).stack_size(STACK_BYTES);
         let spawned = thread.spawn(move || {
             let _memory = memory;
-            port.read_connection(stream, peer, end, syslog);
+            port.read_connection(stream, peer, end);
         });
         if spawned.is_err() {
             self.open.fetch_sub(1, Ordering::Relaxed);
@@ -148,7 +147,8 @@ impl Port {
     }
 
     /// The body of a connection's thread: reads until the connection ends, and then counts it as closed.
-    fn read_connection(&self, stream: Socket, peer: Source, end: Ending, syslog: Option<SyslogState>) {
+    fn read_connection(&self, stream: Socket, peer: Source, end: Ending) {
+        let syslog = self.collector.as_ref().map(|collector| (Framer::default(), collector));
         let has_many_connections = || self.open_connections() > self.connections_max / 2;
         let mut connection = Connection {
             ingest: &self.ingest,
@@ -166,9 +166,9 @@ impl Port {
     }
 }
 
-/// What a connection needs in syslog mode: the framer that finds its messages, and the batch that collects them. An
-/// `Option<SyslogState>` is `None` in line mode.
-type SyslogState = (Framer, Arrivals);
+/// What a connection needs in syslog mode: the framer that finds its messages, and the port's collector. An
+/// `Option` of this is `None` in line mode.
+type SyslogState<'p> = (Framer, &'p Mutex<Collector>);
 
 /// True if a connection that has been `idle` for so long must be closed.
 fn has_timed_out(idle: Duration, is_syslog: bool, has_many_connections: impl Fn() -> bool) -> bool {
@@ -178,7 +178,7 @@ fn has_timed_out(idle: Duration, is_syslog: bool, has_many_connections: impl Fn(
 /// True if a pause of length `idle` ends the syslog message in `pending`. A message may have several lines, so a
 /// newline alone need not end it. A pause can do so only after a newline: in the middle of a line, more input is sure
 /// to come.
-fn pause_ends_message(syslog: Option<&SyslogState>, idle: Duration, pending: &[u8]) -> bool {
+fn pause_ends_message(syslog: Option<&SyslogState<'_>>, idle: Duration, pending: &[u8]) -> bool {
     let Some((framer, _)) = syslog else { return false };
     idle >= framer.pause() && pending.ends_with(b"\n")
 }
@@ -241,7 +241,7 @@ impl Connection<'_> {
         &mut self,
         stream: Socket,
         tls: Option<&Tls>,
-        syslog: Option<SyslogState>,
+        syslog: Option<SyslogState<'_>>,
         has_many_connections: impl Fn() -> bool,
     ) -> io::Result<()> {
         stream.set_nonblocking(false)?;
@@ -280,7 +280,7 @@ impl Connection<'_> {
     fn read(
         &mut self,
         mut stream: impl Read,
-        mut syslog: Option<SyslogState>,
+        mut syslog: Option<SyslogState<'_>>,
         has_many_connections: impl Fn() -> bool,
     ) -> io::Result<()> {
         let mut buffer = Buffer::new();
@@ -341,7 +341,7 @@ impl Connection<'_> {
 
     /// At the end of a connection, journals the complete lines or messages, and rejects the rest. `flow` is `Closed` if
     /// the sender closed the connection, and `Paused` for any other end: a stop, idleness or an error.
-    fn finish(&self, bytes: &[u8], syslog: Option<&mut SyslogState>, flow: Flow) -> io::Result<()> {
+    fn finish(&self, bytes: &[u8], syslog: Option<&mut SyslogState<'_>>, flow: Flow) -> io::Result<()> {
         let consumed = self.journal_complete_lines(bytes, syslog, flow);
         self.refuse(&bytes[consumed..], "line_cut_off")
     }
@@ -356,13 +356,15 @@ impl Connection<'_> {
     }
 
     /// Journals the complete lines or messages at the start of `bytes`, and returns their length.
-    fn journal_complete_lines(&self, bytes: &[u8], syslog: Option<&mut SyslogState>, flow: Flow) -> usize {
+    fn journal_complete_lines(&self, bytes: &[u8], syslog: Option<&mut SyslogState<'_>>, flow: Flow) -> usize {
         // In line mode, all complete lines become one datagram.
-        let Some((framer, batch)) = syslog else {
+        let Some((framer, collector)) = syslog else {
             let is_end = flow == Flow::Closed;
             let consumed = if is_end { bytes.len() } else { memchr::memrchr(b'\n', bytes).map_or(0, |at| at + 1) };
-            if consumed > 0 {
-                self.journal_with_retries(std::iter::once((&bytes[..consumed], self.source)));
+            let lines = || std::iter::once((&bytes[..consumed], self.source));
+            let offer = || self.ingest.offer(self.inlet, self.code, lines(), Trust::Signature);
+            if consumed > 0 && !self.offer_until_stop(offer) {
+                self.ingest.take(self.inlet, self.code, lines());
             }
             return consumed;
         };
@@ -371,32 +373,33 @@ impl Connection<'_> {
         let mut rest = bytes;
         let now = crate::clock::wall();
         loop {
-            batch.clear();
-            while batch.memory_bytes() < BATCH_BYTES
+            let mut collector = collector.lock();
+            while collector.bytes() < BATCH_BYTES
                 && let Some(frame) = framer.take(&mut rest, flow)
             {
                 match frame {
-                    Frame::Message(message) => batch.push(message, self.source, now, &self.ingest.undated),
+                    Frame::Message(message) => collector.push(message, self.source, now, self.ingest),
                     Frame::TooLong(start) => self.ingest.reject(TOO_LONG, 1, self.source, start),
                     Frame::Skipped => (),
                 }
             }
-            if batch.memory_bytes() == 0 {
-                return bytes.len() - rest.len();
+            let Some(batch) = collector.take(self.source) else { return bytes.len() - rest.len() };
+            drop(collector);
+            if !self.offer_until_stop(|| batch.offer(self.ingest, self.inlet)) {
+                batch.journal_or_drop(self.ingest, self.inlet);
             }
-            self.journal_with_retries(batch.datagrams());
         }
     }
 
-    /// Offers datagrams until the journal accepts them. `Ingest::offer` counts nothing if the journal refuses. At
-    /// shutdown the last attempt uses `Ingest::take`, which counts a refusal as dropped.
-    fn journal_with_retries<'d>(&self, datagrams: impl Iterator<Item = (&'d [u8], Source)> + Clone) {
-        while self.ingest.offer(self.inlet, self.code, datagrams.clone(), Trust::Signature) == IngestOutcome::TryAgain {
+    /// Repeats an offer until the journal accepts it. Returns false if the listener stops first. A refused offer counts
+    /// nothing, so the caller must then make a last attempt that counts a refusal as dropped.
+    fn offer_until_stop(&self, offer: impl Fn() -> IngestOutcome) -> bool {
+        while offer() == IngestOutcome::TryAgain {
             if self.end.is_due() {
-                self.ingest.take(self.inlet, self.code, datagrams);
-                return;
+                return false;
             }
             std::thread::sleep(READ_TIMEOUT);
         }
+        true
     }
 }

@@ -158,6 +158,11 @@ impl Ingest {
         self.ingest(inlet, code, datagrams, Trust::Signature, Retry::Never, None)
     }
 
+    /// Like [`Ingest::take`], for datagrams that the listener has made itself, and that need no signature.
+    pub fn take_authorised<'d>(&self, inlet: Inlet<'_>, code: u8, datagrams: impl Iterator<Item = (&'d [u8], Source)>) {
+        self.ingest(inlet, code, datagrams, Trust::Authorised, Retry::Never, None);
+    }
+
     /// Checks, journals and applies the input of a source that can wait. If the journal refuses the batch, nothing is
     /// counted, and the outcome is [`IngestOutcome::TryAgain`].
     pub fn offer<'d, 'i>(

@@ -67,8 +67,9 @@ impl Rules {
         // `joined`).
         let mut is_only_failure = false;
         // Only lines from logs can have a failure joined to them; a client's own message is never split, whatever its
-        // text. Lines that a shipper has joined are recognised by their type.
-        let may_be_joined = is_from_log || row.r#type == LINE_TYPE;
+        // text. Lines that a shipper has joined are recognised by their type. A syslog socket's message is journaled
+        // like a line, but is a client's own.
+        let may_be_joined = (is_from_log && row.env_version != "syslog") || row.r#type == LINE_TYPE;
         for (filter, rule) in &self.message_rules {
             let decide = |seen: &Row<'_>| rule.decide(filter, seen, is_only_failure, may_be_joined);
             // Once privacy rules have rewritten the row, a filter must see the rewritten message.

@@ -1,6 +1,7 @@
 //! Turns journal entries into messages, and filters them by unit and priority. `journalctl` cannot do the filtering: it
 //! expands a pattern of units only once, at its start, and does not know the severity in a line's text.
-use crate::parse::{Format, Parsed, short, without_colours};
+use crate::parse::severity::is_default_priority;
+use crate::parse::{Format, Parsed, SyslogParser, short, without_colours};
 use crate::record::{Fields, Record};
 use crate::relay::Relay;
 use glob::Pattern;
@@ -58,11 +59,13 @@ pub struct Messages {
     selection: Selection,
     /// Parses an entry's text as a log line, and merges the result with the entry's own record.
     relay: Relay,
+    /// Parses the text of logging calls.
+    calls: SyslogParser,
 }
 
 impl Messages {
     pub fn new(selection: Selection) -> Messages {
-        Messages { selection, relay: Relay::for_payloads(Format::Auto) }
+        Messages { selection, relay: Relay::for_payloads(Format::Auto), calls: SyslogParser::new("UTC") }
     }
 
     /// Whether the selection includes the entry's unit.
@@ -76,25 +79,32 @@ impl Messages {
     /// Parses a record that [`fill`] has made, and passes its message on. Returns false, and drops the message, if it
     /// is not urgent enough.
     pub fn pass(&mut self, record: &mut Record, kind: Kind, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
-        let has_default_severity = record.severity == Severity::default().number();
-        // The text of a logging call is kept as it is, unless it may be JSON. Any other text is parsed as a log line.
-        let parsed = if kind == Kind::Call && !record.payload.starts_with('{') {
-            if let Cow::Owned(payload) = without_colours(&record.payload) {
-                record.payload = payload;
-            }
-            Parsed::Text(record)
-        } else {
+        let priority = record.severity;
+        let has_default_severity = priority == Severity::default().number();
+        // The text of a logging call is kept whole, unless it may be JSON. Any other text is parsed as a log line.
+        let is_line = kind != Kind::Call || record.payload.starts_with('{');
+        let parsed = if is_line {
             // A stack trace may have been joined to a line that states no severity.
             if has_default_severity && FRAMES.iter().any(|start| record.payload.contains(start)) {
                 record.severity = Severity::ERROR.number();
             }
             // If the entry's priority is only a guess, a severity in the text overrides it.
-            let is_severity_a_guess = has_default_severity || kind == Kind::Container;
+            let is_severity_a_guess = is_default_priority(priority) || kind == Kind::Container;
             self.relay.inside_with(record, is_severity_a_guess)
+        } else {
+            self.calls.complete(record);
+            if let Cow::Owned(payload) = without_colours(&record.payload) {
+                record.payload = payload;
+            }
+            Parsed::Text(record)
         };
+        // A priority that the program has passed selects the entry, even if the text has a lower level.
+        let is_from_program = kind != Kind::Container && !(is_line && has_default_severity);
         // As in syslog, a lower number is more urgent.
         let is_urgent = match (parsed, self.selection.priority) {
-            (Parsed::Text(record), Some(least)) => record.severity <= least.number(),
+            (Parsed::Text(record), Some(least)) => {
+                record.severity <= least.number() || (is_from_program && priority <= least.number())
+            }
             _ => true,
         };
         if is_urgent {

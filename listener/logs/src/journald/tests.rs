@@ -103,6 +103,17 @@ fn only_a_missing_entry_is_a_gap() {
 }
 
 #[test]
+fn a_lower_level_in_the_text_does_not_deselect_the_priority_of_a_call() {
+    let selection = Selection { priority: Some(Severity::NOTICE), ..Selection::default() };
+    let calls = [("5", "DEBUG a"), ("5", r#"{"level":"debug"}"#), ("6", "DEBUG c"), ("6", "level=warn msg=d")];
+    let all =
+        (1..).zip(calls).map(|(number, (priority, text))| entry(number, &[("PRIORITY", priority), ("MESSAGE", text)]));
+    let records = feed(&mut Entries::new(selection, None), &Vec::from_iter(all).concat());
+    let found = Vec::from_iter(records.iter().map(|record| (record.timestamp, record.severity)));
+    assert_eq!(found, [(1, 7), (2, 7), (4, 4)]);
+}
+
+#[test]
 fn selects_units_and_priorities_and_moves_past_the_rest() {
     let patterns = |texts: &[&str]| texts.iter().map(|text| Pattern::new(text).unwrap()).collect();
     let units = patterns(&["nginx", "shop-*"]);

@@ -40,6 +40,8 @@ pub use keys::Keys;
 pub use metlog_model::rotation::PATH_FIELD;
 pub use options::{Format, Multiline, Options, UnknownFormat, UnknownMultiline};
 pub(crate) use plan::{Plan, Progress};
+#[doc(hidden)]
+pub use read::SyslogParser;
 pub use read::unpacked;
 pub use severity::{Scale, UnknownScale};
 pub use shared::{SIMILAR_FIELD, SIMILAR_SEPARATOR};

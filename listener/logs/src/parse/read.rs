@@ -20,12 +20,14 @@ mod observed;
 mod pattern;
 mod plain;
 mod repeated;
+mod syslog_text;
 mod times;
 pub mod unpacked;
 
 pub use inner::Inner;
 pub use observed::{Keyed, Observed};
 pub use repeated::{LastKeys, LastTime};
+pub use syslog_text::SyslogParser;
 
 use super::container;
 use super::head::{Head, Shown, without_colours};

@@ -131,6 +131,11 @@ pub fn from_esxi_tag(word: &str) -> Option<Severity> {
     Severity::new(number as u8)
 }
 
+/// Whether syslog's severity is one that programs give to every line that they forward. A level in the line then wins.
+pub fn is_default_priority(severity: u8) -> bool {
+    severity == Severity::NOTICE.number() || severity == Severity::INFORMATIONAL.number()
+}
+
 /// Reads the number in a tag such as `%LINK-3-UPDOWN:`, which network devices write near the start of a message.
 pub fn from_cisco_tag(line: &str) -> Option<Severity> {
     let start = memchr::memchr(b'%', &line.as_bytes()[..line.len().min(CISCO_TAG_START_MAX)])?;

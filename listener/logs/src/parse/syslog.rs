@@ -28,18 +28,7 @@ pub fn read(
         return None;
     }
     let shown = if is_certain || found.priority.is_some() { Shown::Syslog } else { shown_by(line, &found, context)? };
-    found.text.clone_into(&mut record.payload);
-    if !found.application.is_empty() {
-        short(found.application).clone_into(&mut record.logger);
-    }
-    // ESXi writes the level where the host name belongs.
-    let level = severity::from_esxi_tag(found.hostname);
-    if level.is_none() {
-        short(found.hostname).clone_into(record.hostname.get_or_insert_default());
-    }
-    let severity = found.severity().or(level).map(Severity::number);
-    record.pid = found.pid();
-    found.fields(|key, value| record.fields.push(key, value));
+    let severity = fill(&found, record);
     // A container runtime's time is better than one without a zone.
     let stated = found.time.filter(|time| !context.is_in_container || time.utc().is_some());
     let time = stated.and_then(|stated| times.read_syslog(stated, context.now, context.before));
@@ -48,6 +37,22 @@ pub fn read(
     let time = time.map(|time| Stamp { is_local: time.is_local, lacks_year, ..Stamp::new(time.micros) });
     let time = time.filter(|time| time::storable(time.micros).is_some());
     Some(((time, severity), shown))
+}
+
+/// Fills the record from the parts of a line, except for its time. Returns the severity that the header states.
+pub fn fill(line: &Line<'_>, record: &mut Record) -> Option<u8> {
+    line.text.clone_into(&mut record.payload);
+    if !line.application.is_empty() {
+        short(line.application).clone_into(&mut record.logger);
+    }
+    // ESXi writes the level where the host name belongs.
+    let level = severity::from_esxi_tag(line.hostname);
+    if level.is_none() {
+        short(line.hostname).clone_into(record.hostname.get_or_insert_default());
+    }
+    record.pid = line.pid();
+    line.fields(|key, value| record.fields.push(key, value));
+    line.severity().or(level).map(Severity::number)
 }
 
 /// Decides whether a line without a priority is syslog, and returns the file's layout if so. The shape alone is not

@@ -11,7 +11,8 @@
 //! | structured data | fields named `id.name` |
 //! | the rest, and anything that cannot be parsed | `payload` |
 //!
-//! The journal stores each message after its [`Arrival`], so that a replay uses the same year, zone and host.
+//! A listener parses messages before it journals them, with this grammar and the parser of log lines. [`Syslog`] decodes
+//! the journals that have each message as it arrived, after its [`Arrival`].
 mod frames;
 mod line;
 mod structured;
@@ -112,16 +113,23 @@ fn message(datagram: &[u8]) -> Result<Message, &'static str> {
     row(datagram, &mut MessageRows::default()).map(|row| row.to_message(0))
 }
 
+/// The text of a message from a socket, without a length before it or a line end after it.
+#[doc(hidden)]
+pub fn text_of(message: &[u8]) -> Cow<'_, str> {
+    let bytes = frames::without_length(message);
+    let end = bytes.iter().rposition(|byte| !b"\n\r\0".contains(byte)).map_or(0, |last| last + 1);
+    let bytes = &bytes[..end];
+    metlog_wire::short::utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
+}
+
 /// Starts the row of a datagram. Only an empty message is rejected.
 fn row<'r>(datagram: &[u8], rows: &'r mut MessageRows) -> Result<Row<'r>, &'static str> {
     let (arrival, bytes) = Arrival::read(datagram).ok_or("not_metlog")?;
-    let bytes = frames::without_length(bytes);
-    let text = metlog_wire::short::utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed);
-    let text = text.trim_end_matches(['\n', '\r', '\0']);
+    let text = text_of(bytes);
     if text.is_empty() {
         return Err("empty");
     }
-    let line = parse(text);
+    let line = parse(&text);
     // The zone is parsed only for a time that needs it.
     let resolve = |time: Time| match time.utc() {
         None => time.resolve(&arrival.zone.parse::<Tz>().ok()?, arrival.time),

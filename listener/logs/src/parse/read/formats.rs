@@ -8,7 +8,6 @@ use crate::parse::head::{Shown, without_colours};
 use crate::parse::table::Table;
 use crate::parse::time::Moment;
 use crate::parse::{Context, Format, Parser, Stated, columns, json, logfmt, split_first, syslog};
-use metlog_model::wire::Severity;
 
 impl Parser {
     /// Tries each format that `format` allows. Returns the format that matched, with the line's time and severity. A
@@ -75,20 +74,15 @@ impl Parser {
         let record = &mut self.record;
         let ((time, priority), layout) = syslog::read(first, is_certain, context, &self.times, record)?;
         *shown = layout;
-        // HAProxy usually logs through syslog.
-        patterns::read(&record.payload, &mut self.groups, &mut record.fields);
         record.payload.push_str(rest);
         self.format_name = "syslog";
 
         // The text after the header may be a program's own line. That line's time is used only if neither the header
         // nor a runtime or shipper (`is_dated`) gives one.
         let needs_time = time.is_none() && !context.is_dated;
-        let (inner_time, inner_severity) = self.unpack(if needs_time { Outer::Undated } else { Outer::Dated }, context);
-        let time = if needs_time { inner_time } else { time };
-        // Programs that forward output to syslog give every line one of these priorities, so the inner level wins.
-        let defaults = [Severity::NOTICE, Severity::INFORMATIONAL].map(Severity::number);
-        let chosen_priority = priority.filter(|priority| !defaults.contains(priority));
-        Some((time, chosen_priority.or(inner_severity).or(priority)))
+        let outer = if needs_time { Outer::Undated } else { Outer::Dated };
+        let (inner_time, severity) = self.read_syslog_text(priority, outer, context);
+        Some((if needs_time { inner_time } else { time }, severity))
     }
 
     /// Reads a request that one of the built-in `patterns` matches, such as a load balancer's.

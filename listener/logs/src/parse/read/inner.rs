@@ -38,6 +38,8 @@ pub struct Found {
 pub enum Outer {
     /// The payload is the inner line, and the outer line already has a time.
     Dated,
+    /// Like `Dated`, but the payload is kept whole.
+    Whole,
     /// The payload is the inner line, and the outer line needs the inner line's time.
     Undated,
     /// The payload begins with a time of this many bytes, followed by the inner line.
@@ -71,10 +73,14 @@ impl Inner {
         let start = if let Outer::Text(start) | Outer::Header(start) = outer { start } else { 0 };
         let (line, rest) = split_first(&record.payload[start..]);
         // With this prefix, a program tells rsyslog that JSON follows.
-        let line = line.strip_prefix("@cee:").unwrap_or(line).trim_ascii_start();
+        let line = line.trim_ascii_start().strip_prefix("@cee:").unwrap_or(line).trim_ascii_start();
         let read_time = |text: &str| times.stamp(text, context.moment());
         let is_json = self.read_json(line);
-        if !is_json && !self.read_logfmt(line, keys) {
+        let has_pairs = !is_json && self.read_pairs(line);
+        let is_from_logger = is_json || (has_pairs && self.has_key_of_logger(keys));
+        // Pairs that would be logfmt as a line of their own give the same fields here.
+        let is_structured = is_from_logger || (has_pairs && start == 0 && columns::has_any(&self.record.fields));
+        if !is_structured {
             return self.read_text(line, start, outer, times, context, &mut record.fields);
         }
         // The inner line is structured, and its fields are in `self.record`. Pick its time, severity and text from
@@ -93,7 +99,8 @@ impl Inner {
         }
         // The inner line's text replaces the payload if the inner line was the whole payload, or is JSON directly after
         // a time. A time followed by logfmt pairs counts as an ordinary text line, and stays whole.
-        if found.has_message && (start == 0 || (is_json && outer == Outer::Text(start))) {
+        let may_replace = outer != Outer::Whole && (start == 0 || (is_json && outer == Outer::Text(start)));
+        if found.has_message && is_from_logger && may_replace {
             inner.payload.push_str(rest);
             std::mem::swap(&mut record.payload, &mut inner.payload);
             // After the swap, `inner.payload` is the outer line's former payload.
@@ -124,8 +131,10 @@ impl Inner {
         };
         // After a time, the layouts have already decided whether a word such as `ALERT` is a level.
         let may_be_level = start == 0 || !head.is_bare();
-        // No earlier lines show this program's layout. `Shown::Prose` therefore rejects a doubtful warning or error.
-        let severity = if may_be_level { Shown::Prose.severity(&head) } else { None };
+        // No earlier lines show this program's layout, so a whole line is read like the first of a file. After a time,
+        // `Shown::Prose` rejects a doubtful warning or error.
+        let mut shown = if start == 0 { Shown::Nothing } else { Shown::Prose };
+        let severity = if may_be_level { shown.severity(&head) } else { None };
         let severity = severity.or_else(|| severity::from_cisco_tag(line));
         let time = if outer == Outer::Undated { head.read_time(line, read_time).flatten() } else { None };
         Found { time, severity: severity.map(Severity::number), number: None }
@@ -136,15 +145,19 @@ impl Inner {
         line.starts_with('{') && json::flatten(line, &mut self.scratch, &mut self.record.fields).is_some()
     }
 
-    /// Reads the line as logfmt. Many messages contain `key=value`, so only a level or a key that the user has named
-    /// shows that a logger wrote the pairs.
-    fn read_logfmt(&mut self, line: &str, keys: &Keys) -> bool {
-        let fields = &mut self.record.fields;
-        fields.clear();
-        logfmt::read(line, false, &mut self.scratch, fields).is_some()
-            && fields.iter().any(|(key, _)| {
-                keys.column_of(key).is_some() || matches!(columns::column_of(key, fields), Some((Column::Severity, _)))
-            })
+    /// Reads `key=value` pairs into the fields of `self.record`. Returns false if the line has anything else.
+    fn read_pairs(&mut self, line: &str) -> bool {
+        self.record.fields.clear();
+        logfmt::read(line, false, &mut self.scratch, &mut self.record.fields).is_some()
+    }
+
+    /// Whether a logger wrote the pairs that were read. Many messages contain `key=value`, so only a level or a key
+    /// that the user has named shows that.
+    fn has_key_of_logger(&self, keys: &Keys) -> bool {
+        let fields = &self.record.fields;
+        fields.iter().any(|(key, _)| {
+            keys.column_of(key).is_some() || matches!(columns::column_of(key, fields), Some((Column::Severity, _)))
+        })
     }
 
     /// Adds the fields of an access log's line, and returns its time.
