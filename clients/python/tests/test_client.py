@@ -478,3 +478,23 @@ def test_whatever_goes_in_comes_out_in_order_or_is_counted(seed):
 
 def clean(text):
     return "".join("\ufffd" if "\ud800" <= char <= "\udfff" else char for char in text)
+
+
+def test_send_takes_its_text_as_msg():
+    capture = metlog.Captured()
+    client = metlog.Client(destinations=capture, statsd=False)
+    client.send(tokens=("login",), msg="user 25")
+    client.send(["login"], msg=0)
+    client.send(("login",), payload="by name")
+    client.send(("login",), "first", msg="second")
+    client.close()
+    found = [(one["tokens"], one["payload"], dict(one["fields"])) for one in messages(capture)]
+    texts = [("user 25", {}), ("0", {}), ("by name", {}), ("first", {"msg": "second"})]
+    assert found == [(["login"], *text) for text in texts]
+
+
+def test_the_pystatsd_facade_takes_empty_variables_as_unset():
+    empty = {f"STATSD_{name}": "" for name in ("HOST", "PORT", "PREFIX", "MAXUDPSIZE", "IPV6")}
+    code = "from metlog.compat.statsd.defaults.env import statsd; print(statsd._prefix, statsd._maxudpsize)"
+    done = subprocess.run([sys.executable, "-c", code], env=os.environ | empty, capture_output=True, check=True)
+    assert done.stdout.split() == [b"None", b"512"]

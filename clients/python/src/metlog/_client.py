@@ -68,8 +68,15 @@ class Client:
 
     # Messages.
 
-    def send(self, tokens: Sequence[str], payload: Any = "") -> Outcome:
-        """Sends a message of the default type. ``tokens`` are strings that classify it; ``payload`` is its text."""
+    def send(self, tokens: Sequence[str], payload: Any = "", *, msg: Any = None) -> Outcome:
+        """Sends a message of the default type. ``tokens`` are strings that classify it; ``payload`` is its text.
+
+        ``msg`` is another name for ``payload``. If both are given, ``msg`` becomes a field.
+        """
+        if msg is not None:
+            if type(payload) is not str or payload:
+                return self.message(payload, tokens=tokens, fields={"msg": msg})
+            payload = msg
         pipe = self._pipe
         try:
             if (
