@@ -84,7 +84,8 @@ def init(
         given.update(config)
     elif config is not None:
         path = os.fspath(config)
-        given.update(from_ini(path, section) if path.endswith((".ini", ".cfg")) else from_toml(path, section))
+        read = from_ini if path.lower().endswith((".ini", ".cfg")) else from_toml
+        given.update(read(path, section))
     environment = from_environment()
     if "filters" in environment and isinstance(given.get("filters"), Mapping):
         environment["filters"] = {**given["filters"], **environment["filters"]}

@@ -161,9 +161,9 @@ def from_toml(path: "str | os.PathLike[str]", section: str = "metlog") -> Dict[s
         OSError: if it cannot be read.
     """
     toml = _toml()
-    with open(path, "rb") as file:
+    with open(path, encoding="utf-8-sig", newline="") as file:
         try:
-            document = toml.load(file)
+            document = toml.loads(file.read())
         except toml.TOMLDecodeError as error:
             raise ConfigError(f"{os.fspath(path)}: {error}") from error
     table = document.get(section)
@@ -192,18 +192,30 @@ def from_ini(path: "str | os.PathLike[str]", section: str = "metlog") -> Dict[st
     import configparser
 
     parser = configparser.RawConfigParser()
-    with open(path, encoding="utf-8") as file:
+    with open(path, encoding="utf-8-sig") as file:
         try:
             parser.read_file(file)
         except configparser.Error as error:
             raise ConfigError(f"{os.fspath(path)}: {error}") from error
     if not parser.has_section(section):
         raise ConfigError(f"{os.fspath(path)}: there is no section [{section}]")
-    found = {key: _expand(value) for key, value in parser.items(section)}
+    inherited = _inherited(parser.defaults())
+    parser[parser.default_section].clear()
+    found = {key: _expand(value) for key, value in {**inherited, **parser[section]}.items()}
     given = _from_texts(found)
     if parser.has_section(section + ":filters"):
         given["filters"] = {key: _expand(value) for key, value in parser.items(section + ":filters")}
     return given
+
+
+def _inherited(defaults: Mapping[str, str]) -> Dict[str, str]:
+    """Returns the options that metlog's section takes from ``[DEFAULT]``.
+
+    A key that is no option shows that ``[DEFAULT]`` is the application's, whose ``host`` or ``key`` means something
+    else. Only the flag ``statsd`` then applies.
+    """
+    is_ours = KEYS.issuperset(defaults)
+    return {key: value for key, value in defaults.items() if is_ours or key == "statsd"}
 
 
 def from_environment(environment: Optional[Mapping[str, str]] = None) -> Dict[str, Any]:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import configparser
 import importlib
+import inspect
 import json
 import os
 import re
-from typing import Any, Dict, Iterable, Optional, TextIO, Tuple
+from typing import Any, Dict, Iterable, Mapping, Optional, TextIO, Tuple
 
 from .. import _config, _switch
 from .client import MetlogClient
@@ -81,12 +82,24 @@ def dict_from_stream_config(stream: TextIO, section: str) -> Dict[str, Any]:
     if "class" not in config["sender"]:
         raise ValueError(f"[{section}] has no `sender_class`")
     for name in parser.sections():
-        more = {key: convert(value) for key, value in parser.items(name)}
         if name.startswith(section + "_filter_"):
-            config["filters"].append((more.pop("provider"), more))
+            config["filters"].append(_filter(parser[name], parser.defaults()))
         elif name.startswith(section + "_plugin_"):
+            more = {key: convert(value) for key, value in parser.items(name)}
             config["plugins"][name[len(section) + 8 :]] = (more.pop("provider"), more)
     return config
+
+
+def _filter(options: Mapping[str, str], defaults: Mapping[str, str]) -> "Tuple[Any, Dict[str, Any]]":
+    """Returns a filter's provider and its arguments, without the keys of ``[DEFAULT]`` that the provider lacks."""
+    arguments = {key: convert(value) for key, value in options.items()}
+    provider = arguments.pop("provider")
+    if not defaults:
+        return provider, arguments
+    parameters = inspect.signature(resolve(provider)).parameters
+    if any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values()):
+        return provider, arguments
+    return provider, {key: value for key, value in arguments.items() if key in parameters or key not in defaults}
 
 
 def _dedented(lines: Iterable[str]) -> Iterable[str]:
