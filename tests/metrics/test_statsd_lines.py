@@ -4,7 +4,7 @@ import json
 import urllib.parse
 
 import clock
-from metlog_process import Carbon, all_stored, until
+from metlog_process import Carbon, all_stored, balanced, until
 
 
 def render(metlog, target):
@@ -72,3 +72,14 @@ def test_sends_timestamped_values_to_carbon_at_their_own_time(start_metlog):
         ("stats.counters.late.rate", then - 60): 1,
         ("stats.gauges.late;a=b", then): -5,
     }
+
+
+def test_a_number_in_a_counters_name_is_shown_and_not_counted(start_metlog):
+    metlog = start_metlog()
+    metlog.send(metlog.statsd, ["http.status:404:1|c"] * 3 + ["packed:404:1|c|#env:prod"])
+    totals = "select name, sum(count) as n from metrics group by 1 order by 1"
+    expected = [{"name": "http.status", "n": 3}, {"name": "packed", "n": 405}]
+    until("both are counted", lambda: metlog.sql(totals) == expected)
+    assert metlog.ledger()["rejected_by_reason"] == {"colon_in_name": 3}
+    assert b"http.status:404:1|c" in metlog.get("/api/rejected")
+    balanced(metlog.ledger())
