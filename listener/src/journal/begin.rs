@@ -135,8 +135,10 @@ mod tests {
         assert_eq!(old.context.gauge_deltas, GaugeDeltas::Etsy, "what 0.1 did");
         assert_eq!(revision, Revision::First);
         assert_eq!(Begin::decode_with_revision(&old.encode()), Some((old.clone(), Revision::Fifth)));
-        let rebuilt = old.to_json(Revision::First).to_string();
-        assert_eq!(Begin::decode_with_revision(rebuilt.as_bytes()), Some((old.clone(), Revision::First)));
+        for revision in [Revision::First, Revision::Second, Revision::Third, Revision::Fourth] {
+            let rebuilt = old.to_json(revision).to_string();
+            assert_eq!(Begin::decode_with_revision(rebuilt.as_bytes()), Some((old.clone(), revision)));
+        }
         for (name, gauge_deltas) in GaugeDeltas::ALL {
             let begin = Begin { context: Context { gauge_deltas, ..old.context.clone() }, ..old.clone() };
             let encoded = String::from_utf8(begin.encode()).unwrap();

@@ -14,8 +14,8 @@ pub(super) struct Line<'a> {
     /// The unparsed groups, which are all that follows the name.
     pub groups: &'a [u8],
     tags: Option<&'a [u8]>,
-    /// True if a counter or gauge may have several values. In etsy's protocol it may not, so whatever precedes its last
-    /// colon was meant as part of the name, like the 404 in `http.status:404:1|c`.
+    /// True if any counter or gauge of the line may have several values, as one with DogStatsD's sections always may.
+    /// Otherwise all before its last colon was meant as part of the name, like the 404 in `http.status:404:1|c`.
     pub is_packed: bool,
 }
 
