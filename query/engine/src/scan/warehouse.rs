@@ -409,10 +409,8 @@ impl Warehouse {
         if last.is_some() {
             self.gaps().note_old_listing();
         }
-        self.gaps().leave_out(match last {
-            Some(_) => "recently stored rows may be missing",
-            None => "stored rows are missing",
-        });
+        // An old listing promises nothing: the objects that it names are in the same failing store.
+        self.gaps().leave_out("stored rows are missing");
         self.see(of, last.unwrap_or_default())
     }
 

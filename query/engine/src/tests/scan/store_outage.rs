@@ -66,7 +66,7 @@ async fn what_was_listed_is_still_read() {
         *hot.first_segment.lock() = 3;
         *store.listing.lock() = behavior;
         let (rows, partial) = lenient(&engine, PAYLOADS).await.unwrap();
-        assert!(partial.unwrap().starts_with("recently stored rows may be missing: "));
+        assert!(partial.unwrap().starts_with("stored rows are missing: "));
         assert_eq!(rows, json!([{"payload": "hot"}, {"payload": "stored"}]), "{behavior:?}");
         *store.listing.lock() = Behavior::Fine;
         *store.reading.lock() = behavior;
