@@ -19,6 +19,7 @@ mod checkpoint;
 mod clock;
 pub mod config;
 mod copies;
+mod crowding;
 mod delivery;
 mod dry_run;
 mod files;
@@ -30,6 +31,7 @@ mod journald;
 mod kubernetes;
 pub mod ledger;
 mod live;
+mod losses;
 mod pipeline;
 mod positions;
 pub mod privacy;
@@ -102,6 +104,7 @@ use intake::SocketState;
 use intake::ending::Barrier;
 use intake::scrape::Scrapers;
 use intake::tls::PortTls;
+use losses::Losses;
 use parking_lot::Mutex;
 use pipeline::Pipeline;
 use problems::Problems;
@@ -159,6 +162,7 @@ struct Inner {
     damage: Damage,
     /// The ledger as earlier processes left it.
     ledger_at_start: ledger::Ledger,
+    losses: Arc<Losses>,
     /// Tells a stop when the sockets' readers have read the input that was sent before the stop.
     barrier: Barrier,
     submit: Submit,
@@ -206,6 +210,18 @@ impl Listener {
     /// An exact snapshot of the ledger. Waits for batches in progress, a few ms at most.
     pub fn ledger(&self) -> ledger::Ledger {
         self.inner.pipeline.ledger()
+    }
+
+    /// [`Listener::ledger`] as it is reported to users and peers, with the dates of its losses.
+    #[doc(hidden)]
+    pub fn dated_ledger(&self) -> ledger::Ledger {
+        self.inner.losses.dated_ledger()
+    }
+
+    /// Says which metrics fill which limit, if valid values found no room within the last day.
+    #[doc(hidden)]
+    pub fn lack_of_room(&self) -> Option<String> {
+        self.inner.losses.lack_of_room()
     }
 
     /// The ledger as it was when this listener started.

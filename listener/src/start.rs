@@ -19,6 +19,7 @@ use crate::intake::scrape::Scrapers;
 use crate::intake::server::BoundServer;
 use crate::intake::submit::Submit;
 use crate::intake::tls::PortTls;
+use crate::losses::Losses;
 use crate::pipeline::Pipeline;
 use crate::problems::Problems;
 use crate::recovery::{self, Damage};
@@ -205,6 +206,7 @@ impl Inner {
             problems,
             damage,
             ledger_at_start: pipeline.ledger(),
+            losses: Arc::new(Losses::new(pipeline.clone(), inputs.series.clone())),
             barrier: Barrier::default(),
             submit,
             intake,
@@ -250,7 +252,7 @@ impl Inner {
         let pipeline = &self.pipeline;
         for mut sink in sinks {
             if let Some(reporter) = sink.as_forward().and_then(|forward| forward.reporter()) {
-                *self.reports.lock() = Some(Reports::start(reporter, pipeline.clone(), runtime));
+                *self.reports.lock() = Some(Reports::start(reporter, pipeline.clone(), self.losses.clone(), runtime));
             }
             let delivering =
                 delivery::deliver(pipeline.outbox.clone(), pipeline.syncer.clone(), sink, self.sinks.clone());
@@ -277,7 +279,11 @@ impl Inner {
             pipeline.syncer.sync();
         })?;
         self.repeat("windows", Urgency::Background, |pipeline| pipeline.background.make())?;
-        self.repeat("files", Urgency::Normal, |pipeline| pipeline.background.write())
+        let losses = self.losses.clone();
+        self.repeat("files", Urgency::Normal, move |pipeline| {
+            pipeline.background.write();
+            losses.save_if_due();
+        })
     }
 
     /// Starts a thread that calls `work` in a loop until the listener closes.

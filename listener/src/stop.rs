@@ -163,6 +163,7 @@ impl Listener {
         // Save the counts of input that never reached the journal.
         pipeline.ingest.journal_counts();
         pipeline.syncer.sync();
+        self.inner.losses.save();
         // Datagrams that arrived during the sync are journaled, but not synced. A second sync after closing the sockets
         // would delay the exit, and datagrams sent meanwhile would be lost.
         datagrams.end();

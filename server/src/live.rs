@@ -22,7 +22,7 @@ struct LiveListener {
 
 impl Live for LiveListener {
     fn status(&self) -> Status {
-        self.snapshot().into()
+        Snapshot { ledger: self.listener.ledger(), ..self.snapshot() }.into()
     }
 
     fn snapshot(&self) -> Snapshot {
@@ -30,7 +30,7 @@ impl Live for LiveListener {
         Snapshot {
             ok: health.ok,
             problems: health.problems,
-            ledger: self.listener.ledger(),
+            ledger: self.listener.dated_ledger(),
             sinks: self.listener.sinks(),
             journal: self.listener.journal(),
             addresses: self.listener.addresses(),
@@ -47,6 +47,10 @@ impl Live for LiveListener {
 
     fn sender_rows(&self) -> Vec<SenderRow> {
         self.listener.senders()
+    }
+
+    fn lack_of_room(&self) -> Option<String> {
+        self.listener.lack_of_room()
     }
 
     fn log_problems(&self) -> Vec<String> {

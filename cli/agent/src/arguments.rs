@@ -28,7 +28,7 @@ struct Arguments {
 pub enum Command {
     /// Receive and store messages. This is the default.
     Listen(ListenOptions),
-    /// Show where every message is. Exits with 1 if something is wrong or was lost.
+    /// Show where every message is. Exits with 1 if something is wrong, or was lost within a day.
     Status(StatusOptions),
     /// Exit with 0 if the listener is accepting messages now; needs no token.
     Health(HealthOptions),

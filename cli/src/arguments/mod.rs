@@ -89,8 +89,8 @@ pub enum Command {
     /// Say what is wrong with the services, since when, and why.
     #[command(after_help = "Examples:\n  metlog incidents\n  metlog incidents --from -6h --json")]
     Incidents(IncidentsOptions),
-    /// Show where every message is: stored, held, rejected, dropped, lost. Exits with 1 if something is wrong or was
-    /// lost.
+    /// Show where every message is: stored, held, rejected, dropped, lost. Exits with 1 if something is wrong, or was
+    /// lost within a day.
     #[command(after_help = "Examples:\n  metlog status\n  metlog status --json | jq .ledger.held")]
     Status(StatusOptions),
     /// Exit with 0 if the server is accepting messages now. For container health checks; needs no token.

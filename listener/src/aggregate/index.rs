@@ -283,6 +283,12 @@ impl Index {
         (0..).zip(&self.series).filter(|(_, series)| is_wanted(series)).map(|(at, _)| at).collect()
     }
 
+    /// The identities of the live series.
+    pub fn alive_identities(&self) -> impl Iterator<Item = &Arc<Identity>> + Clone {
+        let alive = self.series.iter().filter(|series| !series.is_free && series.last_value > self.swept_until.max(0));
+        alive.map(|series| &series.identity)
+    }
+
     /// True if less than a tenth of the room for series is left.
     pub fn is_nearly_full(&self) -> bool {
         !self.alive.has_room(self.limit.tenth(), self.limit)

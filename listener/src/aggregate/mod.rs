@@ -26,6 +26,7 @@ mod index;
 mod losses;
 mod part;
 mod resume;
+mod room;
 mod state;
 mod timer;
 
@@ -151,6 +152,8 @@ pub struct Aggregator {
     window_bytes_max: usize,
     /// How many values were refused for too many series or tags, by name.
     overflow: BTreeMap<String, u64>,
+    /// Why a value was refused for a limit that may no longer be reached when the operator is told: see `room`.
+    lack_of_room: Option<String>,
     /// The configured tags that are added to the values of the current input.
     constants: constants::Constants,
     /// The values of the gauges whose series have expired.

@@ -20,9 +20,9 @@ pub enum Data {
 }
 
 /// Approximate fixed size of a series in a part.
-const SLOT_BYTES: usize = 96;
+pub const SLOT_BYTES: usize = 96;
 /// Approximate overhead of a set member, excluding its text.
-const MEMBER_BYTES: usize = 32;
+pub const MEMBER_BYTES: usize = 32;
 
 impl Data {
     /// An empty aggregate.

@@ -41,6 +41,7 @@ impl Aggregator {
             earlier_parts,
             window_bytes_max,
             overflow,
+            lack_of_room: None,
             constants: Default::default(),
             gauges,
             input: 0,

@@ -81,6 +81,11 @@ impl Samples {
         }
     }
 
+    /// The number of values that are in memory.
+    pub(super) fn kept(&self) -> usize {
+        self.pending.len() + self.runs.len()
+    }
+
     /// The number of samples as received.
     fn count(&self) -> u64 {
         self.pending.len() as u64 + self.runs.iter().map(|(_, count)| count).sum::<u64>()

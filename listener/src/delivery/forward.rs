@@ -139,7 +139,7 @@ async fn offer(
         }
         let error = SinkError::retry(refused);
         record_attempt(states, NAME, &Err(error.clone()));
-        wait(&mut attempts.backoff, NAME, &error).await;
+        wait(&mut attempts.backoff, &error).await;
     }
     record_attempt(states, NAME, &Ok(Receipt { written: messages, set_aside: 0 }));
     // A checkpoint says how far the log files were read, so that a restored host does not send their lines again.

@@ -31,6 +31,7 @@ use crate::pipeline::{ClosedWindows, Outbox, Queues, Syncer};
 use metlog_model::table::{Table, TableMap};
 use metlog_runtime::backoff::Backoff;
 use metlog_runtime::budget::Use;
+use metlog_runtime::outage::Outage;
 use metlog_sink::{Batch, Destination, Next, Receipt, Role, Sink, SinkError};
 use parking_lot::Mutex;
 use probe::Probe;
@@ -68,6 +69,17 @@ pub struct SinkState {
     pub failing: Option<String>,
     /// Why the start-up check failed, until it passes.
     pub probe_failure: Option<String>,
+    /// Lasts while deliveries or the start-up check fail, so that the log tells of both as one outage.
+    outage: Outage,
+}
+
+impl SinkState {
+    /// Ends the outage of the sink `name`, unless something still fails.
+    fn end_outage(&mut self, name: &str) {
+        if self.failing.is_none() && self.probe_failure.is_none() {
+            self.outage.end(format_args!("{name} is available again"));
+        }
+    }
 }
 
 /// The state of all sinks, by name.
@@ -102,6 +114,7 @@ async fn from_journal(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: Box<dy
     // For a sink of windows: a segment's number, and how many of that segment's windows the sink has taken.
     let mut cursor = (0, 0);
     let mut probe = Probe::new();
+    let mut disk_outage = Outage::default();
     // An idle store regularly looks for a *twin*, another copy of this data directory: see `store`.
     let twin_check_interval = match sink.destination() {
         Destination::Parquet(store) => Some(store::twin_check_interval(store)),
@@ -124,6 +137,9 @@ async fn from_journal(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: Box<dy
                 deliver_segment(&outbox, &syncer, &mut *sink, &states).await
             }
         };
+        if had_work.is_ok() {
+            disk_outage.end(format_args!("{}: the data directory works again", sink.name()));
+        }
         match had_work {
             Ok(true) => (),
             // With nothing to deliver, wait for new work, the next probe or the next look for a twin.
@@ -142,7 +158,7 @@ async fn from_journal(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: Box<dy
             // `require_room` returns this error if a segment must be set aside, and does not fit.
             Err(error) if error.kind() == std::io::ErrorKind::QuotaExceeded => pause(sink.name(), &states, error).await,
             Err(error) => {
-                tracing::error!("{}: {error}", sink.name());
+                disk_outage.fail(format_args!("{}: {error}", sink.name()));
                 tokio::time::sleep(Duration::from_secs(1)).await;
             }
         }
@@ -203,7 +219,10 @@ async fn wait_for_room(outbox: &Arc<Outbox>, sink: &'static str, states: &SinkSt
         has_paused = true;
     }
     if has_paused {
-        states.lock().entry(sink).or_default().failing = None;
+        let mut states = states.lock();
+        let state = states.entry(sink).or_default();
+        state.failing = None;
+        state.end_outage(sink);
     }
     Ok(())
 }
@@ -287,8 +306,12 @@ fn require_room(outbox: &Outbox, number: u64, why: &str) -> std::io::Result<()> 
 /// Reports why delivery to a sink is paused, and waits before the next attempt.
 async fn pause(sink: &'static str, states: &SinkStates, why: impl ToString) {
     let why = why.to_string();
-    tracing::error!("{sink}: {why}");
-    states.lock().entry(sink).or_default().failing = Some(why);
+    {
+        let mut states = states.lock();
+        let state = states.entry(sink).or_default();
+        state.outage.fail(format_args!("{sink}: {why}"));
+        state.failing = Some(why);
+    }
     tokio::time::sleep(NO_ROOM_WAIT).await;
 }
 
@@ -301,20 +324,19 @@ async fn write(sink: &mut dyn Sink, batch: &Batch, states: &SinkStates) -> Resul
         match result {
             Ok(receipt) => return Ok(receipt),
             Err(error) if error.next == Next::SetAside => return Err(error),
-            Err(error) => wait(&mut backoff, sink.name(), &error).await,
+            Err(error) => wait(&mut backoff, &error).await,
         }
     }
 }
 
 /// Waits before the next attempt.
-async fn wait(backoff: &mut Backoff, sink: &str, error: &SinkError) {
-    tracing::warn!("{sink} is not available and will be retried: {error}");
+async fn wait(backoff: &mut Backoff, error: &SinkError) {
     let requested = if let Next::Retry(after) = error.next { after } else { None };
     // Jittered, so that many listeners do not retry at once; never before the time requested.
     tokio::time::sleep(requested.unwrap_or(WAIT_MIN) + backoff.next_wait().mul_f64(rand::random())).await;
 }
 
-/// Updates a sink's state with the result of an attempt.
+/// Updates a sink's state with the result of an attempt, and logs its outages.
 fn record_attempt(states: &SinkStates, name: &'static str, result: &Result<Receipt, SinkError>) {
     let mut states = states.lock();
     let state = states.entry(name).or_default();
@@ -324,8 +346,13 @@ fn record_attempt(states: &SinkStates, name: &'static str, result: &Result<Recei
             state.written += receipt.written;
             state.set_aside += receipt.set_aside;
             state.failing = None;
+            state.end_outage(name);
         }
         Err(error) => {
+            // A permanent refusal is logged when the data is set aside.
+            if error.next != Next::SetAside {
+                state.outage.fail(format_args!("{name} is not available and will be retried: {error}"));
+            }
             state.failures += 1;
             state.failing = Some(error.message.clone());
         }

@@ -13,14 +13,12 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 pub struct Probe {
     /// When the next check is due; `None` once a check has passed.
     next: Option<Instant>,
-    /// True if the last check failed, and the failure was logged.
-    is_reported: bool,
 }
 
 impl Probe {
     /// A schedule whose first check is due immediately.
     pub fn new() -> Probe {
-        Probe { next: Some(Instant::now()), is_reported: false }
+        Probe { next: Some(Instant::now()) }
     }
 
     /// Waits until a check is due. Never completes if the last check passed.
@@ -39,14 +37,14 @@ impl Probe {
         let name = sink.name();
         let result = probe::probe(sink).await;
         self.next = if result.is_ok() { None } else { Some(Instant::now() + RETRY_INTERVAL) };
-        match &result {
-            Ok(()) => tracing::info!("{name}: start-up check passed"),
-            // Log the error only once, since /health keeps showing it.
-            Err(error) if self.is_reported => tracing::debug!("{name}: start-up check failed again: {error}"),
-            Err(error) => tracing::error!("{name}: start-up check failed, will retry: {error}"),
+        let mut states = states.lock();
+        let state = states.entry(name).or_default();
+        state.probe_failure = result.err().map(|error| format!("start-up check failed: {error}"));
+        if let Some(failure) = &state.probe_failure {
+            state.outage.fail(format_args!("{name} is not available and will be retried: {failure}"));
+        } else {
+            tracing::info!("{name}: start-up check passed");
+            state.end_outage(name);
         }
-        self.is_reported = result.is_err();
-        let failed = result.err().map(|error| format!("start-up check failed: {error}"));
-        states.lock().entry(name).or_default().probe_failure = failed;
     }
 }

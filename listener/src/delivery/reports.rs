@@ -1,7 +1,9 @@
 //! Sends the status of a host that forwards its data through gateways. Other listeners (the *fleet*) cannot connect to
 //! such a host, so the host periodically sends its ledger (its counts of messages) to a gateway, which publishes it.
+use crate::losses::Losses;
 use crate::pipeline::Pipeline;
 use metlog_model::fleet::Report;
+use metlog_runtime::outage::Outage;
 use metlog_sink::forward::{NAME, Reporter};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,10 +23,17 @@ pub struct Reports {
     task: JoinHandle<()>,
 }
 
+/// What a report is made from.
+#[derive(Clone)]
+struct Host {
+    pipeline: Arc<Pipeline>,
+    losses: Arc<Losses>,
+}
+
 impl Reports {
-    pub fn start(reporter: Reporter, pipeline: Arc<Pipeline>, runtime: &Handle) -> Reports {
+    pub fn start(reporter: Reporter, pipeline: Arc<Pipeline>, losses: Arc<Losses>, runtime: &Handle) -> Reports {
         let (stop, stopped) = oneshot::channel();
-        let task = runtime.spawn(report_until_stopped(reporter, pipeline, stopped));
+        let task = runtime.spawn(report_until_stopped(reporter, Host { pipeline, losses }, stopped));
         Reports { stop, task }
     }
 
@@ -38,38 +47,31 @@ impl Reports {
     }
 }
 
-/// Sends one report; false if that failed. `is_final` says that the listener has stopped. With `is_quiet`, a failure is
-/// not logged.
-async fn send(reporter: &Reporter, pipeline: &Arc<Pipeline>, is_final: bool, is_quiet: bool) -> bool {
-    let pipeline = pipeline.clone();
-    let Ok(report) = tokio::task::spawn_blocking(move || report(&pipeline)).await else { return false };
-    let sent = reporter.send(report, is_final).await;
-    if let Err(refused) = &sent
-        && !is_quiet
-    {
-        tracing::warn!("cannot announce this listener to the fleet: {refused}");
+/// Sends one report, and notes the result in `outage`. `is_final` says that the listener has stopped.
+async fn send(reporter: &Reporter, host: &Host, is_final: bool, outage: &mut Outage) {
+    let host = host.clone();
+    let Ok(report) = tokio::task::spawn_blocking(move || report(&host)).await else { return };
+    match reporter.send(report, is_final).await {
+        Ok(_) => outage.end("this listener is announced to the fleet again"),
+        Err(refused) => outage.fail(format_args!("cannot announce this listener to the fleet: {refused}")),
     }
-    sent.is_ok()
 }
 
-async fn report_until_stopped(reporter: Reporter, pipeline: Arc<Pipeline>, mut stopped: oneshot::Receiver<()>) {
-    let mut is_failing = false;
+async fn report_until_stopped(reporter: Reporter, host: Host, mut stopped: oneshot::Receiver<()>) {
+    let mut outage = Outage::default();
     loop {
         let is_final = false;
-        // Log only the first of several failures in a row.
-        let is_quiet = is_failing;
         // A stop never interrupts this send, or the report could arrive late and overwrite the final one.
-        let is_sent = send(&reporter, &pipeline, is_final, is_quiet).await;
-        is_failing = !is_sent;
-        let wait = if is_failing { reporter.interval.min(RETRY_AFTER) } else { reporter.interval };
+        send(&reporter, &host, is_final, &mut outage).await;
+        let wait = if outage.is_ongoing() { reporter.interval.min(RETRY_AFTER) } else { reporter.interval };
         tokio::select! {
             () = sleep(wait) => (),
             stopped = &mut stopped => {
                 // An error means that the handle was dropped without a stop, and then no final report is sent.
                 if stopped.is_ok() {
                     let is_final = true;
-                    let is_quiet = false;
-                    send(&reporter, &pipeline, is_final, is_quiet).await;
+                    // No later attempt follows, so a failure is logged even during an outage.
+                    send(&reporter, &host, is_final, &mut Outage::default()).await;
                 }
                 return;
             }
@@ -78,8 +80,8 @@ async fn report_until_stopped(reporter: Reporter, pipeline: Arc<Pipeline>, mut s
 }
 
 /// The host's current status: its ledger, and how far the gateways are behind.
-fn report(pipeline: &Pipeline) -> Report {
-    let ledger = pipeline.ledger();
+fn report(Host { pipeline, losses }: &Host) -> Report {
+    let ledger = losses.dated_ledger();
     let backlog = pipeline.outbox.backlog().into_iter().find(|backlog| backlog.sink == NAME);
     let sealed_at = backlog.and_then(|backlog| backlog.oldest_sealed_at);
     Report {

@@ -47,7 +47,7 @@ pub async fn write(
         let result = attempt(outbox, store, batch, &origin).await;
         record_attempt(states, store.name(), &result);
         match result {
-            Err(error) if error.next != Next::SetAside => wait(&mut backoff, store.name(), &error).await,
+            Err(error) if error.next != Next::SetAside => wait(&mut backoff, &error).await,
             result => return result,
         }
     }

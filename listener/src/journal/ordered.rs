@@ -59,7 +59,9 @@ impl InOrder for Ordered {
     /// Adds a value to the open window. `types` is the statsd type (`ms`, `h` or `d`) that a timer was sent as.
     #[inline(always)]
     fn add_typed(&mut self, sample: &Sample<'_>, types: TimerTypes) -> Result<(), &'static str> {
-        self.aggregator.add_in(self.revision, sample, types).map_err(|refused| refused.reason())
+        self.aggregator
+            .add_in(self.revision, sample, types)
+            .map_err(|refused| self.aggregator.note_refusal(refused, sample.name))
     }
 
     /// Turns a running total into an increase, for a segment of the first revision. `increase` does so for the second

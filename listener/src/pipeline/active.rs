@@ -178,6 +178,11 @@ impl Active {
         read(&self.ordered.lock())
     }
 
+    /// Explains the aggregator's refusals for lack of room since the last call.
+    pub fn explain_lack_of_room(&self) -> Vec<String> {
+        self.ordered.lock().aggregator.explain_lack_of_room()
+    }
+
     /// Subscribes to rows as they arrive.
     pub fn subscribe(&self) -> Live {
         self.live.subscribe()

@@ -22,7 +22,10 @@ impl Listener {
 
     pub(super) fn input_warnings(&self) -> Vec<String> {
         let files = self.inner.files.lock().warnings.clone();
-        abridged(self.inner.problems.at_level(Level::Warning)).chain(abridged(files)).collect()
+        abridged(self.inner.problems.at_level(Level::Warning))
+            .chain(abridged(files))
+            .chain(self.lack_of_room())
+            .collect()
     }
 }
 

@@ -17,6 +17,8 @@ pub mod duration;
 pub mod fleet;
 pub mod hot;
 pub mod key_numbers;
+#[doc(hidden)]
+pub mod losses;
 pub mod merge_status;
 pub mod object_path;
 mod packed;

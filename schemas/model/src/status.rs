@@ -12,6 +12,7 @@
 //! `SinkRow` describes one output of the listener, `JournalRow` the journal in which messages wait on disk, and
 //! `SenderRow` one process that sends to the listener. A *segment* is one file of the journal, and is *sealed* once
 //! nothing more is written to it.
+use crate::losses::{self, RUN, Run};
 use arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
 use arrow::error::ArrowError;
 use serde::{Deserialize, Serialize};
@@ -63,7 +64,8 @@ pub struct Ledger {
     ///
     /// The map also counts the messages that rules have filtered out, under keys that start with [`FILTERED`]. Those
     /// counts have no field of their own, because a new field would break programs that construct this struct.
-    /// [`Ledger::rejections`] returns only the real rejections.
+    /// The same holds for `recent_losses` in a ledger that was read from JSON. [`Ledger::rejections`] returns only the
+    /// real rejections.
     pub rejected_by_reason: BTreeMap<String, u64>,
     /// Datagrams that never arrived, according to the senders' sequence numbers.
     pub lost: u64,
@@ -94,6 +96,8 @@ struct LedgerDocument {
     lost: u64,
     dropped_by_clients: u64,
     dropped_by_kernel: u64,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    recent_losses: BTreeMap<String, Run>,
 }
 
 impl From<Ledger> for LedgerDocument {
@@ -113,6 +117,7 @@ impl From<Ledger> for LedgerDocument {
             lost: ledger.lost,
             dropped_by_clients: ledger.dropped_by_clients,
             dropped_by_kernel: ledger.dropped_by_kernel,
+            recent_losses: losses::runs(&ledger),
         }
     }
 }
@@ -120,7 +125,7 @@ impl From<Ledger> for LedgerDocument {
 impl From<LedgerDocument> for Ledger {
     fn from(document: LedgerDocument) -> Ledger {
         let filtered = document.filtered_by_rule.into_iter().map(|(rule, count)| (format!("{FILTERED}{rule}"), count));
-        Ledger {
+        let mut ledger = Ledger {
             received: document.received,
             rejected: document.rejected,
             dropped: document.dropped,
@@ -132,7 +137,11 @@ impl From<LedgerDocument> for Ledger {
             lost: document.lost,
             dropped_by_clients: document.dropped_by_clients,
             dropped_by_kernel: document.dropped_by_kernel,
+        };
+        for (name, run) in document.recent_losses {
+            losses::set_run(&mut ledger, &name, run);
         }
+        ledger
     }
 }
 
@@ -156,7 +165,8 @@ impl Ledger {
 
     /// The counts of `rejected` by reason, without the messages that rules have filtered out.
     pub fn rejections(&self) -> impl Iterator<Item = (&str, u64)> {
-        let reasons = self.rejected_by_reason.iter().filter(|(key, _)| !key.starts_with(FILTERED));
+        let reasons =
+            self.rejected_by_reason.iter().filter(|(key, _)| !key.starts_with(FILTERED) && !key.starts_with(RUN));
         reasons.map(|(reason, count)| (reason.as_str(), *count))
     }
 
@@ -173,7 +183,7 @@ impl Ledger {
         add(&mut self.lost, other.lost);
         add(&mut self.dropped_by_clients, other.dropped_by_clients);
         add(&mut self.dropped_by_kernel, other.dropped_by_kernel);
-        for (reason, count) in &other.rejected_by_reason {
+        for (reason, count) in other.rejected_by_reason.iter().filter(|(key, _)| !key.starts_with(RUN)) {
             add(self.rejected_by_reason.entry(reason.clone()).or_default(), *count);
         }
     }

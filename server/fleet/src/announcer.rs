@@ -20,6 +20,7 @@ use futures::TryStreamExt;
 use metlog_model::fleet::{ANNOUNCEMENTS, LATENESS_MICROS};
 use metlog_model::time::TIMESTAMP_MIN;
 use metlog_read::HotRows;
+use metlog_runtime::outage::Outage;
 use metlog_store::{REWRITE_PAUSE, Store};
 use object_store::ObjectStoreExt;
 use std::io;
@@ -57,8 +58,16 @@ impl Announcer {
         let interval = config.announce_interval.unwrap_or(usual).min(heartbeat);
         let sweep = delete_expired(store.clone());
         let name = member.name();
-        let mut writer =
-            Writer { member, name, store, interval, heartbeat, last: None, oldest: i64::MAX, is_failing: false };
+        let mut writer = Writer {
+            member,
+            name,
+            store,
+            interval,
+            heartbeat,
+            last: None,
+            oldest: i64::MAX,
+            outage: Outage::default(),
+        };
         let (stop, mut stopped) = oneshot::channel();
         let (started, has_started) = oneshot::channel();
         let task = tokio::spawn(async move {
@@ -102,18 +111,19 @@ struct Writer {
     /// queries for earlier times can skip this listener. The time is kept even if that row is stored by now: late rows
     /// tend to keep coming, and each would otherwise be older than the announced time and force another write.
     oldest: i64,
-    is_failing: bool,
+    outage: Outage,
 }
 
 impl Writer {
     /// Writes the announcement if one is due, and returns how long to wait before the next step.
     async fn step(&mut self, stopped: bool) -> Duration {
-        let outcome = self.announce_if_due(stopped).await;
-        if let (Err(error), false) = (&outcome, self.is_failing) {
-            tracing::warn!("cannot announce this listener in `{ANNOUNCEMENTS}` of the warehouse: {error}");
+        match self.announce_if_due(stopped).await {
+            Ok(()) => self.outage.end("this listener is announced in the warehouse again"),
+            Err(error) => self
+                .outage
+                .fail(format_args!("cannot announce this listener in `{ANNOUNCEMENTS}` of the warehouse: {error}")),
         }
-        self.is_failing = outcome.is_err();
-        self.interval.min(if self.is_failing { RETRY_AFTER } else { TICK })
+        self.interval.min(if self.outage.is_ongoing() { RETRY_AFTER } else { TICK })
     }
 
     /// Writes the final announcement, with retries. If it is lost, no later one follows, and peers report the listener

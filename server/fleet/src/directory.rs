@@ -19,6 +19,7 @@ use crate::peer::{Peer, no_response};
 use futures::future::ready;
 use futures::{StreamExt, TryStreamExt, stream};
 use metlog_model::fleet::ANNOUNCEMENTS;
+use metlog_runtime::outage::Outage;
 use metlog_store::Store;
 use object_store::ObjectMeta;
 use parking_lot::Mutex;
@@ -58,6 +59,7 @@ struct ListedPeers {
     listed: Option<Instant>,
     /// The error of the last listing, if it failed.
     error: Option<String>,
+    outage: Outage,
     /// When the listing that is still running began.
     running: Option<Instant>,
 }
@@ -133,8 +135,9 @@ impl Directory {
         self.known.lock().running = Some(started);
         let error = self.update().await.err().map(|error| error.to_string());
         let mut known = self.known.lock();
-        if let (Some(error), None) = (&error, &known.error) {
-            tracing::warn!("cannot list `{ANNOUNCEMENTS}` of the warehouse: {error}");
+        match &error {
+            Some(error) => known.outage.fail(format_args!("cannot list `{ANNOUNCEMENTS}` of the warehouse: {error}")),
+            None => known.outage.end(format_args!("`{ANNOUNCEMENTS}` of the warehouse can be listed again")),
         }
         known.listed = Some(started);
         known.error = error;

@@ -153,7 +153,7 @@ impl Local for HotListener {
         let store = self.0.sinks().into_iter().find(|sink| sink.sink == STORE_SINK);
         Report {
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            ledger: self.0.ledger(),
+            ledger: self.0.dated_ledger(),
             lag_seconds: store.map_or(0.0, |store| store.lag_seconds),
             ..Report::default()
         }

@@ -8,13 +8,14 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
-use metlog_listener::ledger::Ledger;
 use metlog_listener::{Health, Listener};
+use metlog_model::losses::Kind;
 use metlog_model::merge_status::MergeStatus;
 use metlog_model::warehouse_status::WarehouseStatus;
 use metlog_read::Permissions;
 use metlog_runtime::openapi::Description;
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The OpenAPI description of this file's routes.
@@ -90,10 +91,10 @@ async fn health(
         if is_stopping {
             health["stopping"] = true.into();
         }
-        let Ledger { dropped, missing, lost, dropped_by_clients, .. } = *listener.ledger_at_start();
-        if !hides_details && [dropped, missing, lost, dropped_by_clients] != [0; 4] {
-            health["losses_before_start"] =
-                json!({"dropped": dropped, "missing": missing, "lost": lost, "dropped_by_clients": dropped_by_clients});
+        let at_start = listener.ledger_at_start();
+        let earlier = BTreeMap::from(Kind::ALL.map(|kind| (kind.name(), kind.total(at_start))));
+        if !hides_details && earlier.values().any(|count| *count > 0) {
+            health["losses_before_start"] = json!(earlier);
         }
     }
     (status, Json(health)).into_response()

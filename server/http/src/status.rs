@@ -45,7 +45,7 @@ async fn ledger(permissions: Permissions, State(listener): State<Listener>) -> R
     if let Some(response) = reject_restricted(&permissions) {
         return response;
     }
-    Json(listener.ledger()).into_response()
+    Json(listener.dated_ledger()).into_response()
 }
 
 /// The parameters of `/api/senders`: all senders, or one by its hex id.

@@ -1,6 +1,6 @@
 //! Run-time utilities that metlog's processes share: the memory budget (`budget`), retry delays (`backoff`), safe
 //! replacement of files (`atomic_file`), errors with their causes (`error`), the processes' own metrics as text
-//! (`exposition`), and the HTTP API's description (`openapi`).
+//! (`exposition`), the HTTP API's description (`openapi`), and the log of an outage (`outage`).
 //!
 //! This crate is internal: its API may change in any release, except where a published crate re-exports it.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
@@ -12,6 +12,7 @@ pub mod budget;
 pub mod error;
 pub mod exposition;
 pub mod openapi;
+pub mod outage;
 
 /// Makes an `async fn` return its future in a box. Use it on a large function that another crate awaits.
 ///

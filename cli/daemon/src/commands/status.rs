@@ -11,11 +11,13 @@ use super::shared_paths::SharedPaths;
 use crate::arguments::StatusOptions;
 use crate::client::{ApiClient, runtime};
 use crate::failure::Failure;
-use crate::output::fleet;
 use crate::output::plural::grouped;
 use crate::output::warehouse::describe;
+use crate::output::{fleet, losses};
 use metlog_model::fleet::{FleetStatus, ServersStatus, State};
+use metlog_model::losses::{Kind, Loss, recent, recent_in_fleet};
 use metlog_model::merge_status::MergeStatus;
+use metlog_model::status::Ledger;
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
 use std::fmt::Write;
@@ -26,7 +28,7 @@ const COLUMNS: [(&str, &str, &str); 7] = [
     ("stored", "=", "in the store, acknowledged"),
     ("held", "+", "in the journal, waiting to be stored"),
     ("set_aside", "+", "on disk in `set_aside`: corrupt, or refused by the store; needs attention"),
-    ("rejected", "+", "invalid or not allowed"),
+    ("rejected", "+", "invalid, not allowed, or beyond a limit"),
     ("filtered", "+", "left out as your rules say; no loss"),
     ("dropped", "+", "out of disk space, journal budget or memory"),
 ];
@@ -43,9 +45,6 @@ const LOSSES: [(&str, &str); 3] = [
     ("dropped_by_kernel", "datagrams that overflowed a receive buffer since the server started"),
 ];
 
-/// The ledger keys that count messages lost after they arrived.
-const OWN_LOSSES: [&str; 2] = ["dropped", "missing"];
-
 const NO_LEDGER: &str =
     "receives no messages, so it has no ledger; `metlog status --fleet` shows those of the listeners";
 const NO_FLEET: &str = "is not part of a fleet: it has `fleet.enabled = false`, or is an older release";
@@ -53,7 +52,8 @@ const NO_FLEET: &str = "is not part of a fleet: it has `fleet.enabled = false`, 
 /// Fetches and prints the status.
 ///
 /// # Errors
-/// If the server does not respond or reports a problem, the ledger does not balance, or anything was lost.
+/// If the server does not respond or reports a problem, the ledger does not balance, or anything was lost within
+/// the last day.
 pub fn run(options: &StatusOptions) -> Result<(), Failure> {
     runtime()?.block_on(async {
         let server = ApiClient::new(&options.server)?;
@@ -88,8 +88,9 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
         // An older server lacks these routes, so errors are ignored.
         let rejected: Value = json(&server, "/api/rejected", false).await.unwrap_or_default();
         let files: Value = json(&server, "/api/files", false).await.unwrap_or_default();
-        let excused = if options.since_start { &health["losses_before_start"] } else { &Value::Null };
-        let wrong = wrong(&health, &ledger, excused).or(loss);
+        let counts: Ledger = serde_json::from_value(ledger.clone()).map_err(Failure::failed)?;
+        let lost = if options.since_start { since_start(&counts, &health) } else { recent(&counts) };
+        let wrong = wrong(&health, &ledger, &lost).or(loss);
         let text = match options.json {
             true => {
                 let mut status = in_json(server.address(), &health, &ledger, wrong.as_deref());
@@ -100,6 +101,7 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
             }
             false => {
                 in_words(server.address(), &health, &ledger)
+ + &verdict(&health, &ledger, &counts)
                     + &sample(&rejected)
                     + &crate::output::files::describe(serde_json::from_value(files).unwrap_or_default())
                     + &in_warehouse
@@ -139,7 +141,9 @@ async fn show_fleet(server: &ApiClient, as_json: bool) -> Result<(), Failure> {
     } else {
         SharedPaths::from_server(server, true).await.problems.pop()
     };
-    let wrong = wrong.or_else(|| self::wrong(&json!({"ok": true}), &value["total"], &Value::Null));
+    let now = chrono::Utc::now().timestamp_micros();
+    let lost = Vec::from_iter(recent_in_fleet(&status, now).into_iter().map(|(_, loss)| loss));
+    let wrong = wrong.or_else(|| self::wrong(&json!({"ok": true}), &value["total"], &lost));
     // A process that does not serve SQL, or an older release, lacks this route.
     let servers = optional(server, "/api/fleet/servers").await?.unwrap_or_else(|| json!({}));
     let servers: ServersStatus = serde_json::from_value(servers).map_err(Failure::failed)?;
@@ -155,19 +159,19 @@ async fn show_fleet(server: &ApiClient, as_json: bool) -> Result<(), Failure> {
     value["wrong"] = json!(wrong);
     print(&match as_json {
         true => format!("{value}\n"),
-        false => fleet::describe(&status, chrono::Utc::now().timestamp_micros()) + &fleet::describe_servers(&servers),
+        false => fleet::describe(&status, now) + &fleet::describe_servers(&servers),
     })?;
     wrong.map_or(Ok(()), |wrong| Err(Failure::failed(wrong)))
 }
 
-/// Sums up what is wrong with the health and the ledger, or returns `None` if all is well. `excused` has the counts of
-/// losses to ignore.
-fn wrong(health: &Value, ledger: &Value, excused: &Value) -> Option<String> {
+/// Sums up what is wrong with the health and the ledger, or returns `None` if all is well. `lost` has the losses that
+/// count.
+fn wrong(health: &Value, ledger: &Value, lost: &[Loss]) -> Option<String> {
     let problems = health["problems"].as_array().is_some_and(|problems| !problems.is_empty());
     if !balances(ledger) {
         return Some("the ledger does not balance".to_owned());
     }
-    match (health["ok"].as_bool(), losses(ledger, excused)) {
+    match (health["ok"].as_bool(), losses::places(lost)) {
         (Some(true), None) => problems.then(|| "messages are being accepted, but something is wrong".to_owned()),
         (Some(true), Some(losses)) => Some(format!("data was lost {losses}")),
         (_, None) => Some("not healthy".to_owned()),
@@ -175,20 +179,15 @@ fn wrong(health: &Value, ledger: &Value, excused: &Value) -> Option<String> {
     }
 }
 
-/// Describes where data was lost and how much, ignoring the `excused` counts. Returns `None` if nothing was lost.
-fn losses(ledger: &Value, excused: &Value) -> Option<String> {
-    let described = |key: &&str| {
-        let count = ledger[*key].as_u64()?.saturating_sub(excused[*key].as_u64().unwrap_or(0));
-        (count > 0).then(|| format!("{} {key}", grouped(count)))
-    };
-    let mut places = Vec::new();
-    for (place, keys) in [("in transit", &LOSSES.map(|(key, _)| key)[..]), ("in the listener", &OWN_LOSSES[..])] {
-        let counts: Vec<String> = keys.iter().filter_map(described).collect();
-        if !counts.is_empty() {
-            places.push(format!("{place}: {}", counts.join(", ")));
-        }
+/// The recent losses, without those from before the server's last start.
+fn since_start(counts: &Ledger, health: &Value) -> Vec<Loss> {
+    let mut lost = recent(counts);
+    for loss in &mut lost {
+        let before_start = health["losses_before_start"][loss.kind.name()].as_u64().unwrap_or(0);
+        loss.count = loss.count.min(loss.kind.total(counts).saturating_sub(before_start));
     }
-    (!places.is_empty()).then(|| places.join("; and "))
+    lost.retain(|loss| loss.count > 0);
+    lost
 }
 
 fn in_json(address: &str, health: &Value, ledger: &Value, wrong: Option<&str>) -> Value {
@@ -247,14 +246,34 @@ fn in_words(address: &str, health: &Value, ledger: &Value) -> String {
     for (key, meaning) in LOSSES {
         let _ = writeln!(text, "  {key:<18} {:>15}  {meaning}", number(key));
     }
-    let balance = match (balances(ledger), losses(ledger, &Value::Null)) {
-        (false, _) => "The ledger does NOT balance.".to_owned(),
-        (true, None) => "The ledger balances, and nothing was lost in transit.".to_owned(),
-        (true, Some(losses)) => format!("The ledger balances for what arrived, but data was LOST {losses}."),
+    text
+}
+
+/// Says whether the ledger balances, and what was lost recently. `counts` is `ledger`, parsed.
+fn verdict(health: &Value, ledger: &Value, counts: &Ledger) -> String {
+    let lost = recent(counts);
+    let has_had_losses = Kind::ALL.iter().any(|kind| kind.has_happened(counts));
+    let balance = match losses::places(&lost) {
+        _ if !balances(ledger) => "The ledger does NOT balance.".to_owned(),
+        Some(places) => format!("The ledger balances for what arrived, but data was LOST {places}."),
+        None if !lost.is_empty() => {
+            "The ledger balances, but requests were REFUSED, and their data is not stored.".to_owned()
+        }
+        None if has_had_losses => "The ledger balances, and nothing was lost in the last day.".to_owned(),
+        None => "The ledger balances, and nothing was lost in transit.".to_owned(),
     };
-    let _ = writeln!(text, "\n{balance}");
-    if let Some(earlier) = losses(&health["losses_before_start"], &Value::Null) {
-        let _ = writeln!(text, "Lost before the server's last start, and ignored by --since-start, {earlier}.");
+    let mut text = format!("\n{balance}\n");
+    for loss in &lost {
+        let _ = writeln!(text, "  {} {}", losses::sign(loss), losses::describe(loss));
+    }
+    if losses::places(&lost).is_some() {
+        text += "This command fails until a day has passed without a loss.";
+        let is_excused = losses::places(&since_start(counts, health)).is_none();
+        text += if is_excused {
+            " These are from before the server's last start, so --since-start ignores them.\n"
+        } else {
+            "\n"
+        };
     }
     text
 }
@@ -281,6 +300,41 @@ fn balances(ledger: &Value) -> bool {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    fn counts(ledger: &Value) -> Ledger {
+        serde_json::from_value(ledger.clone()).unwrap()
+    }
+
+    fn in_words(address: &str, health: &Value, ledger: &Value) -> String {
+        super::in_words(address, health, ledger) + &verdict(health, ledger, &counts(ledger))
+    }
+
+    #[test]
+    fn an_old_loss_stays_in_the_totals_and_fails_nothing() {
+        let healthy = json!({"ok": true});
+        let ledger = json!({"received": 0, "lost": 31, "recent_losses": {"lost": {"count": 0, "last_at": 1}}});
+        assert_eq!(wrong(&healthy, &ledger, &recent(&counts(&ledger))), None);
+        let text = in_words("a:1", &healthy, &ledger);
+        assert!(text.contains("31") && text.contains("nothing was lost in the last day"), "{text}");
+    }
+
+    #[test]
+    fn since_start_excuses_only_what_came_before() {
+        let runs = json!({"lost": {"count": 7, "last_at": 1}, "dropped_by_kernel": {"count": 4, "last_at": 1}});
+        let ledger = counts(&json!({"lost": 9, "recent_losses": runs}));
+        let lost = |before: u64| since_start(&ledger, &json!({"losses_before_start": {"lost": before}}));
+        assert_eq!(lost(9), []);
+        assert_eq!(lost(6), [Loss { kind: Kind::Lost, count: 3, last_at: Some(1) }]);
+    }
+
+    #[test]
+    fn a_request_that_was_too_large_is_a_warning() {
+        let healthy = json!({"ok": true});
+        let ledger = json!({"received": 2, "rejected": 2, "rejected_by_reason": {"otlp_too_long": 2}});
+        assert_eq!(wrong(&healthy, &ledger, &recent(&counts(&ledger))), None);
+        let text = in_words("a:1", &healthy, &ledger);
+        assert!(text.contains("  - 2 requests refused as too large") && !text.contains("nothing was lost"), "{text}");
+    }
 
     #[test]
     fn the_ledger_is_told_in_words() {
@@ -311,7 +365,7 @@ mod tests {
 
     #[test]
     fn all_is_well_only_where_nothing_was_lost() {
-        let wrong = |health: &Value, ledger: &Value| wrong(health, ledger, &Value::Null);
+        let wrong = |health: &Value, ledger: &Value| wrong(health, ledger, &recent(&counts(ledger)));
         let healthy = json!({"ok": true, "problems": []});
         let ledger = |key: &str| json!({"received": 1, "stored": 1, key: 2_000});
         assert_eq!(wrong(&healthy, &json!({"received": 1, "stored": 1, "lost": 0})), None);

@@ -1,6 +1,8 @@
 //! Formats the tables of listeners and servers that `metlog status --fleet` prints.
+use super::losses;
 use super::plural::grouped;
 use metlog_model::fleet::{FleetStatus, ServersStatus, counts};
+use metlog_model::losses::recent_in_fleet;
 use metlog_model::status::Ledger;
 use metlog_model::time::SECOND;
 use metlog_read::harmless;
@@ -13,7 +15,7 @@ const TEXT_COLUMNS: usize = 3;
 /// How many columns at the start of the table of servers are aligned left.
 const SERVER_TEXT_COLUMNS: usize = 4;
 
-/// Formats the table of listeners, with a row of totals, followed by warnings. `now` is in microseconds.
+/// Formats the table of listeners, with a row of totals, followed by warnings and recent losses. `now` is in microseconds.
 pub fn describe(status: &FleetStatus, now: i64) -> String {
     let mut lines =
         vec![HEADS.into_iter().chain(counts().map(|(name, _)| name)).map(str::to_owned).collect::<Vec<_>>()];
@@ -24,7 +26,11 @@ pub fn describe(status: &FleetStatus, now: i64) -> String {
         lines.push(line([harmless(&row.name), state, harmless(&row.report.version), ago, lag], &row.report.ledger));
     }
     lines.push(line(["total", "", "", "", ""].map(str::to_owned), &status.total));
-    table(&lines, TEXT_COLUMNS, &status.warnings())
+    let mut text = table(&lines, TEXT_COLUMNS, &status.warnings());
+    for (name, loss) in recent_in_fleet(status, now) {
+        text += &format!("  {} {}: {}\n", losses::sign(&loss), harmless(name), losses::describe(&loss));
+    }
+    text
 }
 
 /// Formats a blank line, the table of servers, and warnings. Returns an empty string unless queries are distributed.

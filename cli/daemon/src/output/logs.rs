@@ -5,6 +5,7 @@
 //! stderr.
 use crate::arguments::{LogFormat, LogOptions};
 use crate::output::terminal::escape_lines;
+use metlog_runtime::outage::END_TARGET;
 use metlog_store::secret::{redact, register_option};
 use std::io::{self, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -55,11 +56,12 @@ pub fn start(options: &LogOptions) -> Result<(), InvalidFilter> {
         }
     }
     let typed = std::env::var(VARIABLE).unwrap_or_default();
-    let directives = if typed.is_empty() { default_directives(options.verbose) } else { &typed };
-    let (filter, started) = match EnvFilter::try_new(format!("{},{SAID}=info", with_inner_crates(directives))) {
+    let directives =
+        if typed.is_empty() { format!("{},{END_TARGET}=info", default_directives(options.verbose)) } else { typed };
+    let (filter, started) = match EnvFilter::try_new(format!("{},{SAID}=info", with_inner_crates(&directives))) {
         Ok(filter) => (filter, Ok(())),
         Err(cause) => {
-            let refused = InvalidFilter { directives: directives.to_owned(), cause };
+            let refused = InvalidFilter { directives, cause };
             (EnvFilter::new(format!("{SAID}=info")), Err(refused))
         }
     };

@@ -2,6 +2,7 @@
 pub mod files;
 pub mod fleet;
 pub mod logs;
+pub mod losses;
 pub mod plural;
 pub mod terminal;
 pub mod warehouse;

@@ -11,6 +11,7 @@ use crate::output::logs;
 use metlog::{Captured, Destination};
 use metlog_model::table::{RowBuilder, Table, TableMap, pings};
 use metlog_model::wire::v1::{Datagram, Frame};
+use metlog_runtime::outage::Outage;
 use metlog_sink::{Batch, Sink, kafka};
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,12 +70,21 @@ struct Queue {
     /// in milliseconds, so that a restarted agent does not repeat earlier IDs.
     number: u64,
     dropped: u64,
+    outage: Outage,
 }
 
 impl Queue {
     fn new(captured: Captured, name: &str) -> Queue {
         let number = chrono::Utc::now().timestamp_millis().unsigned_abs();
-        Queue { captured, name: name.into(), waiting: pings::Rows::default(), sending: None, number, dropped: 0 }
+        Queue {
+            captured,
+            name: name.into(),
+            waiting: pings::Rows::default(),
+            sending: None,
+            number,
+            dropped: 0,
+            outage: Outage::default(),
+        }
     }
 
     async fn run(mut self, mut sink: Box<dyn Sink>, stopped: oneshot::Receiver<()>) {
@@ -104,9 +114,15 @@ impl Queue {
         loop {
             match tokio::time::timeout(INTERVAL, &mut write).await {
                 Err(_) => self.collect(),
-                Ok(Ok(_)) => return self.sending.take().is_some(),
+                Ok(Ok(_)) => {
+                    self.outage
+                        .end(format_args!("mesh: Kafka is available again, {} results dropped so far", self.dropped));
+                    return self.sending.take().is_some();
+                }
                 Ok(Err(error)) => {
-                    tracing::warn!("mesh: Kafka will be retried, {} results dropped so far: {error}", self.dropped);
+                    let dropped = self.dropped;
+                    self.outage
+                        .fail(format_args!("mesh: Kafka will be retried, {dropped} results dropped so far: {error}"));
                     return false;
                 }
             }

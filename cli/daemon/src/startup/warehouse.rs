@@ -4,6 +4,7 @@
 //! each. Any process can read it there, whether or not it runs the compactor.
 use metlog_model::merge_status::MergeStatus;
 use metlog_model::warehouse_status::WarehouseStatus;
+use metlog_runtime::outage::Outage;
 use metlog_store::Store;
 use metlog_store::secret::redact;
 use std::time::Duration;
@@ -30,6 +31,7 @@ pub fn follow(
     tokio::spawn(async move {
         let mut stored = WarehouseStatus::default();
         let mut own_error = None;
+        let mut outage = Outage::default();
         loop {
             // The process that ran the last pass, whichever it was, has written the status to the warehouse.
             let found = metlog_compactor::status(&store).await;
@@ -56,10 +58,11 @@ pub fn follow(
                 }
             }
             let status = WarehouseStatus { error: own_error.clone().or(stored.error.clone()), ..stored.clone() };
-            let previous = sender.send_replace(status).error;
-            if let Some(error) = sender.borrow().error.as_ref().filter(|error| previous.as_ref() != Some(error)) {
-                tracing::warn!("compaction failed: {error}");
+            match &status.error {
+                Some(error) => outage.fail(format_args!("compaction failed: {error}")),
+                None => outage.end("compaction works again"),
             }
+            sender.send_replace(status);
             tokio::select! {
                 Some(error) = passes.recv() => own_error = error,
                 () = tokio::time::sleep(interval) => (),

@@ -14,6 +14,7 @@
 //!
 //! The decoder of a request asks an `Admission` about each series, through the trait `Receiver`.
 use super::valid::{Parsed, ValidLabels};
+use crate::crowding;
 use crate::pipeline::CacheAccount;
 use crate::privacy::Rules;
 use hashbrown::{DefaultHashBuilder, HashMap, HashSet};
@@ -21,6 +22,7 @@ use metlog_formats::Redactor;
 use metlog_formats::prometheus::{Receiver, TOO_MANY_SERIES};
 use metlog_model::time::SECOND;
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
@@ -52,6 +54,8 @@ pub struct ActiveSeries {
 struct Tracked {
     /// The minute of each series' last sample.
     series: HashMap<u64, u32>,
+    /// The metric names of the series with the lowest hashes, which are an even sample of all.
+    sample: BTreeMap<u64, Box<str>>,
     /// For each set of labels that privacy rules produced, the original series that is stored under those labels.
     rewritten: HashMap<u64, Holder>,
     /// The hashes of the metadata that was stored in the current period of [`METADATA_MINUTES`].
@@ -94,12 +98,28 @@ impl ActiveSeries {
         self.begin_at((self.started.elapsed().as_secs() / 60) as u32, rules)
     }
 
+    /// Says which metrics take the room for series, if less than a tenth of it is left.
+    pub fn explain_lack_of_room(&self) -> Option<String> {
+        let known = self.known.lock();
+        if known.series.len() < self.series_max - self.series_max / 10 {
+            return None;
+        }
+        let names = Vec::from_iter(known.sample.values().map(|name| &**name));
+        Some(format!(
+            "{} of the room for {} of Prometheus's series: remove IDs from those names and labels, or raise \
+             listener.remote_write_series_max",
+            crowding::describe(&names),
+            self.series_max
+        ))
+    }
+
     /// Starts a request in the given minute since the start. The first request of each minute drops expired state.
     fn begin_at<'a>(&'a self, minute: u32, rules: &'a Rules) -> Admission<'a> {
         let mut known = self.known.lock();
         if minute > known.minute {
-            let Tracked { series, rewritten, .. } = &mut *known;
+            let Tracked { series, sample, rewritten, .. } = &mut *known;
             series.retain(|_, last| minute - *last <= ACTIVE_MINUTES);
+            sample.retain(|id, _| series.contains_key(id));
             rewritten.retain(|_, holder| minute - holder.minute <= ACTIVE_MINUTES);
             if minute / METADATA_MINUTES > known.minute / METADATA_MINUTES {
                 known.metadata.clear();
@@ -112,6 +132,22 @@ impl ActiveSeries {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as i64;
         let active_since = now - i64::from(ACTIVE_MINUTES) * 60 * SECOND;
         Admission { active: self, rules, new_metadata: Vec::new(), active_since }
+    }
+}
+
+impl Tracked {
+    /// Adds a series to the sample, if it is active and its hash is low enough.
+    fn offer_to_sample(&mut self, id: u64, labels: &[(&str, &str)]) {
+        let is_full = self.sample.len() >= crowding::SAMPLE_MAX;
+        let is_too_high = is_full && self.sample.last_key_value().is_some_and(|(highest, _)| id > *highest);
+        if is_too_high || !self.series.contains_key(&id) {
+            return;
+        }
+        let name = labels.iter().find(|(label, _)| *label == "__name__").map_or("", |(_, name)| name);
+        self.sample.entry(id).or_insert_with(|| name[..name.floor_char_boundary(crowding::SHOWN_MAX)].into());
+        if self.sample.len() > crowding::SAMPLE_MAX {
+            self.sample.pop_last();
+        }
     }
 }
 
@@ -188,7 +224,10 @@ impl Receiver for Admission<'_> {
     fn admit_as_of(&mut self, labels: &[(&str, &str)], ends: bool, newest: i64) -> Result<(), &'static str> {
         let id = self.active.hasher.hash_one(labels);
         let stored_as = self.rewritten(labels);
-        self.track(&mut self.active.known.lock(), id, stored_as, ends, newest)
+        let mut known = self.active.known.lock();
+        self.track(&mut known, id, stored_as, ends, newest)?;
+        known.offer_to_sample(id, labels);
+        Ok(())
     }
 
     /// Caches valid labels under their `encoded` bytes, for `admit_again`. Privacy rules for tags must see every

@@ -27,6 +27,7 @@ use futures::TryStreamExt;
 use futures::future::join_all;
 use metlog_model::fleet::ServersStatus;
 use metlog_runtime::boxed;
+use metlog_runtime::outage::Outage;
 use metlog_store::Store;
 use object_store::ObjectStoreExt;
 use parking_lot::Mutex;
@@ -161,6 +162,7 @@ impl Servers {
         // With three heartbeats per `gone_after`, two can fail before the server counts as gone.
         let heartbeat = self.dialer.config.gone_after / 3;
         let mut announced_at: Option<Instant> = None;
+        let mut outage = Outage::default();
         loop {
             let mut outcome = Ok(());
             if let Some(own) = self.own.get()
@@ -170,10 +172,13 @@ impl Servers {
                 announced_at = outcome.is_ok().then(Instant::now);
             }
             let error = outcome.and(within_store_wait(self.list()).await).err().map(|error| error.to_string());
-            let earlier = std::mem::replace(&mut *self.store_error.lock(), error.clone());
-            if let (Some(error), None) = (error, earlier) {
-                tracing::warn!("cannot use `{DIRECTORY}` of the warehouse, so queries may not be distributed: {error}");
+            match &error {
+                Some(error) => outage.fail(format_args!(
+                    "cannot use `{DIRECTORY}` of the warehouse, so queries may not be distributed: {error}"
+                )),
+                None => outage.end(format_args!("`{DIRECTORY}` of the warehouse can be used again")),
             }
+            *self.store_error.lock() = error;
             self.probe().await;
             sleep(REFRESH_INTERVAL.min(heartbeat)).await;
         }

@@ -29,6 +29,12 @@ pub trait Live: Send + Sync {
         self.senders().into_iter().map(Into::into).collect()
     }
 
+    /// Says which metrics fill which limit, if valid values found no room within the last day.
+    #[doc(hidden)]
+    fn lack_of_room(&self) -> Option<String> {
+        None
+    }
+
     /// Describes each problem with reading or parsing log files and syslog, including the source and a remedy.
     fn log_problems(&self) -> Vec<String> {
         Vec::new()

@@ -149,9 +149,8 @@ impl Delivery<'_> {
         step.await
     }
 
-    /// Logs and reports a failure, and marks the queue as failing until a batch succeeds.
+    /// Reports a failure, and marks the queue as failing until a batch succeeds.
     async fn fail(&self, error: SinkError) {
-        tracing::warn!("graphite is not available and will be retried: {error}");
         self.queue.failed_at.store(chrono::Utc::now().timestamp(), Ordering::Relaxed);
         (self.report)(Err(error));
         let _ = self.queue.with_spool(|spool| spool.state.is_failing = true).await;

@@ -41,7 +41,13 @@ pub(super) fn card(request: &RequestContext, status: &Snapshot) -> Markup {
             count: Some(ledger.received),
             meaning: "messages and statsd values",
             losses: vec![
-                loss("rejected", ledger.rejected, "messages", "invalid or not allowed", request.link(REJECTED, &[])),
+                loss(
+                    "rejected",
+                    ledger.rejected,
+                    "messages",
+                    "invalid, not allowed, or beyond a limit",
+                    request.link(REJECTED, &[]),
+                ),
                 wait(
                     "filtered",
                     ledger.filtered(),

@@ -5,13 +5,13 @@
 //! *warehouse* (the storage). The problems come from this server's listener, the other listeners (the *fleet*), the
 //! warehouse and the alerts. Losses are read from each listener's *ledger*, its counts of what became of the messages.
 use super::fleet::PendingStatus;
-use crate::cell::{time, to_the_second};
+use crate::cell::to_the_second;
 use crate::live::Snapshot;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_model::fleet::FleetStatus;
-use metlog_model::status::Ledger;
+use metlog_model::losses::{self, Kind, Loss};
 use metlog_reports::alert::{Phase, Seen};
 use metlog_reports::number::counted;
 use std::time::Duration;
@@ -43,6 +43,7 @@ struct Wrong {
 
 /// The anchor for problems with alerts, which is on the Alerts page. All other anchors are on the Pipeline page.
 const ALERTS: &str = "#alerts";
+const LEDGER: Card = ("#ledger", "Ledger");
 /// The most listeners that the banner names. The rest are only counted.
 const LISTENERS_MAX: usize = 5;
 /// How long the banner, and so the page, waits for the other listeners. This is longer than the default
@@ -76,17 +77,41 @@ fn missing(fleet: &FleetStatus) -> Vec<Wrong> {
     warnings.into_iter().map(in_fleet).collect()
 }
 
-/// Lists each kind of loss as a count, a unit, a description, and the card with details.
-fn losses(ledger: &Ledger) -> [(u64, &'static str, &'static str, Card); 5] {
-    const LEDGER: Card = ("#ledger", "Ledger");
-    const SENDERS: Card = ("#senders", "Senders");
-    [
-        (ledger.dropped_by_kernel, "datagram", "overflowed a receive buffer since the server started", LEDGER),
-        (ledger.lost, "datagram", "never arrived, according to sequence numbers", SENDERS),
-        (ledger.dropped, "message", "dropped for lack of journal space or memory", ("#journal", "Journal")),
-        (ledger.dropped_by_clients, "message", "dropped by clients before sending", SENDERS),
-        (ledger.set_aside, "message", "set aside for inspection; run `metlog recover` to retry", LEDGER),
-    ]
+/// The kinds of loss that the banner shows. Any scanner of ports causes refusals, which would keep it from ever saying
+/// "Good".
+fn shown_kinds() -> impl Iterator<Item = Kind> {
+    Kind::ALL.into_iter().filter(|kind| *kind != Kind::Refused)
+}
+
+fn describe(loss: &Loss) -> String {
+    let (unit, what) = loss.kind.words();
+    format!("{} {what} ({})", counted(loss.count, unit), loss.when())
+}
+
+/// Returns one problem for each kind of recent loss: the fleet's sum if other listeners have such losses too, and
+/// otherwise this listener's count.
+fn lost(request: &RequestContext, status: &Snapshot, fleet: &FleetStatus) -> Vec<Wrong> {
+    let own = losses::recent(&status.ledger);
+    let has_peers = fleet.listeners.len() > usize::from(request.site.live.is_some());
+    let all = if has_peers { losses::recent_in_fleet(fleet, request.now) } else { Vec::new() };
+    let mut wrong = Vec::new();
+    for kind in shown_kinds() {
+        let own = own.iter().find(|loss| loss.kind == kind);
+        let sum = all.iter().map(|(_, loss)| *loss).filter(|loss| loss.kind == kind).reduce(Loss::plus);
+        if let Some(sum) = sum.filter(|sum| sum.count > own.map_or(0, |own| own.count)) {
+            wrong.push(in_fleet(format!("across all listeners, {}", describe(&sum))));
+        } else if let Some(own) = own {
+            let read = match kind {
+                Kind::Lost | Kind::DroppedByClients => ("#senders", "Senders"),
+                Kind::Dropped => ("#journal", "Journal"),
+                _ => LEDGER,
+            };
+            wrong.push(Wrong { what: describe(own), since: None, read });
+        }
+    }
+    let cause = request.site.live.as_ref().and_then(|live| live.lack_of_room());
+    wrong.extend(cause.map(|what| Wrong { what, since: None, read: LEDGER }));
+    wrong
 }
 
 /// Lists what is wrong with this listener, the other listeners, the warehouse and the alerts, and sums it up.
@@ -101,15 +126,7 @@ fn judge(request: &RequestContext, status: &Snapshot, fleet: &FleetStatus) -> (S
     let of_warehouse = |what| Wrong { what, since: None, read: ("#warehouse", "Warehouse") };
     wrong.extend(watch.warehouse().borrow().warnings().into_iter().map(of_warehouse));
     wrong.extend(watch.merging().loss_warning().map(of_warehouse));
-    // Report each kind of loss once: as the fleet's total if other listeners have such losses too, and otherwise as
-    // this listener's count.
-    for ((count, noun, what, read), (total, ..)) in losses(&status.ledger).into_iter().zip(losses(&fleet.total)) {
-        if total > count && fleet.listeners.len() > usize::from(request.site.live.is_some()) {
-            wrong.push(in_fleet(format!("across all listeners, {} {what}", counted(total, noun))));
-        } else if count > 0 {
-            wrong.push(Wrong { what: format!("{} {what}", counted(count, noun)), since: None, read });
-        }
-    }
+    wrong.extend(lost(request, status, fleet));
     if let Some(alerts) = &request.site.alerts {
         wrong.extend(firing(&alerts.unsilenced(), alerts.webhook_error().as_deref()));
     }
@@ -138,6 +155,8 @@ pub(super) struct Banner {
     /// `None` if there is no listener to report on, and nothing else is wrong. No banner is shown then.
     state: Option<State>,
     wrong: Vec<Wrong>,
+    /// True if any listener has ever lost data.
+    has_had_losses: bool,
 }
 
 impl Banner {
@@ -156,7 +175,9 @@ impl Banner {
         let fleet = fleet.unwrap_or_else(|_| late());
         let (state, wrong) = judge(&request, &status, &fleet);
         let is_known = request.site.live.is_some() || !fleet.listeners.is_empty() || !wrong.is_empty();
-        Banner { request, state: is_known.then_some(state), wrong }
+        let has_had_losses =
+            shown_kinds().any(|kind| kind.has_happened(&status.ledger) || kind.has_happened(&fleet.total));
+        Banner { request, state: is_known.then_some(state), wrong, has_had_losses }
     }
 
     /// Returns true if something is wrong with the pipeline itself, and not only with alerts.
@@ -167,12 +188,15 @@ impl Banner {
     /// Renders the banner, which says "Good" only if the services are healthy too. If only the pipeline is known to be
     /// healthy, the word is "Intake".
     pub(super) fn show(&self, are_services_well: bool) -> Markup {
-        let Banner { request, state: Some(state), wrong } = self else { return html! {} };
+        let Banner { request, state: Some(state), wrong, has_had_losses } = self else { return html! {} };
         let link = |place: &str| request.link(if place == ALERTS { "/alerts" } else { super::PIPELINE }, &[]) + place;
         let is_overview = request.path != super::PIPELINE;
         // The overview has the card of active alerts, so the banner need not list alerts there.
         let wrong: &[Wrong] = if is_overview && !self.is_urgent() { &[] } else { wrong };
-        let nothing_lost = "Every message is accounted for, and nothing was lost.";
+        let nothing_lost = match has_had_losses {
+            true => "Every message is accounted for, and nothing was lost in the last day.",
+            false => "Every message is accounted for, and nothing was lost.",
+        };
         let (class, word, sentence) = match state {
             State::Good if are_services_well => ("state good", "Good", nothing_lost),
             State::Good => ("state", "Intake", nothing_lost),
@@ -180,6 +204,9 @@ impl Banner {
                 ("state warn", "Attention", "Messages are being accepted, but something needs attention:")
             }
             State::Attention if is_overview => ("state", "Intake", nothing_lost),
+            State::Attention if *has_had_losses => {
+                ("state warn", "Attention", "Nothing was lost in the last day, but alerts need attention:")
+            }
             State::Attention => ("state warn", "Attention", "Nothing was lost, but alerts need attention:"),
             State::Losing => ("state bad", "Losing", "Messages are being lost now:"),
         };
@@ -202,9 +229,6 @@ impl Banner {
                             }
                         } }
                     }
-                    @if let Some(at) = request.site.watch.last_loss() {
-                        p.note { "The last loss was counted at " (time(at)) "." }
-                    }
                 }
             }
         }
@@ -218,7 +242,7 @@ mod tests {
     use futures::FutureExt;
     use metlog_engine::Permissions;
     use metlog_model::fleet::{ListenerRow, Report, State as Peer};
-    use metlog_model::status::SinkRow;
+    use metlog_model::status::{Ledger, SinkRow};
     use metlog_reports::alert::Alert;
 
     fn judged(status: &Snapshot) -> (State, Vec<Wrong>) {
@@ -258,6 +282,19 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn a_peers_loss_shows_only_while_it_is_recent() {
+        let ledger = |recent| {
+            let mut ledger = Ledger { lost: 9, ..Ledger::default() };
+            losses::set_run(&mut ledger, "lost", losses::Run { count: recent, last_at: 0 });
+            ledger
+        };
+        let shown = with_peer(Peer::Up, ledger(2)).await;
+        assert!(shown.contains("2 datagrams never arrived") && shown.contains("1970-01-01T00:00:00Z"), "{shown}");
+        let shown = with_peer(Peer::Up, ledger(0)).await;
+        assert!(shown.contains("Good") && shown.contains("nothing was lost in the last day"), "{shown}");
+    }
+
     #[test]
     fn it_is_good_only_where_nothing_is_wrong_and_nothing_was_lost() {
         let good = Snapshot { ok: true, ..Snapshot::default() };
@@ -274,6 +311,8 @@ mod tests {
             Ledger { dropped_by_clients: 1, ..Ledger::default() },
             Ledger { dropped_by_kernel: 1, ..Ledger::default() },
             Ledger { set_aside: 1, ..Ledger::default() },
+            Ledger { rejected_by_reason: [("too_many_series".to_owned(), 1)].into(), ..Ledger::default() },
+            Ledger { rejected_by_reason: [("otlp_too_long".to_owned(), 1)].into(), ..Ledger::default() },
         ] {
             assert_eq!(judged(&Snapshot { ledger: ledger.clone(), ..good.clone() }).0, State::Attention, "{ledger:?}");
         }

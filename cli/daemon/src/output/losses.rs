@@ -1,0 +1,37 @@
+//! Puts recent losses into words, for `metlog status`.
+use super::plural::{counted, grouped};
+use metlog_model::losses::{Kind, Loss};
+
+/// The kinds of loss that fail the command, by where they happen. A refused request only warns: its sender
+/// was told, and anybody who reaches the port can send one.
+const PLACES: [(&str, &[Kind]); 2] = [
+    ("in transit", &[Kind::Lost, Kind::DroppedByClients, Kind::DroppedByKernel]),
+    ("in the listener", &[Kind::Dropped, Kind::NoRoom, Kind::Missing, Kind::SetAside]),
+];
+
+/// Says where how much was lost, such as `in transit: 3 lost`. Returns `None` if no loss fails the command.
+pub fn places(lost: &[Loss]) -> Option<String> {
+    let sum = |kind: &Kind| {
+        let sum = lost.iter().copied().filter(|loss| loss.kind == *kind).reduce(Loss::plus)?;
+        Some(format!("{} {}", grouped(sum.count), kind.name()))
+    };
+    let mut places = Vec::new();
+    for (place, kinds) in PLACES {
+        let counts = Vec::from_iter(kinds.iter().filter_map(sum));
+        if !counts.is_empty() {
+            places.push(format!("{place}: {}", counts.join(", ")));
+        }
+    }
+    (!places.is_empty()).then(|| places.join("; and "))
+}
+
+/// The sign before a loss's line: that of a problem, or of a warning.
+pub fn sign(loss: &Loss) -> char {
+    if PLACES.iter().any(|(_, kinds)| kinds.contains(&loss.kind)) { '!' } else { '-' }
+}
+
+/// Says what was lost, and when.
+pub fn describe(loss: &Loss) -> String {
+    let (unit, what) = loss.kind.words();
+    format!("{} {what} ({})", counted(loss.count, unit), loss.when())
+}
