@@ -22,7 +22,7 @@ class Server:
 
     def __init__(self, binary, time_max="30s"):
         self.port = free_port()
-        password = lines_of(binary, ["password"], "a:n n\n")
+        password = lines_of(binary, ["password"], "a:n nn\n")
         lines = lines_of(binary, ["token", "all"])
         self.token = lines.split("#   ")[1].splitlines()[0]
         users = f'[[access.users]]\nname = "ann"\n{password}loggers = ["sync"]\n'
@@ -35,7 +35,7 @@ class Server:
         return self.connect(**{DatabaseOptions.AUTHORIZATION_HEADER.value: f"Bearer {self.token}"})
 
     def ann(self):
-        return self.connect(username="ann", password="a:n n")
+        return self.connect(username="ann", password="a:n nn")
 
 
 def fill(metlog, server):

@@ -1,7 +1,7 @@
 //! Reads the credentials in a request's `Authorization` header and session cookie, and builds that cookie.
 use axum::http::{HeaderMap, header};
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
 
 /// Name of the session cookie with TLS: browsers accept it only from this exact host, and only over TLS.
 pub const COOKIE_TLS: &str = "__Host-metlog";
@@ -38,7 +38,8 @@ pub fn parse(value: &str) -> Option<Authorization> {
     if !scheme.eq_ignore_ascii_case("basic") {
         return None;
     }
-    let text = String::from_utf8(STANDARD.decode(rest).ok()?).ok()?;
+    // Arrow's Go client, on which the ADBC drivers are built, leaves out the padding.
+    let text = String::from_utf8(STANDARD_NO_PAD.decode(rest.trim_end_matches('=')).ok()?).ok()?;
     let (user, password) = text.split_once(':')?;
     Some(Authorization::Basic(user.to_owned(), password.to_owned()))
 }
@@ -52,14 +53,17 @@ pub fn session(headers: &HeaderMap, is_tls: bool) -> Option<&str> {
 }
 
 /// Returns the value of a `Set-Cookie` header for a session. An empty session with 0 seconds removes the cookie.
+///
+/// With `SameSite=Strict`, a link in a chat would lead to the login form. `origin` refuses all else that other sites ask.
 pub fn set_cookie(session: &str, is_tls: bool, seconds: u64) -> String {
     let (name, secure) = if is_tls { (COOKIE_TLS, "; Secure") } else { (COOKIE, "") };
-    format!("{name}={session}; Path=/; HttpOnly; SameSite=Strict; Max-Age={seconds}{secure}")
+    format!("{name}={session}; Path=/; HttpOnly; SameSite=Lax; Max-Age={seconds}{secure}")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use base64::engine::general_purpose::STANDARD;
 
     #[test]
     fn credentials_are_read() {
@@ -67,6 +71,10 @@ mod tests {
         assert_eq!(basic("ann:a:b c"), Some(Authorization::Basic("ann".into(), "a:b c".into())));
         assert_eq!(basic(":"), Some(Authorization::Basic(String::new(), String::new())));
         assert_eq!(basic("ann"), None);
+        for password in ["a", "ab", "abc"] {
+            let unpadded = parse(&format!("Basic {}", STANDARD_NO_PAD.encode(format!("ann:{password}"))));
+            assert_eq!(unpadded, Some(Authorization::Basic("ann".into(), password.into())));
+        }
         assert_eq!(parse("bearer  abc "), Some(Authorization::Bearer("abc".into())));
         for wrong in ["", "Basic", "Basic !", "Bearer", "Bearer ", "Digest x", "Basic //79"] {
             assert_eq!(parse(wrong), None, "{wrong}");
@@ -79,6 +87,6 @@ mod tests {
             [(header::COOKIE, "a=b; metlog_session=plain; __Host-metlog=tls".parse().unwrap())].into_iter().collect();
         assert_eq!((session(&headers, false), session(&headers, true)), (Some("plain"), Some("tls")));
         assert_eq!(session(&HeaderMap::new(), true), None);
-        assert_eq!(set_cookie("x", true, 60), "__Host-metlog=x; Path=/; HttpOnly; SameSite=Strict; Max-Age=60; Secure");
+        assert_eq!(set_cookie("x", true, 60), "__Host-metlog=x; Path=/; HttpOnly; SameSite=Lax; Max-Age=60; Secure");
     }
 }
