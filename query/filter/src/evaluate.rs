@@ -1,7 +1,8 @@
 //! Evaluates filters in memory, using the same Arrow comparisons as SQL.
 use super::column::{Column, ColumnType, EXCEPTION, PATTERN};
 use super::expression::{Expression, Literal, Order, Test};
-use crate::{exception, long_integer, service};
+use crate::service::{self, Rules};
+use crate::{exception, long_integer};
 use arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, Datum, Float64Array, Int64Array, RecordBatch, Scalar, StringArray,
     TimestampMicrosecondArray,
@@ -16,28 +17,32 @@ use std::ops::Range;
 use std::sync::Arc;
 
 /// Returns whether each row matches. A comparison with a missing value is false, so the result has no nulls.
-pub(super) fn select(expression: &Expression, batch: &RecordBatch) -> Result<BooleanArray, ArrowError> {
+pub(super) fn select(
+    expression: &Expression,
+    batch: &RecordBatch,
+    services: &Rules,
+) -> Result<BooleanArray, ArrowError> {
     let all = |parts: &[Expression], join: fn(&BooleanArray, &BooleanArray) -> Result<BooleanArray, ArrowError>| {
-        let mut parts = parts.iter().map(|part| select(part, batch));
+        let mut parts = parts.iter().map(|part| select(part, batch, services));
         let first = parts.next().unwrap_or_else(|| Ok(vec![true; batch.num_rows()].into()))?;
         parts.try_fold(first, |selected, part| join(&selected, &part?))
     };
     match expression {
         Expression::And(parts) => all(parts, and),
         Expression::Or(parts) => all(parts, or),
-        Expression::Not(inner) => not(&select(inner, batch)?),
+        Expression::Not(inner) => not(&select(inner, batch, services)?),
         Expression::Anywhere(search) => search.select(batch),
-        Expression::Rotation { meaning, .. } => select(meaning, batch),
+        Expression::Rotation { meaning, .. } => select(meaning, batch, services),
         Expression::Is(column, test) => {
-            let found = passes(column, test, batch)?;
+            let found = passes(column, test, batch, services)?;
             Ok(if found.null_count() > 0 { prep_null_mask_filter(&found) } else { found })
         }
     }
 }
 
-fn passes(column: &Column, test: &Test, batch: &RecordBatch) -> Result<BooleanArray, ArrowError> {
+fn passes(column: &Column, test: &Test, batch: &RecordBatch, services: &Rules) -> Result<BooleanArray, ArrowError> {
     let name = if column.name == PATTERN { "payload" } else { &column.name };
-    let array = &if column.is_derived { derived(column, batch)? } else { Arc::clone(stored(batch, name)?) };
+    let array = &if column.is_derived { derived(column, batch, services)? } else { Arc::clone(stored(batch, name)?) };
     if column.kind == ColumnType::List {
         return any(column, test, array);
     }
@@ -65,16 +70,17 @@ fn stored<'b>(batch: &'b RecordBatch, name: &str) -> Result<&'b ArrayRef, ArrowE
     batch.column_by_name(name).ok_or_else(|| ArrowError::SchemaError(format!("these rows have no column `{name}`")))
 }
 
-fn derived(column: &Column, batch: &RecordBatch) -> Result<ArrayRef, ArrowError> {
+fn derived(column: &Column, batch: &RecordBatch, services: &Rules) -> Result<ArrayRef, ArrowError> {
     if column.name == EXCEPTION {
         let payloads = texts(column, stored(batch, "payload")?)?;
         return Ok(Arc::new(exception::of_messages(payloads, stored(batch, "fields")?)?));
     }
     if column.kind == ColumnType::List {
-        return Ok(Arc::new(service::of_all_series(texts(column, stored(batch, "name")?)?, stored(batch, "tags")?)?));
+        let names = texts(column, stored(batch, "name")?)?;
+        return Ok(Arc::new(services.of_all_series(names, stored(batch, "tags")?)?));
     }
     let fields = service::field_values(stored(batch, "fields")?)?;
-    Ok(Arc::new(service::of_messages(texts(column, stored(batch, "logger")?)?, fields)))
+    Ok(Arc::new(services.of_messages(texts(column, stored(batch, "logger")?)?, fields)))
 }
 
 /// Maximum matches per search in one string.

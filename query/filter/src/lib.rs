@@ -175,9 +175,15 @@ impl Filter {
     /// # Errors
     /// If the rows are from another table.
     pub fn select(&self, batch: &RecordBatch) -> Result<BooleanArray, ArrowError> {
+        self.select_with(batch, service::rules())
+    }
+
+    /// Like [`Filter::select`], but with other rules for services than this process's.
+    #[doc(hidden)]
+    pub fn select_with(&self, batch: &RecordBatch, services: &service::Rules) -> Result<BooleanArray, ArrowError> {
         match &self.wanted {
             None => Ok(vec![true; batch.num_rows()].into()),
-            Some(wanted) => evaluate::select(wanted, batch),
+            Some(wanted) => evaluate::select(wanted, batch, services),
         }
     }
 

@@ -27,7 +27,7 @@ pub const OF_MESSAGE: &str = "service_of(logger, fields['service.name'])";
 pub const OWNER_TAGS: [&str; 3] = ["logger", "service", "service.name"];
 
 /// The configured rules that assign loggers and metrics to services, for senders that name no service.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Rules {
     /// Maps a logger's name, or a prefix followed by `*`, to a service.
     loggers: BTreeMap<String, String>,
@@ -55,7 +55,7 @@ pub enum RuleError {
 }
 
 /// The rules are global, because filters and permissions are evaluated in many places that have no access to the
-/// configuration.
+/// configuration. A listener that selects rows for a server uses that server's rules instead.
 static INSTALLED: OnceLock<Rules> = OnceLock::new();
 
 /// Returns the rules installed in this process, or empty rules if none are installed.
@@ -136,6 +136,30 @@ impl Rules {
         });
         by_name.chain(by_tag)
     }
+
+    /// [`of_messages`], by these rules.
+    #[doc(hidden)]
+    pub fn of_messages<'a>(
+        &'a self,
+        loggers: &'a StringArray,
+        fields: impl Iterator<Item = Option<&'a str>>,
+    ) -> StringArray {
+        loggers.iter().zip(fields).map(|(logger, field)| Some(self.of_message(logger?, field))).collect()
+    }
+
+    /// [`of_all_series`], by these rules.
+    #[doc(hidden)]
+    pub fn of_all_series(&self, names: &StringArray, tags: &ArrayRef) -> Result<ListArray, ArrowError> {
+        let mut lists = ListBuilder::new(StringBuilder::new()).with_field(Field::new("element", DataType::Utf8, true));
+        let mut services = Vec::new();
+        for (name, tags) in names.iter().zip(entries(tags)?) {
+            services.extend(self.of_series(name.unwrap_or_default(), tags));
+            services.sort_unstable();
+            services.dedup();
+            lists.append_value(services.drain(..).map(Some));
+        }
+        Ok(lists.finish())
+    }
 }
 
 fn add(rules: &mut BTreeMap<String, String>, pattern: &str, service: &str) -> Result<(), RuleError> {
@@ -152,7 +176,7 @@ pub fn prefixes(name: &str) -> impl Iterator<Item = &str> {
 
 /// Returns the service of each message, given the loggers and the values of [`FIELD`].
 pub fn of_messages<'a>(loggers: &'a StringArray, fields: impl Iterator<Item = Option<&'a str>>) -> StringArray {
-    loggers.iter().zip(fields).map(|(logger, field)| Some(rules().of_message(logger?, field))).collect()
+    rules().of_messages(loggers, fields)
 }
 
 /// The value of [`FIELD`] in each map of `fields`.
@@ -162,15 +186,7 @@ pub fn field_values(fields: &ArrayRef) -> Result<impl Iterator<Item = Option<&st
 
 /// Returns the services of each series, sorted and without repetitions.
 pub fn of_all_series(names: &StringArray, tags: &ArrayRef) -> Result<ListArray, ArrowError> {
-    let mut lists = ListBuilder::new(StringBuilder::new()).with_field(Field::new("element", DataType::Utf8, true));
-    let mut services = Vec::new();
-    for (name, tags) in names.iter().zip(entries(tags)?) {
-        services.extend(rules().of_series(name.unwrap_or_default(), tags));
-        services.sort_unstable();
-        services.dedup();
-        lists.append_value(services.drain(..).map(Some));
-    }
-    Ok(lists.finish())
+    rules().of_all_series(names, tags)
 }
 
 /// Iterates over the keys and values of each map in an array. Null values are skipped, and a null map is empty.

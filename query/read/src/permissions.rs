@@ -8,7 +8,7 @@
 //!
 //! [`Definition::owner`]: metlog_model::table::Definition::owner
 use crate::error::{Error, ErrorKind};
-use crate::service;
+use crate::service::{self, Rules};
 use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, StringArray};
 use arrow::compute::{cast, filter_record_batch, or};
 use arrow::datatypes::DataType;
@@ -16,6 +16,7 @@ use arrow::error::ArrowError;
 use metlog_model::table::{Owner, Table};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// What a user may do beyond reading.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -38,12 +39,15 @@ pub struct Permissions {
     /// programs that use this library and match on all roles.
     #[serde(default)]
     can_edit: bool,
+    /// The rules for services of the server that the user is asking, if that is not this process.
+    #[serde(skip)]
+    services: Option<Arc<Rules>>,
 }
 
 impl Permissions {
     /// Full access without a user: for a command on a warehouse, or a server without authentication.
     pub const fn everything() -> Permissions {
-        Permissions { user: None, role: Role::Admin, loggers: None, can_edit: true }
+        Permissions { user: None, role: Role::Admin, loggers: None, can_edit: true, services: None }
     }
 
     /// A user who may do everything.
@@ -54,7 +58,7 @@ impl Permissions {
     /// A user who reads what these loggers sent, or with `None`, what any logger sent.
     pub fn reader(user: impl Into<String>, loggers: Option<Vec<String>>) -> Permissions {
         let loggers = loggers.map(|loggers| loggers.into_iter().collect());
-        Permissions { user: Some(user.into()), role: Role::Reader, loggers, can_edit: false }
+        Permissions { user: Some(user.into()), role: Role::Reader, loggers, can_edit: false, services: None }
     }
 
     /// A reader who may also save reports and dashboards.
@@ -74,6 +78,19 @@ impl Permissions {
         let Some(loggers) = loggers else { return self };
         let loggers = loggers.iter().filter(|logger| self.sees_logger(logger)).cloned().collect();
         Permissions { role: Role::Reader, loggers: Some(loggers), ..self }
+    }
+
+    /// The same user, asking through a server that has these rules for services.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_services(self, services: Option<Arc<Rules>>) -> Permissions {
+        Permissions { services, ..self }
+    }
+
+    /// The rules for services by which this user's permissions and filters apply.
+    #[doc(hidden)]
+    pub fn services(&self) -> &Rules {
+        self.services.as_deref().unwrap_or(service::rules())
     }
 
     /// True if all of these loggers are visible; `None` means all that there are.
@@ -116,7 +133,7 @@ impl Permissions {
     pub fn sees_series<'a>(&self, name: &str, tags: impl IntoIterator<Item = (&'a str, &'a str)>) -> bool {
         let Some(loggers) = &self.loggers else { return true };
         let tags: Vec<(&str, &str)> = tags.into_iter().collect();
-        service::rules().of_series(name, tags).any(|service| loggers.contains(service))
+        self.services().of_series(name, tags).any(|service| loggers.contains(service))
     }
 
     /// True if the table is visible at all.
@@ -138,7 +155,7 @@ impl Permissions {
             Some(owner) => {
                 let mut mask = self.mask(owner, batch)?;
                 if table == Table::Messages {
-                    mask = or(&mask, &self.sees_each(&services_of_messages(batch)?))?;
+                    mask = or(&mask, &self.sees_each(&services_of_messages(batch, self.services())?))?;
                 }
                 filter_record_batch(batch, &mask)
             }
@@ -172,7 +189,7 @@ impl Permissions {
         match owner {
             Owner::Column(name) => Ok(self.sees_each(&text(batch, name)?)),
             Owner::Series => {
-                let services = service::of_all_series(&text(batch, "name")?, column(batch, "tags")?)?;
+                let services = self.services().of_all_series(&text(batch, "name")?, column(batch, "tags")?)?;
                 let seen = self.sees_each(services.values().as_string::<i32>());
                 let is_seen = |ends: &[i32]| Some((ends[0]..ends[1]).any(|at| seen.value(at as usize)));
                 Ok(services.offsets().windows(2).map(is_seen).collect())
@@ -196,10 +213,10 @@ pub fn columns_of(table: Table, owner: Owner) -> Vec<&'static str> {
 
 /// Returns the service of each message. If the batch has no `fields` column, the logger stands in for the service. That
 /// is safe, because the service can only make more rows visible than the logger alone.
-fn services_of_messages(batch: &RecordBatch) -> Result<StringArray, ArrowError> {
+fn services_of_messages(batch: &RecordBatch, rules: &Rules) -> Result<StringArray, ArrowError> {
     let loggers = text(batch, "logger")?;
     Ok(match batch.column_by_name("fields") {
-        Some(fields) => service::of_messages(&loggers, service::field_values(fields)?),
+        Some(fields) => rules.of_messages(&loggers, service::field_values(fields)?),
         None => loggers,
     })
 }

@@ -155,7 +155,10 @@ impl Client {
             Call::Tail(_) => (&self.tails, MESSAGE_BYTES_MAX),
         };
         let loggers = permissions.loggers().map(|loggers| loggers.iter().cloned().collect());
-        let ticket = Request { listener: self.listener.clone(), instance: self.instance.clone(), loggers, call };
+        let selects_rows = matches!(call, Call::Rows { .. } | Call::Tail(_));
+        let services = selects_rows.then(|| Arc::new(permissions.services().clone()));
+        let ticket =
+            Request { listener: self.listener.clone(), instance: self.instance.clone(), loggers, services, call };
         let ticket = serde_json::to_vec(&ticket).map_err(|error| Status::internal(error.to_string()))?;
         let connection = self.connection(slot);
         match self.call_over(&connection, &ticket, bytes_max).await {

@@ -8,8 +8,10 @@
 use metlog_model::fleet::Report;
 use metlog_read::Permissions;
 use metlog_read::peers::{Portion, Selection};
+use metlog_read::service::Rules;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std::sync::Arc;
 
 /// The largest ticket, and the largest [`Summary`].
 pub(crate) const CONTROL_BYTES_MAX: usize = 256 << 10;
@@ -26,12 +28,16 @@ pub(crate) struct Request {
     pub(crate) instance: String,
     /// The loggers that the reader may see; `None` for all loggers.
     pub(crate) loggers: Option<Vec<String>>,
+    /// The caller's rules for services, so that a listener needs none. Absent from calls that select no rows, and from
+    /// those of earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) services: Option<Arc<Rules>>,
     pub(crate) call: Call,
 }
 
 impl Request {
     pub(crate) fn permissions(&self) -> Permissions {
-        Permissions::reader("peer", self.loggers.clone())
+        Permissions::reader("peer", self.loggers.clone()).with_services(self.services.clone())
     }
 }
 

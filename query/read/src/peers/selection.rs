@@ -113,7 +113,7 @@ impl Selector {
         let batch = expand(&filter_record_batch(&batch, &mask)?)?;
         let mut mask = BooleanArray::from(vec![true; batch.num_rows()]);
         for filter in &self.filters {
-            mask = and(&mask, &filter.select(&batch)?)?;
+            mask = and(&mask, &filter.select_with(&batch, self.permissions.services())?)?;
         }
         Ok((batch, mask))
     }
