@@ -2,13 +2,15 @@
 //!
 //! Datagrams in metlog's binary wire format carry a sender ID, so the server counts them exactly, in that sender's row
 //! of `/api/senders`. The other format, Metlog JSON, has no sender ID. For JSON, the only evidence is how many messages
-//! the server received from anyone in the meantime, and how many datagrams the kernel dropped.
+//! the server received from anyone in the meantime, and how many datagrams the kernel dropped. A token that
+//! is restricted to some loggers may not read those totals, so it can confirm only the binary format.
 use crate::arguments::ServerOptions;
 use crate::client::{ApiClient, runtime};
 use crate::config::PORT_QUERY;
 use crate::failure::Failure;
 use crate::output::plural::{counted, verb};
 use metlog_model::wire::limits::PORT_METLOG;
+use reqwest::{Response, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -37,9 +39,13 @@ struct Row {
     datagrams: u64,
 }
 
-/// The server's counts at one moment, normally just before sending begins.
+/// The server's totals just before sending began, if the token may read them.
+#[derive(Debug, Clone, Copy)]
+pub struct Before(Option<Totals>);
+
+/// The server's counts of all senders.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
-pub struct Before {
+struct Totals {
     received: u64,
     #[serde(default)]
     dropped_by_kernel: u64,
@@ -95,7 +101,18 @@ impl Arrival {
     /// # Errors
     /// If the server does not respond.
     pub fn begin(&self) -> Result<Before, Failure> {
-        self.get("/api/ledger", &[])
+        self.totals().map(Before)
+    }
+
+    fn totals(&self) -> Result<Option<Totals>, Failure> {
+        let path = "/api/ledger";
+        self.runtime.block_on(async {
+            let response = self.server.get_with_timeout(path, &[]).await?;
+            if response.status() == StatusCode::FORBIDDEN {
+                return Ok(None);
+            }
+            self.read(path, response).await.map(Some)
+        })
     }
 
     /// Fetches the server's counts for a sender.
@@ -123,18 +140,26 @@ impl Arrival {
     /// # Errors
     /// If something is missing, or the server does not respond.
     pub fn compare(&self, before: &Before, sent: &Sent) -> Result<String, Failure> {
-        let mut found = (Row::default(), *before);
+        let mut found = (Row::default(), before.0);
         let mut quiet = Duration::ZERO;
         let mut looked = Instant::now();
         loop {
-            let now = (self.row(sent.sender)?, self.begin()?);
+            let now = (self.row(sent.sender)?, self.totals()?);
             quiet += looked.elapsed().min(LOOK_MAX);
             looked = Instant::now();
             if now != found {
                 found = now;
                 quiet = Duration::ZERO;
             }
-            let missing = missing(before, sent, &found.0, &found.1);
+            let (row, totals) = found;
+            let totals = before.0.zip(totals);
+            let missing = missing(sent, &row, totals);
+            if missing.is_none() && totals.is_none() && sent.json > 0 {
+                let messages = counted(sent.json, "message");
+                return Ok(format!(
+                    "delivery of {messages} in Metlog JSON not verified: that needs a token for all loggers"
+                ));
+            }
             if missing.is_none() {
                 return Ok(format!("{} received everything", self.address()));
             }
@@ -146,22 +171,25 @@ impl Arrival {
     }
 
     fn get<T: DeserializeOwned>(&self, path: &str, pairs: &[(&str, &str)]) -> Result<T, Failure> {
-        self.runtime.block_on(async {
-            let response = self.server.get_with_timeout(path, pairs).await?;
-            if !response.status().is_success() {
-                return Err(self.server.error(response).await);
-            }
-            let unreadable = |error| Failure::failed(format!("{}{path}: {error}", self.server.address()));
-            response.json().await.map_err(unreadable)
-        })
+        self.runtime.block_on(async { self.read(path, self.server.get_with_timeout(path, pairs).await?).await })
+    }
+
+    async fn read<T: DeserializeOwned>(&self, path: &str, response: Response) -> Result<T, Failure> {
+        if !response.status().is_success() {
+            return Err(self.server.error(response).await);
+        }
+        let unreadable = |error| Failure::failed(format!("{}{path}: {error}", self.server.address()));
+        response.json().await.map_err(unreadable)
     }
 }
 
-/// Describes what has not arrived, or returns `None` if nothing is missing.
-fn missing(before: &Before, sent: &Sent, row: &Row, now: &Before) -> Option<String> {
+/// Describes what has not arrived, or returns `None` if nothing is known to be missing. `totals` are those before
+/// sending, and now.
+fn missing(sent: &Sent, row: &Row, totals: Option<(Totals, Totals)>) -> Option<String> {
     let datagrams = sent.datagrams.saturating_sub(row.datagrams);
-    let messages = sent.messages.saturating_sub(now.received.saturating_sub(before.received));
-    let dropped = now.dropped_by_kernel.saturating_sub(before.dropped_by_kernel);
+    let received = totals.map(|(before, now)| now.received.saturating_sub(before.received));
+    let messages = received.map_or(0, |received| sent.messages.saturating_sub(received));
+    let dropped = totals.map_or(0, |(before, now)| now.dropped_by_kernel.saturating_sub(before.dropped_by_kernel));
     if datagrams > 0 {
         let all = counted(sent.datagrams, "datagram");
         let least =
@@ -204,10 +232,10 @@ mod tests {
 
     #[track_caller]
     fn check(sent: Sent, row: u64, received: u64, dropped: u64, expected: Option<&str>) {
-        let before = Before { received: 1_000, dropped_by_kernel: 5 };
-        let now = Before { received: 1_000 + received, dropped_by_kernel: 5 + dropped };
+        let before = Totals { received: 1_000, dropped_by_kernel: 5 };
+        let now = Totals { received: 1_000 + received, dropped_by_kernel: 5 + dropped };
         let row = Row { datagrams: row };
-        assert_eq!(missing(&before, &sent, &row, &now).as_deref(), expected);
+        assert_eq!(missing(&sent, &row, Some((before, now))).as_deref(), expected);
     }
 
     #[test]
@@ -229,6 +257,13 @@ mod tests {
                 "the server's kernel dropped 1 datagram in the meantime; the sender is unknown, because Metlog JSON has no sequence numbers",
             ),
         );
+    }
+
+    #[test]
+    fn the_senders_row_alone_tells_of_missing_datagrams() {
+        let sent = Sent { datagrams: 10, messages: 100, ..Sent::default() };
+        assert_eq!(missing(&sent, &Row { datagrams: 10 }, None), None);
+        assert_eq!(missing(&sent, &Row { datagrams: 9 }, None).as_deref(), Some("1 of 10 datagrams is missing"));
     }
 
     #[test]

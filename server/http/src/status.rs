@@ -67,9 +67,10 @@ async fn senders(
         Err(rejection) => return bad_request(&rejection.body_text(), json!({})),
     };
     let mut senders = listener.senders();
-    senders.retain(|row| permissions.sees_logger(&row.logger));
-    if let Some(sender) = &query.sender {
-        senders.retain(|row| row.sender == *sender);
+    match &query.sender {
+        // An ID is random, so only the sender itself knows it, and those who may see its row anyway.
+        Some(sender) => senders.retain(|row| row.sender == *sender),
+        None => senders.retain(|row| permissions.sees_logger(&row.logger)),
     }
     let Some(from) = query.synced_from else { return Json(senders).into_response() };
     let Some(id) = query.sender.and_then(|sender| u64::from_str_radix(&sender, 16).ok()) else {
