@@ -15,4 +15,4 @@ mod servers;
 pub use compat::*;
 pub use live::live_state;
 pub use openapi::openapi_document;
-pub use server::Server;
+pub use server::{HiddenRoute, Server};

@@ -2,7 +2,6 @@
 use crate::alerts;
 use crate::openapi::openapi_document;
 use axum::Router;
-use axum::http::StatusCode;
 use axum::response::Response;
 use metlog_engine::Pool;
 use metlog_engine::api::partial::allow_on_request;
@@ -73,9 +72,7 @@ impl Process for Monitored {
 }
 
 async fn not_found() -> Response {
-    error::response(
-        StatusCode::NOT_FOUND,
-        "request",
+    error::unknown_path(
         "no such path; available: /api (the OpenAPI description), /api/sql, /api/ledger, /api/fleet, /api/senders, /api/rejected, /api/addresses, /api/sinks, /api/files, /api/tail, /api/filter, /api/alerts, /api/traces, /api/services, /api/dependencies, /api/v3, /metrics, /health, /health/ready, /iceberg/v1/config, Prometheus's /prometheus/api/v1/query and others, and Graphite's /render, /metrics/find, /tags, /functions",
     )
 }

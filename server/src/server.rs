@@ -3,6 +3,7 @@
 //!
 //! A *listener* is the part of metlog that receives data. The *warehouse* is the storage that several listeners and
 //! servers can share.
+use crate::openapi::openapi_document;
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
 use axum::middleware::{Next, from_fn};
@@ -11,16 +12,22 @@ use metlog_engine::api::partial::allow_on_request;
 use metlog_engine::{Permissions, Pool};
 use metlog_fleet::Fleet;
 use metlog_http::access::{LoginForm, protect};
-use metlog_http::{BindError, Config, Gate, Ports};
+use metlog_http::{BindError, Config, Gate, Ports, SubPath};
 use metlog_listener::Listener;
 use metlog_runtime::boxed;
 use metlog_store::Store;
 use metlog_web::{LOGIN_POLICY, Library, Notice, Site};
+use serde_json::Value;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
 const ONLY_SPANS: &str = "accepts spans but does not serve queries: configure [access] first";
+
+/// One of the server's own routes, which a sub-path would hide.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct HiddenRoute(pub String);
 
 /// Addresses that are bound but not yet served.
 pub struct Server {
@@ -58,6 +65,22 @@ impl Server {
     /// Returns the bound ports, with the authentication and certificate that protect them.
     pub fn ports(&mut self) -> &mut Ports {
         &mut self.ports
+    }
+
+    /// Makes the HTTP addresses work under a sub-path of a proxy's site.
+    ///
+    /// # Errors
+    /// A route that lies below the sub-path. A request for it could not be told from one that has the sub-path.
+    #[doc(hidden)]
+    pub fn serve_under(&mut self, sub_path: SubPath) -> Result<(), HiddenRoute> {
+        let api: Value = serde_json::from_str(openapi_document()).unwrap_or_default();
+        let of_api = api["paths"].as_object().into_iter().flat_map(|paths| paths.keys().map(String::as_str));
+        let of_views = metlog_web::view_routes().into_iter().map(|(_, path)| path);
+        if let Some(route) = of_api.chain(of_views).find(|route| sub_path.strip(route).is_some()) {
+            return Err(HiddenRoute(route.to_owned()));
+        }
+        self.ports.serve_under(sub_path);
+        Ok(())
     }
 
     /// Returns the gate that queries pass through. A shutdown uses it to refuse new queries and to wait for running

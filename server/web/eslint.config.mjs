@@ -15,8 +15,18 @@ const rules = {
   "max-lines": ["error", 400], "no-await-in-loop": "off", "no-throw-literal": "error", "no-useless-return": "error", "no-empty": "error",
 };
 
+const PATH = "/^\\x2f[a-z]{2}/";
+const USE = ":matches(CallExpression[callee.name!='onServer'], NewExpression, AssignmentExpression, Property)";
+const message = "Under a sub-path, this leads outside metlog: use `onServer` of address.js.";
+// A path from the root, as the address of a request, a URL, a navigation or a link.
+const rootPaths = [
+  { selector: `${USE} > Literal[value=${PATH}]`, message },
+  { selector: `${USE} > TemplateLiteral[quasis.0.value.raw=${PATH}]`, message },
+];
+
 export default [
   { ignores: ["**/assets/vendor/**", "**/node_modules/**"] },
   { files: ["**/assets/*.js", "**/vendor/editor.js"], languageOptions: { ecmaVersion: 2024, sourceType: "module", globals: globals(browser) }, rules },
+  { files: ["**/assets/*.js"], rules: { "no-restricted-syntax": ["error", ...rootPaths] } },
   { files: ["**/*.mjs"], languageOptions: { ecmaVersion: 2024, sourceType: "module", globals: globals([...node, ...browser]) }, rules },
 ];

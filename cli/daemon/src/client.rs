@@ -4,7 +4,7 @@ use crate::config;
 use crate::config::PORT_QUERY;
 use crate::failure::Failure;
 use metlog_runtime::boxed;
-use reqwest::{Client, RequestBuilder, Response, Url};
+use reqwest::{Client, Request, RequestBuilder, Response, StatusCode, Url};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -106,16 +106,36 @@ impl ApiClient {
         self.send(self.client.post(self.url(path)).header("accept", accept).form(form)).await
     }
 
+    /// The path under which a proxy shows the server, or an empty one.
+    fn sub_path(&self) -> &str {
+        self.base.path().trim_end_matches('/')
+    }
+
     fn url(&self, path: &str) -> Url {
         let mut url = self.base.clone();
-        url.set_path(path);
+        url.set_path(&format!("{}{path}", self.sub_path()));
         url
     }
 
     #[boxed]
     async fn send(&self, request: RequestBuilder) -> Result<Response, Failure> {
         let request = self.token.iter().fold(request, |request, token| request.bearer_auth(token));
-        request.send().await.map_err(|error| {
+        let request = request.build().map_err(Failure::failed)?;
+        let repeated = request.try_clone().filter(|_| !self.sub_path().is_empty());
+        let response = self.execute(request).await?;
+        match repeated {
+            // The path of the address may be a page's, as in a copied link, rather than a sub-path.
+            Some(mut request) if is_unknown_path(&response) => {
+                let path = request.url().path()[self.sub_path().len()..].to_owned();
+                request.url_mut().set_path(&path);
+                self.execute(request).await
+            }
+            _ => Ok(response),
+        }
+    }
+
+    async fn execute(&self, request: Request) -> Result<Response, Failure> {
+        self.client.execute(request).await.map_err(|error| {
             let address = self.address();
             if error.is_connect() {
                 return Failure::failed(format!("cannot connect to {address}: is `metlog up` running there?"));
@@ -146,6 +166,11 @@ impl ApiClient {
             _ => Failure::failed(message),
         }
     }
+}
+
+/// True if metlog itself, and not a proxy, says that it has no such route.
+fn is_unknown_path(response: &Response) -> bool {
+    response.status() == StatusCode::NOT_FOUND && response.headers().contains_key(metlog_http::error::UNKNOWN_PATH)
 }
 
 /// Where a substring starts in the enclosing text.

@@ -10,6 +10,14 @@ pub fn response(status: StatusCode, kind: &str, message: &str) -> Response {
     (status, Json(json!({"error": {"kind": kind, "message": message}}))).into_response()
 }
 
+/// The header that marks the response of [`unknown_path`]. It tells that 404 from a proxy's, and from a route's own.
+pub const UNKNOWN_PATH: &str = "metlog-unknown-path";
+
+/// Builds the response for a path that no route has.
+pub fn unknown_path(message: &str) -> Response {
+    ([(UNKNOWN_PATH, "true")], response(StatusCode::NOT_FOUND, "request", message)).into_response()
+}
+
 /// Builds an error response in the form of Iceberg's REST API.
 pub(crate) fn for_iceberg(status: StatusCode, exception: &str, message: &str) -> Response {
     (status, Json(json!({"error": {"type": exception, "code": status.as_u16(), "message": message}}))).into_response()

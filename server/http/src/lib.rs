@@ -19,6 +19,7 @@ pub mod ready;
 pub mod reload;
 mod routes;
 mod status;
+mod sub_path;
 pub mod tail;
 mod warehouse;
 
@@ -29,3 +30,4 @@ pub use hot::hot_rows;
 pub use monitoring::{Process, Warnings};
 pub use ports::{Config, HTTP_KEY, Ports, is_query_path};
 pub use routes::router;
+pub use sub_path::{InvalidSubPath, SubPath};

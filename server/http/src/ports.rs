@@ -3,6 +3,7 @@ use crate::access::{Access, AccessConfig, LoginPage, protect};
 use crate::bind_error::BindError;
 use crate::monitoring::Warnings;
 use crate::reload::Reload;
+use crate::sub_path::SubPath;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn_with_state};
@@ -68,6 +69,7 @@ pub struct Ports {
     warnings: Option<Warnings>,
     account_check: Option<AccountCheck>,
     completion: Option<Completion>,
+    sub_path: Option<SubPath>,
     config: Config,
 }
 
@@ -92,6 +94,7 @@ impl Ports {
             warnings: None,
             account_check: None,
             completion: None,
+            sub_path: None,
             config,
         };
         ports.warn_of_plain_text();
@@ -118,6 +121,11 @@ impl Ports {
     /// script would not notice.
     pub fn hold_queries_until(&mut self, completion: impl Future<Output = ()> + Send + 'static) {
         self.completion = Some(completion.boxed().shared());
+    }
+
+    /// Makes the HTTP addresses work under a sub-path of a proxy's site.
+    pub fn serve_under(&mut self, sub_path: SubPath) {
+        self.sub_path = Some(sub_path);
     }
 
     /// The certificate that all addresses serve, if TLS is configured.
@@ -161,7 +169,10 @@ impl Ports {
         };
         let mut servers = JoinSet::new();
         for (address, socket) in self.http {
-            let routes = guarded(http, address);
+            let mut routes = guarded(http, address);
+            if let Some(sub_path) = &self.sub_path {
+                routes = sub_path.serve(routes);
+            }
             let limits = Limits::default();
             servers.spawn(metlog_listener::serve(socket, routes, HTTP_KEY, limits, budget.clone(), tls.clone()));
         }

@@ -1,4 +1,5 @@
 // Explore's editor, with its completion, for the query in a report's form. It is large, so it is loaded on request.
+import { onServer } from "./address.js";
 import { all, around } from "./elements.js";
 import { completer } from "./promql.js";
 
@@ -16,7 +17,7 @@ async function open(button) {
     import("./vendor/editor.js"),
     form.querySelector("[name=language]:checked")
       ? { complete: completer([], { start: String(end - HOUR_SECONDS), end: String(end) }) }
-      : fetch("/explore/schema").then((response) => (response.ok ? response.json() : { tables: [], functions: [] })),
+      : fetch(onServer("/explore/schema")).then((response) => (response.ok ? response.json() : { tables: [], functions: [] })),
   ]);
   edit(textarea, schema, () => all(form, "button[value=preview]")[0]?.click()).focus();
 }

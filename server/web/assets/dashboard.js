@@ -1,4 +1,5 @@
 // Editing a dashboard in place: moving, resizing, adding and removing panels, and the form of a panel's report.
+import { pathOf } from "./address.js";
 import "./completion.js";
 import { all, around, create, one } from "./elements.js";
 import { ended, enliven } from "./page.js";
@@ -146,7 +147,7 @@ async function edit(address, panel) {
     if (ended(response)) return;
     if (response.redirected) {
       // The list of reports follows a deletion.
-      const report = decodeURIComponent(new URL(response.url).pathname.split("/")[2] ?? "");
+      const report = decodeURIComponent(pathOf(response.url).split("/")[2] ?? "");
       const wanted = layout();
       const at = panel ? panels().indexOf(panel) : wanted.length;
       wanted[at] = { ...wanted[at], report };

@@ -1,4 +1,5 @@
 // Explore: the editor, running and cancelling, history, and what is inserted by a click.
+import { onServer } from "./address.js";
 import { create } from "./elements.js";
 import { ended, enliven } from "./page.js";
 import { completer } from "./promql.js";
@@ -52,7 +53,7 @@ async function run(chosen, keepAddress = false) {
   let html = "";
   let shown = 0;
   try {
-    const response = await fetch(`/explore/result${address.search}`, { signal: mine.signal });
+    const response = await fetch(onServer(`/explore/result${address.search}`), { signal: mine.signal });
     if (ended(response)) return;
     const pieces = response.body.pipeThrough(new TextDecoderStream()).getReader();
     for (;;) {
@@ -154,7 +155,7 @@ list_history();
 const [{ edit }, schema] = await Promise.all([
   import("./vendor/editor.js"),
   is_promql ? { complete: completer([...document.querySelectorAll(".functions button")].map((button) => button.textContent), { ...form.dataset }) }
-    : fetch("/explore/schema").then((response) => (response.ok ? response.json() : { tables: [], functions: [] })),
+    : fetch(onServer("/explore/schema")).then((response) => (response.ok ? response.json() : { tables: [], functions: [] })),
 ]);
 editor = edit(textarea, schema, () => run(editor.chosen()));
 if (result.querySelector(".sum, .fault")) settle({ text: textarea.value, line: 0, column: 0 });

@@ -1,12 +1,13 @@
 // An empty installation: copies examples, and watches the ledger until something is accepted.
 // The page does not reload itself meanwhile, which would drop the text that the reader has selected.
+import { onServer } from "./address.js";
 const POLL_MS = 1000;
 const COPIED_MS = 2000;
 
 /** @returns {Promise<string | undefined>} The notice that applies; undefined while the server is unreachable. */
 async function state() {
   try {
-    const response = await fetch("/api/ledger");
+    const response = await fetch(onServer("/api/ledger"));
     if (!response.ok) return undefined;
     const { received, rejected } = await response.json();
     if (received > rejected) return "arrived";

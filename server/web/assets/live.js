@@ -1,5 +1,6 @@
 // Live: messages of `/api/tail` as rows. The server filters and keeps the rate; here no more rows are kept than a person
 // scrolls through, also while paused, and nothing is read while nobody looks.
+import { onServer } from "./address.js";
 import { create } from "./elements.js";
 import { ended } from "./page.js";
 import { readable } from "./time.js";
@@ -46,7 +47,7 @@ function opened(message) {
     else if (name === "fields") for (const [key, text] of Object.entries(value)) add(`fields.${key}`, shown(String(text)));
     else add(name, shown(String(value)));
   }
-  const address = new URL("/messages", location.href);
+  const address = onServer("/messages");
   const at = Date.parse(message.timestamp);
   address.searchParams.set("from", new Date(at - 1000).toISOString());
   address.searchParams.set("to", new Date(at + 1000).toISOString());
@@ -124,7 +125,7 @@ async function connect() {
   if (document.hidden) return;
   const mine = (connection = new AbortController());
   before = undefined;
-  const address = new URL("/api/tail", location.href);
+  const address = onServer("/api/tail");
   address.searchParams.set("filter", section.dataset.filter);
   address.searchParams.set("rate", section.dataset.rate);
   try {

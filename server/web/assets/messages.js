@@ -1,4 +1,5 @@
 // Messages: a row opens in place with all that the message holds. Without this, its time leads there.
+import { onServer } from "./address.js";
 import { create } from "./elements.js";
 import { ended, enliven } from "./page.js";
 
@@ -17,7 +18,7 @@ async function toggle(button, link) {
   const cell = create("td", { colSpan: row.cells.length }, "Loading…");
   row.after(create("tr", { className: "opened" }, cell));
   const address = new URL(link.href);
-  address.pathname = "/messages/row/fields";
+  address.pathname = onServer("/messages/row/fields").pathname;
   try {
     const response = await fetch(address);
     if (ended(response)) return;

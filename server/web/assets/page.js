@@ -1,4 +1,5 @@
 // What every view needs: times in the reader's zone, charts, the time range, light and dark, and loading again.
+import { onServer, pathOf } from "./address.js";
 import { calendar } from "./calendar.js";
 import { chart, markDeploys } from "./chart.js";
 import "./menus.js";
@@ -80,7 +81,7 @@ export function ended(response) {
 
 // Links from when these cards were on the overview.
 const isMoved = /^#(ledger|listeners|sinks|journal|warehouse|senders|by-(type|logger|table))$/.test(location.hash) && !document.querySelector(location.hash);
-if (isMoved && ["/", "/overview"].includes(location.pathname)) location.replace(`/overview/pipeline${location.search}${location.hash}`);
+if (isMoved && ["/", "/overview"].includes(pathOf(location.href))) location.replace(onServer(`/overview/pipeline${location.search}${location.hash}`));
 const chosen = localStorage.getItem("theme");
 if (chosen) document.documentElement.dataset.theme = chosen;
 rememberZone();

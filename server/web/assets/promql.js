@@ -1,4 +1,5 @@
 // Completion for PromQL: the names of metrics and functions, and a selector's labels and their values.
+import { onServer } from "./address.js";
 
 /** @typedef {{label: string, type: string, apply?: string, boost?: number}} Option */
 
@@ -19,7 +20,7 @@ const lists = new Map();
  * @returns {Promise<string[]>} */
 function list(route, parameters) {
   const url = `/prometheus/api/v1/${route}?${new URLSearchParams({ ...parameters, limit: LIMIT })}`;
-  const found = lists.get(url) ?? fetch(url).then(async (response) => [...(await response.json()).data]).catch(() => {
+  const found = lists.get(url) ?? fetch(onServer(url)).then(async (response) => [...(await response.json()).data]).catch(() => {
     lists.delete(url);
     return [];
   });

@@ -1,4 +1,5 @@
 // Loads a page's parts again, in place, while it is looked at. What the reader opened, scrolled, hid or focused stays so.
+import { pathOf } from "./address.js";
 import { all, create, one } from "./elements.js";
 import { readable } from "./time.js";
 
@@ -69,7 +70,7 @@ export function refreshEvery(seconds, enliven) {
   const isBusy = () => document.hidden || isPressed || isReading();
   const load = async () => {
     const response = await fetch(location.href, { headers: { accept: "text/html" } });
-    if (response.status === 401 || (response.redirected && new URL(response.url).pathname === "/login")) location.reload();
+    if (response.status === 401 || (response.redirected && pathOf(response.url) === "/login")) location.reload();
     return response.ok ? response.text() : null;
   };
   const refresh = async () => {

@@ -1,5 +1,6 @@
 // The search boxes: offers the names of fields, and their values, for the term that is being typed. A chart's boxes
 // for one field get only names.
+import { onServer } from "./address.js";
 
 /** How long typing must pause before the server is asked. */
 const PAUSE_MS = 150;
@@ -33,7 +34,7 @@ async function offer(box, signal) {
     zone: here.get("zone") ?? "",
     to: here.get("to") ?? "",
   });
-  const response = await fetch(`/explore/completions?${parameters}`, { signal });
+  const response = await fetch(onServer(`/explore/completions?${parameters}`), { signal });
   if (!response.ok) return;
   /** @type {string[]} */
   const offered = await response.json();

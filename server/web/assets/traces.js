@@ -1,4 +1,5 @@
 // Traces: the waterfall by keyboard, saved searches, files that are opened. All of it works without, by links.
+import { onServer } from "./address.js";
 import { create } from "./elements.js";
 
 /** Moves through the rows of the waterfall: j and k, h and l as in an editor. */
@@ -75,7 +76,7 @@ function saved() {
         localStorage.setItem(SAVED, JSON.stringify(read().filter((_, other) => other !== at)));
         show();
       });
-      return create("li", {}, create("a", { href: `/traces?${search}` }, name), " ", remove);
+      return create("li", {}, create("a", { href: onServer(`/traces?${search}`).href }, name), " ", remove);
     }));
   };
   show();

@@ -66,6 +66,7 @@ assets! {
     "import.js",
     "completion.js",
     "elements.js",
+    "address.js",
     "refresh.js",
     "dashboard.js",
     "first.js",

@@ -20,6 +20,7 @@ mod shared_sessions;
 pub mod token;
 
 pub use config::{AccessConfig, TlsFiles, Token, User};
+pub(crate) use credentials::{COOKIE, COOKIE_TLS};
 pub use groups::Groups;
 pub use guard::protect;
 pub(crate) use login::OPENAPI;

@@ -1,0 +1,12 @@
+// Where the server's paths are, if a proxy shows it under a sub-path. The server moves the links of its pages itself.
+
+/** The sub-path, or "". This file is at /assets/HASH/address.js below it. */
+const SUB_PATH = new URL("../..", import.meta.url).pathname.slice(0, -1);
+
+/** The URL of one of the server's paths, such as `/api/tail`. Any other address is resolved as a link would be.
+ * @param {string} path */
+export const onServer = (path) => new URL(path.startsWith("/") ? SUB_PATH + path : path, location.href);
+
+/** The server's own path of a URL: the reverse of `onServer`.
+ * @param {string} address */
+export const pathOf = (address) => new URL(address).pathname.slice(SUB_PATH.length) || "/";
