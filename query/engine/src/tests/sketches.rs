@@ -60,6 +60,26 @@ async fn percentiles_over_hours_are_those_of_all_values() {
     check(ask(&engine, by_name).await, json!([{"name": "other", "p": 5.0}, {"name": "t", "p": 0.1}]));
 }
 
+#[tokio::test]
+async fn the_rank_of_a_percentile_is_rounded_up() {
+    let few = sketch([20.0; 9].into_iter().chain([9_000.0]));
+    let doubling = sketch((1..=100).map(|n| if n <= 7 { 1.0 } else { 2.0 }));
+    let hot = FakeHot::new(0, Vec::new());
+    hot.metrics.lock().push(timers(HOUR, &[("few", Some(few)), ("doubling", Some(doubling))]));
+    let engine = engine(&Arc::new(InMemory::new()), Some(hot));
+    for (name, q, exact) in [
+        ("few", 0.9, 20.0),
+        ("few", 0.91, 9_000.0),
+        ("few", 0.99, 9_000.0),
+        ("doubling", 0.07, 1.0),
+        ("doubling", 0.071, 2.0),
+    ] {
+        let sql = format!("select sketch_quantile(sketch, {q}) as p from metrics where name = '{name}'");
+        let found = ask(&engine, &sql).await.unwrap()[0]["p"].as_f64().unwrap();
+        assert!((found / exact - 1.0).abs() <= 0.0101, "{q} of {name}: {found} for {exact}");
+    }
+}
+
 /// Guarantees: seconds and milliseconds merge into percentiles within 2% of the exact ones, with the exact extremes.
 #[tokio::test]
 async fn sketches_in_different_units_merge_once_they_are_scaled() {

@@ -23,6 +23,9 @@ const NEGATIVE: u8 = 0x07;
 /// The maximum length of a variable-length number. The ninth byte carries eight bits, and each earlier byte seven.
 const NUMBER_BYTES_MAX: u32 = 9;
 
+/// Keeps a whole rank from being rounded up to the next one: 0.07 times 100 is a little more than 7 as a double.
+const RANK_TOLERANCE: f64 = 1e-14;
+
 /// A block that adds 0 to the count, and so changes nothing for any decoder.
 const NO_COUNT: [u8; 2] = [COUNT, 0];
 
@@ -101,7 +104,7 @@ impl Bins {
     /// The quantile at the rank `share`, from 0 to 1: the smallest bin value that at least this share of all values do
     /// not exceed. NaN if there are no bins.
     pub fn quantile(&self, share: f64) -> f64 {
-        let mut remaining = (share * self.count()).ceil();
+        let mut remaining = (share * self.count() * (1.0 - RANK_TOLERANCE)).ceil();
         for (value, count) in &self.bins {
             remaining -= count;
             if remaining <= 0.0 {

@@ -17,6 +17,7 @@ use datafusion::logical_expr::{
     Accumulator, AggregateUDF, ColumnarValue, Documentation, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
     ScalarUDFImpl, Signature, Volatility, create_udaf,
 };
+use metlog_model::sent::sketch::Bins;
 use sketches_ddsketch::DDSketch;
 use std::fmt;
 use std::sync::Arc;
@@ -32,8 +33,8 @@ pub(super) fn merge() -> AggregateUDF {
     create_udaf("sketch_merge", vec![DataType::Binary], binary, Volatility::Immutable, new, state)
 }
 
-/// `sketch_quantile(sketch, q) -> double`, with `q` from 0 to 1. Null if either argument is null, or the sketch is
-/// empty.
+/// `sketch_quantile(sketch, q) -> double`, with `q` from 0 to 1, at the rank of [`Bins::quantile`]. Null if either
+/// argument is null, or the sketch is empty.
 pub(super) fn quantile() -> ScalarUDF {
     let arguments = vec![DataType::Binary, DataType::Float64];
     ScalarUDF::new_from_impl(Quantile { signature: Signature::exact(arguments, Volatility::Immutable) })
@@ -155,7 +156,19 @@ fn quantile_of(sketch: Option<&[u8]>, q: Option<f64>) -> Result<Option<f64>> {
     if !is_quantile(q) {
         return Err(no_quantile(q));
     }
-    decode(sketch)?.quantile(q).map_err(|_| no_quantile(q))
+    let mut read = Bins::default();
+    if read.read(sketch).is_none() {
+        // Another program may have encoded the bins in a way that only the library reads.
+        read.read(&decode(sketch)?.to_java_bytes()).ok_or_else(|| exec_datafusion_err!("not a sketch"))?;
+    }
+    if read.bins.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(match q {
+        0.0 if read.min.is_finite() => read.min,
+        1.0 if read.max.is_finite() => read.max,
+        _ => read.quantile(q),
+    }))
 }
 
 fn decode(bytes: &[u8]) -> Result<DDSketch> {

@@ -1,6 +1,5 @@
 package metlog.hive;
 
-import com.datadoghq.sketch.ddsketch.DDSketch;
 import com.datadoghq.sketch.ddsketch.DDSketchWithExactSummaryStatistics;
 import com.datadoghq.sketch.ddsketch.encoding.ByteArrayInput;
 import com.datadoghq.sketch.ddsketch.encoding.GrowingByteArrayOutput;
@@ -13,6 +12,9 @@ import org.apache.hadoop.hive.ql.metadata.HiveException;
 final class Sketches {
   /** The number of bins above which metlog, too, collapses the lowest. */
   static final int BINS_MAX = 2048;
+
+  /** Keeps a whole rank from being rounded up to the next one: 0.07 times 100 is a little more than 7 as a double. */
+  private static final double RANK_TOLERANCE = 1e-14;
 
   private Sketches() {}
 
@@ -41,7 +43,7 @@ final class Sketches {
     return output.trimmedCopy();
   }
 
-  /** Null if the sketch is empty. */
+  /** The smallest value that at least the share {@code q} of all values do not exceed. Null if the sketch is empty. */
   static Double quantile(byte[] bytes, double q) throws HiveException {
     if (!(q >= 0 && q <= 1)) {
       throw new HiveException("sketch_quantile: the second argument must be from 0 to 1, not " + q);
@@ -53,12 +55,10 @@ final class Sketches {
     if (q == 0 || q == 1) {
       return q == 0 ? exact.getMinValue() : exact.getMaxValue();
     }
-    // The exact sketch would clamp the result to its minimum and maximum, which metlog does not.
-    try {
-      return DDSketch.decode(ByteArrayInput.wrap(bytes), Sketches::newStore).getValueAtQuantile(q);
-    } catch (IOException error) {
-      throw new HiveException(error);
-    }
+    double count = exact.getCount();
+    double rank = Math.max(1, Math.ceil(q * count * (1 - RANK_TOLERANCE)));
+    // The library rounds `share * (count - 1)` down and counts from 0, so aim at the middle of the wanted rank.
+    return exact.getValueAtQuantile(rank >= count ? 1 : (rank - 0.5) / (count - 1));
   }
 
   private static DDSketchWithExactSummaryStatistics decode(byte[] bytes) throws HiveException {
