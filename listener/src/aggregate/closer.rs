@@ -15,6 +15,7 @@ use super::{Closing, Cut};
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
 use hashbrown::HashMap;
+use metlog_model::sent::idle;
 use metlog_model::table::RowBuilder;
 use metlog_model::table::metrics::{MetricRows, Row};
 use metlog_model::window::{Metric, MetricData, Window};
@@ -160,6 +161,6 @@ fn fresh_row(identity: &Identity, data: MetricData) -> Metric {
 
 /// The row of a series that had no value in the window. A gauge repeats its last value, `gauge`.
 fn idle_row(identity: &Identity, gauge: f64) -> Metric {
-    let data = Data::idle_row(identity.kind, gauge);
+    let data = idle::data(identity.kind, gauge);
     Metric { name: identity.name.clone(), tags: identity.tags.clone(), fresh: false, data }
 }

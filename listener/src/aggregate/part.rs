@@ -90,14 +90,6 @@ impl Data {
             Data::Set(members) => MetricData::Set { count: members.len() as u64 },
         }
     }
-
-    /// The row for a window without values.
-    pub fn idle_row(kind: MetricKind, gauge: f64) -> MetricData {
-        match kind {
-            MetricKind::Gauge => MetricData::Gauge { value: gauge },
-            kind => Data::new(kind).row(&[]),
-        }
-    }
 }
 
 /// The series that had values, in order of first appearance.

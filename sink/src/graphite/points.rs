@@ -19,6 +19,7 @@ use super::config::{Config, Protocol};
 use super::merge::{Point, Rule, merge, stored_path};
 use metlog_formats::statsd::timestamped::Timestamped;
 use metlog_model::carbon::{self, Naming, Number, TIMERS, number, percentile_names};
+use metlog_model::sent::idle;
 use metlog_model::time::SECOND;
 use metlog_model::window::MetricKind;
 use metlog_model::window::{LOSS_COUNTERS, Metric, MetricData, Percentile, Timer, Window};
@@ -188,10 +189,9 @@ impl Points {
             MetricData::Set { count } => {
                 self.add_statistics(MetricKind::Set, &row.name, &tags, |_| Some(*count as f64))
             }
-            // A timer without samples has only a count and a rate, both zero.
-            MetricData::Timer(None) => self.add_statistics(MetricKind::Timer, &row.name, &tags, |number| {
-                matches!(number, Number::Count | Number::PerSecond).then_some(0.0)
-            }),
+            MetricData::Timer(None) => {
+                self.add_statistics(MetricKind::Timer, &row.name, &tags, |number| idle::statistic(number, None))
+            }
             MetricData::Timer(Some(timer)) => self.add_timer(&row.name, &tags, timer),
         }
     }

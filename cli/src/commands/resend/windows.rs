@@ -3,17 +3,12 @@
 //!
 //! A window has one host's values of one flush interval. The module does no I/O and reads no clock.
 //!
-//! The table has a row only for a window in which a series received a value. For each idle window until
-//! `statsd.idle_after`, carbon also got a zero, or a gauge's last value. This module restores those idle points, and
-//! must agree with `Closer` in `metlog_listener`, which produced them. With windows of 10 s and `idle_after` at 30 s:
-//!
-//! | window ends at | 10 s | 20 s | 30 s | 40 s |
-//! |---|---|---|---|---|
-//! | counter's row in the table | 5 | none | none | none |
-//! | point sent to carbon | 5 | 0 | 0 | none |
+//! The table has a row only for a window in which a series received a value, but carbon also got points for the
+//! [`idle`] windows. This module restores those.
 //!
 //! Only the *live* series, which had a value within `idle_after`, are kept in memory, however long the range is.
 use super::rows::WindowRow;
+use metlog_model::sent::idle;
 use metlog_model::window::{Metric, MetricData, Window};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -70,7 +65,7 @@ impl Windows {
             host.live.remove(&series);
             return;
         };
-        host.live.insert(series, (end, idle_data(&data)));
+        host.live.insert(series, (end, idle::data_after(&data)));
         host.fresh.push(Metric { name, tags, fresh: true, data });
     }
 
@@ -104,7 +99,7 @@ impl Host {
     /// Closes the open window and returns its rows, idle series included. Opens the next window if any series is live.
     fn close(&mut self, end: i64, idle_after: i64) -> Vec<Metric> {
         let mut rows = std::mem::take(&mut self.fresh);
-        self.live.retain(|_, (last_value, _)| *last_value > end - idle_after);
+        self.live.retain(|_, (last_value, _)| end < idle::end(*last_value, idle_after));
         if !rows.is_empty() || end <= self.complete_until {
             for ((name, _, tags), (_, data)) in self.live.iter().filter(|(_, (last_value, _))| *last_value < end) {
                 rows.push(Metric { name: Arc::clone(name), tags: Arc::clone(tags), fresh: false, data: data.clone() });
@@ -112,15 +107,5 @@ impl Host {
         }
         self.end = (!self.live.is_empty()).then_some(end + self.length);
         rows
-    }
-}
-
-/// Returns what a series reports in an idle window, given the data of its last window with values.
-fn idle_data(data: &MetricData) -> MetricData {
-    match data {
-        MetricData::Counter { .. } => MetricData::Counter { count: 0.0 },
-        MetricData::Gauge { value } => MetricData::Gauge { value: *value },
-        MetricData::Set { .. } => MetricData::Set { count: 0 },
-        MetricData::Timer(_) => MetricData::Timer(None),
     }
 }

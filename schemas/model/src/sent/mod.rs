@@ -29,6 +29,7 @@
 //! A statsd timer's row has none of these keys, and records only its [`TimerTypes`], inside its sketch.
 //! `docs/internals/design.md` explains why none of this data has columns of its own.
 mod buckets;
+pub mod idle;
 pub mod sketch;
 
 pub use buckets::{Buckets, Layout, SCALE_MAX, rescaled};
