@@ -41,7 +41,7 @@ def expected_methods(is_legacy):
             if is_legacy
             else [f"stats.counters.{name}.{it}" for it in ["count", "rate"]]
         )
-        methods |= {count: "sum", rate: "average", f"stats.gauges.{name}": "average", f"stats.sets.{name}.count": "sum"}
+        methods |= {count: "sum", rate: "average", f"stats.gauges.{name}": "average", f"stats.sets.{name}.count": "max"}
         methods |= {f"stats.timers.{name}.{statistic}": method for statistic, method in TIMER_STATISTICS.items()}
     return methods
 

@@ -3,19 +3,20 @@
 //! functions cause further fetches, for example of an earlier range.
 use super::budget::Budget;
 use super::events;
-use super::fetch::{Points, Span, fetch};
+use super::fetch::{Lives, Points, Span, fetch};
 use super::functions::{self, Args, Context, Read, RequestState, Spec, Value};
-use super::names::{FIND_HOURS, Names, RENDER_HOURS_MAX};
+use super::names::{FIND_HOURS, INDEXED_HOURS_MAX, Names};
 use super::rows::MetricSource;
 use super::series::Series;
 use super::tags::Tagged;
 use super::target::{self, Call, Expression};
-use super::tree::Leaf;
+use super::tree::{Leaf, Tree};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use metlog_read::error::{Error, ErrorKind};
 use parking_lot::Mutex;
 use std::collections::HashMap;
+use std::sync::Arc;
 
 /// The maximum number of series in one fetch, before functions are applied.
 const LEAVES_MAX: usize = 20_000;
@@ -57,9 +58,7 @@ struct Scope<'s> {
 pub struct Evaluator<'r> {
     pub(super) rows: &'r dyn MetricSource,
     pub(super) names: &'r Names,
-    /// For how many seconds after its last row a series still gets points, such as zeros for a counter: see
-    /// [`Span::idle_after`].
-    pub(super) idle_after: i64,
+    pub(super) lives: Lives,
     /// The request's values for template variables.
     pub(super) templates: Vec<(String, String)>,
     state: Mutex<State>,
@@ -74,10 +73,10 @@ impl<'r> Evaluator<'r> {
     pub fn new(
         rows: &'r dyn MetricSource,
         names: &'r Names,
-        idle_after: i64,
+        lives: Lives,
         templates: Vec<(String, String)>,
     ) -> Evaluator<'r> {
-        Evaluator { rows, names, idle_after, templates, state: Mutex::default() }
+        Evaluator { rows, names, lives, templates, state: Mutex::default() }
     }
 
     /// Evaluates the targets, and returns all their series in one list. Blank targets are skipped.
@@ -106,6 +105,29 @@ impl<'r> Evaluator<'r> {
         Ok(all)
     }
 
+    /// Returns trees that together have every series of `paths` with a point in the range. A series can be in several,
+    /// and the first has its latest step.
+    async fn trees(&self, context: &Context, paths: &[String]) -> Result<Vec<Arc<Tree>>, Error> {
+        let Lives { idle_after, kept_gauge } = self.lives;
+        // Look for names before the range too, because a series still has points for `idle_after` after its last row.
+        // If series without values in the range are to be kept, their names can only be found outside it. Then look
+        // `FIND_HOURS` before and after the range, which is as far as `/metrics/find` looks by default.
+        let remembered = if context.keeps_empty { idle_after.max(FIND_HOURS * 3_600) } else { idle_after };
+        let first = context.from - remembered;
+        let last = if context.keeps_empty { context.now.min(context.until + remembered) } else { context.until };
+        let first_indexed = first.max(context.until.min(context.now) - INDEXED_HOURS_MAX * 3_600);
+        let mut trees = vec![self.names.tree_for(paths, self.rows, first_indexed, last, context.now).await?];
+        if first < first_indexed {
+            trees.push(self.names.older(self.rows, first, first_indexed, context.now).await?);
+        }
+        let of_gauges = Vec::from_iter(paths.iter().filter(|path| may_match_gauges(path)).cloned());
+        if kept_gauge > remembered && !of_gauges.is_empty() {
+            let gauges = self.names.of_kept_gauges();
+            trees.push(gauges.tree_for(&of_gauges, self.rows, context.from - kept_gauge, first, context.now).await?);
+        }
+        Ok(trees)
+    }
+
     /// Looks up the paths that are not yet cached, fetches their points in one query, and caches the series.
     async fn prefetch(&self, context: &Context, mut paths: Vec<String>) -> Result<(), Error> {
         paths.sort_unstable();
@@ -114,21 +136,13 @@ impl<'r> Evaluator<'r> {
         if paths.is_empty() {
             return Ok(());
         }
-        // Look for names before the range too, because a series still has points for `idle_after` after its last row.
-        // If series without values in the range are to be kept, their names can only be found outside it. Then look
-        // `FIND_HOURS` before and after the range, which is as far as `/metrics/find` looks by default.
-        let remembered = if context.keeps_empty { self.idle_after.max(FIND_HOURS * 3_600) } else { self.idle_after };
-        let first = (context.from - remembered).max(context.until - RENDER_HOURS_MAX * 3_600);
-        let last = if context.keeps_empty { context.now.min(context.until + remembered) } else { context.until };
-        let tree = self.names.tree_for(&paths, self.rows, first, last, context.now).await?;
+        let trees = self.trees(context, &paths).await?;
         let mut found: Vec<(String, Vec<Leaf>)> = Vec::new();
         for path in paths {
-            let leaves: Vec<Leaf> = if path.starts_with("seriesByTag(") {
-                Tagged::of_call(&path).map_err(mistake)?.find(&tree)
-            } else {
-                let found = tree.find(&path, LEAVES_MAX).map_err(mistake)?;
-                found.into_iter().filter_map(|found| found.leaf).collect()
-            };
+            let mut leaves = Vec::new();
+            for tree in &trees {
+                leaves.extend(leaves_in(tree, &path)?);
+            }
             found.push((path, leaves));
         }
         let mut leaves: Vec<Leaf> = found.iter().flat_map(|(_, leaves)| leaves.iter().cloned()).collect();
@@ -142,7 +156,7 @@ impl<'r> Evaluator<'r> {
             from: context.from,
             until: context.until,
             now: context.now,
-            idle_after: self.idle_after,
+            lives: self.lives,
             step_range: context.step_range,
         };
         // A *leaf* is one statistic of one series, such as a counter's rate. `fetch` omits the leaves without values.
@@ -316,6 +330,19 @@ impl<'r> Evaluator<'r> {
         }
         Ok(())
     }
+}
+
+/// False if a path plainly lies in the namespace of another kind of metric.
+fn may_match_gauges(path: &str) -> bool {
+    let others = ["stats.counters.", "stats_counts.", "stats.timers.", "stats.sets."];
+    path.contains("gauges") || !others.iter().any(|namespace| path.contains(namespace))
+}
+
+fn leaves_in(tree: &Tree, path: &str) -> Result<Vec<Leaf>, Error> {
+    if path.starts_with("seriesByTag(") {
+        return Ok(Tagged::of_call(path).map_err(mistake)?.find(tree));
+    }
+    Ok(tree.find(path, LEAVES_MAX).map_err(mistake)?.into_iter().filter_map(|found| found.leaf).collect())
 }
 
 fn key(context: &Context, path: String) -> Key {

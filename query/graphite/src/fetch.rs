@@ -1,30 +1,28 @@
 //! Fetches the points of series for Graphite's API. One query serves all the series that are needed over one time
 //! range.
 //!
-//! A row of the `metrics` table sums up one *window* of time, and an idle series has no rows. The rows are turned into
-//! points. metlog can also forward metrics to carbon, Graphite's storage daemon, and this *Graphite sink* keeps sending
-//! an idle series for the time `idle_after`. Idle periods are filled here with the same values, so that charts look the
-//! same.
-//!
-//! For example, with 10 s windows and `idle_after` at 30 s, a series that has a single row at 20 s gets these points:
+//! A row of the `metrics` table sums up one *window* of time, and an [`idle`] series has no rows. The rows are turned
+//! into points, and idle periods are filled in. For example, with 10 s windows and `idle_after` at 30 s, a series that
+//! has a single row at 20 s gets these points:
 //!
 //! | series | 10 s | 20 s | 30 s | 40 s | 50 s |
 //! |---|---|---|---|---|---|
 //! | a counter's count | null | 30 | 0 | 0 | null |
-//! | a gauge | null | 7 | 7 | 7 | null |
+//! | a gauge | null | 7 | 7 | 7 | 7 |
 //! | a timer's mean | null | 2 | null | null | null |
 //!
 //! The *step*, the time between points, is the series' own window length, or coarser for long ranges
 //! ([`Span::coarse_step`]), as in carbon, which keeps old data at a lower resolution.
 //!
 //! Rows from several hosts, and windows shorter than the step, merge into one point. Counts and sums add up, the lowest
-//! minimum and the highest maximum are kept, and a mean covers all samples. A gauge takes the latest value; in a tie,
-//! the host whose name sorts last wins. For a long range, each host's gauge values within a step are averaged first.
+//! minimum and the highest maximum are kept, and a mean covers all samples. A set has its largest size. A gauge takes
+//! the latest value; in a tie, the host whose name sorts last wins. For a long range, each host's gauge values within a
+//! step are averaged first.
 //! The median and percentile statistics, such as `mean_90` and `upper_90`, cannot be merged exactly: see
 //! `docs/reference/graphite.md`.
 //!
 //! Different series can get the same Graphite path, as `a..b` and `a.b` do. Their rows merge in the same way, except
-//! that the values of different gauges add up. The Graphite sink does the same.
+//! that the values of different gauges or sets add up. The Graphite sink does the same.
 use super::names::key_of;
 use super::rows::{MetricSource, list_of, quoted, text_of};
 use super::tree::{Leaf, Wanted};
@@ -32,6 +30,7 @@ use arrow::array::{Array, AsArray, Float64Array, ListArray, RecordBatch};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Float64Type, TimestampMicrosecondType};
 use metlog_model::carbon::Number;
+use metlog_model::sent::idle;
 use metlog_model::table::timestamp_type;
 use metlog_model::time::{Hour, SECOND};
 use metlog_model::window::MetricKind;
@@ -45,8 +44,30 @@ pub const POINTS_MAX: i64 = 8_000_000;
 /// to the last.
 const NAMES_MAX: usize = 500;
 
+/// The SQL for the size of a set. It differs from a plain `count`, so that [`coarse`] can tell the two apart.
+const SET_SIZE: &str = "(count)";
+
 /// The points of a [`Leaf`], which is one statistic of one series: the start time, the step in seconds, and the values.
 pub type Points = (i64, i64, Vec<Option<f64>>);
+
+/// For how many seconds after its last row a series still has points.
+#[derive(Debug, Clone, Copy)]
+pub struct Lives {
+    /// The setting `statsd.idle_after`.
+    pub idle_after: i64,
+    /// The life of a [kept gauge](idle::is_kept).
+    pub kept_gauge: i64,
+}
+
+impl Lives {
+    pub fn new(idle_after: i64) -> Lives {
+        Lives { idle_after, kept_gauge: idle_after.max(idle::GAUGE_LIFE / SECOND) }
+    }
+
+    fn of(self, leaf: &Leaf) -> i64 {
+        if leaf.series.is_kept { self.kept_gauge } else { self.idle_after }
+    }
+}
 
 /// The requested time range. Times are in seconds since 1970 UTC, and lengths are in seconds.
 #[derive(Debug, Clone, Copy)]
@@ -57,8 +78,7 @@ pub struct Span {
     pub until: i64,
     /// The time of the request. No point is later than this.
     pub now: i64,
-    /// How long the Graphite sink keeps sending an idle series to carbon, as zeros or as the last gauge value.
-    pub idle_after: i64,
+    pub lives: Lives,
     /// If set, the step is chosen as for a range of this length, instead of `until - from`.
     pub step_range: Option<i64>,
 }
@@ -101,10 +121,11 @@ impl Span {
 }
 
 /// Returns the SQL expressions for the columns that a statistic is computed from. [`combined`] relies on their order.
-fn columns_of(wanted: &Wanted) -> Vec<String> {
+fn columns_of(leaf: &Leaf) -> Vec<String> {
     let plain = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-    match wanted {
+    match &leaf.wanted {
         Wanted::Number(number) => match number {
+            Number::Count if leaf.series.kind == MetricKind::Set => plain(&[SET_SIZE]),
             Number::Count | Number::PerSecond => plain(&["count"]),
             Number::Last => plain(&["value"]),
             Number::Std => plain(&["std", "sum_squares", "sum", "samples"]),
@@ -134,7 +155,7 @@ fn coarse(column: &str) -> String {
     match name {
         "value" => format!("avg({column})"),
         "min" => format!("min({column})"),
-        "max" => format!("max({column})"),
+        "max" | SET_SIZE => format!("max({column})"),
         "median" => "sum(median * samples) / sum(samples)".to_owned(),
         _ if name.starts_with("upper_") => format!("max({column})"),
         _ if name.starts_with("lower_") => format!("min({column})"),
@@ -154,6 +175,9 @@ struct Gathered {
     hosts: Vec<String>,
     /// The values of [`Plan::columns`], row by row. NaN stands for null.
     numbers: Vec<f64>,
+    /// For a kept gauge, the reports that idle points repeat, as far as the rows above lack them: the time in µs, and
+    /// the value. They are in the order in which they replace each other.
+    last_reports: Vec<(i64, Option<f64>)>,
 }
 
 impl Gathered {
@@ -162,6 +186,13 @@ impl Gathered {
         self.at.extend(other.at.iter().map(|(time, seconds, host)| (*time, *seconds, first_host + host)));
         self.hosts.extend_from_slice(&other.hosts);
         self.numbers.extend_from_slice(&other.numbers);
+    }
+
+    /// Returns the time and value of each row of a query with one column, ordered by time and host.
+    fn reports(&self) -> Vec<(i64, Option<f64>)> {
+        let mut rows = Vec::from_iter(self.at.iter().zip(&self.numbers));
+        rows.sort_by_key(|((at, _, host), _)| (*at, self.hosts.get(*host)));
+        rows.into_iter().map(|((at, ..), value)| (*at, Some(*value).filter(|value| !value.is_nan()))).collect()
     }
 }
 
@@ -178,12 +209,13 @@ pub async fn fetch(
     names_hosts: bool,
 ) -> Result<HashMap<String, Points>, Error> {
     let Some(plan) = Plan::new(leaves, span)? else { return Ok(HashMap::new()) };
-    let found = rows.rows(plan.sql()).await?.complete_unless_allowed()?;
-    let mut gathered: HashMap<&str, Gathered> =
-        leaves.iter().map(|leaf| (leaf.series.key.as_str(), Gathered::default())).collect();
-    for batch in &found {
-        plan.gather(batch, names_hosts, &mut gathered)
-            .ok_or_else(|| Error::new(ErrorKind::Internal, "the metrics query returned unexpected columns"))?;
+    let mut gathered = plan.read(rows, leaves, names_hosts).await?;
+    for (further, gauges) in plan.for_last_reports(leaves, &gathered) {
+        for (key, found) in further.read(rows, &gauges, names_hosts).await? {
+            if let Some(rows) = gathered.get_mut(key) {
+                rows.last_reports.extend(found.reports());
+            }
+        }
     }
     let mut points = HashMap::new();
     for of_path in leaves.chunk_by(|a, b| a.path == b.path) {
@@ -204,6 +236,8 @@ struct Plan {
     bin: Option<i64>,
     /// The time range of relevant rows, in seconds: exclusive start, inclusive end.
     times: (i64, i64),
+    /// True if a bin has a gauge's last report instead of its mean.
+    wants_last: bool,
 }
 
 impl Plan {
@@ -221,13 +255,68 @@ impl Plan {
         let first = bounds.iter().map(|((first, _), _)| *first).min();
         let end = bounds.iter().map(|((_, end), _)| *end).max();
         let (Some(first), Some(end)) = (first, end) else { return Ok(None) };
-        let mut columns: Vec<String> = leaves.iter().flat_map(|leaf| columns_of(&leaf.wanted)).collect();
+        let mut columns: Vec<String> = leaves.iter().flat_map(columns_of).collect();
         columns.sort_unstable();
         columns.dedup();
         let names = leaves.iter().map(|leaf| leaf.series.name.clone()).collect();
         let bin = span.coarse_step().and(bounds.iter().map(|(_, step)| *step).reduce(gcd));
         // Read from `idle_after` before the first point, because an earlier row can still fill that point.
-        Ok(Some(Plan { columns, names, span, bin, times: (first - 1 - span.idle_after, end) }))
+        let times = (first - 1 - span.lives.idle_after, end);
+        Ok(Some(Plan { columns, names, span, bin, times, wants_last: false }))
+    }
+
+    /// Runs the query, and returns the rows of each of the series of `leaves`, by the series' key.
+    async fn read<'l>(
+        &self,
+        rows: &dyn MetricSource,
+        leaves: &'l [Leaf],
+        names_hosts: bool,
+    ) -> Result<HashMap<&'l str, Gathered>, Error> {
+        let found = rows.rows(self.sql()).await?.complete_unless_allowed()?;
+        let mut gathered = leaves.iter().map(|leaf| (leaf.series.key.as_str(), Gathered::default())).collect();
+        for batch in &found {
+            self.gather(batch, names_hosts, &mut gathered)
+                .ok_or_else(|| Error::new(ErrorKind::Internal, "the metrics query returned unexpected columns"))?;
+        }
+        Ok(gathered)
+    }
+
+    /// Returns the queries for the reports that kept gauges repeat, but that are not among the `gathered` rows, each
+    /// with its gauges. Such a report either precedes those rows, or is hidden in a bin's mean. A gauge that reports
+    /// steadily needs neither query.
+    fn for_last_reports(&self, leaves: &[Leaf], gathered: &HashMap<&str, Gathered>) -> Vec<(Plan, Vec<Leaf>)> {
+        let Lives { idle_after, kept_gauge } = self.span.lives;
+        let mut silent_at_first = Vec::new();
+        let mut with_gaps = Vec::new();
+        let mut before_gaps = (i64::MAX, i64::MIN);
+        for leaf in leaves.iter().filter(|leaf| leaf.series.is_kept) {
+            let step = self.span.step(leaf);
+            let Some((first, end)) = self.span.bounds(step) else { continue };
+            let Some(rows) = gathered.get(leaf.series.key.as_str()) else { continue };
+            if rows.at.iter().all(|(at, ..)| slot_of(*at, step) > first) {
+                silent_at_first.push(leaf.clone());
+            }
+            if self.bin.is_none() || kept_gauge <= step {
+                continue;
+            }
+            let slots = BTreeSet::from_iter(rows.at.iter().map(|(at, ..)| slot_of(*at, step)));
+            let gaps =
+                Vec::from_iter(slots.iter().map(|slot| slot + step).filter(|at| *at < end && !slots.contains(at)));
+            if let (Some(first_gap), Some(last_gap)) = (gaps.first(), gaps.last()) {
+                with_gaps.push(leaf.clone());
+                before_gaps = (before_gaps.0.min(first_gap - step - 1), before_gaps.1.max(*last_gap));
+            }
+        }
+        let earlier = (self.times.0 + idle_after - kept_gauge, self.times.0);
+        let mut plans = Vec::new();
+        for (gauges, bin, times) in [(silent_at_first, Some(86_400), earlier), (with_gaps, self.bin, before_gaps)] {
+            if !gauges.is_empty() && times.0 < times.1 {
+                let names = gauges.iter().map(|leaf| leaf.series.name.clone()).collect();
+                let columns = vec!["value".to_owned()];
+                plans.push((Plan { columns, names, span: self.span, bin, times, wants_last: true }, gauges));
+            }
+        }
+        plans
     }
 
     fn sql(&self) -> String {
@@ -260,6 +349,12 @@ impl Plan {
                 "select timestamp as t, window_seconds, name, kind, map_keys(tags) as k, map_values(tags) as v, hostname{} \
                  from metrics where {conditions}",
                 list(&|nth, column| format!(", {column} as c{nth}"))
+            ),
+            Some(step) if self.wants_last => format!(
+                "select max(timestamp) as t, max(window_seconds) as window_seconds, name, kind, map_keys(tags) as k, \
+                 map_values(tags) as v, hostname, last_value(value order by timestamp) as c0 from metrics \
+                 where {conditions} and kind = 'gauge' \
+                 group by date_bin(interval '{step} seconds', timestamp), 3, 4, 5, 6, 7"
             ),
             Some(step) => format!(
                 "select date_bin(interval '{step} seconds', timestamp) as t, max(window_seconds) as window_seconds, name, kind, \
@@ -321,13 +416,13 @@ impl Plan {
     /// Merges the leaves that share a path into one list of points. Usually there is just one leaf.
     fn points_of_path(&self, leaves: &[Leaf], gathered: &HashMap<&str, Gathered>) -> Option<Points> {
         let coarsest = leaves.iter().max_by_key(|leaf| self.span.step(leaf))?;
-        // Put the rows of all leaves with the same statistic into one pool. Each gauge gets a pool of its own, because
-        // it repeats its own last value while idle. The points of the pools are then added up.
+        // Put the rows of all leaves with the same statistic into one pool. Each gauge and set gets a pool of its own,
+        // because their rows do not add up. The points of the pools are then added up.
         let mut pools: BTreeMap<_, (&Leaf, Cow<'_, Gathered>)> = BTreeMap::new();
         for leaf in leaves {
             let rows = gathered.get(leaf.series.key.as_str())?;
-            let gauge = (leaf.series.kind == MetricKind::Gauge).then_some(&leaf.series.key);
-            let pool = pools.entry((&leaf.wanted, gauge));
+            let own = matches!(leaf.series.kind, MetricKind::Gauge | MetricKind::Set).then_some(&leaf.series.key);
+            let pool = pools.entry((&leaf.wanted, own));
             pool.and_modify(|(_, pool)| pool.to_mut().append(rows)).or_insert((leaf, Cow::Borrowed(rows)));
         }
         let each = pools.values().filter_map(|(leaf, rows)| self.points(leaf, rows, self.span.nulls(coarsest)?));
@@ -343,7 +438,7 @@ impl Plan {
     /// Returns `None` if no point gets a value.
     fn points(&self, leaf: &Leaf, gathered: &Gathered, nulls: Points) -> Option<Points> {
         let (first, step, mut values) = nulls;
-        let places: Vec<usize> = columns_of(&leaf.wanted)
+        let places: Vec<usize> = columns_of(leaf)
             .iter()
             .filter_map(|column| self.columns.iter().position(|other| other == column))
             .collect();
@@ -351,8 +446,7 @@ impl Plan {
         // Group the rows by the time of the point that they belong to.
         let mut slots: BTreeMap<i64, Vec<usize>> = BTreeMap::new();
         for (row, (at, ..)) in gathered.at.iter().enumerate() {
-            let second = at.div_euclid(SECOND);
-            slots.entry(second - second.rem_euclid(step)).or_default().push(row);
+            slots.entry(slot_of(*at, step)).or_default().push(row);
         }
         let number = |row: usize, nth: usize| {
             places.get(nth).and_then(|place| gathered.numbers.get(row * width + place)).copied().filter(|n| !n.is_nan())
@@ -366,7 +460,7 @@ impl Plan {
             // A rate is divided by the window length. A metric that was sent with its own timestamp may have a window
             // length of zero, and is then divided by the step.
             combined(
-                &leaf.wanted,
+                leaf,
                 &rows,
                 if is_one && seconds > 0.0 { seconds } else { seconds.max(step as f64) },
                 is_one,
@@ -374,31 +468,40 @@ impl Plan {
             )
         };
         let seen: Vec<(i64, Option<f64>)> = slots.iter().map(|(at, rows)| (*at, value(rows))).collect();
-        self.fill_idle(leaf, &seen, step, first, &mut values);
+        let mut lasts = BTreeMap::from_iter(seen.iter().copied());
+        lasts.extend(gathered.last_reports.iter().map(|(at, value)| (slot_of(*at, step), *value)));
+        self.fill_idle(leaf, &lasts, step, first, &mut values);
         for (at, value) in &seen {
             put(&mut values, *at, first, step, *value);
         }
         values.iter().any(Option::is_some).then_some((first, step, values))
     }
 
-    /// Fills the points after each value with what carbon is sent for an idle series, for up to `idle_after` seconds.
-    fn fill_idle(&self, leaf: &Leaf, seen: &[(i64, Option<f64>)], step: i64, first: i64, values: &mut [Option<f64>]) {
-        let is_count = matches!(leaf.wanted, Wanted::Number(Number::Count | Number::PerSecond));
-        for (nth, (at, value)) in seen.iter().enumerate() {
-            let told = match leaf.series.kind {
-                MetricKind::Gauge => *value,
-                _ if is_count => Some(0.0),
-                _ => return,
-            };
-            let next = seen.get(nth + 1).map_or(i64::MAX, |(next, _)| *next);
-            let until = next.min(at + self.span.idle_after).min(self.span.now + 1);
-            let mut idle = at + step;
-            while idle < until {
-                put(values, idle, first, step, told);
-                idle += step;
+    /// Fills the idle points. `lasts` has the last value in each point that has rows, by the point's time.
+    fn fill_idle(
+        &self,
+        leaf: &Leaf,
+        lasts: &BTreeMap<i64, Option<f64>>,
+        step: i64,
+        first: i64,
+        values: &mut [Option<f64>],
+    ) {
+        let Wanted::Number(number) = leaf.wanted else { return };
+        let end = (first + step * values.len() as i64).min(self.span.now + 1);
+        let nexts = lasts.keys().copied().skip(1).chain([end]);
+        for ((at, last), next) in lasts.iter().zip(nexts) {
+            let until = next.min(end).min(idle::end(*at, self.span.lives.of(leaf)));
+            for time in (first.max(at + step)..until).step_by(step as usize) {
+                put(values, time, first, step, idle::statistic(number, *last));
             }
         }
     }
+}
+
+/// Returns the time in seconds of the point to which a row at `micros` belongs.
+fn slot_of(micros: i64, step: i64) -> i64 {
+    let second = micros.div_euclid(SECOND);
+    second - second.rem_euclid(step)
 }
 
 fn put(values: &mut [Option<f64>], at: i64, first: i64, step: i64, value: Option<f64>) {
@@ -413,7 +516,7 @@ fn put(values: &mut [Option<f64>], at: i64, first: i64, step: i64, value: Option
 /// order of [`columns_of`]. `seconds` is the divisor for a rate. `is_one` means that the point is a single stored row,
 /// whose statistics can be used as they are.
 fn combined(
-    wanted: &Wanted,
+    leaf: &Leaf,
     rows: &[usize],
     seconds: f64,
     is_one: bool,
@@ -421,7 +524,9 @@ fn combined(
 ) -> Option<f64> {
     let all = |nth: usize| rows.iter().filter_map(move |row| number(*row, nth));
     let sum = |nth: usize| all(nth).reduce(|a, b| a + b);
-    match wanted {
+    match &leaf.wanted {
+        // The same members may be in each window and on each host, so only the largest size is certain.
+        Wanted::Number(Number::Count) if leaf.series.kind == MetricKind::Set => all(0).reduce(f64::max),
         Wanted::Number(Number::Count | Number::Sum | Number::SumSquares) => sum(0),
         Wanted::Number(Number::PerSecond) => Some(sum(0)? / seconds),
         Wanted::Number(Number::Last) => all(0).last(),

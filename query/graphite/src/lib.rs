@@ -67,8 +67,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 pub struct Config {
     /// How a metric's Graphite paths are built. This should equal the Graphite sink's setting.
     pub naming: Naming,
-    /// For how long after its last value a series is filled with zeros, or with that value for a gauge. This should
-    /// equal the setting `statsd.idle_after`.
+    /// For how long after its last value a series is filled with zeros. A statsd gauge keeps its value for at least a
+    /// week. This should equal the setting `statsd.idle_after`.
     pub idle_after: Duration,
 }
 

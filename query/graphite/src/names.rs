@@ -14,26 +14,27 @@
 //! | less than 26 hours ago | 10 minutes |
 //! | earlier | 6 hours |
 //!
-//! A name search covers [`FIND_HOURS`] hours unless the request gives a range. No request looks for names in more than
-//! [`RENDER_HOURS_MAX`] hours.
+//! A name search covers [`FIND_HOURS`] hours unless the request gives a range. The index serves at most
+//! [`INDEXED_HOURS_MAX`] hours of a request. `/render` reads the names of any earlier part [as a whole](Names::older).
 use super::rows::{MetricSource, list_of, text_of};
 use super::tree::{Identity, Tree};
 use arrow::array::AsArray;
 use arrow::datatypes::{Float64Type, TimestampMicrosecondType};
 use metlog_engine::SERIES;
 use metlog_model::carbon::{self, Naming};
+use metlog_model::sent::idle;
 use metlog_model::time::{HOUR, Hour, SECOND};
 use metlog_model::window::MetricKind;
 use metlog_read::error::{Error, ErrorKind};
 use parking_lot::Mutex;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// Hours covered by a name search that specifies no range.
 pub const FIND_HOURS: i64 = 7 * 24;
-/// The maximum number of hours in which series names are looked up for one search or fetch.
-pub const RENDER_HOURS_MAX: i64 = 31 * 24;
+/// The maximum number of hours that one search or fetch looks up hour by hour.
+pub const INDEXED_HOURS_MAX: i64 = 31 * 24;
 /// Maximum series in the index.
 pub const SERIES_MAX: usize = 1_000_000;
 /// The server's index holds at most one series per this many bytes of the memory budget.
@@ -79,6 +80,8 @@ struct SeriesIndex {
     /// The most recently built tree, as `(first hour, last hour, version, tree)`. It is reused while the first three
     /// match.
     tree: Option<(i64, i64, u64, Arc<Tree>)>,
+    /// The latest result of [`Names::older`], as `(first hour, last hour, time of reading, tree)`.
+    older: Option<(i64, i64, i64, Arc<Tree>)>,
 }
 
 /// The series that were found in one hour, as indexes into [`SeriesIndex::series`].
@@ -93,6 +96,10 @@ struct Read {
 #[derive(Debug)]
 pub struct Names {
     naming: Naming,
+    /// The SQL condition for the series that this index has.
+    condition: String,
+    /// See [`Names::of_kept_gauges`].
+    kept_gauges: OnceLock<Box<Names>>,
     known: Mutex<HashMap<String, SeriesIndex>>,
     /// A lock for each reader, held while hours are loaded. A dashboard's panels query at the same time, and would
     /// otherwise all load the same hours.
@@ -114,7 +121,15 @@ fn is_fresh(hour: i64, read_at: i64, now: i64) -> bool {
 impl Names {
     /// An empty index.
     pub fn new(naming: Naming) -> Names {
-        Names { naming, known: Mutex::default(), turns: Mutex::default() }
+        let condition = "true".to_owned();
+        Names { naming, condition, kept_gauges: OnceLock::new(), known: Mutex::default(), turns: Mutex::default() }
+    }
+
+    /// Returns an index of only the [kept gauges](idle::is_kept). These must be looked up for days before a range, and
+    /// there are usually far fewer of them than of all series.
+    pub fn of_kept_gauges(&self) -> &Names {
+        let new = || Box::new(Names { condition: idle::is_kept_sql(), ..Names::new(self.naming.clone()) });
+        self.kept_gauges.get_or_init(new)
     }
 
     /// Returns the rules by which the index builds Graphite paths.
@@ -138,7 +153,7 @@ impl Names {
             let mut newest = last;
             let mut hours = HOURS_AT_FIRST;
             while let Some((begin, end)) = self.missing(rows.reader(), first, newest, now, hours) {
-                let found = rows.rows(query(begin, end)).await?;
+                let found = rows.rows(self.query("date_trunc('hour', timestamp)", begin, end)).await?;
                 // If some rows could not be read, record the time 0. These hours have then already expired, and the
                 // next request loads them again.
                 let read_at = if found.reason().is_some() { 0 } else { now };
@@ -161,6 +176,50 @@ impl Names {
                 Ok(tree)
             }
         }
+    }
+
+    /// Returns the tree of the series that have values in the days from `from` to `until`, which are long past.
+    ///
+    /// One query lists each series once, so that years take no more memory than their series do. Whole days let a
+    /// dashboard's requests share the result.
+    ///
+    /// # Errors
+    /// Query errors.
+    pub async fn older(&self, rows: &dyn MetricSource, from: i64, until: i64, now: i64) -> Result<Arc<Tree>, Error> {
+        let first = from.max(0).div_euclid(86_400) * 24;
+        let last = until.max(0).div_euclid(86_400) * 24 + 23;
+        let turn = self.turn(rows.reader());
+        let _turn = turn.lock().await;
+        let cached = self.known.lock().get(rows.reader()).and_then(|known| known.older.clone());
+        if let Some((begin, end, read_at, tree)) = cached
+            && (begin, end) == (first, last)
+            && is_fresh(last, read_at, now)
+        {
+            return Ok(tree);
+        }
+        let found = rows.rows(self.query("max(timestamp)", first, last)).await?;
+        let is_complete = found.reason().is_none();
+        let mut index = SeriesIndex::default();
+        for batch in &found.complete_unless_allowed()? {
+            self.keep_batch(&mut index, batch, &mut BTreeMap::new()).ok_or_else(unexpected_columns)?;
+        }
+        let tree = Arc::new(Tree::new(&self.naming, index.series.into_iter()));
+        if is_complete && let Some(known) = self.known.lock().get_mut(rows.reader()) {
+            known.older = Some((first, last, now, Arc::clone(&tree)));
+        }
+        Ok(tree)
+    }
+
+    /// Returns the SQL that lists the series of the hours `begin..=end`. `time` is the SQL for a row's time: either a
+    /// further group or an aggregate.
+    fn query(&self, time: &str, begin: i64, end: i64) -> String {
+        format!(
+            "select {time} as h, name, kind, map_keys(tags) as k, map_values(tags) as v, hostname, \
+             map_keys(percentiles) as p, max(window_seconds) as seconds from {SERIES} \
+             where {} and {} group by all",
+            within(begin, end),
+            self.condition
+        )
     }
 
     /// Like [`Names::tree`], but reads only as many hours as are needed to resolve `paths`.
@@ -242,8 +301,8 @@ impl Names {
         Some((begin, end))
     }
 
-    /// Stores the result of a [`query`] for the hours `begin..=end` in the reader's index. If there are too many series
-    /// or readers, the other readers' indexes are dropped first.
+    /// Stores the result of a [`Names::query`] for the hours `begin..=end` in the reader's index. If there are too many
+    /// series or readers, the other readers' indexes are dropped first.
     fn keep(
         &self,
         source: &dyn MetricSource,
@@ -262,8 +321,7 @@ impl Names {
         let known = all.entry(reader.to_owned()).or_default();
         let mut hours: BTreeMap<i64, BTreeSet<u32>> = (begin..=end).map(|hour| (hour, BTreeSet::new())).collect();
         for batch in found {
-            self.keep_batch(known, batch, &mut hours)
-                .ok_or_else(|| Error::new(ErrorKind::Internal, "the series name query returned unexpected columns"))?;
+            self.keep_batch(known, batch, &mut hours).ok_or_else(unexpected_columns)?;
             if known.series.len() > series_max {
                 all.remove(reader);
                 let mut message = format!("there are more than {series_max} series; choose a shorter time range");
@@ -305,6 +363,7 @@ impl Names {
             let tag_names = keys.texts(row);
             let tag_values = values.texts(row);
             let tags = || tag_names.iter().map(String::as_str).zip(tag_values.iter().map(String::as_str));
+            let is_kept = idle::is_kept(kind.name(), host.value(row), tags());
             let host = if self.naming.names_hosts() { host.value(row) } else { "" };
             let key = key_of(name.value(row), kind.name(), host, tags());
             let hour = hour.value(row).div_euclid(HOUR);
@@ -313,6 +372,7 @@ impl Names {
                 known.series.push(Arc::new(Identity {
                     name: name.value(row).to_owned(),
                     kind,
+                    is_kept,
                     tags: sorted_tags(tags()),
                     key,
                     prefix: self.naming.prefix_of(host),
@@ -350,7 +410,7 @@ impl Names {
     }
 }
 
-/// Returns the largest number of rows for one hour in the result of a [`query`], or `None` for an empty result.
+/// Returns the largest number of rows for one hour in the result of a [`Names::query`], or `None` if it is empty.
 fn rows_per_hour(found: &[arrow::array::RecordBatch]) -> Option<i64> {
     let mut rows: HashMap<i64, i64> = HashMap::new();
     let columns = found.iter().filter_map(|it| it.column_by_name("h")?.as_primitive_opt::<TimestampMicrosecondType>());
@@ -365,14 +425,8 @@ fn sorted_tags<'t>(tags: impl Iterator<Item = (&'t str, &'t str)>) -> String {
     each.concat()
 }
 
-/// Returns the SQL that lists the series of each hour in `begin..=end`.
-fn query(begin: i64, end: i64) -> String {
-    format!(
-        "select date_trunc('hour', timestamp) as h, name, kind, map_keys(tags) as k, map_values(tags) as v, hostname, \
-         map_keys(percentiles) as p, max(window_seconds) as seconds from {SERIES} \
-         where {} group by 1, 2, 3, 4, 5, 6, 7",
-        within(begin, end)
-    )
+fn unexpected_columns() -> Error {
+    Error::new(ErrorKind::Internal, "the series name query returned unexpected columns")
 }
 
 /// Returns the SQL condition for the hours `begin..=end`.

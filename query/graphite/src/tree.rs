@@ -20,6 +20,8 @@ pub struct Identity {
     /// The kind of metric, which determines the statistics and the *namespace*: the part of the path before the name,
     /// such as `stats.counters.`.
     pub kind: MetricKind,
+    /// True for a [kept gauge](metlog_model::sent::idle::is_kept).
+    pub is_kept: bool,
     /// The tags in Graphite's form: `;key=value` for each, sorted.
     pub tags: String,
     /// The key that identifies the series' rows.

@@ -4,6 +4,7 @@
 //! The server only checks the parameters, and forwards the body as the worker sends it.
 use super::Graphite;
 use super::evaluate::Evaluator;
+use super::fetch::Lives;
 use super::names::Names;
 use super::render::RenderRequest;
 use super::request::{ApiError, Parameters, with_type};
@@ -92,7 +93,7 @@ pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
     let rows_max = engine.config().rows_max;
     let names = names(Naming { prefix, legacy_namespace });
     let rows = OfEngine::new(engine, task.permissions, task.deadline);
-    let evaluator = Evaluator::new(&rows, &names, idle_after, parameters.templates());
+    let evaluator = Evaluator::new(&rows, &names, Lives::new(idle_after), parameters.templates());
     // Why some of the data could not be read, if the result is partial.
     let mut gap = None;
     let series = tokio::runtime::Handle::current().block_on(async {

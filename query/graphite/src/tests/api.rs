@@ -63,7 +63,7 @@ async fn names_stay_text() {
     parameters[3].1 = "csv";
     let request = RenderRequest::read(&Parameters::from_pairs(&parameters), 1_772_600_400).unwrap();
     let fixture = Fixture::new(&[], Naming::default(), 0);
-    let evaluator = Evaluator::new(&fixture, &fixture.names, 0, Vec::new());
+    let evaluator = Evaluator::new(&fixture, &fixture.names, fixture.lives, Vec::new());
     let series = evaluator.targets(&request.context, request.targets()).await.unwrap();
     let text = request.write(series);
     assert_eq!(request.media_type(), "text/csv; charset=utf-8");

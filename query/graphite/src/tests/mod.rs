@@ -6,6 +6,7 @@ mod points;
 mod vectors;
 
 use super::evaluate::Evaluator;
+use super::fetch::Lives;
 use super::names::Names;
 use super::render::RenderRequest;
 use super::request::{ApiError, Parameters};
@@ -48,7 +49,7 @@ struct Fixture {
     /// Caches results by SQL, because the rows never change and hundreds of targets read the same series.
     results: Mutex<HashMap<String, Vec<RecordBatch>>>,
     names: Names,
-    idle_after: i64,
+    lives: Lives,
     queries: AtomicUsize,
     /// If set, results are empty and partial.
     is_store_down: AtomicBool,
@@ -66,7 +67,7 @@ impl Fixture {
             engine,
             results: Mutex::default(),
             names: Names::new(naming),
-            idle_after,
+            lives: Lives { idle_after, kept_gauge: idle_after },
             queries: AtomicUsize::default(),
             is_store_down: false.into(),
             reader: "",
@@ -76,7 +77,7 @@ impl Fixture {
     async fn render(&self, parameters: &[(&str, &str)], now: i64) -> Result<Value, String> {
         let parameters = Parameters::from_pairs(parameters);
         let request = RenderRequest::read(&parameters, now).map_err(|ApiError(_, why)| why)?;
-        let evaluator = Evaluator::new(self, &self.names, self.idle_after, parameters.templates());
+        let evaluator = Evaluator::new(self, &self.names, self.lives, parameters.templates());
         let series = evaluator.targets(&request.context, request.targets()).await.map_err(|error| error.message)?;
         Ok(serde_json::from_str(&request.write(series)).unwrap())
     }

@@ -357,3 +357,54 @@ async fn names_of_readers_are_kept_apart() {
         assert_eq!(names, [seen]);
     }
 }
+
+fn with_usual_lives(windows: &[Window]) -> Fixture {
+    Fixture { lives: Lives::new(30), ..Fixture::new(windows, Naming::default(), 0) }
+}
+
+#[tokio::test]
+async fn a_set_has_its_largest_size_over_windows_and_hosts() {
+    let row = |at: i64, host, count| window(HOUR + at, host, vec![metric("s", &[], MetricData::Set { count })]);
+    let fixture = with_usual_lives(&[row(10, "a", 20), row(10, "b", 15), row(20, "a", 18)]);
+    let fine = values(&fixture, "stats.sets.s.count", HOUR, HOUR + 30).await;
+    assert_eq!(fine, numbers(&[Some(20.0), Some(18.0), Some(0.0)]));
+    let coarse = values(&fixture, "stats.sets.s.count", HOUR - 20 * 86_400, HOUR + 30).await;
+    assert_eq!(coarse.as_array().unwrap().last(), Some(&20.0.into()));
+}
+
+#[tokio::test]
+async fn a_statsd_gauge_keeps_its_last_value_for_a_week() {
+    let row = |at: i64, value| {
+        let gauge = |name, tags| metric(name, tags, MetricData::Gauge { value });
+        window(HOUR + at, "h", vec![gauge("g", &[]), gauge("sent", &[("service.name", "shop")])])
+    };
+    let fixture = with_usual_lives(&[row(10, 1.0), row(20, 5.0)]);
+    let end = HOUR + 20 + 7 * 86_400;
+    for target in ["stats.gauges.g", "stats.*.*", "sumSeries(seriesByTag('name=~stats'))"] {
+        assert_eq!(values(&fixture, target, end - 20, end).await, numbers(&[Some(5.0), None]), "{target}");
+    }
+    // The first minute has the mean, but the later ones repeat the last report.
+    let coarse = values(&fixture, "stats.gauges.g", HOUR - 3 * 86_400, HOUR + 120).await;
+    assert_eq!(coarse.as_array().unwrap().last_chunk(), Some(&[3.0, 5.0, 5.0].map(Value::from)));
+}
+
+#[tokio::test]
+async fn a_steady_gauge_needs_one_query_for_its_points() {
+    let row = |nth: i64| window(HOUR + 10 * nth, "h", vec![metric("g", &[], MetricData::Gauge { value: 1.0 })]);
+    let fixture = with_usual_lives(&Vec::from_iter((0..9).map(row)));
+    values(&fixture, "stats.gauges.g", HOUR + 20, HOUR + 80).await;
+    let before = fixture.queries.load(Ordering::Relaxed);
+    values(&fixture, "stats.gauges.g", HOUR + 20, HOUR + 80).await;
+    assert_eq!(fixture.queries.load(Ordering::Relaxed), before + 1);
+}
+
+#[tokio::test]
+async fn series_that_ended_long_ago_are_found() {
+    let row = |days: i64, name| window(HOUR - days * 86_400, "h", vec![metric(name, &[], counter(1.0))]);
+    let fixture = with_usual_lives(&[row(900, "oldest"), row(41, "old"), row(1, "new")]);
+    for (target, days, total) in [("*", 90, 2.0), ("old", 90, 1.0), ("*", 1_000, 3.0), ("*", 40, 1.0)] {
+        let target = format!("sumSeries(stats.counters.{target}.count)");
+        let found = values(&fixture, &target, HOUR - days * 86_400, HOUR).await;
+        assert_eq!(found.as_array().unwrap().iter().filter_map(Value::as_f64).sum::<f64>(), total, "{target}, {days}");
+    }
+}
