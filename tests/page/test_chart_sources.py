@@ -45,7 +45,14 @@ SENDERS = [
         ("web-3", "shop", "1.5.0", "prod", "pro"),
     ]
 ]
-MODELS = {"count": len, "rate": len, "sum": sum, "mean": statistics.mean, "min": min, "max": max}
+MODELS = {
+    "count": len,
+    "rate": len,
+    "sum": sum,
+    "mean": statistics.mean,
+    "min": min,
+    "max": max,
+}
 MODELS |= {"std": statistics.pstdev, "distinct": lambda values: len(set(values))}
 PERCENTILES = [50, 75, 90, 95, 99, 99.9]
 TOTALS = ["count", "rate", "sum"]
@@ -57,13 +64,31 @@ OF_SENT_GAUGES = [*OF_GAUGES, "percentile"]
 SOURCES = {
     "logs": ({"kind": "measure", "of": "logs", "field": "took_ms"}, OF_EVENTS),
     "spans": ({"kind": "measure", "of": "spans", "field": "duration"}, OF_EVENTS),
-    "statsd counter": ({"kind": "metric", "type": "counter", "name": "statsd.orders"}, TOTALS[:2]),
-    "statsd gauge": ({"kind": "metric", "type": "gauge", "name": "statsd.took_ms"}, OF_SENT_GAUGES),
-    "otlp counter": ({"kind": "metric", "type": "counter", "name": "otlp.orders"}, TOTALS[:2]),
-    "otlp gauge": ({"kind": "metric", "type": "gauge", "name": "otlp.latest"}, OF_SENT_GAUGES),
+    "statsd counter": (
+        {"kind": "metric", "type": "counter", "name": "statsd.orders"},
+        TOTALS[:2],
+    ),
+    "statsd gauge": (
+        {"kind": "metric", "type": "gauge", "name": "statsd.took_ms"},
+        OF_SENT_GAUGES,
+    ),
+    "otlp counter": (
+        {"kind": "metric", "type": "counter", "name": "otlp.orders"},
+        TOTALS[:2],
+    ),
+    "otlp gauge": (
+        {"kind": "metric", "type": "gauge", "name": "otlp.latest"},
+        OF_SENT_GAUGES,
+    ),
     "otlp timer": ({"kind": "metric", "type": "timer", "name": "otlp.took"}, OF_TIMERS),
-    "scraped counter": ({"kind": "scraped", "type": "counter", "name": "orders_total"}, TOTALS[:2]),
-    "scraped gauge": ({"kind": "scraped", "type": "gauge", "name": "latest_ms"}, OF_GAUGES),
+    "scraped counter": (
+        {"kind": "scraped", "type": "counter", "name": "orders_total"},
+        TOTALS[:2],
+    ),
+    "scraped gauge": (
+        {"kind": "scraped", "type": "gauge", "name": "latest_ms"},
+        OF_GAUGES,
+    ),
     "scraped timer": (
         {"kind": "scraped", "type": "histogram", "name": "took_ms_bucket"},
         [*TOTALS, "mean", "percentile"],
@@ -85,24 +110,66 @@ ORDERS = generate()
 
 
 def send_by_otlp(metlog, sender, orders):
-    keys = ["host.name", "service.name", "service.version", "deployment.environment.name"]
+    keys = [
+        "host.name",
+        "service.name",
+        "service.version",
+        "deployment.environment.name",
+    ]
     origin = dict(zip(keys, sender.values(), strict=False))
     resource = {"resource": {"attributes": pairs(origin)}}
     own = {"plan": sender["plan"]}
-    records = [{"timeUnixNano": str(it.at * 10**9), "attributes": pairs(own | {"took_ms": it.ms})} for it in orders]
-    send_otlp(metlog, "logs", {"resourceLogs": [resource | {"scopeLogs": [{"logRecords": records}]}]})
-    spans = [
-        {"traceId": f"{it.at:032x}", "spanId": f"{it.at:016x}", "name": "order", "attributes": pairs(own)}
-        | {"startTimeUnixNano": str(it.at * 10**9), "endTimeUnixNano": str(it.at * 10**9 + it.ms * 10**6)}
+    records = [
+        {
+            "timeUnixNano": str(it.at * 10**9),
+            "attributes": pairs(own | {"took_ms": it.ms}),
+        }
         for it in orders
     ]
-    send_otlp(metlog, "traces", {"resourceSpans": [resource | {"scopeSpans": [{"spans": spans}]}]})
+    send_otlp(
+        metlog,
+        "logs",
+        {"resourceLogs": [resource | {"scopeLogs": [{"logRecords": records}]}]},
+    )
+    spans = [
+        {
+            "traceId": f"{it.at:032x}",
+            "spanId": f"{it.at:016x}",
+            "name": "order",
+            "attributes": pairs(own),
+        }
+        | {
+            "startTimeUnixNano": str(it.at * 10**9),
+            "endTimeUnixNano": str(it.at * 10**9 + it.ms * 10**6),
+        }
+        for it in orders
+    ]
+    send_otlp(
+        metlog,
+        "traces",
+        {"resourceSpans": [resource | {"scopeSpans": [{"spans": spans}]}]},
+    )
     send_metrics(
         metlog,
-        metric("counter", "otlp.orders", [number(it.at, 1, it.at - 1, own) for it in orders], "{order}", DELTA),
-        metric("gauge", "otlp.latest", [number(it.at, it.ms, 0, own) for it in orders], "ms"),
         metric(
-            "histogram", "otlp.took", [explicit(it.at, [it.ms], BOUNDS, it.at - 1, own) for it in orders], "ms", DELTA
+            "counter",
+            "otlp.orders",
+            [number(it.at, 1, it.at - 1, own) for it in orders],
+            "{order}",
+            DELTA,
+        ),
+        metric(
+            "gauge",
+            "otlp.latest",
+            [number(it.at, it.ms, 0, own) for it in orders],
+            "ms",
+        ),
+        metric(
+            "histogram",
+            "otlp.took",
+            [explicit(it.at, [it.ms], BOUNDS, it.at - 1, own) for it in orders],
+            "ms",
+            DELTA,
         ),
         resource=origin,
     )
@@ -115,22 +182,39 @@ def send_metrics(metlog, *metrics, **options):
 def send_by_statsd(metlog, sender, orders):
     tags = ",".join(f"{name}:{value}" for name, value in sender.items()).replace("environment", "env")
     lines = [f"statsd.{value}|#{tags}|T{it.at}" for it in orders for value in ["orders:1|c", f"took_ms:{it.ms}|g"]]
-    metlog.send(metlog.statsd, ["\n".join(lines[first : first + 12]) for first in range(0, len(lines), 12)])
+    metlog.send(
+        metlog.statsd,
+        ["\n".join(lines[first : first + 12]) for first in range(0, len(lines), 12)],
+    )
 
 
 def send_as_scraped(metlog, sender, orders):
     """The counters are scraped on each minute. One sender names its service by a label, and the others by their job."""
-    labels = dict(zip(["instance", "job", "service_version", "env", "plan"], sender.values(), strict=True))
+    labels = dict(
+        zip(
+            ["instance", "job", "service_version", "env", "plan"],
+            sender.values(),
+            strict=True,
+        )
+    )
     labels["instance"] += f":{9100 + SENDERS.index(sender)}"
     if sender is SENDERS[0]:
         labels |= {"job": "pods", "service": sender["service"]}
 
     def total(name, worth, **more):
         scrapes = range(FIRST - 60, NOON + HOUR, 60)
-        return series(name, [(at, sum(worth(it) for it in orders if it.at <= at)) for at in scrapes], **labels, **more)
+        return series(
+            name,
+            [(at, sum(worth(it) for it in orders if it.at <= at)) for at in scrapes],
+            **labels,
+            **more,
+        )
 
     sent = [total(name, lambda _: 1) for name in ["orders_total", "took_ms_count"]]
-    sent += [total("took_ms_sum", lambda it: it.ms), series("latest_ms", [(it.at, it.ms) for it in orders], **labels)]
+    sent += [
+        total("took_ms_sum", lambda it: it.ms),
+        series("latest_ms", [(it.at, it.ms) for it in orders], **labels),
+    ]
     sent += [total("took_ms_bucket", lambda it, le=le: it.ms <= float(le), le=str(le)) for le in [*BOUNDS, "+Inf"]]
     write(metlog.intake, b"".join(sent))
 
@@ -139,7 +223,8 @@ def send_as_scraped(metlog, sender, orders):
 def metlog(start_metlog):
     intake, otlp = free_port(), free_port()
     started = start_metlog(
-        listener=f'http = "127.0.0.1:{intake}"\notlp_http = "127.0.0.1:{otlp}"\n', extra=NO_COMPACTOR
+        listener=f'http = "127.0.0.1:{intake}"\notlp_http = "127.0.0.1:{otlp}"\n',
+        extra=NO_COMPACTOR,
     )
     started.intake, started.otlp = intake, otlp
     return started
@@ -149,7 +234,10 @@ def metlog(start_metlog):
 def shop(metlog):
     for sender, by_source in itertools.product(SENDERS, [send_by_otlp, send_by_statsd, send_as_scraped]):
         by_source(metlog, sender, [order for order in ORDERS if order.sender is sender])
-    until("the metrics", lambda: metlog.one("select count(*) from metrics") == 5 * len(ORDERS))
+    until(
+        "the metrics",
+        lambda: metlog.one("select count(*) from metrics") == 5 * len(ORDERS),
+    )
     return metlog
 
 
@@ -161,7 +249,10 @@ def get(metlog, path, keys):
 
 def own_page(metlog, keys):
     """The page of a chart whose search has just been typed."""
-    pages = {"logs": ("/messages/chart", "messages"), "spans": ("/traces/chart", "spans")}
+    pages = {
+        "logs": ("/messages/chart", "messages"),
+        "spans": ("/traces/chart", "spans"),
+    }
     path, table = pages.get(keys.get("of"), ("/series", "metrics"))
     return get(metlog, path, keys | {"typed": table})
 
@@ -200,8 +291,6 @@ def random_search(chance, depth):
 
 def percentile(source, share, values):
     values = sorted(values)
-    if source == "otlp timer":
-        return values[int(share * (len(values) - 1))]
     rank = round(share * len(values), 6)
     value = values[math.ceil(rank) - 1]
     if source != "scraped timer":
@@ -225,6 +314,21 @@ def last(source, orders):
     return total
 
 
+def of_spells(measure, percent, spells):
+    """A measure of values, each with the seconds for which it held, and whether it still holds at the end."""
+    values, lengths, _ = zip(*sorted(spells), strict=True)
+    mean = statistics.fmean(values, lengths)
+    rank = round(percent / 100 * sum(lengths), 6)
+    return {
+        "mean": mean,
+        "min": values[0],
+        "max": values[-1],
+        "std": math.sqrt(statistics.fmean([(value - mean) ** 2 for value in values], lengths)),
+        "last": sum(value for value, _, is_last in spells if is_last),
+        "percentile": values[bisect.bisect_left(list(itertools.accumulate(lengths)), rank)],
+    }[measure]
+
+
 class Question:
     """A random chart of one measure of one source, and its numbers in plain Python."""
 
@@ -237,7 +341,10 @@ class Question:
             self.typed, self.senders = random_search(chance, chance.randrange(3))
         self.by = chance.choice(["", *NAMES])
         self.every = chance.choice([0, 300, HOUR, DAY])
-        self.start, self.end = FIRST + 60 * chance.randrange(50), NOON - 60 * chance.randrange(15)
+        self.start, self.end = (
+            FIRST + 60 * chance.randrange(50),
+            NOON - 60 * chance.randrange(15),
+        )
         self.frame = {"from": self.start, "to": self.end, "zone": chance.choice(ZONES)}
         own, _ = SOURCES[source]
         name = f"p{self.percent}" if measure == "percentile" else measure
@@ -265,8 +372,20 @@ class Question:
             return percentile(self.source, self.percent / 100, [it.ms for it in orders])
         return MODELS[self.measure]([it.ms for it in orders]) / (seconds if self.measure == "rate" else 1)
 
+    def kept_values(self, start, end):
+        """The value of each group of a statsd gauge, which has each order's value until the sender's next order."""
+        spells = defaultdict(list)
+        for sender in self.senders:
+            own = [it for it in ORDERS if it.sender is sender]
+            for order, following in zip(own, [*(it.at for it in own[1:]), end], strict=False):
+                if (length := min(following, end) - max(order.at, start)) > 0:
+                    spells[sender.get(self.by, "")].append((order.ms, length, following >= end))
+        return {group: of_spells(self.measure, self.percent, own) for group, own in spells.items()}
+
     def values(self, start, end, groups=()):
         """The value of each group that has orders between two times, and of the idle `groups`."""
+        if self.source == "statsd gauge":
+            return self.kept_values(start, end)
         found = {group: [] for group in groups if self.measure in [*TOTALS, "distinct"]} | self.orders(start, end)
         if (self.source, self.measure) == ("scraped gauge", "last"):
             # A scraped series exists for five minutes after a sample. If any still does, the others have ended.
@@ -313,17 +432,23 @@ def busy(values):
     return {place: value for place, value in values.items() if value}
 
 
-def alerts_of(metlog, title):
+def evaluated_rule(metlog, title):
     def evaluated():
         return [it for it in json.loads(metlog.get("/api/alerts"))["rules"] if it["title"] == title and it["evaluated"]]
 
     [rule] = until("the rule is evaluated", evaluated, 120)
     assert not rule["error"]
-    return {" ".join(it["labels"].values()): it["value"] for it in rule["alerts"]}
+    return rule
+
+
+def alerts_of(metlog, title):
+    return {" ".join(it["labels"].values()): it["value"] for it in evaluated_rule(metlog, title)["alerts"]}
 
 
 @pytest.mark.parametrize(
-    "part", [slice(1), pytest.param(slice(1, None), marks=pytest.mark.full)], ids=["few", "the_rest"]
+    "part",
+    [slice(1), pytest.param(slice(1, None), marks=pytest.mark.full)],
+    ids=["few", "the_rest"],
 )
 def test_random_charts_of_every_source_equal_plain_python(shop, part):
     """The two parts together try each measure of each source once."""
@@ -337,16 +462,26 @@ def test_random_charts_of_every_source_equal_plain_python(shop, part):
         assert busy(question.listed(in_file(shop, page))) == pytest.approx(busy(expected), rel=question.error), question
 
         report = save(shop, NEW, form(f"Panel {at}", question.keys)).partition("?")[0]
-        path = save(shop, "/dashboards/-/new", {"title": f"Board {at}", "panels.0.report": report.split("/")[-1]})
+        path = save(
+            shop,
+            "/dashboards/-/new",
+            {"title": f"Board {at}", "panels.0.report": report.split("/")[-1]},
+        )
         panel = get(shop, path, {"panel-filter": question.typed} | question.frame)
         assert question.drawn(panel) == pytest.approx(expected, rel=question.error), question
         assert "not filtered" not in panel, question
 
-        rule = {"alert.comparison": ">", "alert.threshold": 0, "alert.window": f"{WINDOW}s", "alert.every": "1h"}
+        rule = {
+            "alert.comparison": ">",
+            "alert.threshold": 0,
+            "alert.window": f"{WINDOW}s",
+            "alert.every": "1h",
+        }
         save(shop, NEW, form(f"Alert {at}", question.keys | question.search) | rule)
     for at, question in enumerate(questions):
         found = {question.group_in(labels): value for labels, value in alerts_of(shop, f"Alert {at}").items()}
-        assert found == pytest.approx(busy(question.values(START - WINDOW, START)), rel=question.error), question
+        end = evaluated_rule(shop, f"Alert {at}")["evaluated"] / 1e6 if question.source == "statsd gauge" else START
+        assert found == pytest.approx(busy(question.values(end - WINDOW, end)), rel=question.error), question
 
 
 def test_a_missing_field_marks_a_panel_and_refuses_an_alert(shop):
@@ -356,19 +491,30 @@ def test_a_missing_field_marks_a_panel_and_refuses_an_alert(shop):
     everything = len(ORDERS)
     for typed, numbers, marks in [
         ("plan:gold", [0] * 4, []),
-        ("verson:1.5.0", [everything] * 4, ["no field verson. Did you mean version?"] * 4),
+        (
+            "verson:1.5.0",
+            [everything] * 4,
+            ["no field verson. Did you mean version?"] * 4,
+        ),
         ("severity<=error", [0] + [everything] * 3, ["no field severity"] * 3),
         ("timeout", [0, 0, everything, everything], ["metrics have no text"] * 2),
     ]:
         page = get(shop, path, {"panel-filter": typed, "from": FIRST})
-        assert (big_numbers(page), re.findall(">not filtered: ([^<]*)<", page)) == (numbers, marks), typed
+        assert (big_numbers(page), re.findall(">not filtered: ([^<]*)<", page)) == (
+            numbers,
+            marks,
+        ), typed
     for keys, prefix in zip(counts, ["fields", "attributes", "tags", "tags"], strict=True):
         search = "filter" if "of" in keys else "find"
         for wrong in [{search: "plna:pro"}, {"by": "plna"}]:
             refused = post(shop, "/alerts/new", form("Typo", keys | wrong) | {"alert.threshold": 1})
             assert refused.status_code == 422 and "no field plna. Did you mean plan?" in refused.text
         assert "Did you mean <code>plan</code>?" in own_page(shop, keys | {"by": "plna", "from": FIRST})
-        save(shop, NEW, form("Later", keys | {search: f"{prefix}.panic=true"}) | {"alert.threshold": 1})
+        save(
+            shop,
+            NEW,
+            form("Later", keys | {search: f"{prefix}.panic=true"}) | {"alert.threshold": 1},
+        )
 
 
 def test_heat_maps_count_each_order_in_its_cell(shop):
@@ -384,7 +530,11 @@ def test_heat_maps_count_each_order_in_its_cell(shop):
         )
         assert [float(it) for it in re.findall(r"ms[ a-z]*: (\d+)</title>", page)] == list(cells.values()), source
 
-    saved = save(shop, NEW, form("Heat", {"kind": "histogram", "field": "took_ms"}) | {"chart.type": "heat"})
+    saved = save(
+        shop,
+        NEW,
+        form("Heat", {"kind": "histogram", "field": "took_ms"}) | {"chart.type": "heat"},
+    )
     label, address = next(link for link in links(get(shop, saved, {"from": FIRST})) if link[0].startswith("<rect"))
     behind = dict(urllib.parse.parse_qsl(address.partition("?")[2])) | {"show": "number"}
     assert big_numbers(get(shop, "/messages/chart", behind)) == [float(text(label).split()[-1])]
@@ -396,7 +546,11 @@ def test_every_source_is_compared_with_days_and_weeks_earlier(metlog):
     send_metrics(metlog, metric("gauge", "sent", [number(*point) for point in counts.items()]))
     write(metlog.intake, series("scraped", counts.items()))
     for keys in [{"of": "logs"}, {"name": "sent"}, {"name": "scraped"}]:
-        for previous, words, count in [("1d", "a day", 2), ("7d", "a week", 3), ("28d", "four weeks", 4)]:
+        for previous, words, count in [
+            ("1d", "a day", 2),
+            ("7d", "a week", 3),
+            ("28d", "four weeks", 4),
+        ]:
             compared = keys | {"previous": previous, "from": NOON - HOUR, "to": NOON}
             plot = chart(own_page(metlog, compared | {"every": "1h"}))
             assert plot["values"] == [[1], [count]] and plot["names"][1].endswith(f", {words} earlier")
@@ -415,26 +569,42 @@ def test_lines_know_their_units_and_whether_they_are_totals(metlog):
     )
     for keys, expected in [
         ({"name": ["heap", "age_seconds"]}, {"bytes": ["heap"], "s": ["age_seconds"]}),
-        ({"name": "wait", "stat": "min,count,max"}, {"s": ["wait min", "wait max"], "": ["wait count"]}),
+        (
+            {"name": "wait", "stat": "min,count,max"},
+            {"s": ["wait min", "wait max"], "": ["wait count"]},
+        ),
     ]:
         assert {plot["unit"]: plot["names"] for plot in plots(own_page(metlog, keys))} == expected
 
     # The sender reports once a minute, so shorter buckets would be idle by turns.
     plot = chart(own_page(metlog, {"name": "sent", "from": NOON - 720, "to": NOON + 120}))
     assert (plot["unit"], plot["values"]) == ("bytes/s", [[0, 0, *[2] * 10, 0, 0]])
-    hours = {"name": "sent", "stat": "count", "every": "1h", "from": NOON - 2 * HOUR, "to": NOON + 2 * HOUR}
+    hours = {
+        "name": "sent",
+        "stat": "count",
+        "every": "1h",
+        "from": NOON - 2 * HOUR,
+        "to": NOON + 2 * HOUR,
+    }
     assert chart(own_page(metlog, hours))["values"] == [[0, 1200, 0, None]]
 
     timer = form("Wait", {"kind": "metric", "type": "timer", "name": "wait"})
     assert not chart(get(metlog, save(metlog, NEW, timer | {"chart.type": "columns"}), {}))["stack"]
     stopped = form("Stopped", {"kind": "metric", "type": "gauge", "name": "heap", "gaps": "zero"})
-    save(metlog, NEW, stopped | {"alert.comparison": "<", "alert.threshold": 1, "alert.window": "5m"})
+    save(
+        metlog,
+        NEW,
+        stopped | {"alert.comparison": "<", "alert.threshold": 1, "alert.window": "5m"},
+    )
     assert alerts_of(metlog, "Stopped") == {"heap": 0}
 
 
 def test_a_threshold_has_the_unit_of_a_timer_that_is_idle_now(metlog):
     night = NOON - 10 * HOUR
-    send_metrics(metlog, metric("histogram", "backup", [explicit(night, [3], [10], night - 1)], "s", DELTA))
+    send_metrics(
+        metlog,
+        metric("histogram", "backup", [explicit(night, [3], [10], night - 1)], "s", DELTA),
+    )
     timer = form("Slow", {"kind": "metric", "type": "timer", "name": "backup", "stat": "max"})
     save(metlog, NEW, timer | {"alert.threshold": "2500ms", "alert.window": "1d"})
     assert alerts_of(metlog, "Slow") == {"backup": 3}
@@ -443,23 +613,40 @@ def test_a_threshold_has_the_unit_of_a_timer_that_is_idle_now(metlog):
 
 
 def test_a_host_is_found_however_its_scraped_series_name_it(metlog):
-    targets = [{"instance": "web-1:9100"}, {"instance": "127.0.0.1:9100", "scraped_by": "web_1"}, {"host": "web-1"}]
+    targets = [
+        {"instance": "web-1:9100"},
+        {"instance": "127.0.0.1:9100", "scraped_by": "web_1"},
+        {"host": "web-1"},
+    ]
     for at, labels in enumerate([*targets, {"instance": "web-10"}]):
         write(metlog.intake, series("queue", [(NOON, 2**at)], **labels))
     for typed, total in [("host:web-1", 7), ("-host:web-1", 8)]:
-        assert big_numbers(own_page(metlog, {"name": "queue", "stat": "sum", "show": "number", "find": typed})) == [
-            total
-        ]
+        assert big_numbers(
+            own_page(
+                metlog,
+                {"name": "queue", "stat": "sum", "show": "number", "find": typed},
+            )
+        ) == [total]
 
 
 def test_scraped_series_may_be_replaced_restarted_or_rare(metlog):
     quarters = range(NOON - HOUR, NOON, 900)
     for start in quarters:
         samples = [(at, 100) for at in range(start, start + 900, 15)]
-        write(metlog.intake, series("memory", [*samples, (start + 900, None)], pod=str(start)))
-    write(metlog.intake, series("jobs_total", zip([*quarters, NOON], [500, 600, 30, 130, 137], strict=True)))
+        write(
+            metlog.intake,
+            series("memory", [*samples, (start + 900, None)], pod=str(start)),
+        )
+    write(
+        metlog.intake,
+        series("jobs_total", zip([*quarters, NOON], [500, 600, 30, 130, 137], strict=True)),
+    )
     hour = {"from": NOON - HOUR, "to": NOON}
-    for name, stat, expected in [("memory", "sum", 100), ("memory", "count", 1), ("jobs_total", "count", 237)]:
+    for name, stat, expected in [
+        ("memory", "sum", 100),
+        ("memory", "count", 1),
+        ("jobs_total", "count", 237),
+    ]:
         assert big_numbers(own_page(metlog, {"name": name, "stat": stat, "show": "number"} | hour)) == [expected]
     [counts] = chart(own_page(metlog, {"name": "jobs_total", "stat": "count"} | hour))["values"]
     assert counts == [0, 0, 100, 0, 0, 30, 0, 0, 100, 0, 0, 7]
@@ -479,14 +666,29 @@ def test_sent_metrics_keep_the_groups_that_saved_charts_rely_on(metlog):
     own = {"host": "db-1", "service": "db", "version": "16", "environment": "lab"}
     others = {"service.name": "shop", "service.version": "2", "env": "prod"}
     tags = ",".join(f"{name}:{value}" for name, value in (own | others).items())
-    metlog.send(metlog.statsd, [f"pool.size:1|g|#{tags}|T{NOON - 9}", f"pool.size:2|g|#host:db-2|T{NOON - 9}"])
+    metlog.send(
+        metlog.statsd,
+        [f"pool.size:1|g|#{tags}|T{NOON - 9}", f"pool.size:2|g|#host:db-2|T{NOON - 9}"],
+    )
     until("the metrics", lambda: metlog.one("select count(*) from metrics") == 2)
     on_host = {"pool.size " + metlog.one("select min(hostname) from metrics"): 3}
     assert lines_of(metlog, "pool.size", by="host") == on_host
-    assert lines_of(metlog, "pool.size", by="tag:host") == {"pool.size db-1": 1, "pool.size db-2": 2}
+    assert lines_of(metlog, "pool.size", by="tag:host") == {
+        "pool.size db-1": 1,
+        "pool.size db-2": 2,
+    }
     for by in ["service", "version", "environment"]:
-        assert lines_of(metlog, "pool.size", by=by) == {f"pool.size {own[by]}": 1, "pool.size (none)": 2}
-    keys = {"kind": "metric", "type": "gauge", "name": "pool.size", "stat": "sum", "by": "host"}
+        assert lines_of(metlog, "pool.size", by=by) == {
+            f"pool.size {own[by]}": 1,
+            "pool.size (none)": 2,
+        }
+    keys = {
+        "kind": "metric",
+        "type": "gauge",
+        "name": "pool.size",
+        "stat": "sum",
+        "by": "host",
+    }
     save(metlog, NEW, form("Pool", keys) | {"alert.threshold": 0, "alert.window": "3h"})
     assert alerts_of(metlog, "Pool") == on_host
 
@@ -521,8 +723,14 @@ def test_a_scraped_line_has_the_series_that_its_name_finds(metlog):
     for by, lines in [("host", hosts), ("service", {"shop": 7, "db": 8, "mail": 48})]:
         assert lines_of(metlog, "queue", by=by) == lines
         for name, value in lines.items():
-            assert [total(f'{by}="{name}"'), total(f'not {by}="{name}"')] == [value, 63 - value], name
-    assert [total("service:(shop OR mail)"), total("-service:shop -service:mail")] == [55, 8]
+            assert [total(f'{by}="{name}"'), total(f'not {by}="{name}"')] == [
+                value,
+                63 - value,
+            ], name
+    assert [total("service:(shop OR mail)"), total("-service:shop -service:mail")] == [
+        55,
+        8,
+    ]
     assert lines_of(metlog, "queue", by="tag:instance") == {it["instance"]: 2**at for at, it in enumerate(targets)}
     # Saved filters find a job by this name.
     assert total("service=pods") == 14
@@ -530,30 +738,75 @@ def test_a_scraped_line_has_the_series_that_its_name_finds(metlog):
 
 def test_gauges_add_up_the_series_that_exist_together(metlog):
     # Each series has a first and a last minute, and a value. No job runs in the middle of the hour.
-    groups = {"pods": [(0, 60, 10), (0, 30, 100), (30, 60, 200)], "jobs": [(0, 10, 40), (50, 60, 60)]}
+    groups = {
+        "pods": [(0, 60, 10), (0, 30, 100), (30, 60, 200)],
+        "jobs": [(0, 10, 40), (50, 60, 60)],
+    }
     for group, lives in groups.items():
         for first, last, value in lives:
             times = range(NOON - HOUR + 60 * first + 1, NOON - HOUR + 60 * last + 1, 30)
             labels = {"group": group, "pod": str(value)}
-            write(metlog.intake, series("scraped", [*((at, value) for at in times), (times.stop, None)], **labels))
-            send_metrics(metlog, metric("gauge", "otlp", [number(at, value, 0, labels) for at in times]))
+            write(
+                metlog.intake,
+                series(
+                    "scraped",
+                    [*((at, value) for at in times), (times.stop, None)],
+                    **labels,
+                ),
+            )
+            send_metrics(
+                metlog,
+                metric("gauge", "otlp", [number(at, value, 0, labels) for at in times]),
+            )
     for stat, expected in [("sum", [160, 50]), ("last", [210, 60])]:
         assert list(lines_of(metlog, "otlp", stat=stat, by="group").values()) == pytest.approx(expected)
-        whole = {"name": "otlp", "stat": stat, "by": "group", "show": "number", "from": NOON - HOUR}
+        whole = {
+            "name": "otlp",
+            "stat": stat,
+            "by": "group",
+            "show": "number",
+            "from": NOON - HOUR,
+        }
         assert big_numbers(own_page(metlog, whole)) == pytest.approx(expected)
         # Scraped gauges are added about every 22 seconds.
         assert list(lines_of(metlog, "scraped", stat=stat, by="group").values()) == pytest.approx(expected, rel=0.01)
 
     # A statsd gauge keeps its value while it is silent.
     values = [("a", 3000, 2), ("a", 2990, 4), ("b", 10, 10)]
-    metlog.send(metlog.statsd, [f"pool:{value}|g|#pod:{pod}|T{NOON - age}" for pod, age, value in values])
-    until("the metrics", lambda: metlog.one("select count(*) from metrics where name = 'pool'") == 3)
-    assert [lines_of(metlog, "pool", stat=stat) for stat in ["sum", "last"]] == [{"pool": 13}, {"pool": 14}]
+    metlog.send(
+        metlog.statsd,
+        [f"pool:{value}|g|#pod:{pod}|T{NOON - age}" for pod, age, value in values],
+    )
+    until(
+        "the metrics",
+        lambda: metlog.one("select count(*) from metrics where name = 'pool'") == 3,
+    )
+    assert lines_of(metlog, "pool") == pytest.approx({"pool": (2 * 10 + 4 * 2990) / 3000 + 10})
+    assert lines_of(metlog, "pool", stat="last") == {"pool": 14}
+    assert lines_of(metlog, "pool", **{"from": NOON, "to": NOON + 600}) == {"pool": 14}
+
+
+def test_a_gauge_that_has_become_another_series_is_not_kept(start_metlog):
+    metlog = start_metlog(extra=NO_COMPACTOR)
+    metlog.send(metlog.statsd, ["pool:5|g"])
+    until("the gauge", lambda: metlog.one("select count(*) from metrics") == 1)
+    metlog.stop()
+    metlog.config.write_text(metlog.config.read_text() + '[listener.fields]\nenv = "prod"\n')
+    metlog.start()
+    metlog.send(metlog.statsd, ["pool:+1|g"])
+    until(
+        "its end, and the new series",
+        lambda: metlog.one("select count(*) from metrics") == 3,
+    )
+    assert big_numbers(own_page(metlog, {"name": "pool", "stat": "last", "show": "number"})) == [6]
 
 
 def test_a_newly_scraped_counter_does_not_count_its_past(metlog):
     write(metlog.intake, series("jobs_total", [(NOON - 120, 9000), (NOON - 60, 9002)]))
-    page = own_page(metlog, {"name": "jobs_total", "stat": "count", "show": "number", "from": NOON - HOUR})
+    page = own_page(
+        metlog,
+        {"name": "jobs_total", "stat": "count", "show": "number", "from": NOON - HOUR},
+    )
     assert big_numbers(page) == [2] and "counts from its first sample" in page
 
 
@@ -561,8 +814,16 @@ def test_a_threshold_may_have_both_a_comparison_and_a_unit(metlog):
     write(metlog.intake, series("wait_ms", [(NOON, 1500)]))
     cases = [("", "> 2s", {}), ("", ">=1.5s", {"": 1500}), (">", "< 2 s", {"": 1500})]
     for at, (menu, typed, expected) in enumerate(cases):
-        rule = {"alert.comparison": menu, "alert.threshold": typed, "alert.window": "3h"}
-        save(metlog, NEW, form(f"Wait {at}", {"kind": "scraped", "name": "wait_ms"}) | rule)
+        rule = {
+            "alert.comparison": menu,
+            "alert.threshold": typed,
+            "alert.window": "3h",
+        }
+        save(
+            metlog,
+            NEW,
+            form(f"Wait {at}", {"kind": "scraped", "name": "wait_ms"}) | rule,
+        )
         assert alerts_of(metlog, f"Wait {at}") == expected, typed
     for wrong in [">", "=> 2s", "> 2MB"]:
         fields = form("Wrong", {"kind": "scraped", "name": "wait_ms"}) | {"alert.threshold": wrong}

@@ -30,7 +30,17 @@ ZONE = ZoneInfo("America/Los_Angeles")
 FIRST = int(datetime(2025, 10, 26, tzinfo=UTC).timestamp())
 START = FIRST + 5 * DAY
 END = FIRST + 10 * DAY
-PLANS = ["free", "free", "free", "other", "other", 'it\'s "a" <b> or :to*', "team", "", None]
+PLANS = [
+    "free",
+    "free",
+    "free",
+    "other",
+    "other",
+    'it\'s "a" <b> or :to*',
+    "team",
+    "",
+    None,
+]
 MEASURES = {"sum": sum, "mean": statistics.mean, "min": min, "max": max}
 MEASURES["p95"] = lambda values: sorted(values)[math.ceil(0.95 * len(values) - 1e-9) - 1]
 ACCESS = "".join(
@@ -50,7 +60,15 @@ def generate():
             tokens=chance.choices(["open", "save", "share"], k=chance.randrange(3)),
             user=chance.choice([None, *[f"u{n}" for n in range(70)]]),
             plan=chance.choice(PLANS),
-            ms=chance.choice([None, "NaN", "inf", "-", *[chance.randrange(-50, 9000) for _ in range(9)]]),
+            ms=chance.choice(
+                [
+                    None,
+                    "NaN",
+                    "inf",
+                    "-",
+                    *[chance.randrange(-50, 9000) for _ in range(9)],
+                ]
+            ),
         )
 
 
@@ -125,7 +143,13 @@ class Reader:
 
         markup = self.show(**keys, every="1d")
         drawn = chart(markup)
-        groups = grouped(self.events, lambda it: (plan(it) if plan(it) in drawn["names"] else "(other)", day(it.at)))
+        groups = grouped(
+            self.events,
+            lambda it: (
+                plan(it) if plan(it) in drawn["names"] else "(other)",
+                day(it.at),
+            ),
+        )
         assert len(drawn["names"]) == 4 and "The first and the last day are incomplete." in markup
         for name, values in zip(drawn["names"], drawn["values"], strict=True):
             assert values == near([measured(measure, groups[name, day(at)]) for at in drawn["times"]])
@@ -137,7 +161,10 @@ class Reader:
                 if text(name):
                     total = self.show(filter=query_of(address)["filter"], show="number")
                     assert f'<strong title="{top_list(markup)[text(name)][0]:.0f}"' in total, name
-        pairs = grouped([(token, event.logger) for event in self.events for token in set(event.tokens)], " · ".join)
+        pairs = grouped(
+            [(token, event.logger) for event in self.events for token in set(event.tokens)],
+            " · ".join,
+        )
         markup = self.show(by=["token", "logger"], show="top")
         assert top_list(markup) == {name: [len(found)] for name, found in pairs.items()}
         in_file = {f"{it['token']} · {it['logger']}": [int(it["count"])] for it in table_in_file(self.metlog, markup)}
@@ -239,14 +266,34 @@ def test_spans_are_weighted_by_sampling(start_metlog):
     metlog.otlp = port
     start = clock.now_ns() - 60 * 10**9
     spans = [
-        {"traceId": f"{ms:032x}", "spanId": f"{ms:016x}", "name": "pay", "traceState": state}
+        {
+            "traceId": f"{ms:032x}",
+            "spanId": f"{ms:016x}",
+            "name": "pay",
+            "traceState": state,
+        }
         | {"startTimeUnixNano": str(start), "endTimeUnixNano": str(start + ms * 10**6)}
         # The first stands for four.
         for ms, state in [(10, "ot=th:c"), (100, ""), (160, "")]
     ]
-    send_otlp(metlog, "traces", {"resourceSpans": [{"resource": resource("shop"), "scopeSpans": [{"spans": spans}]}]})
-    for measure, scaled, value in [("count", "", 3), ("count", "true", 6), ("mean", "", 50), ("p50", "", 10)]:
-        keys = {"measure": measure, "field": "duration", "scaled": scaled, "by": ["service", "name"], "show": "top"}
+    send_otlp(
+        metlog,
+        "traces",
+        {"resourceSpans": [{"resource": resource("shop"), "scopeSpans": [{"spans": spans}]}]},
+    )
+    for measure, scaled, value in [
+        ("count", "", 3),
+        ("count", "true", 6),
+        ("mean", "", 50),
+        ("p50", "", 10),
+    ]:
+        keys = {
+            "measure": measure,
+            "field": "duration",
+            "scaled": scaled,
+            "by": ["service", "name"],
+            "show": "top",
+        }
         assert top_list(result(metlog, "/traces/chart", **keys)) == {"shop · pay": [value]}
 
 
@@ -270,7 +317,13 @@ def test_a_group_without_the_field_takes_no_line(start_metlog):
 
 def test_a_field_that_no_row_has_is_named(start_metlog):
     metlog = start_metlog()
-    send(metlog, [clock.now() - 9], fields={"http.route": "/pay"}, hostname="web-1", severity=3)
+    send(
+        metlog,
+        [clock.now() - 9],
+        fields={"http.route": "/pay"},
+        hostname="web-1",
+        severity=3,
+    )
     for typed, meant in [("hots", "host"), ("tokens", "token"), ("rout", "route")]:
         assert f"<code>{typed}</code>. Did you mean <code>{meant}</code>?" in result(metlog, by=["route", typed])
     for typed, value in [("route", "/pay"), ("host", "web-1"), ("level", "error")]:
@@ -289,7 +342,9 @@ def test_retention_that_ends_now_counts_the_returns_so_far(start_metlog):
     assert [int(count) for count in cohort.split()[1::3]][:4] == [3, 3, 1, 2]
 
 
-def test_retention_has_the_returns_of_a_clock_that_is_ahead_on_its_page_and_in_its_file(start_metlog):
+def test_retention_has_the_returns_of_a_clock_that_is_ahead_on_its_page_and_in_its_file(
+    start_metlog,
+):
     metlog = start_metlog()
     noon = clock.now() // DAY * DAY - DAY / 2
     for user, days in [("ann", [0, 3]), ("bob", [0]), ("too late", [3])]:
@@ -324,7 +379,8 @@ def controls(page):
     """What a browser would send of a chart's controls, without the empty ones."""
     page = page.split("<main")[1]
     found = re.findall(
-        r'<input (?:type="hidden" |id="filter" )?name="([^"]*)" (?:type="search" )?value="([^"]+)"', page
+        r'<input (?:type="hidden" |id="filter" )?name="([^"]*)" (?:type="search" )?value="([^"]+)"',
+        page,
     )
     found += re.findall(r'name="([^"]*)" value="(true)" checked', page)
     found += re.findall(r'<select name="([^"]*)">(?:(?!</select>).)*?value="([^"]+)" selected', page)
@@ -334,11 +390,45 @@ def controls(page):
 def test_saved_charts_reopen_in_their_controls_and_mistakes_are_named(start_metlog):
     metlog = start_metlog()
     for keys in [
-        {"kind": "measure", "filter": 'fields.a="<b> :x"', "measure": "p97", "field": "ms", "by": "a", "by.2": "token"},
-        {"kind": "ratio", "part": "type=a", "whole": "type=b", "every": "2h", "top": "4", "previous": "true"},
-        {"kind": "funnel", "step": "type=a", "step.2": "type=b", "step.3": "type=a", "user": "id", "within": "5m"},
-        {"kind": "retention", "first": "type=a", "again": "type=b", "every": "1mo", "new": "true"},
-        {"kind": "measure", "only": "type=a", "measure3": "sum", "field3": "ms", "divide": "3/1", "sort": "2"},
+        {
+            "kind": "measure",
+            "filter": 'fields.a="<b> :x"',
+            "measure": "p97",
+            "field": "ms",
+            "by": "a",
+            "by.2": "token",
+        },
+        {
+            "kind": "ratio",
+            "part": "type=a",
+            "whole": "type=b",
+            "every": "2h",
+            "top": "4",
+            "previous": "true",
+        },
+        {
+            "kind": "funnel",
+            "step": "type=a",
+            "step.2": "type=b",
+            "step.3": "type=a",
+            "user": "id",
+            "within": "5m",
+        },
+        {
+            "kind": "retention",
+            "first": "type=a",
+            "again": "type=b",
+            "every": "1mo",
+            "new": "true",
+        },
+        {
+            "kind": "measure",
+            "only": "type=a",
+            "measure3": "sum",
+            "field3": "ms",
+            "divide": "3/1",
+            "sort": "2",
+        },
         {"kind": "histogram", "field": "ms", "width": "0.5"},
     ]:
         address = dict(links(result(metlog, **keys, **{"from": "-3d"})))["Save as report"]
@@ -354,13 +444,18 @@ def test_saved_charts_reopen_in_their_controls_and_mistakes_are_named(start_metl
         ({"measure": "sum"}, "enter the field to measure"),
         ({"measure2": "count"}, "measure2: repeats an earlier measure"),
         ({"divide": "2/1"}, "divide: must name two measures"),
-        ({"kind": "histogram", "field": "ms", "width": "-1"}, "width: must be a positive number"),
+        (
+            {"kind": "histogram", "field": "ms", "width": "-1"},
+            "width: must be a positive number",
+        ),
         ({"every": "0"}, "every: must be a duration"),
         ({"kind": "funnel", "step": "type=a", "step.2": "(type=b"}, "step 2: "),
     ]:
         assert message in metlog.get(f"/messages/chart?{urllib.parse.urlencode(keys)}").decode()
         refused = post(
-            metlog, NEW, {"title": "T", "query.kind": "measure"} | {f"query.{k}": v for k, v in keys.items()}
+            metlog,
+            NEW,
+            {"title": "T", "query.kind": "measure"} | {f"query.{k}": v for k, v in keys.items()},
         )
         assert refused.status_code == 422 and message in refused.text
 
@@ -378,24 +473,98 @@ def test_alerts_of_charts_fire_and_a_silent_group_is_zero(start_metlog):
     send(metlog, [now - 7], fields={"plan": "pro", "user": "c", "ms": 5})
     send(metlog, [now - 6], fields={"plan": "pro", "user": "b"}, severity=3)
     # Of those whose hour has passed, one in two paid. The others are too early, or still have time.
-    for user, ago in [("early", 7900), ("paid", 4600), ("lost", 4600), ("late", 900), ("later", 600)]:
-        send(metlog, [now - ago], fields={"plan": "pro", "id": user, "did": "open"}, type="step")
-    send(metlog, [now - 2000], fields={"plan": "pro", "id": "paid", "did": "pay"}, type="step")
-    funnel = {"kind": "funnel", "step": ["fields.did=open", "fields.did=pay"], "user": "id", "within": "1h"}
+    for user, ago in [
+        ("early", 7900),
+        ("paid", 4600),
+        ("lost", 4600),
+        ("late", 900),
+        ("later", 600),
+    ]:
+        send(
+            metlog,
+            [now - ago],
+            fields={"plan": "pro", "id": user, "did": "open"},
+            type="step",
+        )
+    send(
+        metlog,
+        [now - 2000],
+        fields={"plan": "pro", "id": "paid", "did": "pay"},
+        type="step",
+    )
+    funnel = {
+        "kind": "funnel",
+        "step": ["fields.did=open", "fields.did=pay"],
+        "user": "id",
+        "within": "1h",
+    }
     expected = {}
     for title, keys, comparison, threshold, labels, value in [
-        ("Silent", {"measure": "distinct", "field": "user", "by": "plan"}, "<", 1, {"plan": "free"}, 0),
-        ("Slow", {"measure": "p95", "field": "ms", "filter": "service=shop"}, ">", 500, {"service": "shop"}, 700),
-        ("Share", {"kind": "ratio", "part": "severity=3", "filter": "type=log"}, ">", 20, {}, 25),
+        (
+            "Silent",
+            {"measure": "distinct", "field": "user", "by": "plan"},
+            "<",
+            1,
+            {"plan": "free"},
+            0,
+        ),
+        (
+            "Slow",
+            {"measure": "p95", "field": "ms", "filter": "service=shop"},
+            ">",
+            500,
+            {"service": "shop"},
+            700,
+        ),
+        (
+            "Share",
+            {"kind": "ratio", "part": "severity=3", "filter": "type=log"},
+            ">",
+            20,
+            {},
+            25,
+        ),
         ("Funnel", funnel, "<", 60, {}, 50),
         ("Undecided", funnel | {"within": "1d"}, "<", 60, {}, None),
-        ("No traffic", {"kind": "ratio", "part": "severity=6", "filter": "type=none"}, "<", 50, {}, 0),
-        ("Silent share", {"kind": "ratio", "part": "severity!=3", "by": "plan"}, "<", 50, {"plan": "free"}, 0),
-        ("All fail", {"kind": "ratio", "part": "severity=3", "whole": "type=none"}, ">", 5, {}, 100),
-        ("Nobody", {"kind": "funnel", "step": ["type=none", "type=log"]}, "<", 60, {}, 0),
+        (
+            "No traffic",
+            {"kind": "ratio", "part": "severity=6", "filter": "type=none"},
+            "<",
+            50,
+            {},
+            0,
+        ),
+        (
+            "Silent share",
+            {"kind": "ratio", "part": "severity!=3", "by": "plan"},
+            "<",
+            50,
+            {"plan": "free"},
+            0,
+        ),
+        (
+            "All fail",
+            {"kind": "ratio", "part": "severity=3", "whole": "type=none"},
+            ">",
+            5,
+            {},
+            100,
+        ),
+        (
+            "Nobody",
+            {"kind": "funnel", "step": ["type=none", "type=log"]},
+            "<",
+            60,
+            {},
+            0,
+        ),
     ]:
         address = dict(links(result(metlog, **keys, **{"from": "-7d"})))["Alert on this"]
-        rule = {"title": title, "alert.comparison": comparison, "alert.threshold": threshold}
+        rule = {
+            "title": title,
+            "alert.comparison": comparison,
+            "alert.threshold": threshold,
+        }
         save(metlog, address, query_of(address) | rule)
         expected[title] = [] if value is None else [(labels, value)]
 
@@ -417,7 +586,11 @@ def test_charts_take_the_variables_of_a_dashboard(start_metlog):
         return [int(number) for number in re.findall(r'<strong title="(\d+)"', page)]
 
     several = {"type": "text", "multiple": "true", "choices": f"free\npro\n{odd}"}
-    chosen = report("Chosen", "plan:$plan", {f"parameters.plan.{key}": value for key, value in several.items()})
+    chosen = report(
+        "Chosen",
+        "plan:$plan",
+        {f"parameters.plan.{key}": value for key, value in several.items()},
+    )
     others = report("Others", "type=log and plan!=${plan}", {})
     undeclared = report("Undeclared", "plan:$plan", {})
     assert [numbers(others), numbers(others, odd)] == [[15], [11]]
@@ -428,8 +601,16 @@ def test_charts_take_the_variables_of_a_dashboard(start_metlog):
     assert numbers(dashboard) == [7, 8, 8]
     assert numbers(dashboard, "pro", odd) == [6, 9, 8]
 
-    report("Default", "plan:${plan}", {"parameters.plan.default": "pro", "alert.threshold": 0})
-    until("the alert has the default", lambda: alerts(metlog) == {"Default": [({}, 2)]}, 120)
+    report(
+        "Default",
+        "plan:${plan}",
+        {"parameters.plan.default": "pro", "alert.threshold": 0},
+    )
+    until(
+        "the alert has the default",
+        lambda: alerts(metlog) == {"Default": [({}, 2)]},
+        120,
+    )
 
 
 def test_scraped_metrics_and_sums_of_gauges(start_metlog):
@@ -439,9 +620,17 @@ def test_scraped_metrics_and_sums_of_gauges(start_metlog):
     now = int(clock.now()) // 300 * 300
 
     def growing(name, per_second, **labels):
-        return series(name, [(now - 1800 + at, per_second * at) for at in range(0, 1200, 15)], job="shop", **labels)
+        return series(
+            name,
+            [(now - 1800 + at, per_second * at) for at in range(0, 1200, 15)],
+            job="shop",
+            **labels,
+        )
 
-    sent = [growing("orders_total", 3, plan="free"), growing("orders_total", 1, plan='p"$to')]
+    sent = [
+        growing("orders_total", 3, plan="free"),
+        growing("orders_total", 1, plan='p"$to'),
+    ]
     sent += [
         growing("failed_total", 0.3, plan="free"),
         growing("wait_seconds_count", 4),
@@ -451,7 +640,10 @@ def test_scraped_metrics_and_sums_of_gauges(start_metlog):
     sent += [series("queue", [(now - 930, size)], instance=host) for host, size in [("a", 2), ("b", 8)]]
     write(port, b"".join(sent))
     gauges = [("a", 1, 950), ("a", 3, 940), ("b", 10, 950)]
-    metlog.send(metlog.statsd, [f"pool:{size}|g|#node:{node}|T{now - ago}" for node, size, ago in gauges])
+    metlog.send(
+        metlog.statsd,
+        [f"pool:{size}|g|#node:{node}|T{now - ago}" for node, size, ago in gauges],
+    )
     until("the gauges", lambda: metlog.one("select count(*) from metrics") == 3)
 
     def part(name, query):
@@ -460,10 +652,18 @@ def test_scraped_metrics_and_sums_of_gauges(start_metlog):
     assert text(part("names", {"find": "text=total tags.plan~re"})).endswith(
         "failed_total counter orders_total counter"
     )
-    assert top_list(part("chart", {"name": "pool", "stat": "sum"}))["pool"][0] == 12
+    mean_of_a = (1 * 10 + 3 * 40) / 50
+    assert top_list(part("chart", {"name": "pool", "stat": "sum"}))["pool"][0] == pytest.approx(mean_of_a + 10)
     for query, expected in [
         ({"name": "orders_total", "by": "tag:plan"}, [3, 1]),
-        ({"name": "orders_total", "stat": "count", "find": r'service=shop tags.plan="p\"$to"'}, [300]),
+        (
+            {
+                "name": "orders_total",
+                "stat": "count",
+                "find": r'service=shop tags.plan="p\"$to"',
+            },
+            [300],
+        ),
         ({"name": "failed_total", "per": "orders_total", "by": "tag:plan"}, [10, 0]),
         ({"name": "wait_seconds_bucket"}, [1.9]),
         ({"name": "wait_seconds_bucket", "stat": "mean"}, [0.5]),
@@ -473,20 +673,41 @@ def test_scraped_metrics_and_sums_of_gauges(start_metlog):
     ]:
         assert [values[-1] for values in chart(part("chart", query))["values"]] == pytest.approx(expected), query
 
-    compared = {"name": "orders_total", "stat": "last", "from": now - 1200, "previous": "true"}
+    compared = {
+        "name": "orders_total",
+        "stat": "last",
+        "from": now - 1200,
+        "previous": "true",
+    }
     # The samples are 15 s apart, and the counters grow by 4 a second.
-    assert [values[-1] for values in chart(part("chart", compared))["values"]] == [3600, 2400]
+    assert [values[-1] for values in chart(part("chart", compared))["values"]] == [
+        3600,
+        2400,
+    ]
     assert "3,600 +50 % , was 2,400" in text(part("chart", compared | {"show": "number"}))
     last = metlog.get(dict(links(part("chart", compared)))["CSV"]).decode().splitlines()[-1]
     assert [float(cell) for cell in last.split(",")[-2:]] == [3600, 2400]
 
-    total = {"name": "orders_total", "stat": "count", "show": "number", "from": now - 1500}
+    total = {
+        "name": "orders_total",
+        "stat": "count",
+        "show": "number",
+        "from": now - 1500,
+    }
     assert ">2,400</strong>" in part("chart", total)
     assert "free 1,800 " in text(part("chart", total | {"by": "tag:plan"}))
 
     for title, per in [("Rate", ""), ("Share", "orders_total")]:
         address = dict(links(part("chart", {"name": "failed_total", "by": "tag:plan", "per": per})))["Alert on this"]
-        rule = {"title": title, "alert.comparison": "<", "alert.threshold": 0.1, "alert.window": "5m"}
+        rule = {
+            "title": title,
+            "alert.comparison": "<",
+            "alert.threshold": 0.1,
+            "alert.window": "5m",
+        }
         save(metlog, address, query_of(address) | rule)
-    expected = {"Rate": [({"plan": "free"}, 0)], "Share": [({"plan": "free"}, 0), ({"plan": 'p"$to'}, 0)]}
+    expected = {
+        "Rate": [({"plan": "free"}, 0)],
+        "Share": [({"plan": "free"}, 0), ({"plan": 'p"$to'}, 0)],
+    }
     until("the stopped counters fire", lambda: alerts(metlog) == expected, 120)

@@ -23,11 +23,29 @@ pytestmark = pytest.mark.parametrize(
 LATER = 600
 # What "Chart settings" do to a plot besides its numbers. A level is a threshold.
 LOOKS = {
-    "messages-top": {"stack": True, "unit": "sales", "names": ["(other)", "plan free"], "levels": [15, 20]},
+    "messages-top": {
+        "stack": True,
+        "unit": "sales",
+        "names": ["(other)", "plan free"],
+        "levels": [15, 20],
+    },
     "statsd-values": {"stack": False},
     "statsd-counter-alert": {"stack": True, "unit": "orders"},
-    "sql-columns": {"stack": True, "unit": "ms", "names": ["plan free", "plan pro", "plan team"], "levels": [300, 400]},
+    "sql-columns": {
+        "stack": True,
+        "unit": "ms",
+        "names": ["plan free", "plan pro", "plan team"],
+        "levels": [300, 400],
+    },
     "promql-legend": {"stack": False, "unit": "degrees", "names": ["oven a", "oven b"]},
+}
+# The files that have been corrected since they were recorded, with today's rows.
+CORRECTED_FILES = {
+    # A gauge's minimum left out the value that it kept from the hour before.
+    "statsd-values": [
+        ["2025-03-04T10:00:00Z", "pool", 4, 24, 6],
+        ["2025-03-04T11:00:00Z", "pool", 6, 32, 8],
+    ],
 }
 
 
@@ -39,14 +57,25 @@ def saved(recorded):
 @pytest.fixture
 def metlog(binary, saved, tmp_path, clock):
     clock.set(saved["at"] + LATER)
-    with listener(binary, tmp_path / "charts", name="web", extra=NO_COMPACTOR, environment=clock.environment) as metlog:
+    with listener(
+        binary,
+        tmp_path / "charts",
+        name="web",
+        extra=NO_COMPACTOR,
+        environment=clock.environment,
+    ) as metlog:
         yield metlog
 
 
 def look(panel):
     [plot] = chart_results.plots(panel)
     levels = sorted(level[0] for level in plot["levels"])
-    return {"stack": plot["stack"], "unit": plot["unit"], "names": sorted(plot["names"]), "levels": levels}
+    return {
+        "stack": plot["stack"],
+        "unit": plot["unit"],
+        "names": sorted(plot["names"]),
+        "levels": levels,
+    }
 
 
 def settings(metlog, path, version):
@@ -64,13 +93,18 @@ def save_unchanged(metlog, path):
 
     fields = PostedForm(chart_results.page_until(metlog, f"{path}/edit", has_form)).fields
     address = f"http://127.0.0.1:{metlog.http}{path}/edit"
-    response = requests.post(address, [*map(tuple, fields), ("action", "save")], allow_redirects=False, timeout=60)
+    response = requests.post(
+        address,
+        [*map(tuple, fields), ("action", "save")],
+        allow_redirects=False,
+        timeout=60,
+    )
     assert response.status_code == 303, text(response.text)
 
 
 def test_charts_offer_the_same_files_for_their_own_ranges(saved, metlog):
     found = {title: chart_results.download(metlog, title, saved["paths"][title]) for title in saved["files"]}
-    assert found == saved["files"]
+    assert found == saved["files"] | CORRECTED_FILES
 
 
 def test_dashboards_show_the_same_numbers_with_their_settings(saved, metlog):
@@ -92,7 +126,13 @@ def test_alerts_begin_with_the_same_values_without_their_state(binary, saved, tm
 
     (tmp_path / "charts/data/alerts.json").unlink()
     clock.set(saved["at"] + LATER)
-    with listener(binary, tmp_path / "charts", name="web", extra=NO_COMPACTOR, environment=clock.environment) as metlog:
+    with listener(
+        binary,
+        tmp_path / "charts",
+        name="web",
+        extra=NO_COMPACTOR,
+        environment=clock.environment,
+    ) as metlog:
         found = chart_results.alerts(metlog, list(saved["alerts"]), saved["at"] + LATER)
     assert without_times(found) == without_times(saved["alerts"])
 

@@ -12,7 +12,8 @@
 //! | 10:00:40 | 10:00:30 | no |
 use crate::parameter::{fill, of_range};
 use crate::range::{Micros, Range, timestamp, within};
-use metlog_model::time::{HOUR, MINUTE};
+use metlog_model::sent::idle;
+use metlog_model::time::{DAY, HOUR, MINUTE};
 
 /// How long after a range an overlapping window may end, as an SQL interval and in µs. Without this bound, a query
 /// would have to read all data files after the range.
@@ -80,6 +81,11 @@ impl Windows {
         Windows { condition: PLAIN.to_owned(), present: Some(":to") }
     }
 
+    /// Returns the SQL for the end of the range, or for the present if that is earlier.
+    pub(crate) fn end(&self) -> &'static str {
+        self.present.unwrap_or(":to")
+    }
+
     /// Returns the SQL for the seconds that the windows cover, either in the whole range or in a `bucket` with this
     /// start and end. The SQL reads the column `window_seconds`. A bucket that is not over yet gets null, since its
     /// last window is missing.
@@ -109,6 +115,21 @@ impl Windows {
 /// Returns one SQL condition for the windows of a range, with the times filled in.
 pub fn overlapping(range: &Range, now: Micros) -> String {
     fill(&Windows::new(range, now).condition, &of_range(range)).sql
+}
+
+/// Returns [`idle::GAUGE_LIFE`] as an SQL interval.
+pub(crate) fn gauge_life() -> String {
+    format!("interval '{} days'", idle::GAUGE_LIFE / DAY)
+}
+
+/// Returns the SQL condition for the time before `:from` in which a gauge's report can still count for the range.
+pub(crate) fn kept_before() -> String {
+    format!("timestamp > :from - {} and timestamp <= :from", gauge_life())
+}
+
+/// Returns the SQL condition for the rows before `range` whose gauges may keep their values into it.
+pub fn of_kept_gauges(range: &Range) -> String {
+    fill(&format!("{} and {}", kept_before(), idle::is_kept_sql()), &of_range(range)).sql
 }
 
 /// Splits each range into up to three parts, and returns the union of one query for each part. `select` writes that

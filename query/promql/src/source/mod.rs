@@ -18,7 +18,7 @@ use crate::storage::{Metadata, Selection, SeriesSamples, Storage, VisitSamples};
 use arrow::array::{AsArray, Int32DictionaryArray, RecordBatch, StringArray};
 use hashbrown::HashSet;
 use metlog_engine::output::MaybePartial;
-use metlog_engine::{Engine, Error, ErrorKind, Permissions, SeriesScan};
+use metlog_engine::{Engine, Error, ErrorKind, Permissions, SeriesScan, Values};
 use metlog_model::table::Table;
 use metlog_model::time::rfc3339;
 use metrics::warnings::MIXED_BUCKETS;
@@ -144,14 +144,49 @@ impl Source {
 
     /// Finds the selected series in both tables, `samples` and `metrics`.
     fn both<'s>(&self, selection: &Selection<'s>, wanted: Wanted<'s>) -> Result<(Samples<'s>, Metrics<'s>), Error> {
+        self.both_with(selection, wanted, Vec::new())
+    }
+
+    /// Like [`Source::both`], with `further` scans of `metrics`.
+    fn both_with<'s>(
+        &self,
+        selection: &Selection<'s>,
+        wanted: Wanted<'s>,
+        further: Vec<SeriesScan>,
+    ) -> Result<(Samples<'s>, Metrics<'s>), Error> {
         let has_values = wanted == Wanted::Samples;
         let scans =
             self.samples(selection, wanted).scan().into_iter().chain([self.reading(selection, has_values).scan()]);
         let new = || (self.samples(selection, wanted), Metrics::new(self.reading(selection, has_values)));
-        self.gather(scans, new, |(samples, metrics), table, rows| {
+        self.gather(scans.chain(further), new, |(samples, metrics), table, rows| {
             if table == Table::Metrics { metrics.add(rows) } else { samples.add(rows) }?;
             Ok(samples.memory_bytes().max(metrics.memory_bytes()))
         })
+    }
+
+    /// Reads the selected series with their samples, including the gauges that keep a value from before the range.
+    fn with_samples<'s>(&self, selection: &Selection<'s>) -> Result<(Samples<'s>, Metrics<'s>), Error> {
+        let (samples, metrics) = self.both(selection, Wanted::Samples)?;
+        // Most selectors name one metric, and its rows show that it is no statsd gauge. They need not look back.
+        let is_one_name = matches!(conditions::values(selection, NAME).as_deref(), Some([Values::Exactly(_)]));
+        let is_found = !samples.is_empty() || !metrics.is_empty();
+        if is_one_name && is_found && !metrics.has_kept_gauges() {
+            return Ok((samples, metrics));
+        }
+        let reading = self.reading(selection, true);
+        let before = reading.before();
+        let listed = self.gather(
+            [before.scan_of_gauges()],
+            || Metrics::new(before),
+            |all, _, rows| all.add(rows).map(|()| all.memory_bytes()),
+        )?;
+        let further = reading.scans_of_last_reports(&listed);
+        if further.is_empty() {
+            return Ok((samples, metrics));
+        }
+        // A scan that restarts needs an empty collection, so all scans run together.
+        drop((samples, metrics));
+        self.both_with(selection, Wanted::Samples, further)
     }
 
     /// Returns the metric names in `samples` that a selection may want. Autocompletion asks for all names, so this
@@ -213,7 +248,7 @@ fn whole_hours<'s>(selection: &Selection<'s>) -> Selection<'s> {
 
 impl Storage for Source {
     fn select(&self, selection: &Selection<'_>, visit: VisitSamples<'_>) -> Result<(), Error> {
-        let (samples, mut metrics) = self.both(selection, Wanted::Samples)?;
+        let (samples, mut metrics) = self.with_samples(selection)?;
         metrics.share_steps(&mut self.steps.borrow_mut());
         let mut distinct = Distinct((!metrics.is_empty()).then(HashSet::new));
         samples.finish(&mut |labels, times, values| {

@@ -170,10 +170,29 @@ fn counters_are_increments_for_increase_and_otherwise_totals_with_a_warning() {
         assert!(source.warnings().is_empty());
         values((0, 1_050_000), None);
         assert_eq!(source.warnings(), [RUNNING_TOTALS]);
-        let gauge = select(source, &["__name__=shop_orders_open"], (0, 9_000_000), None);
+        let gauge = select(source, &["__name__=shop_orders_open"], (0, 2 * WEEK_MILLISECONDS), None);
         let (end, held) = gauge[r#"shop_orders_open{instance="h"}"#].split_last().unwrap();
-        assert!(held.iter().copied().eq((0..=30).map(|window| (1_010_000 + 10_000 * window, 4.0))), "{held:?}");
-        assert!(end.0 == 1_310_001 && is_stale(end.1));
+        assert!(held.iter().copied().eq((0..=60_480).map(|window| (1_010_000 + 10_000 * window, 4.0))));
+        assert!(end.0 == 1_010_001 + WEEK_MILLISECONDS && is_stale(end.1));
+    });
+}
+
+const WEEK_MILLISECONDS: i64 = 7 * 86_400_000;
+
+#[test]
+fn a_statsd_gauge_keeps_its_last_value_for_a_week() {
+    let gauge = |host, end, value| Row { value: Some(value), ..window("pool", "gauge", host, end) };
+    let rows = [gauge("a", 1_010, 4.0), gauge("a", 1_020, 5.0), gauge("b", 9_000, 1.0), gauge("b", 90_000, 2.0)];
+    with_metrics(&rows, |source| {
+        let values_at = |time: i64| -> Vec<f64> {
+            let found = select(source, &["__name__=pool"], (time - 10_000, time), None);
+            let latest = found.into_values().filter_map(|samples| samples.into_iter().rfind(|(at, _)| *at <= time));
+            latest.map(|(_, value)| value).filter(|value| !is_stale(*value)).collect()
+        };
+        assert_eq!(values_at(80_000_000), [5.0, 1.0]);
+        assert_eq!(values_at(90_000_000), [5.0, 2.0]);
+        assert_eq!(values_at(1_020_000 + WEEK_MILLISECONDS), [5.0, 2.0]);
+        assert_eq!(values_at(1_030_000 + WEEK_MILLISECONDS), [2.0]);
     });
 }
 

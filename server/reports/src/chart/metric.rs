@@ -8,16 +8,17 @@
 //! although the result's column that names the line is called `series`. A *bucket* is the time that one point covers.
 use super::events::{Buckets, LAST_INSTANT, SEEN_SINCE, fitting, of_heat_map, service_label};
 use super::field::Field;
-use super::gauges;
+use super::gauges::{self, Gauges};
 use super::grouped::{Column, Show};
 use super::keys::{InvalidChart, Keys};
 use super::statistic::Statistic;
-use crate::range::{Micros, Range};
+use crate::range::{Micros, Range, within};
 use crate::unit;
 use crate::window::{Windows, overlapping};
+use metlog_model::sent::idle;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
-use metlog_model::time::DAY;
+use metlog_model::time::{DAY, HOUR};
 use metlog_read::filter::{self, Filter};
 use metlog_read::labels;
 
@@ -63,6 +64,8 @@ pub struct Metric {
     pub show: Show,
     /// The name of the earlier period that is shown too, if any.
     pub previous: Option<&'static str>,
+    /// False once [`Metric::kept_gauges_sql`] has found no row, which allows a faster query.
+    pub may_have_kept_gauges: bool,
     is_scraped: bool,
 }
 
@@ -85,6 +88,7 @@ impl Metric {
             is_in_ms: keys.is_set("milliseconds")?,
             show,
             previous: keys.previous()?.filter(|_| show != Show::Heat),
+            may_have_kept_gauges: true,
             is_scraped: keys.kind() == "scraped",
         })
     }
@@ -203,13 +207,7 @@ impl Metric {
             return format!("sketch_merge({sketch}) as sketch");
         }
         let value = |statistic: &Statistic| match statistic {
-            Statistic::Deviation if self.kind == "gauge" => "stddev_pop(value)".to_owned(),
-            Statistic::Percentile(_) if self.kind == "gauge" => {
-                format!("binned_quantile(value, {:?}, 1)", statistic.percent().unwrap_or_default() / 100.0)
-            }
             Statistic::Rate | Statistic::Count => statistic.sql(),
-            Statistic::Sum if self.sums_gauges() => "sum(part_of_sum)".to_owned(),
-            Statistic::Last if self.sums_gauges() => "sum(part_of_last)".to_owned(),
             _ if self.is_in_ms => format!("{} * {UNIT_MS}", statistic.sql()),
             _ => statistic.sql(),
         };
@@ -219,18 +217,42 @@ impl Metric {
     /// Returns a query that computes `values` for each line, from the rows that meet the time condition `within`.
     /// `bucket` is the SQL for a bucket's start, and splits each line by time.
     fn select(&self, within: &str, bucket: Option<&str>, values: &str) -> String {
-        let mut rows = format!("metrics\n  where {within} and {}", self.condition(None));
-        if self.sums_gauges() {
-            rows = gauges::with_parts(&rows, &self.line_name(), bucket);
-        }
+        let rows = format!("metrics\n  where {within} and {}", self.condition(None));
         let time = bucket.map(|bucket| format!("{bucket} as time,\n         ")).unwrap_or_default();
         let groups = if bucket.is_some() { "1, 2" } else { "1" };
         format!("select {time}{} as series,\n         {values}\n  from {rows}\n  group by {groups}", self.line_name())
     }
 
+    /// Returns [`Metric::table_sql`] for a gauge.
+    fn gauges_sql(&self, windows: &Windows, bucket_seconds: Option<i64>) -> String {
+        let gauges = Gauges {
+            condition: self.condition(None),
+            line: self.line_name(),
+            windows,
+            bucket_seconds,
+            statistics: &self.statistics,
+            may_be_kept: self.may_have_kept_gauges,
+        };
+        let value = |it: &Statistic| format!("{} as \"{}\"", gauges::statistic_sql(it), it.name());
+        let values = Vec::from_iter(self.statistics.iter().map(value)).join(", ");
+        let (time, groups) = if bucket_seconds.is_some() { ("bucket_start as time, ", "1, 2") } else { ("", "1") };
+        format!("select {time}line_name as series, {values}\n  from {}\n  group by {groups}", gauges.parts())
+    }
+
+    /// Returns a query that has a row if a [kept gauge](idle::is_kept) may count in the chart of `range`, or `None` if
+    /// the chart is not of a gauge. The query reads rollups.
+    pub fn kept_gauges_sql(&self, range: &Range) -> Option<String> {
+        let times = within(&(range.start - idle::GAUGE_LIFE..range.end + HOUR));
+        let condition = format!("{times} and {} and {}", self.condition(None), idle::is_kept_sql());
+        (self.kind == "gauge").then(|| format!("select name from metrics where {condition} group by name"))
+    }
+
     /// Returns a query with a row for each line, and for each bucket if `bucket_seconds` is given. A value for the
     /// whole range needs its own query, since a mean or a percentile cannot be derived from the buckets' values.
     fn table_sql(&self, windows: &Windows, bucket_seconds: Option<i64>) -> String {
+        if self.kind == "gauge" {
+            return self.gauges_sql(windows, bucket_seconds);
+        }
         let buckets = bucket_seconds.map(Buckets::from_seconds);
         let start = buckets.as_ref().map(|it| format!("calendar_bucket({}, {LAST_INSTANT}, :time_zone)", it.length));
         if self.show == Show::Heat || !self.statistics.contains(&Statistic::Rate) {

@@ -14,6 +14,7 @@
 //! get the same labels are combined.
 mod counters;
 mod guesses;
+mod kept;
 mod ladder;
 mod names;
 mod output;
@@ -159,8 +160,9 @@ impl<'s> Metrics<'s> {
         for at in 0..rows.num_rows() {
             let row = columns.row(at);
             // Rows before `first_alive` were read only to find the running totals of cumulative series. Skip the other
-            // rows of that time.
+            // rows of that time, except those of gauges, which may be kept for longer.
             if windows::milliseconds(row.end) < first_alive
+                && columns.kinds.value(at) != "gauge"
                 && !row.description.is_some_and(Description::is_of_cumulative)
             {
                 continue;

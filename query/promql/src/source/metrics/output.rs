@@ -19,7 +19,7 @@ use crate::source::packed::Packed;
 use crate::storage::{SeriesSamples, Track, VisitSamples};
 use hashbrown::HashMap;
 use metlog_engine::Error;
-use metlog_model::sent::Link;
+use metlog_model::sent::{Link, idle};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How late a statsd row can arrive, measured from the end of its *window*: the period that the row sums up.
@@ -66,6 +66,8 @@ pub(super) struct Gauge {
     samples: Packed,
     /// The length of the gauge's longest window, in ms.
     length: i64,
+    /// For a [kept gauge](idle::is_kept), the time of its latest row, in ms.
+    pub(super) kept_since: Option<i64>,
 }
 
 /// The buckets of one row. Each *cell* is an upper bound with the number of observations up to that bound, in ascending
@@ -210,7 +212,11 @@ impl Output {
         for (labels, kind, gauge) in gauges.into_series() {
             gauge.samples.unpack(&mut times, &mut values);
             if kind != Kind::Otlp {
-                windows::hold(&mut times, &mut values, gauge.length, visitor.pace(kind));
+                let mut pace = visitor.pace(kind);
+                if gauge.kept_since.is_some() {
+                    pace.idle = pace.idle.max(idle::GAUGE_LIFE / 1_000);
+                }
+                windows::hold(&mut times, &mut values, gauge.length, pace);
             }
             visitor.floats(labels, &times, &values)?;
         }

@@ -1,8 +1,8 @@
 //! Makes regular samples for series that have a row only for the windows in which a value arrived. A *window* is the
 //! period that one row sums up, such as statsd's flush interval.
 //!
-//! Prometheus would scrape such a series even while it is idle. So an idle counter gets increments of zero, and an idle
-//! gauge repeats its value, until the series expires. With windows of 10 s:
+//! Prometheus would scrape such a series even while it is [`idle`]. So an idle counter gets increments of zero, and an
+//! idle gauge repeats its value, until the series expires. With windows of 10 s:
 //!
 //! ```text
 //! time       0    10    20    30    40    50
@@ -14,6 +14,7 @@
 //! Times in this file are in milliseconds, except that those of an [`Increment`] are in µs.
 use super::counters::{Amount, Ending, Increment};
 use crate::storage::{STALE, Track};
+use metlog_model::sent::idle;
 
 /// The minimum time between the samples of an idle series.
 const STEP_MIN: i64 = 1_000;
@@ -89,7 +90,7 @@ pub(super) fn track<T: Amount>(increments: &[Increment<T>], ends: &[i64], pace: 
         rows[1..].iter().for_each(|row| value.add(&row.value, 1.0));
         push(start, end, value);
 
-        let expiry = end.saturating_add(pace.idle);
+        let expiry = idle::end(end, pace.idle);
         let next = windows.peek().map(|rows| start_of(rows, Some(end)));
         // The last millisecond before the sender's next end marker.
         let announced = ends.get(ends.partition_point(|time| *time < end)).map_or(i64::MAX, |time| time - 1);
@@ -115,7 +116,7 @@ pub(super) fn hold(times: &mut Vec<i64>, values: &mut Vec<f64>, length: i64, pac
     let mut held = Vec::with_capacity(times.len());
     for (at, (time, value)) in times.iter().copied().zip(values.iter().copied()).enumerate() {
         let next = times.get(at + 1).copied();
-        let expiry = time.saturating_add(pace.idle);
+        let expiry = idle::end(time, pace.idle);
         let until = next.map_or(pace.last, |next| next - step / 2).min(expiry);
         held.push((time, value));
         held.extend(pace.idle_times(time, until, step, 0).map(|time| (time, value)));

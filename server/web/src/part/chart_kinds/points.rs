@@ -30,6 +30,10 @@ pub(super) async fn sent(
     range: &Range,
     every: Option<i64>,
 ) -> Result<Vec<Point>, ViewError> {
+    let mut metric = metric.clone();
+    if let Some(sql) = metric.kept_gauges_sql(range) {
+        metric.may_have_kept_gauges = !request.query(&sql).await?.texts().is_empty();
+    }
     let rows = request.query_over(format!("{} limit {ROWS_MAX}", metric.sql(range, request.now, every)), range).await?;
     let values = rows.numbers(&Vec::from_iter(metric.statistics.iter().map(Statistic::name)));
     Ok(rows.parse::<Point>()?.into_iter().zip(values).map(|(point, values)| Point { values, ..point }).collect())

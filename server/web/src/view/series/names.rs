@@ -9,7 +9,7 @@ use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
 use metlog_reports::chart::scraped_names;
-use metlog_reports::window::overlapping;
+use metlog_reports::window::{of_kept_gauges, overlapping};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 
@@ -33,12 +33,15 @@ fn is_among<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
     format!("name in ({})", Vec::from_iter(names.into_iter().map(|name| string(name))).join(", "))
 }
 
-/// Reads the names in the table `metrics`, most active first.
+/// Reads the names in the table `metrics`, most active first. A gauge that keeps its value needs no row in the range.
 async fn sent(request: &RequestContext, condition: &str, limit: usize) -> Result<Vec<Name>, ViewError> {
     let sql = format!(
-        "select name, kind, false as is_scraped from metrics where {} and ({condition}) \
-         group by name, kind order by count(*) desc, name limit {limit}",
-        overlapping(&request.range, request.now)
+        "select name, kind, false as is_scraped from (\
+           select name, kind, count(*) as n from metrics where {} and ({condition}) group by name, kind \
+           union all select name, kind, 0 from metrics where {} and ({condition}) group by name, kind) \
+         group by name, kind order by sum(n) desc, name limit {limit}",
+        overlapping(&request.range, request.now),
+        of_kept_gauges(&request.range)
     );
     request.query(&sql).await?.parse()
 }
