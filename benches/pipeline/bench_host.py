@@ -14,7 +14,7 @@ from pathlib import Path
 import floods
 import span_floods
 from http_stub import Stub
-from metlog_process import TRACE_ADDRESSES, free_port
+from metlog_process import TRACE_ADDRESSES, command_line, free_port
 from process_cost import cpu_seconds, mebibytes, private_mebibytes
 from remote_write import server
 
@@ -34,7 +34,7 @@ def metlog_command(binary: str, directory: Path, statsd: int) -> list[str]:
         f'statsd = "127.0.0.1:{statsd}"\nfiles = [{{paths = ["{directory}/app.log"]}}]\n'
         f'[query]\nlisten = "127.0.0.1:{free_port()}"\n'
     )
-    return [binary, "listen", "--config", str(directory / "metlog.toml")]
+    return command_line(binary, "listen", directory / "metlog.toml")
 
 
 def fluent_bit_command(binary: str, directory: Path, port: int) -> list[str]:

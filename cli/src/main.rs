@@ -1,5 +1,6 @@
 //! The `metlog` binary: parses the command line, reads the configuration, and puts the other crates together.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
+mod allocator;
 mod arguments;
 mod client;
 mod commands;
@@ -48,6 +49,9 @@ fn main() -> ExitCode {
 }
 
 fn run(command: Command) -> Result<(), Failure> {
+    if let Command::Up(_) | Command::Listen(_) = command {
+        tracing::debug!("the allocator is {}", allocator::name());
+    }
     match command {
         Command::Up(options) => commands::up::run(&options),
         Command::Listen(options) => commands::up::listen(&options),

@@ -61,7 +61,7 @@ class Cluster:
         variables = {"KUBERNETES_SERVICE_HOST": self.address, "KUBERNETES_SERVICE_PORT": 6443, **environment(objects, container, node, pod.address)}
         limit = container["resources"]["limits"]["memory"]
         pod.start(image, container["args"], variables, mounts, volumes, f"{security['runAsUser']}:{security['runAsGroup']}",
-                  container["securityContext"]["readOnlyRootFilesystem"], int(limit[:-2]) << {"Mi": 20, "Gi": 30}[limit[-2:]])
+                  container["securityContext"]["readOnlyRootFilesystem"], int(limit[:-2]) << {"Mi": 20, "Gi": 30}[limit[-2:]], container.get("command"))
         for name in (name for name in container if name.endswith("Probe")):
             eventually(f"{name} of {pod.name}", lambda: probe(pod, container, container[name]) is not None)
         return pod

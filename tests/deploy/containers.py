@@ -73,7 +73,7 @@ class Container:
         self.bundle = folder({"log": "", "resolv.conf": f"nameserver {GATEWAY}\n", "hosts": f"127.0.0.1 localhost\n{address} {name}\n"})
         self.id, self.namespace = f"metlog-{self.bundle.name}", self.bundle / "net"
 
-    def start(self, image, arguments=None, environment=(), mounts=(), volumes=(), user=None, read_only=True, memory=None):
+    def start(self, image, arguments=None, environment=(), mounts=(), volumes=(), user=None, read_only=True, memory=None, entrypoint=None):
         """Starts it without capabilities. `mounts` are read-only and `volumes` writable; `memory` is a limit in bytes."""
         config = image.config
         uid, gid = map(int, (user or config.get("User", "0:0")).split(":"))
@@ -85,7 +85,7 @@ class Container:
         (self.bundle / "config.json").write_text(json.dumps({
             "ociVersion": "1.0.2", "hostname": self.name, "root": {"path": str(image.root), "readonly": read_only}, "mounts": kernel + binds,
             "process": {
-                "args": config["Entrypoint"] + (arguments or config.get("Cmd", [])), "cwd": config.get("WorkingDir", "/"),
+                "args": (entrypoint or config["Entrypoint"]) + (arguments or config.get("Cmd", [])), "cwd": config.get("WorkingDir", "/"),
                 "env": config["Env"] + [f"{name}={value}" for name, value in dict(environment).items()],
                 "user": {"uid": uid, "gid": gid}, "noNewPrivileges": True, "capabilities": {}},
             "linux": {

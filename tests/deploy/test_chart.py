@@ -86,7 +86,8 @@ def test_unprotected_queries_stay_on_the_loopback(render):
 @pytest.mark.parametrize("kind", ["DaemonSet", "Deployment"])
 def test_listeners_behind_gateways_only_listen(render, agent_binary, tmp_path, kind):
     objects = render(listener={"kind": kind, "config": {**FORWARD, "access": TOKENS}})
-    assert "args: [listen," in objects[kind, "listener"] and ("Deployment", "server") not in objects
+    assert "command: [/usr/bin/metlog-agent]\n          args: [--config," in objects[kind, "listener"]
+    assert ("Deployment", "server") not in objects
     (tmp_path / "metlog.toml").write_text(config_of(objects, "listener"))
     subprocess.run(
         [agent_binary, "check", "--config", tmp_path / "metlog.toml"],

@@ -13,7 +13,7 @@ from socket import AF_INET, AF_UNIX, SOCK_DGRAM, SOCK_STREAM
 import clock
 import pytest
 import requests
-from metlog_process import Metlog, free_port, until
+from metlog_process import Metlog, command_line, free_port, until
 from reloading import sending
 
 UNITS = Path(__file__).parents[2] / "docker/debian"
@@ -53,7 +53,7 @@ class Activated(Metlog):
 
         activate = ["sh", "-c", f'LISTEN_PID=$$ LISTEN_FDS={len(self.held)} exec "$@"', "-"]
         with open(self.folder / "metlog.log", "ab") as log:
-            command = [*activate, self.binary, "listen", "--config", self.config]
+            command = [*activate, *command_line(self.binary, "listen", self.config)]
             self.process = subprocess.Popen(command, stdout=log, stderr=log, preexec_fn=renumber, close_fds=False)
         until("it responds", self.responds, 60)
 

@@ -97,6 +97,12 @@ class Receiver:
 TRACE_ADDRESSES = ("otlp_grpc", "otlp_http", "jaeger_compact", "jaeger_binary", "jaeger_http", "jaeger_grpc", "zipkin", "scribe", "milo", "sampling")
 
 
+def command_line(binary, command, config):
+    """Starts a program as the manual does, where the agent listens without a subcommand."""
+    is_default = command == "listen" and str(binary).endswith("-agent")
+    return [binary, *([] if is_default else [command]), "--config", str(config)]
+
+
 class Metlog:
     def __init__(self, binary, folder, extra="", carbon=None, receiver=None, flush="1s", roll="1s", listener="", statsd="",
                  parquet="", environment=None, before_exec=None, bind="127.0.0.1", token=None,
@@ -126,7 +132,7 @@ class Metlog:
     def start(self):
         with open(self.folder / "metlog.log", "ab") as log:
             self.process = subprocess.Popen(
-                [self.binary, self.command, "--config", str(self.config)], stdout=log, stderr=log, env=self.environment,
+                command_line(self.binary, self.command, self.config), stdout=log, stderr=log, env=self.environment,
                 preexec_fn=self.before_exec)
         deadline = time.monotonic() + 30
         while time.monotonic() < deadline:

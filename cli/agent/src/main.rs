@@ -1,4 +1,6 @@
 //! The `metlog-agent` binary: `metlog listen` without SQL, the web UI, the compactor and Kafka.
+//!
+//! It allocates from the C library, which needs less memory than the mimalloc of `metlog`.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 mod arguments;
 mod completions;

@@ -1,12 +1,12 @@
 //! `metlog query-worker`: the child process in which a server runs queries, and the pool that starts such workers.
 //!
 //! The command is hidden from the help, because only a server can use it: stdin is the channel to the server.
+use crate::allocator;
 use crate::config::Config;
 use crate::failure::Failure;
 use crate::startup::server::{engine_config, pool_config, spill};
 use crate::startup::sinks::open_url;
 use metlog_cluster::Relay;
-use metlog_daemon::startup::heaps;
 use metlog_daemon::startup::reload::Reloader;
 use metlog_engine::{
     DEFAULT_EVALUATOR, Evaluator, Hot, Launch, ObjectCache, Opened, Pool, StoreOptions, run_worker_with,
@@ -136,7 +136,7 @@ pub fn run() -> ExitCode {
     let evaluators: [(&str, Evaluator); 2] =
         [(DEFAULT_EVALUATOR, metlog_promql::evaluate), (metlog_graphite::EVALUATOR, metlog_graphite::evaluate)];
     let decoder = Arc::new(metlog_listener::decode_compact_segment);
-    match run_worker_with(open, decoder, &evaluators, Some(metlog_cluster::join), heaps::release) {
+    match run_worker_with(open, decoder, &evaluators, Some(metlog_cluster::join), allocator::release) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("query-worker: {error}");

@@ -55,7 +55,6 @@ pub fn start(budget: &Budget) -> std::io::Result<()> {
         1 => (1, ONE_HEAP_KEPT_BYTES),
         count => (count, KEPT_BYTES),
     };
-    tracing::debug!("the allocator is {}", heaps::name());
     heaps::limit_heaps(heap_count);
     heaps::keep_free(kept_bytes);
     let budget = budget.clone();
@@ -85,11 +84,11 @@ fn watch_one_interval(budget: &Budget) {
         resident = resident_bytes();
         checks += step;
         if early_release.take_if_due(resident) {
-            heaps::release();
+            heaps::trim();
         }
     }
     if cpu_time().saturating_sub(cpu_time_before) < BUSY_CPU_TIME {
-        heaps::release();
+        heaps::trim();
     }
 }
 

@@ -5,11 +5,12 @@
 //! If several servers share a warehouse, the one that makes a pass can offer some of its merges to the others. Between
 //! its own passes, the worker *helps* by doing such merges.
 use super::{limit_memory, runtime};
+use crate::allocator;
 use crate::commands::print;
 use crate::failure::Failure;
 use crate::startup::compactor::{Event, Job};
+use crate::startup::footprint;
 use crate::startup::sinks::open_url;
-use crate::startup::{footprint, heaps};
 use metlog_compactor::{Compactor, Report, Role};
 use metlog_runtime::error::with_causes;
 use std::time::{Duration, Instant};
@@ -50,7 +51,7 @@ pub fn run() -> Result<(), Failure> {
             Err(error) => Some(with_causes(&error)),
         };
         print(&Event::Pass(error).line())?;
-        heaps::release();
+        allocator::release();
         footprint::release_startup_pages();
         help_until(next, if job.is_server { interval / POLLS } else { interval }, &mut compactor, &runtime);
     }

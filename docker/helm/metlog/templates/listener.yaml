@@ -65,8 +65,10 @@ spec:
             {{- end }}
           {{- if $runsAgent }}
           command: [/usr/bin/metlog-agent]
-          {{- end }}
+          args: [--config, /etc/metlog/metlog.toml]
+          {{- else }}
           args: [{{ ternary "listen" "up" (empty (include "metlog.runsUp" .)) }}, --config, /etc/metlog/metlog.toml]
+          {{- end }}
           {{- include "metlog.probes" (dict "root" $ "name" "listener" "program" (include "metlog.program" .)) | nindent 10 }}
 ---
 {{ include "metlog.service" (dict "root" $ "name" "listener" "values" $values "defaults" (ternary (dict "internalTrafficPolicy" "Local") dict $perNode)) }}
