@@ -5,8 +5,10 @@ import subprocess
 import sys
 from pathlib import Path
 
+import clock
 import pytest
 from metlog_process import all_stored, free_port
+from otlp_points import metric, number, send, with_otlp
 
 HERE = Path(__file__).parent
 
@@ -51,9 +53,21 @@ def test_counts_workers_with_equal_resources_through_restarts(sdk, start_metlog,
     assert [row["total"] for row in rows] == pytest.approx([130, 130 * 0.02, (130 - 35) * 0.5])
     medians = metlog.sql("select sketch_quantile(sketch, 0.5) as median from metrics where name = 'took' and count > 0")
     assert [row["median"] for row in medians] == pytest.approx([0.02] * 10, rel=0.02)
+    extremes = metlog.sql("select distinct min, max from metrics where name = 'took' and count > 0")
+    assert extremes == [{"min": 0.02, "max": 0.02}]
     if sdk == "javascript":
         tags = metlog.one("select tags from metrics where name = 'requests' limit 1")
         assert (tags["comment"], tags["limit"]) == (
             "great\ufffd",
             "9223372036854776000",
         )
+
+
+def test_the_runs_of_a_job_add_up(start_metlog):
+    """Each hourly run counts at once, and exports the same total again as it ends. The runs have equal resources."""
+    metlog = with_otlp(start_metlog)
+    for hours_ago, total in [(3, 500), (2, 510), (1, 520)]:
+        start = int(clock.now()) - 3600 * hours_ago
+        points = [number(start + seconds, total, start) for seconds in (60, 120)]
+        send(metlog.otlp, metric("counter", "invoices", points), resource={"service.name": "job"})
+    assert metlog.one("select sum(count) from metrics") == 1_530

@@ -84,7 +84,7 @@ impl Totals {
     ///
     /// After a reset, and for a new writer, the increase is the whole total. There are two exceptions:
     /// - A first total without a start time, or one that starts at its own time, is only a baseline with no increase.
-    /// - A new writer may continue the total of the previous writer: see [`succession`].
+    /// - A new writer of a relayed series may continue the total of the previous writer: see [`succession`].
     ///
     /// `constants` is a hash of the constant fields (configured tags) that the total's row gets. If the hash differs
     /// from the previous row's, the row begins another stored series, which has no previous total, so the flag is
@@ -102,10 +102,12 @@ impl Totals {
     ) -> Result<(Delta, bool), &'static str> {
         let writer = self.admit(series, &total, received_at, writers_max)?;
         let known_history = self.histories.of_writers.get(&writer).copied();
-        // A new writer becomes its series' newest, and `insert` returns the writer that was the newest before.
+        // A new writer of a relayed series becomes its newest, and `insert` returns the writer that was the newest before.
         let previous_writer = match known_history {
-            Some(_) => None,
-            None => Arc::make_mut(&mut self.histories).newest.insert(key(&[series.bytes]), writer),
+            None if series.may_be_relayed() => {
+                Arc::make_mut(&mut self.histories).newest.insert(key(&[series.bytes]), writer)
+            }
+            _ => None,
         };
         let mut history = known_history.unwrap_or_default();
         let mut is_rebuildable = false;

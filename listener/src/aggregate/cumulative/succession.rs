@@ -1,8 +1,9 @@
 //! Decides whether the first total of a new writer continues the previous writer's total. A *writer* is a series
 //! together with a start time.
 //!
-//! A new start time has two possible causes. Either a process has started and counts from zero, or a collector has
-//! restarted and goes on reporting another process's lifetime total. Only the numbers can tell which:
+//! A new start time begins a new count, unless the series may be *relayed*: reported by a collector for another
+//! process. Then either that process has started and counts from zero, or the collector has restarted and goes on
+//! reporting the same lifetime total. Only the numbers can tell which:
 //!
 //! ```text
 //! previous writer   1,000,000, growing by about 10 a second
@@ -25,7 +26,7 @@ const IMPLAUSIBLE_FACTOR: f64 = 10.0;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Histories {
     pub(super) of_writers: HashMap<Key, History>,
-    /// For each series, the writer that appeared most recently.
+    /// For each relayed series, the writer that appeared most recently.
     pub(super) newest: HashMap<Key, Key>,
 }
 

@@ -5,6 +5,7 @@
 //! increase to the previous row's total. [`Totals::advance`] has the current rules, and [`Totals::increase`] has those
 //! of the journal's second revision.
 use super::*;
+use metlog_formats::otlp::proto::put_bytes;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
@@ -71,13 +72,27 @@ fn counts_each_writers_increase_once() {
     assert_eq!(add(sum(60, 70, 5e6 + 7.0)), Ok(Increase { since: 60, by: 7.0, is_whole: false }));
 }
 
-/// The increase that each point of one sum is counted as. A point is `(start, time, total)`, with times in seconds.
+/// The scope of a receiver of the Collector.
+const RECEIVER: (&str, &str) =
+    ("otel.scope.name", "github.com/open-telemetry/opentelemetry-collector-contrib/receiver/redisreceiver");
+
+/// The increase that each point of a relayed sum is counted as. A point is `(start, time, total)`, with times in seconds.
 fn increases(points: &[(u64, u64, f64)]) -> Vec<f64> {
+    increases_with_tags(&[RECEIVER], points)
+}
+
+fn increases_with_tags(tags: &[(&str, &str)], points: &[(u64, u64, f64)]) -> Vec<f64> {
+    // An identity has the keys and values of its tags in the protobuf fields 4 and 5.
+    let mut identity = Vec::new();
+    for (key, value) in tags {
+        put_bytes(4, key.as_bytes(), &mut identity);
+        put_bytes(5, value.as_bytes(), &mut identity);
+    }
     let mut totals = Totals::default();
     let mut increases = Vec::new();
     for &(start, time, value) in points {
         let total = sum(start * 1_000_000_000, time * 1_000_000_000, value);
-        let (delta, _) = totals.advance(id(b"s"), total, RECEIVED_AT, WRITERS_MAX, NO_CONSTANTS).unwrap();
+        let (delta, _) = totals.advance(id(&identity), total, RECEIVED_AT, WRITERS_MAX, NO_CONSTANTS).unwrap();
         increases.push(delta.by.numbers[VALUE]);
     }
     increases
@@ -92,6 +107,25 @@ fn a_collector_that_restarts_goes_on_with_the_lifetime_total() {
     assert_eq!(increases(&count_of_rare_event), [8.0, 0.0, 0.0]);
     let no_start_time = [(0, 60, 9e6), (0, 120, 9e6 + 5.0), (0, 180, 3.0)];
     assert_eq!(increases(&no_start_time), [0.0, 5.0, 3.0]);
+}
+
+#[test]
+fn only_a_series_that_may_be_relayed_goes_on_after_a_new_start_time() {
+    let job_that_counts_early = [(1, 61, 500.0), (1, 121, 500.0), (3_601, 3_661, 510.0)];
+    let sdk = ("telemetry.sdk.name", "opentelemetry");
+    let instance = ("service.instance.id", "db:6379");
+    let own_scope = ("otel.scope.name", "mail.receiver");
+    for (tags, last_increase) in [
+        (&[own_scope][..], 510.0),
+        (&[own_scope, sdk], 510.0),
+        (&[own_scope, instance, sdk], 510.0),
+        (&[("note", "service.instance.id")], 510.0),
+        (&[own_scope, instance], 10.0),
+        (&[RECEIVER, instance, sdk], 10.0),
+        (&[("otel.scope.name", "otelcol/hostmetricsreceiver/cpu")], 10.0),
+    ] {
+        assert_eq!(increases_with_tags(tags, &job_that_counts_early), [500.0, 0.0, last_increase], "{tags:?}");
+    }
 }
 
 #[test]

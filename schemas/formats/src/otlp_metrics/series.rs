@@ -18,7 +18,7 @@
 //! *numbered*, as in `key#2`, to make the key unique. `each(message, number, visit)` calls `visit` with every value of
 //! one protobuf field.
 use super::super::otlp::fields::{resource_field, resource_group_field, scope_field, scope_group_field};
-use super::super::otlp::proto::{Malformed, put_bytes};
+use super::super::otlp::proto::{Cursor, Malformed, put_bytes};
 use super::super::otlp::{each, value};
 use super::super::{Revision, SeriesId};
 use super::point::{Point, PointKind};
@@ -270,6 +270,30 @@ impl Series {
     /// The whole identity and its first part, under which the listener looks up the series' last total.
     pub fn id(&self) -> SeriesId<'_> {
         SeriesId { bytes: &self.identity, first_revision: &self.identity[..self.first_revision_bytes] }
+    }
+}
+
+impl SeriesId<'_> {
+    /// True if the series may be another program's total, which goes on when its reporter restarts with a new start
+    /// time. That holds for a receiver of the Collector, and for a sender that is no SDK and names a fixed instance.
+    #[doc(hidden)]
+    pub fn may_be_relayed(&self) -> bool {
+        let is_receiver = |scope: &str| scope.starts_with("otelcol/") || scope.contains("/receiver/");
+        let names_instance = self.tag("service.instance.id").is_some();
+        self.tag("otel.scope.name").is_some_and(is_receiver)
+            || (names_instance && self.tag("telemetry.sdk.name").is_none())
+    }
+
+    /// The value of a tag in the identity's first part.
+    fn tag(&self, key: &str) -> Option<&str> {
+        let mut cursor = Cursor::new(self.bytes);
+        while let Some((number, field)) = cursor.next().ok()? {
+            if number == identity_field::TAG_KEY && field.text() == Ok(key) {
+                let (_, value) = cursor.next().ok()??;
+                return value.text().ok();
+            }
+        }
+        None
     }
 }
 
