@@ -37,6 +37,8 @@ use tower::ServiceExt;
 const HTTP1_BUFFER_BYTES: usize = 96 << 10;
 /// Length of the HTTP/2 client preface, in bytes.
 const HTTP2_PREFACE_BYTES: usize = 24;
+/// The first bytes of a TLS connection: the type of a handshake record, and the major version.
+const TLS_HANDSHAKE: &[u8] = b"\x16\x03";
 /// Maximum concurrent requests per HTTP/2 connection.
 const HTTP2_STREAMS_MAX: u32 = 64;
 /// How much of a request an HTTP/2 client may send before the server has read any of it.
@@ -103,15 +105,19 @@ pub struct TurnedAway {
 }
 
 impl TurnedAway {
-    /// Records a refused connection.
+    /// Records a connection for which there was no room.
     pub fn note(&self, what: &str, peer: Option<SocketAddr>) {
+        self.note_cause(what, "too many connections", peer);
+    }
+
+    fn note_cause(&self, what: &str, cause: &str, peer: Option<SocketAddr>) {
         let count = self.count.fetch_add(1, Ordering::Relaxed) + 1;
         let mut logged_at = self.logged_at.lock();
         if logged_at.is_none_or(|at| at.elapsed() > WARN_EVERY) {
             *logged_at = Some(Instant::now());
             self.count.store(0, Ordering::Relaxed);
             let peer = peer.map_or_else(String::new, |peer| format!(", most recently from {peer}"));
-            tracing::warn!("{what}: too many connections, {count} closed{peer}");
+            tracing::warn!("{what}: {cause}, {count} closed{peer}");
         }
     }
 }
@@ -125,12 +131,30 @@ pub async fn serve(
     budget: Budget,
     tls: Option<Tls>,
 ) {
-    let serve = move |stream, peer| {
+    let mismatched = Arc::new(TurnedAway::default());
+    let serve = move |stream: TcpStream, peer: Arc<Peer>| {
         let router = router.clone();
         let tls = tls.clone();
+        let mismatched = Arc::clone(&mismatched);
         async move {
-            // Without TLS, gRPC uses HTTP/2 from the first byte.
-            let Some(tls) = tls else { return serve_http1_or_2(stream, &peer, router, limits).await };
+            let mut first = [0u8; 3];
+            let Ok(Ok(())) = tokio::time::timeout(limits.head, peek_exact(&stream, &mut first)).await else { return };
+            // The protocol below refuses a client that is wrong about TLS, but an exporter says little of that.
+            if first.starts_with(TLS_HANDSHAKE) != tls.is_some() {
+                let cause = if tls.is_some() {
+                    "a client does not use TLS, but this address does"
+                } else {
+                    "a client uses TLS, but this address does not"
+                };
+                mismatched.note_cause(name, cause, Some(peer.address));
+            }
+            let Some(tls) = tls else {
+                // Without TLS, gRPC uses HTTP/2 from the first byte. No HTTP/1.1 method starts like its preface.
+                return match &first {
+                    b"PRI" => serve_plain_http2(stream, &peer, router, limits).await,
+                    _ => serve_http1(stream, &peer, router, limits).await,
+                };
+            };
             let Some(stream) = handshake(&tls, stream, &peer, name, limits).await else { return };
             let (_, session) = stream.get_ref();
             if session.alpn_protocol() == Some(HTTP2_ALPN) {
@@ -270,18 +294,6 @@ where
         .with_upgrades();
     if let Err(error) = served.await {
         tracing::debug!("{}: {error}", peer.address);
-    }
-}
-
-/// Serves one connection in either protocol, detected from its first bytes: no HTTP/1.1 method starts like the HTTP/2
-/// preface.
-async fn serve_http1_or_2(stream: TcpStream, peer: &Arc<Peer>, router: Router, limits: Limits) {
-    let mut first = [0u8; 3];
-    let Ok(Ok(())) = tokio::time::timeout(limits.head, peek_exact(&stream, &mut first)).await else { return };
-    if first == *b"PRI" {
-        serve_plain_http2(stream, peer, router, limits).await;
-    } else {
-        serve_http1(stream, peer, router, limits).await;
     }
 }
 

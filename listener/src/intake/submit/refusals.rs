@@ -84,12 +84,7 @@ impl Submit {
         let input = self.input.unwrap_or("http");
         let sender = source.map(|peer| format!(" from {}", peer.ip())).unwrap_or_default();
         let description = self.describe(path, failure);
-        let line = format!("listener.{input}: refused a request{sender}{description} ({reason}, {count} so far)");
-        if is_final {
-            tracing::warn!("{line}");
-        } else {
-            tracing::info!("{line}");
-        }
+        tracing::warn!("listener.{input}: refused a request{sender}{description} ({reason}, {count} so far)");
     }
 
     /// The path and the cause of a refusal, for the log. Privacy rules have not seen the request, so with such rules
