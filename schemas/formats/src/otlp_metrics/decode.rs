@@ -269,7 +269,7 @@ fn time_of(point: &Point<'_>, entry: Entry) -> u64 {
 struct Converted {
     is_cumulative: bool,
     /// False if the point's total was replaced by a partial increase. The point's `min` and `max` describe the whole
-    /// time since the series started, so they then do not belong in the row.
+    /// time since the series started, so they then only limit the row's.
     is_whole: bool,
     /// The sender's own numbers that the row must keep for PromQL.
     sent: Sent,
@@ -323,8 +323,8 @@ fn convert_total(
     Ok(Converted { is_cumulative, is_whole: increase.is_whole, sent: Sent { start, ..sent } })
 }
 
-/// Builds a point's row, as a gauge, a counter or, for a histogram or summary, a timer. `min` and `max` are left out
-/// unless `is_whole`, because they describe the whole time since the series started.
+/// Builds a point's row, as a gauge, a counter or, for a histogram or summary, a timer. Unless `is_whole`, the point's
+/// `min` and `max` describe more samples than the row's.
 fn build_row<'a>(
     metric: &Metric<'a>,
     shared: &'a Shared<'_>,
@@ -360,10 +360,9 @@ fn build_row<'a>(
         row.count = Some(point.count as f64);
         row.sum = point.sum;
         row.samples = Some(point.count.cast_signed());
-        if is_whole {
-            row.min = point.min;
-            row.max = point.max;
-        }
+        let (least, greatest) = point.extremes(metric.kind).unzip();
+        row.min = point.min.filter(|_| is_whole).or(least);
+        row.max = point.max.filter(|_| is_whole).or(greatest);
         row.sketch = point.sketch(metric.kind);
     }
     Ok(row)

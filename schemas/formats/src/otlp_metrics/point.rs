@@ -271,7 +271,7 @@ impl<'a> Point<'a> {
         Total { start: self.start, time: self.time, growing, numbers, scale: self.scale, buckets: self.buckets.clone() }
     }
 
-    /// Replaces the total with its increase. `min` and `max` stay, as bounds for the sketch.
+    /// Replaces the total with its increase. `min` and `max` stay, as bounds for the sketch and the extremes.
     pub fn replace_total(&mut self, kind: PointKind, increase: Total) {
         // The indexes follow the order of the numbers in `Point::total`.
         let number = |at: usize| increase.numbers.get(at).copied().filter(|number| number.is_finite());
@@ -298,7 +298,8 @@ impl<'a> Point<'a> {
             let value = if kind == PointKind::Histogram {
                 self.explicit_bucket_value(*index)?
             } else {
-                self.exponential_bucket_value(*index)
+                // The geometric midpoint.
+                self.power(f64::from(*index) + 0.5)
             };
             let value = self.within_range(if *is_negative { -value } else { value });
             if !value.is_finite() {
@@ -307,6 +308,41 @@ impl<'a> Point<'a> {
             sketch.add_with_count(value, *count);
         }
         (self.zeros > 0 || !self.buckets.is_empty()).then(|| sketch.to_java_bytes())
+    }
+
+    /// The least and the greatest value that a histogram's samples can have: the outer edges of the buckets that have a
+    /// count, clamped to `min` and `max`. Returns `None` if there are no samples, or nothing is known of their values.
+    pub fn extremes(&self, kind: PointKind) -> Option<(f64, f64)> {
+        if self.count == 0 || kind == PointKind::Summary {
+            return None;
+        }
+        let zeros = (self.zeros > 0).then_some((0.0, 0.0));
+        let all_edges = self.buckets.iter().map(|(key, _)| self.edges(kind, *key)).chain(zeros);
+        let widest = all_edges.reduce(|(low, high), (lower, upper)| (low.min(lower), high.max(upper)));
+        let (low, high) = widest.unwrap_or((f64::NEG_INFINITY, f64::INFINITY));
+        // If neither a bound nor the sender limits a side, use what its bucket has in the sketch, or the mean if that
+        // lies further out.
+        let mean = self.sum.map(|sum| self.within_range(sum / self.count as f64));
+        let outermost = |edge: f64, bucket: Option<&((bool, i32), u64)>, outer: fn(f64, f64) -> f64| {
+            let edge = self.within_range(edge);
+            if edge.is_finite() {
+                return Some(edge);
+            }
+            let explicit = bucket.filter(|_| kind == PointKind::Histogram);
+            let value = explicit.and_then(|((_, index), _)| self.explicit_bucket_value(*index));
+            value.into_iter().chain(mean).reduce(outer).filter(|value| value.is_finite())
+        };
+        Some((outermost(low, self.buckets.first(), f64::min)?, outermost(high, self.buckets.last(), f64::max)?))
+    }
+
+    /// The lower and the upper edge of a bucket. The first and the last explicit bucket are open-ended.
+    fn edges(&self, kind: PointKind, (is_negative, index): (bool, i32)) -> (f64, f64) {
+        if kind == PointKind::Histogram {
+            let bound = |at: i32| self.bounds.get(usize::try_from(at).ok()?).copied();
+            return (bound(index - 1).unwrap_or(f64::NEG_INFINITY), bound(index).unwrap_or(f64::INFINITY));
+        }
+        let [near, far] = [0.0, 1.0].map(|offset| self.power(f64::from(index) + offset));
+        if is_negative { (-far, -near) } else { (near, far) }
     }
 
     /// Clamps a value to the point's `min` and `max`.
@@ -321,11 +357,8 @@ impl<'a> Point<'a> {
         // A sketch is accurate to 1 %, and treats values below 1e-9 as 0.
         const MARGIN: f64 = 0.011;
         const NOT_ZERO: f64 = 2e-9;
-        let at = usize::try_from(index).ok()?;
-        // Bucket `at` lies between `bounds[at - 1]` and `bounds[at]`. The first and the last bucket are open-ended.
-        let lower = if at == 0 { None } else { self.bounds.get(at - 1) };
-        let lower = self.within_range(lower.copied().unwrap_or(f64::NEG_INFINITY));
-        let upper = self.within_range(self.bounds.get(at).copied().unwrap_or(f64::INFINITY));
+        let (lower, upper) = self.edges(PointKind::Histogram, (false, index));
+        let [lower, upper] = [lower, upper].map(|edge| self.within_range(edge));
         match (lower.is_finite(), upper.is_finite()) {
             (true, true) => Some(f64::midpoint(lower, upper)),
             (true, false) => Some(lower + (lower.abs() * MARGIN).max(NOT_ZERO)),
@@ -335,16 +368,33 @@ impl<'a> Point<'a> {
         }
     }
 
-    /// The geometric midpoint of an exponential bucket. A bucket spans `base^index` to `base^(index + 1)`, where
-    /// `base = 2^(2^-scale)`, so the midpoint is `base^(index + 0.5)`.
-    fn exponential_bucket_value(&self, index: i32) -> f64 {
-        ((f64::from(index) + 0.5) * (-f64::from(self.scale)).exp2()).exp2()
+    /// Raises an exponential histogram's base, `2^(2^-scale)`, to a power. A bucket spans `base^index` to
+    /// `base^(index + 1)`.
+    fn power(&self, exponent: f64) -> f64 {
+        (exponent * (-f64::from(self.scale)).exp2()).exp2()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn extremes_without_a_reported_range_come_from_buckets_and_the_mean() {
+        let point = |indexes: &[i32], sum| {
+            let buckets = indexes.iter().map(|index| ((false, *index), 1)).collect();
+            Point { count: 2, sum, bounds: vec![10.0, 100.0, 1_000.0], buckets, ..Point::default() }
+        };
+        let extremes = |point: Point<'_>| point.extremes(PointKind::Histogram);
+        assert_eq!(extremes(point(&[1, 2], None)), Some((10.0, 1_000.0)));
+        assert_eq!(extremes(point(&[0, 3], None)), Some((9.89, 1_011.0)));
+        assert_eq!(extremes(point(&[1, 3], Some(9_000.0))), Some((10.0, 4_500.0)));
+        assert_eq!(extremes(point(&[0, 1], Some(12.0))), Some((6.0, 100.0)));
+        assert_eq!(extremes(point(&[], Some(12.0))), Some((6.0, 6.0)));
+        assert_eq!(extremes(point(&[], None)), None);
+        assert_eq!(extremes(Point { count: 0, min: Some(1.0), max: Some(2.0), ..point(&[], None) }), None);
+        assert_eq!(point(&[], Some(12.0)).extremes(PointKind::Summary), None);
+    }
 
     #[test]
     fn open_ended_buckets_stay_on_their_side_of_the_bound() {

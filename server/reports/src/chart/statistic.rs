@@ -125,9 +125,8 @@ impl Statistic {
             Statistic::Rate | Statistic::Count => "sum(count)".to_owned(),
             Statistic::Sum => "sum(sum)".to_owned(),
             Statistic::Mean => format!("coalesce({mean}, avg(value))"),
-            // A metric of the type `set` counts distinct members, and has no value but that count.
-            Statistic::Min => "min(coalesce(min, value, case kind when 'set' then count end))".to_owned(),
-            Statistic::Max => "max(coalesce(max, value, case kind when 'set' then count end))".to_owned(),
+            Statistic::Min => format!("min(coalesce(min, value, {}))", extreme_of_row(0)),
+            Statistic::Max => format!("max(coalesce(max, value, {}))", extreme_of_row(1)),
             Statistic::Deviation => {
                 format!("sqrt(abs(sum(sum_squares) / nullif(sum(samples), 0) - ({mean}) * ({mean})))")
             }
@@ -138,6 +137,12 @@ impl Statistic {
             }
         }
     }
+}
+
+/// Returns the SQL for the least (`q` = 0) or greatest (1) value of a row that has no column for it. A set counts
+/// distinct members, and has no value but that count. Older rows of cumulative histograms have only their sketch.
+fn extreme_of_row(q: u8) -> String {
+    format!("case kind when 'set' then count when 'timer' then sketch_quantile(sketch, {q}) end")
 }
 
 #[cfg(test)]
