@@ -128,6 +128,23 @@ def same(metlog, service, sent):
     print(f"otlp senders: {service}: {len(found)} spans, equal", flush=True)
 
 
+def first_command(metlog, port):
+    """The manual's command, for a program whose SDK is set up from the environment, as `opentelemetry-instrument` does."""
+    manual = (HERE.parents[1] / "docs/reference/tracing.md").read_text()
+    command = next(line for line in manual.splitlines() if line.endswith(" ./shop"))
+    shop = metlog.folder / "shop"
+    shop.write_text(f"""#!{sys.executable}
+from opentelemetry import trace
+from opentelemetry.sdk._configuration import _OTelSDKConfigurator
+_OTelSDKConfigurator().configure(trace_exporter_names=["otlp_proto_grpc"])
+trace.get_tracer("shop").start_span("checkout").end()
+""")
+    shop.chmod(0o755)
+    subprocess.run(command.replace(":4318", f":{port}"), shell=True, cwd=metlog.folder, check=True)
+    assert [row["name"] for row in rows(metlog, "shop").values()] == ["checkout"]
+    print("otlp senders: the manual's first command stores its span", flush=True)
+
+
 def grpc_statuses(port):
     """What is refused over gRPC says why, with details that gRPC's own reader understands."""
     import grpc
@@ -187,6 +204,9 @@ def send_all(options, metlog, grpc_port, http_port):
     python_traces(metlog, "python-grpc-gzip", Grpc(endpoint=f"127.0.0.1:{grpc_port}", insecure=True, timeout=PATIENCE, compression=grpc.Compression.Gzip), good)
     python_traces(metlog, "python-http", Http(endpoint=url, timeout=PATIENCE), good)
     python_traces(metlog, "python-http-gzip", Http(endpoint=url, timeout=PATIENCE, compression=Compression.Gzip), good)
+    python_traces(metlog, "python-grpc-other-port", Grpc(endpoint=f"127.0.0.1:{http_port}", insecure=True, timeout=PATIENCE), good)
+    python_traces(metlog, "python-http-other-port", Http(endpoint=f"http://127.0.0.1:{grpc_port}/v1/traces", timeout=PATIENCE), good)
+    first_command(metlog, http_port)
     grpc_statuses(grpc_port)
     if options.python_json:
         sent = subprocess.run([options.python_json, __file__, "--binary", options.binary, "--json-to", str(http_port)], check=True, capture_output=True, text=True)
