@@ -1,6 +1,8 @@
 """No request takes a small agent beyond the memory that sizing.md promises. Each is stored whole or refused whole."""
 
+import collections
 import contextlib
+import csv
 import gzip
 import hashlib
 import http.client
@@ -45,6 +47,7 @@ PROMISED_MIB = 96
 CODE_MIB = 16
 PRIVACY = '[[privacy.rules]]\nfields = "password"\naction = "drop"\n'
 RULES = '[[rules]]\nset = { role = "ci" }\n'
+SPAN_RULES = '[[rules]]\ntable = "spans"\nset = { role = "ci" }\n'
 
 
 @contextlib.contextmanager
@@ -85,13 +88,17 @@ def post(agent, route, body):
 
 
 def offer(agent, route, body, count):
-    """Posts a request of `count` messages, and checks that all or none are stored. Returns the text of a refusal."""
+    """Posts a request of `count` messages, and checks that all are stored, or that the refusal is counted.
+
+    Returns the text of a refusal.
+    """
     before = agent.ledger()
     status, answer = post(agent, route, body)
     assert status in (200, 202, 204, 413), (status, answer)
     all_stored(agent)
     is_refused = status == 413
-    assert agent.ledger()["stored"] - before["stored"] == (0 if is_refused else count), answer[:200]
+    stored, rejected = (agent.ledger()[key] - before[key] for key in ("stored", "rejected"))
+    assert (stored, rejected) == ((0, 1) if is_refused else (count, 0)), answer[:200]
     return answer if is_refused else None
 
 
@@ -115,7 +122,7 @@ FEW = ["records of a large resource", "spans of a nested resource", "points of a
     [
         pytest.param(name, extra, id=name + rules, marks=[] if name in FEW and not extra else pytest.mark.full)
         for name in SHAPES
-        for extra, rules in [("", ""), (PRIVACY, " with privacy rules"), (RULES, " with rules")]
+        for extra, rules in [("", ""), (PRIVACY, " with privacy rules"), (RULES + SPAN_RULES, " with rules")]
     ],
 )
 def test_the_largest_request_that_fits_is_stored_whole(agent_binary, name, extra):
@@ -209,13 +216,54 @@ def test_rules_are_charged_only_for_what_they_copy(agent_binary, rules, is_store
         assert_within_promise(agent, rules)
 
 
-@pytest.mark.parametrize(("action", "count"), [('where = "name=ping"\ndrop = true', 850), ('set = { a = "b" }', 425)])
-def test_rules_for_spans_take_no_more_than_their_charge(agent_binary, action, count):
-    shape = SHAPES["spans of a nested resource"]
-    with small_agent(agent_binary, f'[[rules]]\ntable = "spans"\n{action}\n') as agent:
-        assert offer(agent, TRACES, shape.body(count + 100), count + 100)
-        assert offer(agent, TRACES, shape.body(count), count) is None
-        assert_within_promise(agent, "the spans")
+SPAN_ACTIONS = {
+    "drop": 'where = "name=health"\ndrop = true',
+    "set": 'set = { a = "b" }',
+    "service": 'where = "name=health"\nservice = "probes"',
+}
+
+
+def span_rule(action):
+    return f'[[rules]]\ntable = "spans"\n{SPAN_ACTIONS[action]}\n'
+
+
+@pytest.mark.parametrize("action", SPAN_ACTIONS)
+def test_a_rule_for_spans_leaves_room_for_a_default_batch(agent_binary, binary, action):
+    """Two Java services, whose command lines have 9 kB. Every fourth span is a health check."""
+    arguments = pair(1, b"process.command_args", array(text(b"x" * 900), 10))
+    body, expected = b"", collections.Counter()
+    for group, service in enumerate(["shop", "cart"] * 8):
+        spans = b""
+        for at in range(512):
+            name = "GET /cart" if at % 4 else "health"
+            ids = message(1, b"t" * 16) + message(2, struct.pack("<II", group + 1, at))
+            spans += message(2, ids, message(5, name.encode()), b"\x39", struct.pack("<Q", clock.now_ns()))
+            if (action, name) != ("drop", "health"):
+                stored_service = "probes" if (action, name) == ("service", "health") else service
+                expected[stored_service, service, name, "b" if action == "set" else ""] += 1
+        names = pair(1, b"service.name", text(service.encode())) + pair(1, b"pod", text(service.encode()))
+        body += otlp(spans, names + attributes(1, 12) + arguments)
+    with small_agent(agent_binary, span_rule(action)) as agent:
+        assert post(agent, TRACES, body)[0] == 200
+        all_stored(agent)
+        assert_within_promise(agent, action)
+        columns = "service, resource_attributes['pod'], name, coalesce(attributes['a'], '')"
+        query = f"select {columns}, count(*) from spans group by 1, 2, 3, 4"
+        command = [binary, "query", "--warehouse", agent.folder / "warehouse", "--format", "csv", query]
+        _, *rows = csv.reader(subprocess.check_output(command, text=True).splitlines())
+        assert {tuple(row[:4]): int(row[4]) for row in rows} == expected
+
+
+def test_a_sender_that_catches_up_leaves_the_agent_small(agent_binary):
+    """Default batches of the Collector follow each other without a pause, as after an outage."""
+    with small_agent(agent_binary) as agent:
+        for batch in range(10):
+            ids = message(1, b"t" * 16) + message(2, struct.pack("<Q", batch + 1))
+            body = items(ids, attributes(9, 14), resource=attributes(1, 40))(8_192)
+            until("the batch is accepted", lambda body=body: post(agent, TRACES, body)[0] == 200, 120)
+        all_stored(agent)
+        assert agent.ledger()["stored"] == 81_920
+        assert_within_promise(agent, "ten batches")
 
 
 def test_copies_of_constant_fields_are_charged(agent_binary):

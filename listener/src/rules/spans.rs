@@ -12,7 +12,10 @@ use crate::privacy::{self, Scope, Written};
 use arrow::array::RecordBatch;
 use metlog_filter::row::Row;
 use metlog_filter::service;
+use metlog_formats::Redacted;
 use metlog_formats::edit::{self, Fate};
+use metlog_formats::otlp::Signal;
+use metlog_formats::otlp::slices::{Joined, each_slice};
 use metlog_model::span::proto::{self, AnyValue, KeyValue, TracesData, any_value};
 use metlog_model::span::read::{Span, Spans};
 use metlog_model::span::{SpanRows, hex, otlp, redact};
@@ -36,6 +39,39 @@ impl<'r> Rewriter<'r> {
 
     /// Applies the rules to the spans of a datagram; `None` if the datagram stays as it is.
     pub(super) fn rewrite_spans(&mut self, code: u8, datagram: &[u8]) -> Option<Rewritten> {
+        if code == Signal::Traces.code() && !self.rules.span_rules.is_empty() {
+            self.rewrite_in_slices(code, datagram)
+        } else {
+            self.rewrite_at_once(code, datagram)
+        }
+    }
+
+    /// Rewrites an OTLP request a slice at a time, and lets the resulting spans share their resources again. The copies
+    /// of a resource would otherwise take many times the size of the request.
+    fn rewrite_in_slices(&mut self, code: u8, request: &[u8]) -> Option<Rewritten> {
+        // The pipeline rejects a malformed request whole, so no rule may count a part of it.
+        if !edit::has_spans(code, request) {
+            return None;
+        }
+        let constant_bytes = self.constants.iter().map(|(key, value)| key.len() + value.len()).sum();
+        let mut joined = Joined::default();
+        let mut rejected = Vec::new();
+        let mut is_changed = false;
+        let sliced = each_slice(request, constant_bytes, |slice| {
+            let Some(rewritten) = self.rewrite_at_once(code, slice) else { return joined.add(slice) };
+            is_changed = true;
+            rejected.extend(rewritten.rejected);
+            rewritten.kept.iter().try_for_each(|kept| joined.add(kept))
+        });
+        match sliced {
+            Ok(()) if !is_changed => None,
+            Ok(()) => Some(Redacted { datagram: joined.finish(), moved: Vec::new(), rejected }.into()),
+            Err(malformed) => Some(Redacted::refused(malformed.into()).into()),
+        }
+    }
+
+    /// Like [`Rewriter::rewrite_spans`], with the rows of all spans in memory.
+    fn rewrite_at_once(&mut self, code: u8, datagram: &[u8]) -> Option<Rewritten> {
         let mut rewritten: Option<Rewritten> = None;
         let all_rules = self.rules;
         // The rules that have not run yet. Each round of the loop consumes at least one.

@@ -26,19 +26,15 @@ impl Ingest {
         let checks = self.admission.current();
         let constants = checks.rules.constants(input, &[]);
         let constants = Vec::from_iter(constants.iter().map(|(key, value)| (key.as_str(), value.as_str())));
-        // Privacy rules rewrite OTLP in place, and rules for messages keep its resources shared, unless a rule
-        // writes a constant's key.
+        // Privacy rules rewrite OTLP in place, and rules keep its resources shared, unless a rule for messages writes a
+        // constant's key.
         let is_copied_by_rules = match code {
             _ if code == Signal::Logs.code() => constants.iter().any(|(key, _)| checks.rules.may_write(key)),
-            _ if code == Signal::Traces.code() => checks.rules.has_span_rules(),
-            _ if code == Signal::Metrics.code() => false,
+            _ if code == Signal::Traces.code() || code == Signal::Metrics.code() => false,
             _ => !checks.rules.is_empty(),
         };
         let copies_for_sinks = usize::from(self.has_copy_sink.load(Ordering::Relaxed));
-        // A span that rules change is journaled with its own resource. The other spans of OTLP keep sharing theirs.
-        let copies_for_rules =
-            if code == Signal::Traces.code() && !checks.rules.may_change_spans() { 1 } else { COPIES_FOR_RULES };
-        let copies = if is_copied_by_rules { copies_for_rules } else { copies_for_sinks };
+        let copies = if is_copied_by_rules { COPIES_FOR_RULES } else { copies_for_sinks };
         let copied_keys = checks.rules.copied_keys();
         let terms = Terms { constants: &constants, copies, copied_keys: &copied_keys, ..Terms::new(bytes_max) };
         let cost = estimate(code, datagrams, &terms);

@@ -42,6 +42,8 @@ const SCOPE_PREFIX: &str = "scope.";
 const COMPARED_KEYS_MAX: usize = 1_024;
 /// The size of an item as a value of its own, such as a `Message`, without its text.
 const OWNED_ITEM_BYTES: usize = 1_024;
+/// The size of an attribute as a value of its own, without its text.
+const OWNED_ATTRIBUTE_BYTES: usize = 64;
 /// The most memory that the description of a request may take.
 pub(crate) const DESCRIPTION_BYTES_MAX: usize = 512 << 20;
 
@@ -50,6 +52,16 @@ pub(crate) fn check_copies(signal: Signal, request: &[u8], bytes_max: usize) -> 
     let cost = estimate(signal.code(), std::iter::once(request), &Terms::new(bytes_max));
     let bytes = cost.items * OWNED_ITEM_BYTES + cost.repeated + cost.shared + cost.working;
     if bytes > bytes_max { Err(format!("its {} items would take {} MiB", cost.items, bytes >> 20)) } else { Ok(()) }
+}
+
+/// The memory of one span's own copy of the resource in a `ResourceSpans`.
+pub(super) fn resource_copy_bytes(group: &[u8]) -> usize {
+    Common::from_resource(Signal::Traces, group).copy_bytes()
+}
+
+/// The memory of one span's own copy of the scope in a `ScopeSpans`.
+pub(super) fn scope_copy_bytes(group: &[u8]) -> usize {
+    Common::from_scope(Signal::Traces, group).copy_bytes()
 }
 
 /// Weighs a request.
@@ -261,6 +273,10 @@ impl<'a> Common<'a> {
         common.keys.sort_unstable();
         common.may_repeat_key |= common.keys.windows(2).any(|pair| pair[0] == pair[1]);
         common
+    }
+
+    fn copy_bytes(&self) -> usize {
+        self.bytes + self.repeated + self.parts * OWNED_ATTRIBUTE_BYTES
     }
 
     fn add_attribute(&mut self, signal: Signal, prefix: &str, pair: &'a [u8]) {

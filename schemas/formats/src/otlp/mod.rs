@@ -15,6 +15,8 @@ pub mod messages;
 pub(crate) mod nested;
 pub mod proto;
 mod redact;
+#[doc(hidden)]
+pub mod slices;
 pub mod value;
 
 pub(crate) use redact::copy;
