@@ -120,7 +120,7 @@ fn print(lines: &[u8], options: &TailOptions) -> std::io::Result<()> {
             // Ignore lines with statistics. They are meant for clients that limit the messages per second with the
             // parameter `rate`, which this command does not.
         } else if options.json {
-            writeln!(out, "{}", harmless_json(&String::from_utf8_lossy(line)))?;
+            writeln!(out, "{}", harmless_json(&String::from_utf8_lossy(line.trim_ascii_start())))?;
         } else {
             writeln!(out, "{}", in_words(&message, options.all_fields, console::colors_enabled()))?;
         }

@@ -8,11 +8,12 @@
 //! ```text
 //! {"missed_batches": 3, "missed_messages": 120}
 //! {"missed_batches": 0, "gap": "messages of the listener web_2 are not shown: no response"}
-//! {"live": {"received": 900, "matched": 40, "shown": 10, "missed": 0}}
+//! {"live": {"received": 900, "matched": 40, "shown": 10, "skipped": 30, "missed": 0}}
 //! ```
 //!
 //! A slow reader misses messages, and is told how many. With the parameter `rate`, at most that many messages are sent
-//! per second, and a `live` line reports the counts each second.
+//! per second, and a `live` line reports the counts each second. A second's allowance can be used at once, so a batch
+//! arrives whole, and the messages that the rate skips belong right before the next `live` line.
 use crate::error::bad_request;
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
@@ -21,7 +22,7 @@ use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
-use axum::http::header;
+use axum::http::{HeaderName, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use futures::StreamExt;
@@ -39,7 +40,7 @@ use std::collections::HashMap;
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::{Interval, MissedTickBehavior, interval};
+use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
 /// The OpenAPI description of this file's route.
 pub(crate) const OPENAPI: Description = Description::new(include_str!("tail.json"));
@@ -53,13 +54,15 @@ pub const MISSED_MESSAGES: &str = "missed_messages";
 /// A further key of a `missed_batches` line: which listener's messages are not shown, and why. Such a line has 0 for
 /// `missed_batches`.
 pub const GAP: &str = "gap";
-/// The key of a line that counts messages received, matched, shown and missed.
+/// The key of a line that counts messages received, matched, shown, skipped and missed.
 pub const COUNTS: &str = "live";
 
 /// Maximum `rate`, in messages per second.
 const RATE_MAX: u32 = 1_000;
-/// The rate is enforced in this many parts of each second, so that the output flows instead of coming in bursts.
-const PARTS_OF_SECOND: u32 = 4;
+/// The longest time without output. Proxies end a silent response, by default often after 30 or 60 seconds.
+const SILENCE_MAX: Duration = Duration::from_secs(15);
+/// The header with which a response tells nginx not to hold it back in a buffer.
+const NGINX_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
 /// The parameters of `/api/tail`; all that are given must match.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -134,8 +137,19 @@ async fn tail(
     }
     let live = listener.map(|listener| listener.subscribe());
     let peers = OptionFuture::from(fleet.as_ref().map(|fleet| fleet.tail(json!(query), permissions.clone()))).await;
-    let lines = Tail::new(live, peers, permissions, filter, query.rate).lines().map(Ok::<_, Infallible>);
-    ([(header::CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(lines)).into_response()
+    let lines = Tail::new(live, peers, permissions, filter, query.rate).lines();
+    let headers = [(header::CONTENT_TYPE, "application/x-ndjson"), (NGINX_BUFFERING, "no")];
+    (headers, Body::from_stream(never_silent(lines).map(Ok::<_, Infallible>))).into_response()
+}
+
+/// Sends a space after each [`SILENCE_MAX`] without a line. JSON allows spaces before a value, so readers need not know
+/// about them, whereas they could take a further kind of line for a message.
+fn never_silent(lines: BoxStream<'static, Bytes>) -> BoxStream<'static, Bytes> {
+    let chunks = stream::unfold(lines, |mut lines| async move {
+        let chunk = timeout(SILENCE_MAX, lines.next()).await.unwrap_or(Some(Bytes::from_static(b" ")))?;
+        Some((chunk, lines))
+    });
+    chunks.boxed()
 }
 
 /// Message counts since the reader connected.
@@ -147,6 +161,9 @@ struct Counts {
     matched: u64,
     /// Matching messages that were sent.
     shown: u64,
+    /// Matching messages that the rate left out. A peer's count is computed, because older peers do not send one.
+    #[serde(skip_deserializing)]
+    skipped: u64,
     /// Messages that came too fast to be checked against the filter.
     missed: u64,
 }
@@ -158,28 +175,18 @@ struct PeerLine {
     missed_batches: Option<u64>,
 }
 
-/// Enforces `rate` by tracking how many more messages may be sent in the current part of a second.
+/// Enforces `rate` by tracking how many more messages may be sent in the current second.
 struct Budget {
-    rate: u32,
+    rate: usize,
     tick: Interval,
-    ticks: u32,
     left: usize,
 }
 
 impl Budget {
     fn new(rate: u32) -> Budget {
-        let mut tick = interval(Duration::from_secs(1) / PARTS_OF_SECOND);
+        let mut tick = interval(Duration::from_secs(1));
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Budget { rate, tick, ticks: 0, left: 0 }
-    }
-
-    /// Starts the next fraction of a second; returns true at the start of a full second.
-    fn refill(&mut self) -> bool {
-        let part = self.ticks % PARTS_OF_SECOND;
-        self.ticks = self.ticks.wrapping_add(1);
-        // The allowances within one second add up to the rate.
-        self.left = (self.rate * (part + 1) / PARTS_OF_SECOND - self.rate * part / PARTS_OF_SECOND) as usize;
-        part == 0
+        Budget { rate: rate as usize, tick, left: rate as usize }
     }
 }
 
@@ -224,16 +231,21 @@ impl Tail {
                     TailEvent::Lines { listener, lines } => self.peer_lines(&listener, &lines),
                     TailEvent::Gap(why) => line(&json!({ MISSED: 0, GAP: why })),
                 },
-                Some(_) = tick => match self.budget.as_mut().is_some_and(Budget::refill) {
-                    true => line(&json!({ COUNTS: self.counts })),
-                    false => Vec::new(),
-                },
+                Some(_) = tick => self.next_second(),
                 else => return None,
             };
             if !lines.is_empty() {
                 return Some(lines);
             }
         }
+    }
+
+    /// Renews the allowance, and returns the line of counts.
+    fn next_second(&mut self) -> Vec<u8> {
+        if let Some(budget) = &mut self.budget {
+            budget.left = budget.rate;
+        }
+        line(&json!({ COUNTS: self.counts }))
     }
 
     fn own_lines(&mut self, event: LiveEvent) -> Vec<u8> {
@@ -255,11 +267,13 @@ impl Tail {
         let mut shown = Vec::new();
         for text in lines.split_inclusive(|byte| *byte == b'\n').filter(|text| text.ends_with(b"}\n")) {
             match serde_json::from_slice(text) {
-                Ok(PeerLine { live: Some(now), .. }) => {
+                Ok(PeerLine { live: Some(mut now), .. }) => {
+                    now.skipped = now.matched.saturating_sub(now.shown);
                     let before = self.peer_counts.insert(peer.to_owned(), now).unwrap_or_default();
                     let add = |sum: &mut u64, now: u64, before| *sum = sum.saturating_add(now.saturating_sub(before));
                     add(&mut self.counts.received, now.received, before.received);
                     add(&mut self.counts.matched, now.matched, before.matched);
+                    add(&mut self.counts.skipped, now.skipped, before.skipped);
                     add(&mut self.counts.missed, now.missed, before.missed);
                 }
                 Ok(PeerLine { missed_batches, .. }) if missed_batches.is_some() || self.allow(1) == 1 => {
@@ -271,14 +285,16 @@ impl Tail {
         shown
     }
 
-    /// Given a number of matching `messages`, returns how many the rate allows now, and counts those as shown.
-    fn allow(&mut self, mut messages: usize) -> usize {
+    /// Given a number of matching `messages`, returns how many the rate allows now, and counts the others as skipped.
+    fn allow(&mut self, messages: usize) -> usize {
+        let mut allowed = messages;
         if let Some(budget) = &mut self.budget {
-            messages = messages.min(budget.left);
-            budget.left -= messages;
+            allowed = messages.min(budget.left);
+            budget.left -= allowed;
         }
-        self.counts.shown += messages as u64;
-        messages
+        self.counts.shown += allowed as u64;
+        self.counts.skipped += (messages - allowed) as u64;
+        allowed
     }
 
     /// Returns the line that reports missed rows. A reader who may see only some loggers gets no message count, which
@@ -340,9 +356,9 @@ mod tests {
 
     #[tokio::test]
     async fn peers_share_the_rate_and_add_to_the_counts() {
-        let mut tail = Tail::new(None, None, Permissions::everything(), Filter::all(Table::Messages), Some(8));
-        tail.budget.as_mut().unwrap().refill();
-        let counts = |n: u64| line(&json!({ COUNTS: Counts { received: 2 * n, matched: n, ..Counts::default() } }));
+        let mut tail = Tail::new(None, None, Permissions::everything(), Filter::all(Table::Messages), Some(2));
+        let counts =
+            |n: u64| line(&json!({ COUNTS: {"received": 2 * n, "matched": n, "shown": n.min(3), "missed": 0} }));
         assert_eq!(tail.peer_lines("a", b"not json}\n{\"pid\":1}\n{\"pid\":"), b"{\"pid\":1}\n");
         let more = b"{\"pid\":2}\n{\"pid\":3}\n{\"missed_batches\":1}\n";
         assert_eq!(tail.peer_lines("b", more), b"{\"pid\":2}\n{\"missed_batches\":1}\n");
@@ -351,15 +367,25 @@ mod tests {
             assert_eq!(tail.peer_lines(peer, &counts(matched)), b"");
         }
         assert_eq!((tail.counts.received, tail.counts.matched, tail.counts.shown), (20, 10, 2));
+        assert_eq!(tail.counts.skipped, 3, "one by this reader's rate, and two by that of `b`");
     }
 
     #[tokio::test]
-    async fn the_parts_of_a_second_add_up_to_the_rate() {
-        for rate in [1, 3, 50, RATE_MAX] {
-            let mut budget = Budget::new(rate);
-            let parts: Vec<(bool, usize)> = (0..8).map(|_| (budget.refill(), budget.left)).collect();
-            assert_eq!(parts.iter().map(|(_, left)| left).sum::<usize>(), 2 * rate as usize, "{rate}");
-            assert_eq!(parts.iter().filter(|(is_second, _)| *is_second).count(), 2);
-        }
+    async fn a_batch_can_use_the_rate_of_a_whole_second() {
+        let mut tail = Tail::new(None, None, Permissions::everything(), Filter::all(Table::Messages), Some(20));
+        assert_eq!([12, 12, 1].map(|messages| tail.allow(messages)), [12, 8, 0]);
+        let counts: Value = serde_json::from_slice(&tail.next_second()).unwrap();
+        assert_eq!((&counts[COUNTS]["shown"], &counts[COUNTS]["skipped"]), (&json!(20), &json!(5)));
+        assert_eq!(tail.allow(21), 20);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_quiet_tail_sends_spaces_and_loses_no_line() {
+        let late = stream::once(async {
+            tokio::time::sleep(SILENCE_MAX * 5 / 2).await;
+            Bytes::from_static(b"{}\n")
+        });
+        let chunks: Vec<Bytes> = never_silent(late.boxed()).collect().await;
+        assert_eq!(chunks.concat(), b"  {}\n");
     }
 }
