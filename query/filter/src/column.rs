@@ -11,6 +11,9 @@ pub(super) const SERVICE: &str = "service";
 /// A computed column of messages: the exception that a message reports, such as `KeyError at cart.py:17`. See
 /// [`crate::exception`].
 pub(super) const EXCEPTION: &str = "exception";
+/// What `exception=` compares instead of the name if the value is the ID of a [group](crate::exception::Group). A filter
+/// cannot name this column.
+pub(super) const EXCEPTION_ID: &str = "exception_id";
 
 /// Where a value is found in a row.
 #[derive(Debug, Clone)]

@@ -1,5 +1,5 @@
 //! Evaluates filters in memory, using the same Arrow comparisons as SQL.
-use super::column::{Column, ColumnType, EXCEPTION, PATTERN};
+use super::column::{Column, ColumnType, EXCEPTION, EXCEPTION_ID, PATTERN};
 use super::expression::{Expression, Literal, Order, Test};
 use crate::service::{self, Rules};
 use crate::{exception, long_integer};
@@ -71,9 +71,10 @@ fn stored<'b>(batch: &'b RecordBatch, name: &str) -> Result<&'b ArrayRef, ArrowE
 }
 
 fn derived(column: &Column, batch: &RecordBatch, services: &Rules) -> Result<ArrayRef, ArrowError> {
-    if column.name == EXCEPTION {
+    if column.name == EXCEPTION || column.name == EXCEPTION_ID {
+        let describe = if column.name == EXCEPTION { exception::of_messages } else { exception::ids };
         let payloads = texts(column, stored(batch, "payload")?)?;
-        return Ok(Arc::new(exception::of_messages(payloads, stored(batch, "fields")?)?));
+        return Ok(Arc::new(describe(payloads, stored(batch, "fields")?)?));
     }
     if column.kind == ColumnType::List {
         let names = texts(column, stored(batch, "name")?)?;

@@ -48,6 +48,7 @@ mod words;
 
 pub use anywhere::has_case;
 pub use error::FilterError;
+pub use metlog_search::pattern;
 pub use text::{quoted, term};
 
 use arrow::array::{BooleanArray, RecordBatch};

@@ -5,6 +5,7 @@
 use super::anywhere::{ANY_FIELD, Anywhere, Kind, TEXT};
 use super::column::{self, Column, ColumnType};
 use super::error::FilterError;
+use super::exception::Group;
 use super::expression::{Expression, Literal, Order, Test};
 use super::long_integer;
 use super::rotation;
@@ -270,7 +271,16 @@ impl Term<'_> {
         FilterError::new(self.position, format!("in `{}`, {what}", self.word.text()))
     }
 
-    fn compare(&self, table: Table, column: Column, operator: &str, value: &str) -> Result<Expression, FilterError> {
+    fn compare(
+        &self,
+        table: Table,
+        mut column: Column,
+        operator: &str,
+        value: &str,
+    ) -> Result<Expression, FilterError> {
+        if column.name == column::EXCEPTION && matches!(operator, "=" | "!=") && Group::is_id(value) {
+            column::EXCEPTION_ID.clone_into(&mut column.name);
+        }
         let test = match operator {
             "=" | "!=" => Test::Equal(self.literal(&column, value)?),
             "~" | "!~" if matches!(column.kind, ColumnType::Text | ColumnType::List | ColumnType::Map) => {

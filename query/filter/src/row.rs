@@ -1,7 +1,7 @@
 //! Evaluates a filter on a single message, before the message is stored. The result is the same as SQL would give for
 //! the stored row.
 use crate::anywhere::Kind;
-use crate::column::{Column, ColumnType, EXCEPTION, PATTERN, SERVICE};
+use crate::column::{Column, ColumnType, EXCEPTION, EXCEPTION_ID, PATTERN, SERVICE};
 use crate::expression::{Expression, Literal, Test};
 use crate::{Filter, exception, long_integer, service};
 use arrow::compute::kernels::cast_utils::Parser;
@@ -123,6 +123,7 @@ enum Node {
     /// A test of the payload's *pattern*: the payload with its variable parts masked.
     Pattern(Test),
     Exception(Test),
+    ExceptionId(Test),
     /// A `text` term, which searches the payload and the fields that describe an exception.
     AnyText(Regex),
     /// An `any_field` term: some field has this value.
@@ -180,6 +181,7 @@ impl Node {
             (SERVICE, _) => Node::Text(|row| service::rules().of_message(row.logger, row.field(service::FIELD)), test),
             (PATTERN, _) => Node::Pattern(test),
             (EXCEPTION, _) => Node::Exception(test),
+            (EXCEPTION_ID, _) => Node::ExceptionId(test),
             _ => return None,
         })
     }
@@ -193,7 +195,7 @@ impl Node {
             Node::Number(_, test) | Node::Text(_, test) => of_test(test),
             Node::Field(_, test) | Node::Token(test) => 1 + of_test(test),
             Node::AnyField(_) | Node::AnyText(_) => 10,
-            Node::NumberedField(..) | Node::Pattern(_) | Node::Exception(_) => 50,
+            Node::NumberedField(..) | Node::Pattern(_) | Node::Exception(_) | Node::ExceptionId(_) => 50,
         }
     }
 
@@ -213,6 +215,10 @@ impl Node {
                 test.passes(&found)
             }
             Node::Exception(test) => test.passes(&exception::of_message(row.payload, row.fields())),
+            Node::ExceptionId(test) => {
+                let group = exception::Group::from_message(row.payload, &Vec::from_iter(row.fields()));
+                group.is_some_and(|group| test.passes(&group.id))
+            }
             Node::AnyText(pattern) => {
                 let exceptions = row.fields().filter(|(key, _)| is_exception_key(key.as_bytes()));
                 pattern.is_match(row.payload)

@@ -7,7 +7,7 @@
 //! ```text
 //! not (pid=1 or fields.a=b)    pid != 1 and (fields['a'] is null or fields['a'] != 'b')
 //! ```
-use super::column::{Column, ColumnType, EXCEPTION, PATTERN, SERVICE};
+use super::column::{Column, ColumnType, EXCEPTION, EXCEPTION_ID, PATTERN, SERVICE};
 use super::expression::{Expression, Literal, Order, Test};
 use super::long_integer;
 use metlog_model::sql;
@@ -112,6 +112,9 @@ fn value(column: &Column) -> String {
     match &column.key {
         Some(key) => format!("{}[{}]", column.name, sql::string(key)),
         None if column.name == EXCEPTION => "exception_of(payload, fields)".to_owned(),
+        None if column.name == EXCEPTION_ID => {
+            "coalesce(json_get_str(exception_group(payload, fields), 'id'), '')".to_owned()
+        }
         None if column.is_derived => "services_of(name, tags)".to_owned(),
         None if column.name == PATTERN => "log_pattern(payload)".to_owned(),
         None => column.name.clone(),

@@ -159,6 +159,27 @@ fn a_phrase_with_colour_codes_inside_is_found_by_an_alternative() {
 
 /// A search box reads these texts differently, but saved filters and URLs rely on the parser's meaning.
 #[test]
+fn an_exception_is_found_by_the_id_of_its_group() {
+    let trace = |function: &str, line: u8| {
+        format!("Traceback (most recent call last):\n  File \"/app/cart.py\", line {line}, in {function}\nKeyError: 1")
+    };
+    let payloads = [trace("pay", 17), trace("pay", 21), trace("refund", 17), "fine".to_owned()];
+    let sent = payloads.map(|payload| Message { payload, ..Message::default() });
+    let mut rows = MessageRows::default();
+    sent.iter().for_each(|message| rows.push_message(message, 0));
+    let rows = rows.finish().unwrap();
+    let id = exception::Group::from_message(&sent[0].payload, &[]).unwrap().id;
+    for (operator, expected) in [("=", [true, true, false, false]), ("!=", [false, false, true, true])] {
+        let text = format!("exception{operator}{id}");
+        let filter = read(&text);
+        assert_eq!(filter.to_string(), text);
+        assert_eq!(filter.select(&rows).unwrap(), expected.to_vec().into());
+        let single = row::RowFilter::new(&filter).unwrap();
+        assert_eq!(sent.each_ref().map(|message| single.matches(&row::Row::from_message(message))), expected);
+    }
+}
+
+#[test]
 fn released_filters_keep_their_meaning() {
     for text in ["Timeout", "-pool", "!pool", "user:u3", "pool*", "text:a", "4bf92f3577b34da6", "http.route=/"] {
         assert_eq!(read(text).to_sql(), format!("contains(payload, '{text}')"));

@@ -1,6 +1,6 @@
 //! Prints filters in their own language: for terms added by a click in the web UI, and for display.
 use super::anywhere::{ANY_FIELD, Kind, TEXT};
-use super::column::Column;
+use super::column::{Column, EXCEPTION, EXCEPTION_ID};
 use super::expression::{Expression, Literal, Test};
 use super::long_integer;
 use super::rotation::LOGGER;
@@ -82,6 +82,7 @@ fn searched(column: &Column, text: &str) -> String {
 fn name(column: &Column) -> String {
     match &column.key {
         Some(key) => format!("{}.{key}", column.name),
+        None if column.name == EXCEPTION_ID => EXCEPTION.to_owned(),
         None => column.name.clone(),
     }
 }

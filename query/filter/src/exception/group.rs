@@ -77,6 +77,11 @@ impl Group {
     /// The number of digits of each hash in `parts`. The first hash is of the exception's type.
     pub const PART_DIGITS: usize = 8;
 
+    /// Returns true if the text has the form of a group's ID, which no exception's name has.
+    pub(crate) fn is_id(text: &str) -> bool {
+        text.len() == 16 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+    }
+
     /// Returns the group of a message's exception, or `None` if the message reports no exception.
     pub fn from_message(payload: &str, fields: &[(&str, &str)]) -> Option<Group> {
         read(payload, fields.iter().copied(), |thrown| {

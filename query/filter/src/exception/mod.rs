@@ -162,6 +162,11 @@ pub fn groups(payloads: &StringArray, fields: &ArrayRef) -> Result<StringArray, 
     each(payloads, fields, |payload, fields| serde_json::to_string(&Group::from_message(payload, fields)?).ok())
 }
 
+/// Returns the ID of each message's [`Group`], or an empty string for a message without an exception.
+pub(crate) fn ids(payloads: &StringArray, fields: &ArrayRef) -> Result<StringArray, ArrowError> {
+    each(payloads, fields, |payload, fields| Some(Group::from_message(payload, fields)?.id))
+}
+
 fn each(
     payloads: &StringArray,
     fields: &ArrayRef,

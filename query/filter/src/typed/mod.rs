@@ -9,6 +9,7 @@
 mod groups;
 mod loki;
 mod missing;
+mod status;
 mod suggest;
 mod terms;
 #[cfg(test)]
@@ -136,7 +137,7 @@ fn words(value: &Value) -> String {
 /// Writes out a comparison. Returns `None` to leave the comparison as typed.
 fn compare(table: Table, comparison: &Comparison, known: &[String]) -> Option<String> {
     let Comparison { name, operator, value, is_respelled } = comparison;
-    if let Some(term) = as_elsewhere(table, comparison) {
+    if let Some(term) = as_elsewhere(table, comparison).or_else(|| status::of_class(table, comparison, known)) {
         return Some(term);
     }
     // A *plain* comparison is already in the filter language's syntax. `ours` is metlog's column for a name from
@@ -193,6 +194,7 @@ fn as_elsewhere(table: Table, comparison: &Comparison) -> Option<String> {
         "service.name" | "resource.service.name" if resolved(table, column::SERVICE).is_some() => {
             Some(comparison.of(column::SERVICE))
         }
+        column::EXCEPTION if !is_span && crate::exception::Group::is_id(&value) => Some(comparison.of(name)),
         "error" if is_span && matches!(*operator, "=" | "!=") && matches!(&*value, "true" | "false") => {
             let not = if (*operator == "=") == (value == "true") { "" } else { "not " };
             Some(format!("{not}(status=error or attributes.error=true)"))

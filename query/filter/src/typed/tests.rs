@@ -138,6 +138,24 @@ fn a_short_name_stands_for_the_known_fields_that_end_with_it() {
 }
 
 #[test]
+fn a_class_of_status_codes_is_searched_where_the_rows_have_them() {
+    let class = |key: &str, digit: u8| term(key, "~", &format!("^{digit}[0-9x][0-9x]$"));
+    for (table, typed, known, expected) in [
+        (Table::Messages, "status:5xx", "fields.status", class("fields.status", 5)),
+        (Table::Messages, "status=4XX", "fields.http.status_code", class("fields.http.status_code", 4)),
+        (Table::Messages, "status!=2xx", "fields.status", format!("not {}", class("fields.status", 2))),
+        (Table::Messages, "upstream_status:5xx", "fields.status", class("fields.upstream_status", 5)),
+        (Table::Messages, "fields.status:5xx", "fields.status", class("fields.status", 5)),
+        (Table::Spans, "status:5xx", "attributes.http.status_code", class("attributes.http.status_code", 5)),
+        (Table::Messages, "fields.status=5xx", "fields.status", "fields.status=5xx".to_owned()),
+        (Table::Messages, "size:2xx", "fields.size", "fields.size=2xx".to_owned()),
+    ] {
+        assert_eq!(write_out_among(table, typed, &[known.to_owned()]), expected, "{typed}");
+    }
+    check(Table::Messages, &[("exception:0123456789abcdef", "exception=0123456789abcdef")]);
+}
+
+#[test]
 fn a_colon_means_the_same_after_the_full_name_of_a_field() {
     for rest in [":[7 TO 107]", ":7..107", ":>=500", ":<5", ":=50", ":50", ":(1 OR 2)", ":/cart?id=7", ":http://a/?b=c"]
     {
