@@ -52,7 +52,7 @@ async function picture(page, url) {
   const response = await page.goto(url, { waitUntil: isLive ? "load" : "networkidle" });
   if (isLive) {
     await page.locator("#live tbody tr").nth(LIVE_ROWS - 1).waitFor();
-    await page.locator(".counts", { hasText: /all [1-9]/ }).waitFor();
+    await page.locator(".counts", { hasText: /^[1-9]/ }).waitFor();
   }
   const faults = await page.locator(".fault:visible").allInnerTexts();
   check(response.ok() && faults.length === 0, `${url}: status ${response.status()} ${faults}`);

@@ -79,7 +79,7 @@ def test_workers_spill_and_pages_show_long_lines(start_metlog, tmp_path):
     counts = "select pid, count(distinct payload) as texts, count(distinct payload || 'x') as longer from messages"
     assert metlog.sql(f"select texts, longer from ({counts} group by 1)", timeout=600) == [{"texts": 70, "longer": 70}]
     status, page, _ = request(metlog.http, "/messages")
-    assert status == 200 and b"could not be loaded" not in page and b"Rows 1 to 70" in page
+    assert status == 200 and b"could not be loaded" not in page and b"Logs 1 to 70" in page
     status, page, _ = request(metlog.http, "/explore/result?sql=select+payload+from+range(20),+messages")
     assert status == 200 and b'data-rows="1400"' in page, page[-1500:]
     assert b"Showing the first" in page and len(page) < 8 << 20

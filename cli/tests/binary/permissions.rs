@@ -216,6 +216,9 @@ pub const VIEWS: &[Line] = &[
     ("GET /traces/{id}/export", Rows, "/traces/11/export?format=jaeger"),
     ("GET /alerts", Nothing, "/alerts"),
     ("GET /live", Nothing, "/live"),
+    // These two render only what the request itself contains.
+    ("POST /live", Nothing, "/live "),
+    ("POST /messages/row/fields", Nothing, "/messages/row/fields "),
     // Pings are between hosts and belong to no logger.
     ("GET /mesh", Nothing, "/mesh"),
     ("GET /mesh/pair", Nothing, "/mesh/pair?source=a&target=b"),

@@ -7,9 +7,9 @@ const VALUE_BYTES_MAX: usize = 80;
 /// The keys that describe a request, in the order in which they are shown. Only the part after a key's last dot is
 /// compared, so `req.method` matches `method`.
 const OF_REQUEST: [&[&str]; 4] = [
+    &STATUS,
     &["method"],
     &["route", "path", "url", "uri", "target"],
-    &STATUS,
     &["duration", "duration_ms", "elapsed", "latency", "ms", "request_time", "responseTime", "took", "took_ms"],
 ];
 const STATUS: [&str; 3] = ["status", "status_code", "statusCode"];
@@ -34,7 +34,7 @@ pub fn is_status(key: &str, value: &str) -> bool {
     STATUS.contains(&last_part(key)) && value.parse().is_ok_and(|code: u16| (100..600).contains(&code))
 }
 
-/// Returns the fields to show: a request's method, path, status and duration, and then other short fields whose values
+/// Returns the fields to show: a request's status, method, path and duration, and then other short fields whose values
 /// are not already in the `payload`, the message's text.
 pub fn fields<'m>(payload: &str, all: impl Iterator<Item = (&'m str, &'m str)>) -> Vec<(&'m str, &'m str)> {
     let is_routine = |key: &str| {
@@ -44,12 +44,14 @@ pub fn fields<'m>(payload: &str, all: impl Iterator<Item = (&'m str, &'m str)>) 
     };
     let is_short =
         |value: &str| value.len() <= VALUE_BYTES_MAX && !value.contains('\n') && !value.starts_with(['{', '[']);
-    // A very short value is kept even if the payload contains it, since that may be chance.
-    let is_news = |value: &str| !matches!(value, "" | "-") && (value.len() < 4 || !payload.contains(value));
+    // A very short value is kept even if the payload contains it, since that may be chance, but a method is not.
+    let is_repeated =
+        |key: &str, value: &str| (value.len() >= 4 || last_part(key) == "method") && payload.contains(value);
+    let is_news = |key: &str, value: &str| !matches!(value, "" | "-") && !is_repeated(key, value);
     let mut telling: Vec<_> = all.filter(|(key, value)| !is_routine(key) && is_short(value)).collect();
     let rank = |key: &str| OF_REQUEST.iter().position(|names| names.contains(&last_part(key))).unwrap_or(usize::MAX);
     telling.sort_by_key(|(key, _)| rank(key));
-    telling.into_iter().filter(|(_, value)| is_news(value)).take(FIELDS_MAX).collect()
+    telling.into_iter().filter(|(key, value)| is_news(key, value)).take(FIELDS_MAX).collect()
 }
 
 #[cfg(test)]
@@ -68,8 +70,10 @@ mod tests {
             ("resource.os.type", "linux"),
             ("trace_id", "0af7"),
         ];
-        let expected = [("req.url", "/cart"), ("res.statusCode", "500"), ("user", "ann")];
+        let expected = [("res.statusCode", "500"), ("req.url", "/cart"), ("user", "ann")];
         assert_eq!(fields("o-1234 failed", all.into_iter()), expected);
+        let access = [("method", "GET"), ("path", "/cart"), ("status", "200")];
+        assert_eq!(fields("GET /cart HTTP/1.1", access.into_iter()), [("status", "200")]);
         assert!(is_status("res.statusCode", "500") && !is_status("status", "1") && !is_status("bytes", "500"));
     }
 }

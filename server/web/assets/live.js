@@ -1,15 +1,17 @@
-// Live: messages of `/api/tail` as rows. The server filters and keeps the rate; here no more rows are kept than a person
-// scrolls through, also while paused, and nothing is read while nobody looks.
+// Live: messages of `/api/tail` as rows. The server filters, keeps the rate and renders the rows; here no more rows are kept than a
+// person scrolls through, also while paused, and nothing is read while nobody looks.
 import { onServer } from "./address.js";
 import { create } from "./elements.js";
+import { lineOfRow } from "./messages.js";
 import { ended } from "./page.js";
-import { readable } from "./time.js";
-import { keyLines, value as shown, visible, withoutColours } from "./visible.js";
+import { localise } from "./time.js";
 
 const AGAIN_FIRST_MS = 500;
 const AGAIN_MOST_MS = 8000;
-const PAYLOAD_CHARACTERS_MAX = 240;
-const SEVERITIES = ["emergency", "alert", "critical", "error", "warning", "notice", "info", "debug"];
+/** The most characters that are sent to be rendered at once. The server takes 2 MB. */
+const RENDERED_CHARACTERS_MAX = 500_000;
+/** The pause between two updates of the list, so that a busy service does not keep the browser busy. */
+const UPDATE_PAUSE_MS = 200;
 
 const section = document.querySelector("#live");
 const body = section.querySelector("tbody");
@@ -20,103 +22,92 @@ const waiting = section.querySelector(".waiting");
 const rowsMax = Number(section.dataset.rows);
 
 let isPaused = false;
-/** Rows that are not shown yet, the newest last, and how many came since the pause. */
-let pending = [];
+let isFlushing = false;
+/** What is not shown yet, the newest last: a message's `line`, or the reason for a `gap`. */
+const pending = [];
+/** How many messages came since the pause. */
 let came = 0;
 let connection;
 let wait = AGAIN_FIRST_MS;
 let timer;
 let before;
+/** The gap that nothing has followed yet, so that an outage is marked once however often connecting fails. */
+let lastGap;
 
 const say = (text, isOn) => {
   state.textContent = text;
   state.className = `connection ${isOn ? "on" : "off"}`;
 };
 
-const cell = (className, ...nodes) => create("td", { className }, ...nodes);
+const number = (value) => value.toLocaleString("en");
 
-/** A row with one cell across the table. */
-const wideRow = (className, ...nodes) => create("tr", { className }, create("td", { colSpan: 5 }, ...nodes));
+const gapRow = (why) => create("tr", { className: "missed" }, create("td", { colSpan: section.querySelectorAll("thead th").length }, why));
 
-/** Everything that a message holds, below its row. */
-function opened(message) {
-  const list = document.createElement("dl");
-  const add = (name, nodes) => list.append(create("dt", {}, ...visible(name)), create("dd", {}, ...nodes));
-  for (const [name, value] of Object.entries(message)) {
-    if (name === "tokens") add(name, visible(value.join(", ")));
-    else if (name === "fields") for (const [key, text] of Object.entries(value)) add(`fields.${key}`, shown(String(text)));
-    else add(name, shown(String(value)));
+/** The rows of some lines, which the server renders for this page's search and columns. */
+async function render(lines) {
+  const response = await fetch(location.href, { method: "POST", body: lines.join("\n") });
+  if (ended(response) || !response.ok) throw new Error(`the server returned ${response.status}`);
+  const table = new DOMParser().parseFromString(await response.text(), "text/html").querySelector("tbody");
+  localise(table);
+  for (const [at, row] of [...table.rows].entries()) lineOfRow.set(row, lines[at]);
+  return [...table.rows];
+}
+
+/** Takes the oldest of what is pending, and returns its rows: one gap, or the messages up to the next. */
+async function nextRows() {
+  if (pending[0].gap) return [gapRow(pending.shift().gap)];
+  const lines = [pending.shift().line];
+  let characters = lines[0].length;
+  while (pending[0]?.line && characters + pending[0].line.length <= RENDERED_CHARACTERS_MAX) {
+    characters += pending[0].line.length;
+    lines.push(pending.shift().line);
   }
-  const address = onServer("/messages");
-  const at = Date.parse(message.timestamp);
-  address.searchParams.set("from", new Date(at - 1000).toISOString());
-  address.searchParams.set("to", new Date(at + 1000).toISOString());
-  return wideRow("opened", list, create("a", { href: address.href }, "Show context"));
+  try {
+    return await render(lines);
+  } catch (error) {
+    return [gapRow(`${number(lines.length)} of the logs could not be shown: ${error.message}`)];
+  }
 }
 
-function row(message) {
-  const open = create("button", { type: "button", className: "open", ariaLabel: "Show message details", ariaExpanded: "false" }, "▸");
-  const at = create("time", { dateTime: message.timestamp }, readable(message.timestamp));
-  const severity = create("span", { className: `severity v${message.severity}` }, SEVERITIES[message.severity] ?? message.severity);
-  const payload = keyLines(withoutColours(message.payload)).flatMap((line, at) => {
-    const cut = [...line.slice(0, 2 * PAYLOAD_CHARACTERS_MAX)].slice(0, PAYLOAD_CHARACTERS_MAX).join("");
-    const lineBreak = at > 0 ? [" ", create("span", { className: "break" })] : [];
-    return [...lineBreak, ...visible(cut), cut.length < line.length ? " …" : ""];
-  });
-  const tr = document.createElement("tr");
-  tr.append(
-    cell("t", open, at),
-    cell("value", severity),
-    cell("value", ...visible(message.type)),
-    cell("value", ...visible(message.logger)),
-    cell("payload", ...payload),
-  );
-  open.addEventListener("click", () => {
-    const isOpen = open.getAttribute("aria-expanded") === "true";
-    open.setAttribute("aria-expanded", String(!isOpen));
-    open.textContent = isOpen ? "▸" : "▾";
-    if (isOpen) tr.nextElementSibling?.remove();
-    else tr.after(opened(message));
-  });
-  return tr;
-}
-
-function flush() {
-  const fragment = document.createDocumentFragment();
-  for (const item of pending.reverse()) fragment.append(typeof item === "string" ? wideRow("missed", item) : row(item));
-  pending = [];
-  came = 0;
-  waiting.textContent = "";
-  body.prepend(fragment);
-  while (body.rows.length > rowsMax) body.lastElementChild.remove();
+async function flush() {
+  if (isFlushing) return;
+  isFlushing = true;
+  while (!isPaused && pending.length > 0) {
+    const rows = await nextRows();
+    // Rows that were on their way must not move what the reader has just paused.
+    if (isPaused) await new Promise((resolve) => pause.addEventListener("click", resolve, { once: true }));
+    body.prepend(...rows.reverse());
+    // One more row is kept, for the gap after a batch that fills the list.
+    while (body.rows.length > rowsMax + 1) body.lastElementChild.remove();
+    await new Promise((resolve) => setTimeout(resolve, UPDATE_PAUSE_MS));
+  }
+  isFlushing = false;
 }
 
 function take(item) {
+  if (item.gap && item.gap === lastGap) return;
+  lastGap = item.isLasting ? item.gap : undefined;
   pending.push(item);
-  if (pending.length > rowsMax) pending.shift();
-  if (typeof item !== "string") came += 1;
-  if (isPaused) waiting.textContent = `${came.toLocaleString("en")} waiting`;
+  if (pending.length > rowsMax + 1) pending.shift();
+  if (isPaused && item.line) waiting.textContent = `${number((came += 1))} waiting`;
 }
 
-/** x of y, each second. */
+const tooFast = (count) => ({ gap: `${count ? number(count) : "Some"} of the logs arrived too fast to be shown here` });
+
+/** Says each second how many messages match, and marks the place of those that the rate left out. */
 function count(live) {
   const since = (key) => live[key] - (before?.[key] ?? 0);
-  const [received, matched, shown] = ["received", "matched", "shown"].map(since);
+  if (since("skipped") > 0) take(tooFast(since("skipped")));
+  counts.textContent = `${number(since("matched"))} matching per second`;
   before = live;
-  const number = (value) => value.toLocaleString("en");
-  const which = matched > shown ? `Showing ${number(shown)} of ${number(matched)} matching messages per second` : `Showing all ${number(matched)} matching messages per second`;
-  counts.textContent = `${which}; ${number(received)} received.`;
 }
 
-/** Numbers that a browser cannot hold stay as they were written. */
-const exact = (_, value, context) => (typeof value === "number" && !Number.isSafeInteger(value) && context?.source ? context.source : value);
-
 function read(line) {
-  const item = JSON.parse(line, exact);
+  const item = JSON.parse(line);
   if (item.live) count(item.live);
-  else if (item.gap) take(item.gap);
-  else if (item.missed_batches) take(item.missed_messages ? `${item.missed_messages.toLocaleString("en")} messages arrived too fast to be shown` : "Messages arrived too fast to be shown");
-  else take(item);
+  else if (item.gap) take({ gap: item.gap });
+  else if (item.missed_batches) take(tooFast(item.missed_messages));
+  else take({ line });
 }
 
 async function connect() {
@@ -127,7 +118,7 @@ async function connect() {
   before = undefined;
   const address = onServer("/api/tail");
   address.searchParams.set("filter", section.dataset.filter);
-  address.searchParams.set("rate", section.dataset.rate);
+  address.searchParams.set("rate", section.dataset.rows);
   try {
     const response = await fetch(address, { signal: mine.signal });
     if (ended(response)) return;
@@ -142,14 +133,14 @@ async function connect() {
       const lines = (rest + value).split("\n");
       rest = lines.pop();
       for (const line of lines) if (line) read(line);
-      if (!isPaused && pending.length > 0) flush();
+      flush();
     }
     throw new Error("the server has stopped");
   } catch (error) {
     if (mine.signal.aborted) return;
     say(`Not connected: ${error.message}. Reconnecting…`, false);
-    take("Messages that arrive while disconnected are not shown");
-    if (!isPaused) flush();
+    take({ gap: "Logs that arrive while disconnected are not shown", isLasting: true });
+    flush();
     timer = setTimeout(connect, wait);
     wait = Math.min(2 * wait, AGAIN_MOST_MS);
   }
@@ -159,7 +150,14 @@ pause.addEventListener("click", () => {
   isPaused = !isPaused;
   pause.textContent = isPaused ? "Go on" : "Pause";
   pause.setAttribute("aria-pressed", String(isPaused));
-  if (!isPaused) flush();
+  came = 0;
+  waiting.textContent = "";
+  flush();
+});
+
+// An open row would be pushed out of sight.
+body.addEventListener("metlog:opened", () => {
+  if (!isPaused) pause.click();
 });
 
 document.addEventListener("visibilitychange", () => {
@@ -170,7 +168,7 @@ document.addEventListener("visibilitychange", () => {
   clearTimeout(timer);
   connection?.abort();
   say("Paused while the tab is hidden", false);
-  take("Messages that arrived while the tab was hidden are not shown");
+  take({ gap: "Logs that arrived while the tab was hidden are not shown", isLasting: true });
 });
 
 connect();

@@ -3,6 +3,7 @@ import { onServer, pathOf } from "./address.js";
 import { calendar } from "./calendar.js";
 import { chart, markDeploys } from "./chart.js";
 import "./menus.js";
+import { openRowsOnClick } from "./messages.js";
 import { redrawOnChange } from "./redraw.js";
 import { refreshEvery } from "./refresh.js";
 import "./search.js";
@@ -95,6 +96,7 @@ document.addEventListener("keydown", (event) => {
   box.focus();
 });
 enliven(document);
+openRowsOnClick(enliven, ended);
 redrawOnChange(enliven);
 const seconds = Number(document.querySelector('meta[name="refresh-seconds"]')?.content);
 if (seconds > 0) refreshEvery(seconds, enliven);

@@ -66,7 +66,7 @@ export function refreshEvery(seconds, enliven) {
   document.addEventListener("input", ({ target }) => {
     if (target instanceof Element) target.closest("form")?.toggleAttribute("data-touched", true);
   });
-  const isReading = () => document.querySelector("main details.long[open]") !== null;
+  const isReading = () => document.querySelector("main :is(details.long[open], tr.opened)") !== null;
   const isBusy = () => document.hidden || isPressed || isReading();
   const load = async () => {
     const response = await fetch(location.href, { headers: { accept: "text/html" } });
@@ -97,7 +97,7 @@ export function refreshEvery(seconds, enliven) {
     }
     try {
       if (!isBusy()) await refresh();
-      else if (isReading() && !isPressed) warn("is not refreshed while a long text is open", loaded);
+      else if (isReading() && !isPressed) warn("is not refreshed while a row or a long text is open", loaded);
     } finally {
       setTimeout(turn, seconds * 1000);
     }

@@ -59,7 +59,6 @@ assets! {
     "chart.js",
     "live.js",
     "messages.js",
-    "visible.js",
     "explore.js",
     "promql.js",
     "draft.js",

@@ -7,7 +7,7 @@ use axum::http::header::{ACCEPT, COOKIE};
 use axum::http::request::Parts;
 use futures::future::{BoxFuture, FutureExt};
 use maud::{Markup, html};
-use metlog_engine::{Batches, Error, ErrorKind, Permissions, Pool, Query, Scanned};
+use metlog_engine::{Batches, Error, ErrorKind, Permissions, Pool, Query};
 use metlog_reports::calendar::Calendar;
 use metlog_reports::incidents::Reader;
 use metlog_reports::period::Shift;
@@ -277,32 +277,6 @@ impl RequestContext {
             false => rows.complete()?,
         };
         Ok(ResultSet { schema, batches, partial })
-    }
-
-    /// Runs a query with a small result for a section of a page. Also returns how much stored data the query read. That
-    /// is withheld from a user who may read only some loggers.
-    pub(crate) async fn query_with_statistics(&self, sql: &str) -> Result<(ResultSet, Option<Scanned>), ViewError> {
-        if let Some(pool) = self.site.pool.as_ref().filter(|_| !self.rights.is_restricted()) {
-            // Only a streamed query reports how much it has read.
-            let (told, progress) = tokio::sync::watch::channel(Scanned::default());
-            let read = async {
-                let begun = pool.query_stream(Query::streamed(sql, &self.rights), told).await?;
-                let streamed = begun.report(|reason| crate::partial::note(Some(reason)));
-                let Batches { schema, batches, partial } = streamed.collect().await?;
-                Ok::<_, Error>(ResultSet { schema, batches, partial })
-            };
-            match read.await {
-                Ok(rows) => {
-                    let scanned = *progress.borrow();
-                    return Ok((rows, Some(scanned)));
-                }
-                // A stream fails if rows turn out to be unreadable midway. Retry without streaming, which keeps the
-                // readable rows.
-                Err(error) if error.kind == ErrorKind::Storage => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        Ok((self.query(sql).await?, None))
     }
 
     /// The former name of [`RequestContext::query`].

@@ -101,7 +101,7 @@ async function refresh(page, server) {
   await page.locator(".panel").first().evaluate((panel) => {
     panel.append(Object.assign(document.createElement("details"), { className: "long", open: true }));
   });
-  await page.locator(".stale", { hasText: "while a long text is open" }).waitFor();
+  await page.locator(".stale", { hasText: "a long text is open" }).waitFor();
   await page.locator("details.long[open]").evaluate((details) => details.remove());
   await page.locator(".stale").waitFor({ state: "detached" });
 

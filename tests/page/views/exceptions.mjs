@@ -41,7 +41,7 @@ export default async function exceptions(browser, server) {
   assert.equal(await page.locator("#summary .badge").innerText(), "resolved");
 
   await follow(page, page.getByRole("link", { name: "Show logs" }));
-  assert.deepEqual(await page.locator("#rows td.details").allInnerTexts(), Array(2).fill("path=/pay status=500"));
+  assert.deepEqual(await page.locator("#rows td.details").allInnerTexts(), Array(2).fill("status=500 path=/pay"));
   await page.locator(".preferences summary").click();
   const ages = page.getByRole("button", { name: "3 min ago" });
   await ages.click();

@@ -13,8 +13,7 @@ export default async function messages(browser, server) {
   await page.locator("#over-time .u-over").waitFor();
   check(await page.evaluate(() => document.querySelector("#over-time figure").metlogPlot.data[1].some((value) => value > 0)), "the histogram has points");
   check(await page.locator("#rows tbody tr").count() > 50, "there are rows");
-  check((await page.locator("#rows .pages").textContent()).includes("Rows 1 to 100"), "the rows are counted");
-  check((await page.locator("#rows .scanned").textContent()).includes("read from"), "it says how much was read");
+  check((await page.locator("#rows .pages").textContent()).includes("Logs 1 to 100"), "the rows are counted");
   await resize(page, { width: 1440, height: 900 });
   const first = await page.locator("#rows tbody tr").first().boundingBox();
   check(first.y < 450, `rows get most of the screen, but begin at ${first.y}`);
@@ -46,8 +45,9 @@ export default async function messages(browser, server) {
   check((await page.locator("details.sql pre").textContent()).includes("payload ilike '%needle\" in%'"), "the filter shows its SQL");
 
   // A row opens in place, and its values filter.
-  await page.locator("#rows button.open").first().click();
+  await page.locator("#rows td.payload").first().click();
   await page.locator("tr.opened .fields").waitFor();
+  check(!/fields\.|env_version/.test(await page.locator("tr.opened .fields").textContent()), "it shows only what was sent");
   check((await page.locator("tr.opened pre").textContent()) === "one \"needle\" in a haystack", "the payload is as it was sent");
   check((await page.locator("tr.opened a.trace").getAttribute("href")).includes(`/traces/${trace}`), "a message leads to its trace");
   await browser.axeOf(page, "an open message");
@@ -78,7 +78,9 @@ export default async function messages(browser, server) {
   check(filter(page) === "logger!=shop.web", "a value is clicked out");
   await page.locator("#fields .facet", { hasText: "cents" }).locator("summary").click();
   await page.locator("#fields .facet", { hasText: "cents" }).locator("a.column").click();
-  await page.locator("#rows th", { hasText: "fields.cents" }).waitFor();
+  await page.locator("#rows th").getByRole("link", { name: "cents" }).click();
+  await page.locator("#rows th[aria-sort=descending]", { hasText: "cents" }).waitFor();
+  await browser.judge(page, "messages-sorted");
 
   // What is wrong is said where it is, and what was probably meant is a link.
   await page.goto(`${server.base}/messages?filter=logger%3Da%20tipe%3Dlogin`);

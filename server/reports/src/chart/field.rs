@@ -62,6 +62,23 @@ impl Field {
         matches!(self.place, Place::Items(_))
     }
 
+    /// Returns the map entries and columns that may hold the value, such as `fields.user`, in order of preference. The
+    /// list is empty if the name is that of a column.
+    pub fn entries(&self) -> &[String] {
+        match &self.place {
+            Place::Entries(entries) => entries,
+            _ => &[],
+        }
+    }
+
+    /// Returns the SQL expressions that sort rows by the value. Texts that are numbers are sorted as numbers.
+    pub(super) fn sort_keys(&self) -> Vec<String> {
+        match self.place {
+            Place::Number | Place::Duration => vec![self.value()],
+            _ => vec![self.finite_number(), format!("lower({})", self.value())],
+        }
+    }
+
     /// Returns the name under which the rows have the value, given the `known` fields that occur in them. That is
     /// usually the name itself, but `route`, for example, may become `http.route`. Returns `None` if no row has the
     /// value.

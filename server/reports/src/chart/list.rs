@@ -1,57 +1,107 @@
-//! The chart kind `list`, which shows chosen columns of the newest log messages that match a filter.
+//! The chart kind `list`, which shows chosen columns of the log messages that match a filter, and the order of such a
+//! list.
 use super::events::{Events, Source};
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};
 use metlog_model::sql::identifier;
 use metlog_model::table::Table;
 
-pub(super) const KEYS: &[&str] = &["filter", "columns"];
+pub(super) const KEYS: &[&str] = &["filter", "columns", "sort"];
 /// The number of rows that a report or a panel shows.
 pub(super) const ROWS_SHOWN: u64 = 100;
+const TIME: &str = "timestamp";
 
-/// The search and the columns of a list of messages.
+/// The order of a list of messages. As text, it is the name of a column or field, after a `-` for descending order.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Order {
+    /// The name of the column or field.
+    pub column: String,
+    /// True if the largest value comes first.
+    pub is_descending: bool,
+}
+
+impl Order {
+    /// Reads an order. Without a column that can be sorted, the newest messages come first.
+    pub fn from_text(text: &str) -> Order {
+        let column = text.strip_prefix('-').unwrap_or(text);
+        match Order::can_sort(column) {
+            true => Order { column: column.to_owned(), is_descending: text.starts_with('-') },
+            false => Order { column: TIME.to_owned(), is_descending: true },
+        }
+    }
+
+    /// Returns false for the columns that have several values in a row.
+    pub fn can_sort(column: &str) -> bool {
+        !matches!(column.trim(), "" | "details" | "fields" | "token" | "tokens")
+    }
+
+    /// Returns true for the default order.
+    pub fn is_newest_first(&self) -> bool {
+        self.column == TIME && self.is_descending
+    }
+
+    /// Returns the SQL that follows `order by`. Messages that lack the value come last in both directions. Ties are
+    /// broken, so that a page, a panel and a download agree.
+    pub fn sql(&self) -> String {
+        let direction = if self.is_descending { "desc" } else { "asc" };
+        if self.column == TIME {
+            return format!("timestamp {direction}, received_at {direction}, payload");
+        }
+        let keys = Field::new(Table::Messages, &self.column).sort_keys();
+        let keys = String::from_iter(keys.iter().map(|key| format!("{key} {direction} nulls last, ")));
+        format!("{keys}timestamp desc, received_at desc, payload")
+    }
+}
+
+/// The search, the columns and the order of a list of messages.
 #[derive(Debug, Clone)]
 pub struct List {
     events: Events,
     /// The columns to show, without duplicates. `timestamp` comes first.
     columns: Vec<String>,
+    order: Order,
 }
 
 impl List {
     /// The columns after the time, unless others are chosen.
     pub const USUAL_COLUMNS: &str = "severity,service,payload,details";
 
-    /// Reads the keys `filter` and `columns`. The columns are separated by commas, as in the URL of the Logs page.
+    /// Reads the keys `filter`, `columns` and `sort`, which are as in the URL of the Logs page.
     ///
     /// # Errors
     /// If the filter is invalid.
     pub fn from_keys(keys: &Keys) -> Result<List, InvalidChart> {
         let chosen = keys.all("columns").join(",");
         let chosen = if chosen.is_empty() { List::USUAL_COLUMNS } else { &chosen };
-        let mut columns = vec!["timestamp".to_owned()];
+        let mut columns = vec![TIME.to_owned()];
         for name in chosen.split(',').map(str::trim) {
-            // `details` is a column only on the Logs page, where it shows some of a message's fields. A list shows all
-            // of them instead.
+            // On a page, `details` shows some of a message's fields. The query has all of them instead.
             let name = if name == "details" { "fields" } else { name };
             if !name.is_empty() && columns.iter().all(|known| known != name) {
                 columns.push(name.to_owned());
             }
         }
-        Ok(List { events: Events { source: Source::Logs, filter: keys.filter("filter", Table::Messages)? }, columns })
+        let events = Events { source: Source::Logs, filter: keys.filter("filter", Table::Messages)? };
+        Ok(List { events, columns, order: Order::from_text(keys.get("sort").unwrap_or_default()) })
     }
 
     pub(super) fn title(&self) -> String {
-        self.events.titled("Newest messages")
+        let column = &self.order.column;
+        match self.order.is_newest_first() {
+            true => self.events.titled("Newest messages"),
+            false => self.events.titled(&format!("Messages by {}", column.strip_prefix("fields.").unwrap_or(column))),
+        }
     }
 
-    /// Returns the query for the newest `limit` messages.
-    pub fn sql(&self, limit: u64) -> String {
+    /// Returns the query for the first `limit` messages. `more` is SQL that continues the `where` clause.
+    pub fn sql(&self, more: &str, limit: u64) -> String {
         let column = |name: &String| match Table::Messages.schema().index_of(name) {
             Ok(_) => name.clone(),
             Err(_) => format!("{} as {}", Field::new(Table::Messages, name).value(), identifier(name)),
         };
         let columns = Vec::from_iter(self.columns.iter().map(column)).join(", ");
-        format!("select {columns}\nfrom {}\norder by timestamp desc\nlimit {limit}", self.events.since(":from"))
+        let from = self.events.since(":from");
+        format!("select {columns}\nfrom {from}{more}\norder by {}\nlimit {limit}", self.order.sql())
     }
 
     pub(super) fn alert_sql(&self) -> String {

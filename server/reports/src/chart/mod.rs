@@ -36,7 +36,7 @@ pub use funnel::{Funnel, STEPS_MAX};
 pub use grouped::{Column, Group, Grouped, Show};
 pub use histogram::{BINS_MAX, Histogram};
 pub use keys::{COMPARISONS, InvalidChart, Keys, MEASURE_KEYS, is_search};
-pub use list::List;
+pub use list::{List, Order};
 pub use measure::{MEASURES, Measure, Measured};
 pub use metric::{Metric, ROWS_MAX};
 pub use overview::Overview;
@@ -234,7 +234,7 @@ impl Description {
             Kind::Histogram(histogram) => (Language::Sql, histogram.sql(range)),
             Kind::Funnel(funnel) => (Language::Sql, funnel.sql()),
             Kind::Retention(retention) => (Language::Sql, retention.sql()),
-            Kind::List(list) => (Language::Sql, list.sql(list::ROWS_SHOWN)),
+            Kind::List(list) => (Language::Sql, list.sql("", list::ROWS_SHOWN)),
             Kind::Metric(metric) => (Language::Sql, metric.sql(range, now, metric.buckets(range))),
             Kind::Exceptions(overview) | Kind::Incidents(overview) => (Language::Sql, overview.sql.clone()),
             Kind::Scraped(scraped) => {

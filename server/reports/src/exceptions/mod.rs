@@ -10,7 +10,7 @@ mod rows;
 
 pub use found::{Exception, MESSAGE_TEXT, OF_SPAN, Run, add_history, find};
 pub use marks::{Decision, Mark, MarkError, add_marks, may_decide, set_mark};
-pub use rows::{Source, TRACE_KEYS, has_id, occurrences};
+pub use rows::{Source, TRACE_KEYS, occurrences};
 
 use crate::range::{Micros, Range};
 use crate::saved::Library;

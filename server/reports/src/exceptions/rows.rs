@@ -84,8 +84,8 @@ pub(super) fn earliest_late(period: &Range<Micros>, since: Micros) -> String {
     )
 }
 
-/// Returns the SQL condition for a row of [`select`], or a message, that reports the exception with this ID.
-pub fn has_id(id: &str) -> String {
+/// Returns the SQL condition for a row of [`select`] that reports the exception with this ID.
+fn has_id(id: &str) -> String {
     format!("json_get_str(exception_group(payload, fields), 'id') = {}", string(id))
 }
 

@@ -11,6 +11,7 @@ pub mod flow;
 pub mod heat;
 pub(crate) mod marks;
 pub(crate) mod measure;
+pub(crate) mod messages;
 pub(crate) mod patterns;
 pub mod pivot;
 pub(crate) mod save;

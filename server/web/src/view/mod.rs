@@ -6,7 +6,6 @@ mod dashboards;
 mod exceptions;
 mod explore;
 mod layout;
-mod live;
 pub(crate) mod login;
 mod mesh;
 mod mesh_presence;
@@ -36,7 +35,6 @@ pub(crate) fn routes() -> Vec<Route> {
         series::routes,
         traces::routes,
         mesh::routes,
-        live::routes,
         explore::routes,
     ];
     views.into_iter().flat_map(|routes| routes()).collect()

@@ -113,11 +113,22 @@ impl Page {
         beside: Markup,
         part: impl Future<Output = Result<Markup, ViewError>> + Send + 'static,
     ) {
+        self.card_with_id(&slug(title), title, beside, part);
+    }
+
+    /// Like [`Page::card`], for a card whose ID does not follow from its title.
+    pub(crate) fn card_with_id(
+        &mut self,
+        id: &str,
+        title: &str,
+        beside: Markup,
+        part: impl Future<Output = Result<Markup, ViewError>> + Send + 'static,
+    ) {
         let head = html! {
             div.card-head { h2 { (title) } (beside) }
             (block::loading())
         };
-        self.push(format!("<section class=\"card\" id=\"{}\">{}", slug(title), head.into_string()));
+        self.push(format!("<section class=\"card\" id=\"{id}\">{}", head.into_string()));
         let body = block::build(part).map(|part| part.into_string() + CARD_END);
         self.parts.push(Part::Later(body.boxed()));
     }

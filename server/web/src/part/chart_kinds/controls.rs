@@ -215,6 +215,8 @@ impl<'c> Controls<'c> {
             (self.filter())
             label { "Columns" input name=(self.name("columns", 0)) value=(self.keys.all("columns").join(","))
                 placeholder="severity,fields.user,payload" spellcheck="false"; }
+            label { "Sort by" input name=(self.name("sort", 0)) value=[self.keys.get("sort")]
+                placeholder="-fields.ms for the largest first" spellcheck="false"; }
         }
     }
 

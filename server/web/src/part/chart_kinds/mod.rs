@@ -42,7 +42,8 @@ pub(crate) async fn draw(request: &RequestContext, chart: &Description, look: &L
         Kind::Retention(retention) => retention::draw(request, retention).await,
         Kind::Metric(metric) => metric::draw(metric::Reader { request, chart, metric, shift }, look).await,
         Kind::Scraped(it) => metric::draw(metric::Reader { request, chart, metric: &it.metric, shift }, look).await,
-        Kind::List(_) | Kind::Exceptions(_) | Kind::Incidents(_) => {
+        Kind::List(_) => crate::part::messages::saved(request, &chart.keys).await,
+        Kind::Exceptions(_) | Kind::Incidents(_) => {
             let rows = request.run(&prepared(request, chart)).await?;
             Ok(Table::new(&rows, chart.title()).show())
         }

@@ -18,9 +18,12 @@ use metlog_model::table::Table;
 use metlog_read::filter::{Filter, FilterError, term};
 use metlog_reports::chart::{Description, Keys, List};
 use metlog_reports::number::grouped;
+use metlog_reports::parameter::{fill, of_range, time_zone};
 
 /// The page that applies the same filter to live messages.
-const LIVE: &str = "/live";
+pub(crate) const LIVE: &str = "/live";
+/// The URL parameters that stay when the filter changes.
+const KEPT: [&str; 4] = ["by", "columns", "sort", "where"];
 
 /// The most messages in a download, limited because the rows are sorted in memory.
 const DOWNLOAD_MAX: u64 = 100_000;
@@ -37,20 +40,41 @@ pub(crate) struct Search {
     /// The parsed search. Matches all messages if `text` is invalid.
     pub(crate) filter: Filter,
     pub(crate) error: Option<FilterError>,
+    /// A further condition in SQL, with which a click on a report's chart selects the messages behind it. Such a search
+    /// cannot be saved or watched live.
+    pub(crate) selection: Option<String>,
 }
 
 impl Search {
     pub(crate) fn new(request: &RequestContext, path: &'static str) -> Search {
         let text = request.get("filter").unwrap_or_default().to_owned();
+        let selection = request.get("where").filter(|_| path == super::messages::PATH).map(str::to_owned);
         match Filter::parse(Table::Messages, &text) {
-            Ok(filter) => Search { path, text, filter, error: None },
-            Err(error) => Search { path, text, filter: Filter::all(Table::Messages), error: Some(error) },
+            Ok(filter) => Search { path, text, filter, error: None, selection },
+            Err(error) => Search { path, text, filter: Filter::all(Table::Messages), error: Some(error), selection },
         }
     }
 
     /// Returns the SQL condition for messages that are in the range and match the search.
     pub(crate) fn condition(&self, request: &RequestContext) -> String {
-        format!("{} and ({})", request.range.condition("timestamp"), self.filter.to_sql())
+        format!("{} and ({}){}", request.range.condition("timestamp"), self.filter.to_sql(), self.and_selected(request))
+    }
+
+    /// Returns the SQL that adds the selection to a condition, or the empty string if there is none.
+    pub(crate) fn and_selected(&self, request: &RequestContext) -> String {
+        let Some(selection) = &self.selection else { return String::new() };
+        // The selection is arbitrary SQL from the URL. As in Explore, the query runs with the user's own permissions.
+        let mut values = of_range(&request.range);
+        values.push(time_zone(request.calendar()));
+        format!(" and ({})", fill(selection, &values).sql)
+    }
+
+    /// Returns the URL of this search at another path, with further or changed parameters.
+    pub(crate) fn link(&self, request: &RequestContext, path: &str, changes: &[(&str, &str)]) -> String {
+        let mut parameters = vec![("filter", self.text.as_str())];
+        parameters.extend(KEPT.map(|name| (name, request.get(name).unwrap_or_default())));
+        parameters.retain(|(name, _)| changes.iter().all(|(changed, _)| changed != name));
+        request.link(path, &[changes, &parameters].concat())
     }
 
     /// Returns this page's URL with a term added to the filter.
@@ -61,9 +85,7 @@ impl Search {
     }
 
     fn here(&self, request: &RequestContext, filter: &str) -> String {
-        let columns = request.get("columns").unwrap_or_default();
-        let by = request.get("by").unwrap_or_default();
-        request.link(self.path, &[("filter", filter), ("by", by), ("columns", columns)])
+        self.link(request, self.path, &[("filter", filter)])
     }
 
     pub(crate) fn form(&self, request: &RequestContext) -> Markup {
@@ -71,7 +93,7 @@ impl Search {
             form.search method="get" action=(self.path) role="search" {
                 @let error = self.error.as_ref().map(|_| "filter-error");
                 (bar::show("filter", &self.text, "words, an ID, -word, user:u3, severity<=warning", error))
-                (request.frame(&["by", "columns"]))
+                (request.frame(&KEPT))
                 (typed::marker(Table::Messages))
             }
             @if let Some(error) = &self.error { (self.wrong(request, error)) }
@@ -105,7 +127,7 @@ impl Search {
     }
 
     /// Renders links to the forms that save the search as a count over time. The links also carry the message list's
-    /// columns, so that the form can offer to save a list of the newest messages instead.
+    /// columns and order, so that the form can offer to save the list instead.
     fn save_links(&self, request: &RequestContext) -> Markup {
         // Group the chart only if the user chose a grouping, since a threshold would apply to each group separately.
         let by = request.get("by").filter(|by| matches!(*by, "type" | "severity")).unwrap_or_default();
@@ -113,18 +135,20 @@ impl Search {
         // An alert counts all matches, so it gets the chart without its grouping.
         let Ok(count) = Description::from_keys(&histogram.clone().with("by", "")) else { return html! {} };
         let columns = request.get("columns").unwrap_or(List::USUAL_COLUMNS);
-        described::save_links(request, &count, &histogram.with("columns", columns))
+        let sort = request.get("sort").unwrap_or_default();
+        described::save_links(request, &count, &histogram.with("columns", columns).with("sort", sort))
     }
 
     /// Renders links that download the matching messages.
     fn downloads(&self, request: &RequestContext) -> Markup {
         let columns = request.get("columns").unwrap_or(DOWNLOADED);
-        let keys = Keys::new([("kind", "list"), ("filter", &self.text), ("columns", columns)]);
+        let sort = request.get("sort").unwrap_or_default();
+        let keys = Keys::new([("kind", "list"), ("filter", &self.text), ("columns", columns), ("sort", sort)]);
         let Ok(list) = List::from_keys(&keys) else { return html! {} };
-        let sql = list.sql(DOWNLOAD_MAX);
+        let sql = list.sql(&self.and_selected(request), DOWNLOAD_MAX);
         html! { span.files { @for (format, title) in [("spreadsheet", "CSV"), ("ndjson", "JSON lines")] {
             a href=(request.link_with_range("/explore/export", &[("format", format), ("sql", &sql)])) download { (title) }
-        } span.note { "of the newest " (grouped(DOWNLOAD_MAX)) } } }
+        } span.note { "up to " (grouped(DOWNLOAD_MAX)) } } }
     }
 
     /// Renders each condition of the filter as a label with a button that removes it, followed by links to watch, save
@@ -136,19 +160,17 @@ impl Search {
             others.reduce(Filter::and).map(|filter| filter.to_string()).unwrap_or_default()
         };
         let sql = examples::newest_messages(&self.condition(request));
+        let is_live = self.path == LIVE;
         html! {
-            @for (at, part) in parts.iter().enumerate() {
-                @let text = chip_text(part);
-                span.chip {
-                    code { (visible(&text)) }
-                    a href=(self.here(request, &without(at))) title="Remove this condition" {
-                        "×" span.sr { " Remove " (visible_plain(&text)) }
-                    }
-                }
+            @for (at, part) in parts.iter().enumerate() { (chip(&chip_text(part), &self.here(request, &without(at)))) }
+            @if let Some(selection) = &self.selection {
+                (chip(&format!("where {selection}"), &self.link(request, self.path, &[("where", "")])))
+            } @else {
+                @let other = self.link(request, if is_live { super::messages::PATH } else { LIVE }, &[]);
+                a.watch href=(other) aria-current=[is_live.then_some("true")] { "Live" }
+                (self.save_links(request))
             }
-            @if self.path != LIVE { a.watch href=(request.link(LIVE, &[("filter", &self.text)])) { "Watch live" } }
-            (self.save_links(request))
-            @if self.path != LIVE { (self.downloads(request)) }
+            @if !is_live { (self.downloads(request)) }
             details.sql {
                 summary { "SQL" }
                 pre tabindex="0" { code { (visible_lines(&sql)) } }
@@ -156,6 +178,14 @@ impl Search {
             }
         }
     }
+}
+
+/// Renders a condition, with a link to the search `without` it.
+fn chip(text: &str, without: &str) -> Markup {
+    html! { span.chip {
+        code { (visible(text)) }
+        a href=(without) title="Remove this condition" { "×" span.sr { " Remove " (visible_plain(text)) } }
+    } }
 }
 
 fn help() -> Markup {

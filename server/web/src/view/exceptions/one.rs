@@ -13,6 +13,7 @@ use crate::view::page::Page;
 use arrow::array::{ArrayRef, AsArray};
 use maud::{Markup, html};
 use metlog_read::exception::{self, Frame, Raised, Thrown};
+use metlog_read::filter::term;
 use metlog_read::service::entries;
 use metlog_reports::exceptions::{self, Exception, Status};
 use metlog_reports::number::{grouped, iso, span};
@@ -50,11 +51,13 @@ pub(super) async fn show(library: Library, mut request: RequestContext) -> Page 
         page.now(html! { p { (back) } });
         return page;
     };
+    // If this query fails, the cards below say why.
+    let users = read::users(&request, exception).await.unwrap_or_default();
     let mut page = request.page(exception.name.clone());
     page.now(html! {
         @if is_absent { p.banner { "It did not occur in the chosen time range, so a longer one is shown." } }
         (inbox.warnings)
-        (summary(&request, exception, inbox.status(exception), back))
+        (summary(&request, exception, inbox.status(exception), users, back))
         @for other in &inbox.all[1..] { p.note {
             "Another exception has had this name: "
             a href=(super::link(&request, other)) { (visible(&other.name)) " " (visible(&other.text)) }
@@ -78,8 +81,8 @@ async fn look_up(request: &RequestContext, library: &Library) -> Result<Inbox, V
     Ok(inbox)
 }
 
-fn summary(request: &RequestContext, exception: &Exception, status: Status, back: Markup) -> Markup {
-    let condition = read::logs_condition(exception);
+fn summary(request: &RequestContext, exception: &Exception, status: Status, users: u64, back: Markup) -> Markup {
+    let search = format!("{} severity<=warning exception={}", term("service", "=", &exception.service), exception.id);
     html! { section.card.exception #summary {
         @if !exception.text.is_empty() { p.said { (visible(&exception.text)) } }
         dl {
@@ -89,6 +92,7 @@ fn summary(request: &RequestContext, exception: &Exception, status: Status, back
                 dt { @if exception.is_logged { "messages" } @else { "failed spans" } }
                 dd { (grouped(exception.count.unsigned_abs())) }
             }
+            @if users > 0 { div { dt { "users" } dd { (grouped(users)) } } }
             div { dt { "first seen" } dd {
                 (to_the_second(exception.first))
                 @if !exception.version.is_empty() { " in " (visible(&exception.version)) }
@@ -99,7 +103,7 @@ fn summary(request: &RequestContext, exception: &Exception, status: Status, back
         div.actions {
             (decisions::buttons(request, exception, status))
             @if exception.is_logged {
-                a.button href=(request.link("/messages", &[("where", &condition)])) { "Show logs" }
+                a.button href=(request.link("/messages", &[("filter", &search)])) { "Show logs" }
             }
             (back)
         }

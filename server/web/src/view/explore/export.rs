@@ -1,9 +1,10 @@
 //! Exports results as files. CSV is written so that a spreadsheet does not execute any cell as a formula.
 use crate::part::chart_kinds::{self, Numbers};
+use crate::part::colour::severity_label;
 use crate::part::save::described::PREFIX;
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
-use arrow::array::RecordBatch;
+use arrow::array::{ArrayRef, AsArray, RecordBatch, StringArray};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use arrow::error::ArrowError;
 use axum::body::Bytes;
@@ -18,7 +19,8 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// The format name for CSV with a byte order mark, without which Excel misreads UTF-8. Plain `csv` has no such mark.
+/// The format name for a CSV file that a person opens. Unlike plain `csv`, it has local times, severities by name, and a
+/// byte order mark, without which Excel misreads UTF-8.
 const SPREADSHEET: &str = "spreadsheet";
 
 /// The offered formats, each with the name used by `metlog query --format` and a title.
@@ -62,22 +64,36 @@ async fn rows(request: &RequestContext) -> Result<(Rows, SchemaRef), ViewError> 
     Ok((Rows::Streamed(Box::new(streamed)), schema))
 }
 
-/// Returns the schema with all timestamps in `zone`. Written in UTC, midnight in Berlin would have the date of the day
-/// before, and daily totals would look misdated.
-fn in_zone(schema: &Schema, zone: &str) -> SchemaRef {
-    let local = |field: &Arc<Field>| match field.data_type() {
-        DataType::Timestamp(unit, Some(_)) => {
-            Field::clone(field).with_data_type(DataType::Timestamp(*unit, Some(zone.into())))
-        }
-        _ => Field::clone(field),
-    };
-    Arc::new(Schema::new_with_metadata(Vec::from_iter(schema.fields().iter().map(local)), schema.metadata().clone()))
+fn is_severity(field: &Field) -> bool {
+    field.name() == "severity" && (field.data_type().is_integer() || field.data_type().is_string())
 }
 
+/// Returns the schema with severities as text, and all timestamps in `zone`. Written in UTC, midnight in Berlin would
+/// have the date of the day before, and daily totals would look misdated.
+fn for_people(schema: &Schema, zone: &str) -> SchemaRef {
+    let readable = |field: &Arc<Field>| match field.data_type() {
+        DataType::Timestamp(unit, Some(_)) if zone != "UTC" => {
+            Field::clone(field).with_data_type(DataType::Timestamp(*unit, Some(zone.into())))
+        }
+        _ if is_severity(field) => Field::clone(field).with_data_type(DataType::Utf8),
+        _ => Field::clone(field),
+    };
+    let fields = Vec::from_iter(schema.fields().iter().map(readable));
+    Arc::new(Schema::new_with_metadata(fields, schema.metadata().clone()))
+}
+
+/// Converts rows to the schema [`for_people`].
 fn with_schema(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, ArrowError> {
-    let columns = batch.columns().iter().zip(schema.fields());
-    let columns = columns.map(|(column, field)| arrow::compute::cast(column, field.data_type()));
-    RecordBatch::try_new(Arc::clone(schema), columns.collect::<Result<_, _>>()?)
+    let mut columns: Vec<ArrayRef> = Vec::new();
+    for (column, field) in batch.columns().iter().zip(schema.fields()) {
+        let mut column = arrow::compute::cast(column, field.data_type())?;
+        if is_severity(field) {
+            let names: StringArray = column.as_string::<i32>().iter().map(|it| it.map(severity_label)).collect();
+            column = Arc::new(names);
+        }
+        columns.push(column);
+    }
+    RecordBatch::try_new(Arc::clone(schema), columns)
 }
 
 async fn file(request: &RequestContext) -> Result<Response, ViewError> {
@@ -85,14 +101,13 @@ async fn file(request: &RequestContext) -> Result<Response, ViewError> {
     let unknown = || ViewError::new("format must be csv, spreadsheet, json, ndjson, arrow or parquet");
     let format = format_of(name).ok_or_else(unknown)?;
     let (rows, schema) = rows(request).await?;
-    let zone = request.calendar().name();
-    let local = (name == SPREADSHEET && zone != "UTC").then(|| in_zone(&schema, &zone));
-    let schema = local.clone().unwrap_or(schema);
+    let readable = (name == SPREADSHEET).then(|| for_people(&schema, &request.calendar().name()));
+    let schema = readable.clone().unwrap_or(schema);
     let (start, extension) = if name == SPREADSHEET { ("\u{feff}", "csv") } else { ("", name) };
     let out = Shared(Arc::new(Mutex::new(start.into())));
     let writer = Writer::new(format, &schema, out.clone()).map_err(|error| ViewError::new(error.to_string()))?;
     // An error aborts the transfer, so that a partial file is not mistaken for a complete one.
-    let chunks = futures::stream::try_unfold(Some(State { rows, local, writer, out }), |state| async move {
+    let chunks = futures::stream::try_unfold(Some(State { rows, readable, writer, out }), |state| async move {
         let Some(state) = state else { return Ok(None) };
         state.next().await.map(Some)
     });
@@ -109,8 +124,8 @@ async fn file(request: &RequestContext) -> Result<Response, ViewError> {
 /// A download in progress.
 struct State {
     rows: Rows,
-    /// The schema in the user's time zone, if the rows' timestamps must be converted.
-    local: Option<SchemaRef>,
+    /// The schema [`for_people`], if the rows must be converted to it.
+    readable: Option<SchemaRef>,
     writer: Writer<Shared>,
     out: Shared,
 }
@@ -125,7 +140,7 @@ impl State {
             Rows::Read(batches) => batches.next(),
         };
         let Some(mut batch) = next else { return Ok((self.writer.finish().map_err(unwritable)?.take(), None)) };
-        if let Some(schema) = &self.local {
+        if let Some(schema) = &self.readable {
             batch = with_schema(&batch, schema).map_err(unwritable)?;
         }
         self.writer.write(&batch).map_err(unwritable)?;

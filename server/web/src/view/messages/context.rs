@@ -1,8 +1,8 @@
 //! Shows the messages before and after one message, from the same process, the same logger, or anywhere. The URL says
 //! how many messages to show on each side.
-use super::lookup::{self, Stretch};
-use super::message::{self, Message};
-use super::rows;
+use crate::part::messages::lookup::{self, Stretch};
+use crate::part::messages::message::{self, Message};
+use crate::part::messages::{Purpose, table};
 use crate::part::search::Search;
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -87,7 +87,7 @@ pub(super) async fn show(request: &RequestContext, search: &Search, message: &Me
         Stretch { times: at + 1..at + after.reach, is_newest_first: false, limit: after.count + 1 },
     ];
     let rows = request.query(&lookup::around(message, columns, &stretches)).await?;
-    let mut messages = message::from_rows(&rows)?;
+    let mut messages = message::from_rows(&rows.batches)?;
     if !messages.contains(message) {
         messages.push(message.clone());
     }
@@ -100,7 +100,7 @@ pub(super) async fn show(request: &RequestContext, search: &Search, message: &Me
     Ok(html! {
         @if has_no_process { p.note { "This message has no process ID, so these are from its logger on the same host." } }
         (after.more(request, newer, "newer"))
-        (rows::table(request, &plain, shown, Some(&message.id())))
+        (table(request, &plain, shown, Purpose::Context(&message.id())))
         (before.more(request, older, "older"))
     })
 }

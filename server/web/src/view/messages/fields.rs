@@ -1,10 +1,11 @@
 //! The sidebar of columns and fields with their most frequent values. A click on a value narrows the search to the
 //! messages with that value, or to those without it.
+use super::columns::toggled;
 use super::facets::{self, Facet, SAMPLE};
-use super::rows::toggled;
 use crate::part::bars::track;
 use crate::part::block;
 use crate::part::colour::severity_label;
+use crate::part::messages::title;
 use crate::part::save::described;
 use crate::part::search::Search;
 use crate::query::ViewError;
@@ -19,6 +20,8 @@ use metlog_reports::number::grouped;
 const FIELDS_MAX: usize = 60;
 /// The most characters that are shown of one value.
 const VALUE_CHARACTERS_MAX: usize = 60;
+/// How the keys of the fields begin that describe the sender rather than the message.
+pub(super) const RESOURCE: &str = "resource.";
 
 pub(super) async fn lists(request: RequestContext, search: Search) -> Result<Markup, ViewError> {
     let condition = search.condition(&request);
@@ -36,32 +39,36 @@ pub(super) async fn lists(request: RequestContext, search: Search) -> Result<Mar
     let total = services.as_ref().map_or(0, |all| all.total);
     let is_constant =
         |facet: &Facet, rows: u64| request.site.watch.has_only_logs() && facet.distinct == 1 && facet.total == rows;
+    let mut of_sender = Vec::new();
     let fields = fields.map(|(mut fields, count)| {
         let constant = fields.extract_if(.., |field| is_constant(field, total.min(SAMPLE))).count();
         fields.sort_by_key(|field| is_added_by_library(&field.column));
-        (fields, count - constant as u64)
+        of_sender.extend(fields.extract_if(.., |field| title(&field.column).starts_with(RESOURCE)));
+        (fields, count - (constant + of_sender.len()) as u64)
     });
     let exact = |facet: &Facet| html! { @if !is_constant(facet, total) { (list_of(&request, &search, facet, false)) } };
     let parts = [
         services.map(|services| exact(&services)),
         fields.map(|(fields, count)| html! {
-            @if count > 0 { p.note.apart {
-                @if is_sample { "Fields in a sample, the newest " (grouped(SAMPLE)) " messages:" } @else { "Fields:" }
-            } }
+            @if count > 0 && is_sample { p.note.apart { "Fields in a sample, the newest " (grouped(SAMPLE)) " messages:" } }
             @for field in &fields { (list_of(&request, &search, field, is_sample)) }
             @if count > fields.len() as u64 { p.note { (grouped(count - fields.len() as u64)) " more" } }
-            @if count > 0 { p.note.apart { "Columns:" } }
         }),
         columns.map(|columns| html! { @for column in &columns { (exact(column)) } }),
         tokens.map(|tokens| html! { @if tokens.distinct > 0 { (exact(&tokens)) } }),
     ];
-    Ok(html! { @for part in parts { (part.unwrap_or_else(|error| block::error(&error))) } })
+    Ok(html! {
+        @for part in parts { (part.unwrap_or_else(|error| block::error(&error))) }
+        @if !of_sender.is_empty() { p.note.apart { "Resource" } }
+        @for field in &of_sender { (list_of(&request, &search, field, is_sample)) }
+    })
 }
 
 /// Returns true for a field that client libraries add automatically. The application's own fields are listed first.
 fn is_added_by_library(column: &str) -> bool {
-    let key = column.strip_prefix("fields.").unwrap_or(column);
-    ["trace_id", "span_id"].contains(&key) || ["service.", "exception."].iter().any(|start| key.starts_with(start))
+    let key = title(column);
+    ["trace_id", "span_id", "severity_text"].contains(&key)
+        || ["service.", "exception.", "scope."].iter().any(|start| key.starts_with(start))
 }
 
 /// Formats a count, with a plus sign if the true count may be higher.
@@ -76,15 +83,15 @@ fn list_of(request: &RequestContext, search: &Search, facet: &Facet, is_sample: 
     let may_have_more = is_sample || facet.is_cut;
     let unlisted = facet.distinct - values.len() as u64;
     let most = values.first().map_or(1, |(_, n)| *n).max(1) as f64;
-    let shown = column.strip_prefix("fields.").unwrap_or(column);
+    let shown = title(column);
     let listed = if column == "token" { "tokens" } else { column };
     html! {
         details.facet open[!column.starts_with("fields.")] {
             summary {
-                span.name title=(visible_plain(shown)) { (visible(shown)) }
+                span.name title=(visible_plain(shown)) { (visible(shown.strip_prefix(RESOURCE).unwrap_or(shown))) }
                 span.note { (at_least(facet.distinct, may_have_more)) }
             }
-            a.column href=(request.here_with(&[("columns", &toggled(request, listed)), ("skip", "")])) { "column" }
+            a.column href=(toggled(request, listed)) { "column" }
             ul { @for (value, count) in values { li {
                 a.in href=(search.with(request, column, "=", value)) title=(format!("Only {}", visible_plain(&label(column, value)))) {
                     span.value { (value_of(column, value)) } span.count { (at_least(*count, is_sample)) } (track(*count as f64 / most))
@@ -93,7 +100,7 @@ fn list_of(request: &RequestContext, search: &Search, facet: &Facet, is_sample: 
             } } }
             @if unlisted > 0 { p.note { (at_least(unlisted, may_have_more)) " more" } }
             @let top = Keys::new([("filter", search.text.as_str()), ("by", column), ("show", "top")]);
-            a.top-list href=(described::address(request, &top)) { "top list" }
+            @if search.selection.is_none() { a.top-list href=(described::address(request, &top)) { "top list" } }
         }
     }
 }

@@ -41,7 +41,7 @@ async fn over_time(request: RequestContext, search: Search, by: &'static str) ->
     }
     let mut links = Links::by_name(&chart, bucket, |name| match name {
         Some(name) => search.with(&request, by, "=", name),
-        None => format!("{}#rows", super::rows::back(&request, &search)),
+        None => format!("{}#rows", search.link(&request, super::PATH, &[])),
     });
     if by == "severity" {
         chart.series.iter_mut().for_each(|series| series.name = severity_label(&series.name));

@@ -1,7 +1,7 @@
 //! Reads the messages that carry a trace's ID, and renders them for the trace's *waterfall*, the timeline of its spans.
-use super::message::{self, Message, TRACE_KEYS};
-use super::{PATH, ROW, lookup};
 use crate::part::measure::{link, pinned};
+use crate::part::messages::message::{self, Message, TRACE_KEYS};
+use crate::part::messages::{PATH, ROW, lookup};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text;

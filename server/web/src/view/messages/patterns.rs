@@ -10,18 +10,17 @@ use maud::{Markup, html};
 pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
     let beside = html! {
         span.note { "Numbers, IDs and addresses are masked. Changes are from the previous period." }
-        (switch(request))
+        (switch(request, search))
     };
     let request = request.clone();
     let filter = search.filter.clone();
     page.card("Patterns", beside, async move { patterns::table(&request, &filter).await });
 }
 
-pub(super) fn switch(request: &RequestContext) -> Markup {
-    let kept = ["filter", "by", "columns"].map(|name| (name, request.get(name).unwrap_or_default()));
-    html! {
-        span.switch { @for (path, title) in [(PATH, "rows"), (PATTERNS, "patterns")] {
-            a href=(request.link(path, &kept)) aria-current=[(request.path == path).then_some("true")] { (title) }
+pub(super) fn switch(request: &RequestContext, search: &Search) -> Markup {
+    html! { @if search.selection.is_none() {
+        span.switch { @for (path, title) in [(PATH, "list"), (PATTERNS, "patterns")] {
+            a href=(search.link(request, path, &[])) aria-current=[(request.path == path).then_some("true")] { (title) }
         } }
-    }
+    } }
 }

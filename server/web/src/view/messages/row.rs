@@ -1,11 +1,13 @@
 //! The page of one message: the full contents, filter links for each value, a link to the trace, and the surrounding
 //! messages.
-use super::lookup::find;
-use super::message::{self, Message};
-use super::{PATH, context, rows};
-use crate::cell::time;
+use super::fields::RESOURCE;
+use super::{PATH, context, live};
+use crate::cell::{Cell, time};
 use crate::part::block;
-use crate::part::search::Search;
+use crate::part::messages::address;
+use crate::part::messages::lookup::find;
+use crate::part::messages::message::{self, Message};
+use crate::part::search::{LIVE, Search};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{self, visible};
@@ -15,9 +17,8 @@ use maud::{Markup, html};
 
 pub(super) async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Message");
-    page.script("messages.js");
     let search = Search::new(&request, PATH);
-    page.now(html! { p { a href=(rows::back(&request, &search)) { "← All logs" } } });
+    page.now(html! { p { a href=(search.link(&request, PATH, &[])) { "← All logs" } } });
     page.later("Message", whole(request.clone()));
     page.card("Context", context::switch(&request), async move {
         let message = find(&request).await?;
@@ -29,6 +30,17 @@ pub(super) async fn show(request: RequestContext) -> Page {
 /// Serves the message without the page frame, for expanding a row of the list.
 pub(super) async fn alone(request: RequestContext) -> Html<String> {
     Html(block::build(whole(request)).await.into_string())
+}
+
+/// Like [`alone`], for the live message in the request's body.
+pub(super) async fn of_line(request: RequestContext, line: String) -> Result<Html<String>, ViewError> {
+    let message = live::from_lines(&line)?.pop().ok_or_else(|| ViewError::new("the request has no message"))?;
+    Ok(Html(fields(&request, &Search::new(&request, LIVE), &message).into_string()))
+}
+
+/// Returns false for a column that the sender did not fill.
+fn is_given(name: &str, cell: &Cell) -> bool {
+    !matches!((name, cell.text().as_str()), (_, "") | ("pid", "0"))
 }
 
 async fn whole(request: RequestContext) -> Result<Markup, ViewError> {
@@ -45,27 +57,33 @@ fn fields(request: &RequestContext, search: &Search, message: &Message) -> Marku
             }
         }
     };
+    let short = message.fields.iter().filter(|(_, value)| !text::has_lines(value));
+    let (of_sender, own): (Vec<_>, Vec<_>) = short.partition(|(key, _)| key.starts_with(RESOURCE));
+    let rows = |fields: &[&(String, String)]| {
+        html! { @for (key, value) in fields {
+            tr { th scope="row" { (visible(key)) } td { (text::cell(value)) } (filters(&format!("fields.{key}"), value)) }
+        } }
+    };
     html! {
         div.message {
             (text::block(&message.text("payload")))
             (message.long_fields())
             p.acts {
-                a href=(rows::address(request, search, message, &message.id())) { "Permalink and context" }
+                a href=(address(request, search, message, &message.id())) { "Permalink and context" }
                 @if let Some(trace) = message.trace() {
                     @let span = message.span().map(|span| format!("#span-{span}")).unwrap_or_default();
                     " · " a.trace href={ (request.link(&format!("/traces/{trace}"), &[])) (span) } { "View trace" }
                 }
             }
             table.data.fields { tbody {
-                tr { th scope="row" { "timestamp" } td { (time(message.timestamp)) } td.act {} }
-                @for (name, cell) in message.columns.iter().filter(|(name, _)| *name != "payload") {
+                (rows(&own))
+                tr { th scope="row" { "time" } td { (time(message.timestamp)) } td.act {} }
+                @for (name, cell) in message.columns.iter().filter(|(name, cell)| *name != "payload" && is_given(name, cell)) {
                     tr { th scope="row" { (name) } td { @if *name == "severity" { (message::severity(&cell.text())) } @else { (cell.show()) } }
                         @if cell.time().is_some() { td.act {} } @else { (filters(name, &cell.text())) } }
                 }
                 @for token in &message.tokens { tr { th scope="row" { "token" } td { (visible(token)) } (filters("token", token)) } }
-                @for (key, value) in message.fields.iter().filter(|(_, value)| !text::has_lines(value)) {
-                    tr { th scope="row" { span.note { "fields." } (visible(key)) } td { (text::cell(value)) } (filters(&format!("fields.{key}"), value)) }
-                }
+                (rows(&of_sender))
             } }
         }
     }

@@ -6,6 +6,7 @@ use super::service::Service;
 use crate::part::block;
 use crate::part::chart::{Chart, Links, Series, Shape};
 use crate::part::measure::{Measure, Unit, link, pinned};
+use crate::part::messages::message::USER_KEYS;
 use crate::query::ViewError;
 use crate::text::visible;
 use maud::{Markup, html};
@@ -40,7 +41,7 @@ pub(super) async fn card(service: Service, in_range: f64) -> Result<Markup, View
     // messages in `days` from the rate in the time range, and show only the form if there are too many.
     let field = match request.get("user") {
         Some(field) => field,
-        None if is_asked_for => read::user_field(&service, &days).await?.unwrap_or(read::FIELDS[0]),
+        None if is_asked_for => read::user_field(&service, &days).await?.unwrap_or(USER_KEYS[0]),
         None => {
             let Some(field) = read::user_field(&service, &request.range).await? else { return Ok(html! {}) };
             let expected = in_range * (end - days.start) as f64 / (end - request.range.start).max(1) as f64;

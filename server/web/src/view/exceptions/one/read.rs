@@ -1,9 +1,8 @@
 //! Reads the occurrences of one exception.
+use crate::part::messages::message::USER_KEYS;
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use metlog_engine::trace::TraceId;
-use metlog_model::sql::string;
-use metlog_read::service::OF_MESSAGE;
 use metlog_reports::exceptions::{self, Exception, Source};
 use serde::Deserialize;
 
@@ -24,10 +23,12 @@ fn occurrences(request: &RequestContext, exception: &Exception, source: Source) 
     exceptions::occurrences(source, &exception.service, &exception.id, &(request.range.start..request.range.end))
 }
 
-/// Returns the SQL condition for the messages that contain the exception.
-pub(super) fn logs_condition(exception: &Exception) -> String {
-    let service = string(&exception.service);
-    format!("{OF_MESSAGE} = {service} and severity <= 4 and {}", exceptions::has_id(&exception.id))
+/// Counts the users that the exception's messages name.
+pub(super) async fn users(request: &RequestContext, exception: &Exception) -> Result<u64, ViewError> {
+    let user = USER_KEYS.map(|key| format!("nullif(fields['{key}'], '')")).join(", ");
+    let rows = occurrences(request, exception, Source::Messages);
+    let found = request.query(&format!("select count(distinct coalesce({user})) as n from ({rows})")).await?;
+    Ok(found.rows().map(|row| row["n"].count()).sum())
 }
 
 /// Reads the payload and the fields of the exception's last occurrence.

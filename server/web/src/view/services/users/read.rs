@@ -1,4 +1,5 @@
 //! Counts a service's users, and finds the field that identifies a user.
+use crate::part::messages::message::USER_KEYS;
 use crate::query::ViewError;
 use crate::view::services::service::{Service, filter};
 use metlog_model::sql::string;
@@ -7,9 +8,6 @@ use metlog_reports::calendar::DAY_SECONDS;
 use metlog_reports::range::{Micros, Range};
 use serde::Deserialize;
 
-/// Fields that identify a user, the likeliest first.
-pub(super) const FIELDS: [&str; 8] =
-    ["user", "user_id", "userid", "userId", "user.id", "enduser.id", "uid", "username"];
 /// How many of the newest messages are searched for one of these fields.
 const SAMPLE: usize = 1_000;
 
@@ -38,11 +36,11 @@ pub(super) async fn by_day(service: &Service, range: &Range, field: &str) -> Res
     service.request.query(&sql).await?.parse()
 }
 
-/// Returns the first of [`FIELDS`] that occurs in the newest messages. Looking up all candidates in every message would
+/// Returns the first of [`USER_KEYS`] that occurs in the newest messages. Looking up all candidates in every message would
 /// take several times as long.
 pub(super) async fn user_field(service: &Service, range: &Range) -> Result<Option<&'static str>, ViewError> {
     let newest = format!("select fields from {} order by timestamp desc limit {SAMPLE}", messages(service, range)?);
     let sql = format!("select distinct unnest(map_keys(fields)) as name from ({newest})");
     let keys = service.request.query(&sql).await?.texts();
-    Ok(FIELDS.into_iter().find(|field| keys.iter().any(|key| key == field)))
+    Ok(USER_KEYS.into_iter().find(|field| keys.iter().any(|key| key == field)))
 }

@@ -1,20 +1,22 @@
 //! Reads messages from a query result, and renders their columns.
 use super::prefix::without_prefix;
-use crate::cell::{Cell, time};
-use crate::query::{ResultSet, ViewError};
-use crate::text::{block, cell, has_lines, headline, key_lines, line_break, visible, without_colours};
+use crate::cell::Cell;
+use crate::query::ViewError;
+use crate::text::{block, cell, has_lines, headline, key_lines, line_break, visible, visible_plain, without_colours};
 use arrow::array::{AsArray, RecordBatch};
 use maud::{Markup, html};
 use metlog_engine::trace::SpanId;
+use metlog_model::table::Table;
 use metlog_model::wire::Severity;
 use metlog_read::filter::Filter;
-use metlog_read::service;
-pub(super) use metlog_reports::exceptions::TRACE_KEYS;
+use metlog_read::{exception, pattern, service};
+use metlog_reports::chart::Field;
+pub(crate) use metlog_reports::exceptions::TRACE_KEYS;
 use metlog_reports::telling;
 use sha2::{Digest, Sha256};
 
 /// Queries for lists of messages cut each *payload* (a message's text) to this many characters.
-pub(super) const LISTED_CHARACTERS_MAX: usize = 65_536;
+pub(crate) const LISTED_CHARACTERS_MAX: usize = 65_536;
 
 /// The number of hex digits in a message's ID.
 const ID_DIGITS: usize = 16;
@@ -24,7 +26,10 @@ const AROUND_CHARACTERS: usize = 80;
 const PAYLOAD_CHARACTERS_MAX: usize = 240;
 
 /// The fields in which loggers put the ID of the current span.
-pub(super) const SPAN_KEYS: [&str; 5] = ["span_id", "spanId", "spanid", "span.id", "otel.span_id"];
+pub(crate) const SPAN_KEYS: [&str; 5] = ["span_id", "spanId", "spanid", "span.id", "otel.span_id"];
+/// The fields that identify a user, the likeliest first.
+pub(crate) const USER_KEYS: [&str; 8] =
+    ["user", "user_id", "userid", "userId", "user.id", "enduser.id", "uid", "username"];
 
 /// The field for an exception's type in three conventions: OpenTelemetry, pino (a logger for Node.js), and the Elastic
 /// Common Schema.
@@ -34,20 +39,20 @@ const EXCEPTION_MESSAGES: [&str; 3] = ["exception.message", "err.message", "erro
 
 /// One row of the table `messages`.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Message {
-    pub(super) timestamp: i64,
+pub(crate) struct Message {
+    pub(crate) timestamp: i64,
     /// The scalar columns, by name.
-    pub(super) columns: Vec<(&'static str, Cell)>,
-    pub(super) tokens: Vec<String>,
-    pub(super) fields: Vec<(String, String)>,
+    pub(crate) columns: Vec<(&'static str, Cell)>,
+    pub(crate) tokens: Vec<String>,
+    pub(crate) fields: Vec<(String, String)>,
 }
 
 /// The scalar columns, except the time.
 const PLAIN: [&str; 8] = ["type", "logger", "severity", "hostname", "pid", "payload", "received_at", "env_version"];
 
 /// Reads all rows of a result as messages.
-pub(super) fn from_rows(rows: &ResultSet) -> Result<Vec<Message>, ViewError> {
-    let each = rows.batches.iter().flat_map(|batch| (0..batch.num_rows()).map(move |row| read(batch, row)));
+pub(crate) fn from_rows(batches: &[RecordBatch]) -> Result<Vec<Message>, ViewError> {
+    let each = batches.iter().flat_map(|batch| (0..batch.num_rows()).map(move |row| read(batch, row)));
     each.collect::<Option<_>>().ok_or_else(|| ViewError::new("the result does not have the columns of `messages`"))
 }
 
@@ -72,26 +77,26 @@ impl Message {
     }
 
     /// Returns the text of a scalar column.
-    pub(super) fn text(&self, name: &str) -> String {
+    pub(crate) fn text(&self, name: &str) -> String {
         self.column(name).map(Cell::text).unwrap_or_default()
     }
 
-    pub(super) fn field(&self, key: &str) -> Option<&str> {
+    pub(crate) fn field(&self, key: &str) -> Option<&str> {
         self.fields.iter().find(|(other, _)| other == key).map(|(_, value)| value.as_str())
     }
 
     /// Returns the first of `keys` that the message has as a field, with the value.
-    pub(super) fn first_of(&self, keys: &[&'static str]) -> Option<(&'static str, &str)> {
+    pub(crate) fn first_of(&self, keys: &[&'static str]) -> Option<(&'static str, &str)> {
         keys.iter().find_map(|key| Some((*key, self.field(key)?)))
     }
 
     /// Returns the value of a scalar column as an SQL literal.
-    pub(super) fn literal(&self, name: &str) -> String {
+    pub(crate) fn literal(&self, name: &str) -> String {
         if name == "pid" { self.text(name) } else { metlog_model::sql::string(&self.text(name)) }
     }
 
     /// Returns an ID that distinguishes the message from others with the same time. Identical messages share an ID.
-    pub(super) fn id(&self) -> String {
+    pub(crate) fn id(&self) -> String {
         let mut hash = Sha256::new();
         let mut add = |text: &str| {
             hash.update(text.len().to_le_bytes());
@@ -107,15 +112,24 @@ impl Message {
     }
 
     /// Returns the ID of the message's trace, if a field has a valid one.
-    pub(super) fn trace(&self) -> Option<&str> {
+    pub(crate) fn trace(&self) -> Option<&str> {
         let (_, id) = self.first_of(&TRACE_KEYS)?;
         // The ID becomes part of a URL, so accept only a valid one.
         (matches!(id.len(), 16 | 32) && id.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(id)
     }
 
     /// Returns the ID of the span in which the message was sent, if a field has one.
-    pub(super) fn span(&self) -> Option<SpanId> {
+    pub(crate) fn span(&self) -> Option<SpanId> {
         SpanId::parse(self.first_of(&SPAN_KEYS)?.1)
+    }
+
+    fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.fields.iter().map(|(key, value)| (key.as_str(), value.as_str()))
+    }
+
+    /// Returns true if the message reports an HTTP status of 500 or more, whatever its severity.
+    pub(super) fn is_server_error(&self) -> bool {
+        self.pairs().any(|(key, value)| value.starts_with('5') && telling::is_status(key, value))
     }
 
     /// Renders the exception in the message's fields on one line.
@@ -128,18 +142,19 @@ impl Message {
     /// Renders the most informative fields, and the type unless it is the generic type of log lines.
     fn details(&self) -> Markup {
         let kind = self.text("type");
-        let fields = self.fields.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+        let (statuses, others): (Vec<_>, Vec<_>) = telling::fields(&self.text("payload"), self.pairs())
+            .into_iter()
+            .partition(|(key, value)| telling::is_status(key, value));
         html! {
+            // A status comes first and has a short name, so that it is in sight even in a narrow column.
+            @for (key, code) in statuses { span.pair title=(visible_plain(key)) { "status=" b class=(status_badge(code)) { (code) } } " " }
             @if let Some(kind) = telling::kind(&kind) { span.token { (cell(kind)) } " " }
-            @for (key, value) in telling::fields(&self.text("payload"), fields) {
-                @let class = telling::is_status(key, value).then(|| status_badge(value));
-                span.pair { (headline(key)) "=" b class=[class] { (headline(value)) } } " "
-            }
+            @for (key, value) in others { span.pair { (headline(key)) "=" b { (headline(value)) } } " " }
         }
     }
 
     /// Renders the multi-line fields, such as stack traces, which do not fit into a table.
-    pub(super) fn long_fields(&self) -> Markup {
+    pub(crate) fn long_fields(&self) -> Markup {
         html! { @for (key, value) in self.fields.iter().filter(|(_, value)| has_lines(value)) {
             h3 { (visible(key)) }
             (block(value))
@@ -148,9 +163,8 @@ impl Message {
 
     /// Renders the content of a table cell, with search matches highlighted. `has_severity` is true if the table has a
     /// column for the severity.
-    pub(super) fn show(&self, column: &str, filter: &Filter, has_severity: bool) -> Markup {
+    pub(crate) fn show(&self, column: &str, filter: &Filter, has_severity: bool) -> Markup {
         match column {
-            "timestamp" => time(self.timestamp),
             "service" => cell(service::rules().of_message(&self.text("logger"), self.field(service::FIELD))),
             "severity" => severity(&self.text(column)),
             "payload" => {
@@ -159,15 +173,29 @@ impl Message {
                 html! { (payload(&text, filter)) (self.exception()) }
             }
             "details" => self.details(),
-            "tokens" => html! { @for token in &self.tokens { span.token { (visible(token)) } " " } },
+            "pattern" => {
+                let mut masked = String::new();
+                pattern::write(&self.text("payload"), &mut masked);
+                cell(&masked)
+            }
+            "exception" => {
+                cell(&exception::read(&self.text("payload"), self.pairs(), |it| it.name()).unwrap_or_default())
+            }
+            "token" | "tokens" => html! { @for token in &self.tokens { span.token { (visible(token)) } " " } },
             "fields" => {
                 html! { @for (key, value) in &self.fields { span.pair { (visible(key)) "=" b { (headline(value)) } } " " } }
             }
-            _ => match column.strip_prefix("fields.") {
-                Some(key) => self.field(key).map_or_else(|| html! { span.null { "–" } }, cell),
-                None => self.column(column).map(Cell::show).unwrap_or_default(),
-            },
+            _ => self.column(column).map_or_else(|| self.show_field(column), Cell::show),
         }
+    }
+
+    /// Renders the value that a name such as `fields.user` or `host` stands for.
+    fn show_field(&self, name: &str) -> Markup {
+        let value = Field::new(Table::Messages, name).entries().iter().find_map(|entry| match entry.split_once('.') {
+            Some((_, key)) => self.field(key).map(cell),
+            None => self.column(entry).map(Cell::show),
+        });
+        value.unwrap_or_else(|| html! { span.null { "–" } })
     }
 }
 
@@ -182,7 +210,7 @@ fn status_badge(code: &str) -> &'static str {
 }
 
 /// Shows a severity by name, so that users need not know the numbers.
-pub(super) fn severity(number: &str) -> Markup {
+pub(crate) fn severity(number: &str) -> Markup {
     match Severity::find(number) {
         Some(found) => html! { span class=(format!("severity v{}", found.number())) title=(number) { (found.name()) } },
         None => visible(number),
@@ -210,7 +238,7 @@ fn payload(text: &str, filter: &Filter) -> Markup {
 
 /// Renders text with the filter's matches highlighted. Long text is cut to the start, or to the context of the first
 /// match.
-pub(super) fn found(text: &str, filter: &Filter) -> Markup {
+pub(crate) fn found(text: &str, filter: &Filter) -> Markup {
     let places = filter.found_in("payload", text);
     let first = places.first().map_or(0, |place| place.start);
     let before = text[..first].char_indices().rev().nth(AROUND_CHARACTERS - 1).map_or(0, |(at, _)| at);
@@ -233,7 +261,6 @@ pub(super) fn found(text: &str, filter: &Filter) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use metlog_model::table::Table;
 
     fn marked(text: &str, filter: &str) -> String {
         found(text, &Filter::parse(Table::Messages, filter).unwrap()).into_string()

@@ -1,10 +1,10 @@
 //! The queries for messages: a page of the list, the message of a permalink, a message's context, and the messages of a
 //! trace.
 use super::message::{self, LISTED_CHARACTERS_MAX, Message, TRACE_KEYS};
-use crate::query::{ResultSet, ViewError};
+use crate::query::ViewError;
 use crate::request::RequestContext;
-use metlog_engine::Scanned;
 use metlog_engine::trace::Trace;
+use metlog_reports::chart::Order;
 use metlog_reports::range::{Micros, Range, timestamp};
 
 /// The select list for one message.
@@ -21,29 +21,28 @@ fn listed_columns() -> String {
     WHOLE.replace("payload", &format!("{shortened} as payload"))
 }
 
-/// Reads one page of the newest messages that meet an SQL condition. Also returns how much the query scanned.
-pub(super) async fn newest(
+/// Reads one page of the messages that meet an SQL condition.
+pub(super) async fn page(
     request: &RequestContext,
     condition: &str,
+    order: &Order,
     limit: usize,
     skip: usize,
-) -> Result<(ResultSet, Option<Scanned>), ViewError> {
+) -> Result<Vec<Message>, ViewError> {
     let selected = listed_columns();
-    let sql = format!(
-        "select {selected} from messages where {condition} \
-         order by timestamp desc, received_at desc, payload limit {limit} offset {skip}"
-    );
-    request.query_with_statistics(&sql).await
+    let order = order.sql();
+    let sql = format!("select {selected} from messages where {condition} order by {order} limit {limit} offset {skip}");
+    message::from_rows(&request.query(&sql).await?.batches)
 }
 
 /// Finds the message that a permalink names by time and ID.
-pub(super) async fn find(request: &RequestContext) -> Result<Message, ViewError> {
+pub(crate) async fn find(request: &RequestContext) -> Result<Message, ViewError> {
     let at: i64 = request
         .get("at")
         .and_then(|at| at.parse().ok())
         .ok_or_else(|| ViewError::new("`at` must be a message timestamp in µs"))?;
     let sql = format!("select {WHOLE} from messages where timestamp = {} limit {SAME_TIME_MAX}", timestamp(at));
-    let messages = message::from_rows(&request.query(&sql).await?)?;
+    let messages = message::from_rows(&request.query(&sql).await?.batches)?;
     let id = request.get("id").unwrap_or_default();
     let gone = || {
         ViewError::new(
@@ -54,14 +53,14 @@ pub(super) async fn find(request: &RequestContext) -> Result<Message, ViewError>
 }
 
 /// A span of time from which at most `limit` of the oldest or the newest messages are read.
-pub(super) struct Stretch {
-    pub(super) times: std::ops::Range<Micros>,
-    pub(super) is_newest_first: bool,
-    pub(super) limit: usize,
+pub(crate) struct Stretch {
+    pub(crate) times: std::ops::Range<Micros>,
+    pub(crate) is_newest_first: bool,
+    pub(crate) limit: usize,
 }
 
 /// Returns the SQL for the messages in `stretches` that have the same values as `message` in `columns`.
-pub(super) fn around(message: &Message, columns: &[&str], stretches: &[Stretch]) -> String {
+pub(crate) fn around(message: &Message, columns: &[&str], stretches: &[Stretch]) -> String {
     let same = String::from_iter(columns.iter().map(|column| format!(" and {column} = {}", message.literal(column))));
     let selected = listed_columns();
     let mut parts = Vec::new();
@@ -78,7 +77,7 @@ pub(super) fn around(message: &Message, columns: &[&str], stretches: &[Stretch])
 }
 
 /// Reads the messages in a range that carry a trace's ID, most severe first.
-pub(super) async fn of_trace(
+pub(crate) async fn of_trace(
     request: &RequestContext,
     trace: &Trace,
     range: &Range,
@@ -91,5 +90,5 @@ pub(super) async fn of_trace(
         range.condition("timestamp"),
         TRACE_KEYS.map(|key| format!("fields['{key}'] in {ids}")).join(" or ")
     );
-    message::from_rows(&request.query(&sql).await?)
+    message::from_rows(&request.query(&sql).await?.batches)
 }
