@@ -255,3 +255,11 @@ def test_first_start_skips_old_entries_and_no_later_ones(start_metlog, tmp_path,
     write(journal, [2], clock=an_hour_ago)
     metlog.start()
     assert payloads(metlog, "m2") == names([*kept, 2])
+
+
+def test_a_directory_without_files_is_named_and_its_first_entries_are_new(start_metlog, tmp_path):
+    metlog = following(start_metlog, tmp_path, 'start_at = "end"\n')
+    until("the directory is named", lambda: f"{tmp_path}: no journal files" in " ".join(metlog.health()["warnings"]))
+    write(tmp_path / "a.journal", range(2))
+    assert payloads(metlog, "m1") == names(range(2))
+    until("the warning ends", lambda: "no journal files" not in json.dumps(metlog.health()))

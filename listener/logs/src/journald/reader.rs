@@ -87,6 +87,8 @@ pub struct Journal {
     reading: Option<Reading>,
     /// The paths that the last scan could not read.
     unreadable: Vec<(PathBuf, io::Error)>,
+    /// Whether the last scan found nothing at all.
+    is_empty: bool,
     /// A description of the latest loss of each kind.
     losses: BTreeMap<&'static str, String>,
     /// The keys whose stored positions are to be removed.
@@ -127,6 +129,7 @@ impl Journal {
             queue: Vec::new(),
             reading: None,
             unreadable: Vec::new(),
+            is_empty: false,
             losses,
             forgotten: Vec::new(),
             claims: HashMap::new(),
@@ -166,6 +169,7 @@ impl Journal {
     /// Looks for new entries.
     pub fn scan(&mut self, now: Instant) {
         let (mut listed, unreadable) = directory::list(self.directory.as_deref());
+        self.is_empty = listed.is_empty() && unreadable.is_empty();
         self.unreadable = unreadable;
         self.scanned_at = now;
         let old_cursor = if listed.is_empty() { None } else { self.old_cursor.take() };
@@ -459,11 +463,19 @@ impl Journal {
         unreadable.map(describe).chain(self.failed_files(false)).collect()
     }
 
-    /// Describes the losses since the start, and the old files that cannot be read.
+    /// Describes the losses since the start, the old files that cannot be read, and a directory without files.
     pub fn warnings(&self) -> Vec<String> {
         let damaged = self.unreadable.iter().filter(|(_, error)| error.kind() == ErrorKind::InvalidData);
         let damaged = damaged.map(|(path, error)| format!("{}: {error}", path.display()));
-        self.losses.values().cloned().chain(damaged).chain(self.failed_files(true)).collect()
+        // This is no failure, because `systemd-journal-remote` has no file until a host sends its first entry.
+        let empty = self.directory.as_ref().filter(|_| self.is_empty).map(|directory| {
+            format!(
+                "{}: no journal files are there; a journal that is not persistent is in {}",
+                directory.display(),
+                directory::VOLATILE
+            )
+        });
+        self.losses.values().cloned().chain(damaged).chain(self.failed_files(true)).chain(empty).collect()
     }
 
     /// The failures of the archived files, or of the active files.
