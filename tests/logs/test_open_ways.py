@@ -152,12 +152,14 @@ def masking(logger):
     return f'[[privacy.rules]]\nlogger = "{logger}"\nfields = "email"\naction = "mask"\n'
 
 
-def test_old_rotations_have_their_own_settings_and_the_masks_of_their_log_by_every_way(binary, start_metlog, tmp_path):
+def test_old_rotations_have_the_settings_of_their_log_and_similar_files_its_masks_by_every_way(
+    binary, start_metlog, tmp_path
+):
     logs = tmp_path / "logs"
     logs.mkdir()
-    for name in ["app.log", "app.log.1", "app-2025-03-03.log", "other.log.1"]:
-        (logs / name).write_text(login(name))
     (logs / "app.log.2.gz").write_bytes(gzip.compress(login("old").encode()))
+    for name in ["app.log.1", "app-2025-03-03.log", "other.log.1", "app.log"]:
+        (logs / name).write_text(login(name))
     settings = 'logger = "accounts"\ntime_zone = "Asia/Tokyo"\nservice = "shop"\n'
     files = f'[[listener.files]]\npaths = ["{logs}/app.log"]\n{settings}[[listener.files]]\npaths = ["{logs}/*"]\n'
     config = tmp_path / "files.toml"
@@ -168,11 +170,8 @@ def test_old_rotations_have_their_own_settings_and_the_masks_of_their_log_by_eve
         from messages group by 1, 2, 3, 4 order by 1
     """
     expected = [
-        {"logger": "accounts", "email": "***", "service": "shop", "hour": 20, "n": 1},
-        *(
-            {"logger": name, "email": "***", "hour": 5, "n": 1}
-            for name in ["app-2025-03-03.log", "app.log.1", "app.log.2.gz"]
-        ),
+        {"logger": "accounts", "email": "***", "service": "shop", "hour": 20, "n": 3},
+        {"logger": "app-2025-03-03.log", "email": "***", "hour": 5, "n": 1},
         {"logger": "other.log.1", "email": "other.log.1@example.org", "hour": 5, "n": 1},
     ]
 
@@ -195,7 +194,7 @@ def test_rules_and_queries_may_name_a_log_or_its_rotation(binary, tmp_path):
     logs = tmp_path / "logs"
     logs.mkdir()
     names = ["app.log", "app.log.1", "app.log.2", "web-2025-03-04.log", "webapp.log"]
-    for name in names:
+    for name in reversed(names):
         (logs / name).write_text(login("ann") + login(name))
     config = tmp_path / "metlog.toml"
     sql = "select distinct fields['log.file.path'] as path from messages where fields['email'] = '***' order by 1"
@@ -205,14 +204,15 @@ def test_rules_and_queries_may_name_a_log_or_its_rotation(binary, tmp_path):
             rows = query(binary, *kept, "--config", config, "--from-files", logs, sql)
             assert [row["path"] for row in rows] == [str(logs.resolve() / name) for name in masked]
     config.write_text(masking("app.log"))
-    sql = "select fields['email'] as email from messages where logger = 'app.log.1'"
-    assert query(binary, "--config", config, "--from-files", logs, sql) == [{"email": "***"}] * 2
-    assert len(query(binary, "--from-files", logs, sql)) == 2
+    sql = "select fields['email'] as email from messages where logger = 'app.log'"
+    assert query(binary, "--config", config, "--from-files", logs, sql) == [{"email": "***"}] * 6
+    assert len(query(binary, "--from-files", logs, sql)) == 6
+    assert len(query(binary, "--from-files", logs / "app.log.1", sql)) == 2
 
 
 def test_a_filter_that_names_a_rotation_finds_its_rows_on_a_server(binary, start_metlog, tmp_path):
     names = ["app.log", "app.log.1", "app.log.2", "webapp.log.1"]
-    for name in names:
+    for name in reversed(names):
         (tmp_path / name).write_text(login(name))
     rule = '[[rules]]\nname = "old"\nwhere = "logger=app.log.2"\nset = { old = "yes" }\n'
     metlog = start_metlog(extra=f'[[listener.files]]\npaths = ["{tmp_path}/*.log*"]\n{rule}')
@@ -224,9 +224,9 @@ def test_a_filter_that_names_a_rotation_finds_its_rows_on_a_server(binary, start
         sql = f"select logger, fields['email'] as email from messages where {translated.json()['sql']} order by 2"
         return [(row["logger"], row["email"].split("@")[0]) for row in query(binary, "--server", address, sql)]
 
-    assert found("logger=app.log.1") == [("app.log.1", "app.log.1")]
-    assert found("logger=app.log") == [("app.log", "app.log")]
-    assert found("fields.old=yes") == [("app.log.2", "app.log.2")]
+    assert found("logger=app.log.1") == [("app.log", "app.log.1")]
+    assert sorted(found("logger=app.log")) == [("app.log", name) for name in names[:3]]
+    assert found("fields.old=yes") == [("app.log", "app.log.2")]
 
 
 def test_a_dropped_message_gives_the_status_1_however_little_the_query_reads(binary, tmp_path):

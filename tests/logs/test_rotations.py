@@ -1,9 +1,11 @@
 """Live logs with similar names, rotated by logrotate, through denials and stops. And `start_at` after a denial.
 
-Each line must be stored once, with the logger and the masks of the log that wrote it.
+Each line must be stored once, with the logger and the masks of the log that wrote it, also from rotations that are
+older than the first run.
 """
 
 import ctypes
+import gzip
 import json
 import os
 import random
@@ -26,6 +28,7 @@ LOGS = {
     "web/app.log": ("web", "***"),
     "gc.log.0": ("java", "***"),
 }
+LONG_AGO_SECONDS = 1_741_046_400
 WAYS = ["create", "nocreate", "copytruncate"]
 COMPRESSIONS = ["", "compress", "compress\ndelaycompress"]
 NAMINGS = ["", "start 0", "dateext\ndateformat -%Y%m%d-{round}", "extension .log"]
@@ -90,6 +93,19 @@ class Site:
             append(self.root / name, text)
             self.rows.append((text, *LOGS[name]))
 
+    def write_old_rotations(self, name):
+        """Leaves rotations from before the first run. Java's live file has a number, so its old ones have no log."""
+        if name.endswith(".0"):
+            return
+        log = self.root / name
+        for suffix in self.random.sample([".50", ".51.gz", "-20250303", "-20250302.gz"], self.random.randint(0, 3)):
+            text = f"line {len(self.rows):04} of {name}{suffix}"
+            line = json.dumps({"msg": text, "email": ADDRESS}).encode() + b"\n"
+            rotation = log.with_name(log.name + suffix)
+            rotation.write_bytes(gzip.compress(line) if suffix.endswith(".gz") else line)
+            os.utime(rotation, (0, LONG_AGO_SECONDS - self.random.randint(0, 86_400)))
+            self.rows.append((text, *LOGS[name]))
+
     def rotate(self, name):
         self.write(name)
         self.rounds += 1
@@ -124,6 +140,7 @@ def test_random_rotations_keep_each_line_with_its_log(start_metlog, tmp_path, se
     site = Site(tmp_path, seed)
     for name in LOGS:
         site.write(name)
+        site.write_old_rotations(name)
     metlog = start_metlog(extra=site.configuration(), before_exec=obey_permissions)
     wait_for(metlog, site.rows)
     # A log shows where its rotations go by the first that is seen, so each log is first rotated once by itself.

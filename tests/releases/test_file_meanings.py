@@ -27,17 +27,19 @@ CORRECTED = {
             "java/gc.log.0 before the rotation": [f"logger gc.log.0, {PLAIN}"],
             "java/gc.log.0 after the rotation": [f"logger gc.log.0, {PLAIN}"],
         },
-        "A file that was never seen at a log's path cannot be told from a live log. Its name only keeps it covered.": {
-            **both_lines("app.log.1", "logger app.log.1, email ***"),
-            **both_lines("audit.log.2.gz", f"logger audit.log.2.gz, {HASHED}, found by logger=audit.log.2.gz"),
-            **both_lines("mail.log.1", "logger mail.log.1, email ***"),
-        },
         "A file that was compressed into another directory was read again, without its log's masks.": {
             **both_lines("app.log", "logger accounts, email ***, read by shop"),
             "app.log before the rotation": ["logger accounts, email ***, read by shop"],
         },
         "The file between two rotations of `gc.log.0` was lost.": {
             "java/gc.log.0 between two rotations": [f"logger gc.log.0, {PLAIN}"],
+        },
+    },
+    "e56462b8": {
+        "A rotation from before the first run was a log of its own, and missed its log's table, readers and drops.": {
+            **both_lines("app.log.1", "logger accounts, email ***, read by shop"),
+            **both_lines("audit.log.2.gz", f"logger audit.log, {HASHED}, found by logger=audit.log.2.gz"),
+            **both_lines("mail.log.1", "logger mail.log, email None"),
         },
     },
 }

@@ -7,6 +7,7 @@ import calendar
 import gzip
 import hashlib
 import json
+import os
 import time
 
 import requests
@@ -164,6 +165,9 @@ def meanings(binary, directory, now):
     for name in FILES:
         tree.write(name, "old", 5 * 24 * HOUR)
         tree.write(name, "new")
+    # Files that are written in a row have the same time only by chance.
+    for name in ["app.log.1", "audit.log.2.gz", "mail.log.1"]:
+        os.utime(tree.root / name, (0, 0))
     (tree.root / "old").mkdir()
     extra = NO_COMPACTOR + CONFIGURATION.replace("ROOT", str(tree.root)) + tokens()
     metlog = Metlog(binary, directory, extra=extra, token=KEY + "all")

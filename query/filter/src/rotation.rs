@@ -1,8 +1,7 @@
 //! Expands a term that names a rotated log file, such as `logger=app.log.1`.
 //!
-//! Agents that run the release a7be2e60 give the lines of `app.log.1` the logger `app.log`, and such rows are also in
-//! storage. Comparing the logger alone would miss these rows. The term therefore also selects the rows of `app.log`
-//! whose file path ends in `/app.log.1`.
+//! The lines of `app.log.1` have the logger `app.log` if that log lay beside the file. Comparing the logger alone would
+//! miss these rows. The term therefore also selects the rows of `app.log` whose file path ends in `/app.log.1`.
 use super::column::{self, Column};
 use super::expression::{Expression, Literal, Test};
 use metlog_model::rotation::{PATH_FIELD, logs_of_logger};

@@ -38,6 +38,10 @@ pub(super) enum Role {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Entry {
     pub log: Log,
+    /// The live log that gives the file its logger and settings, if `log` is only the path of one of that log's
+    /// rotations. This is decided once, when the file is found.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<Log>,
     pub role: Role,
     pub id: FileId,
     /// The file's size and modification time at the last scan.

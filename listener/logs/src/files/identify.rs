@@ -10,8 +10,8 @@
 //! counts only once the original is gone, because different logs can be identical.
 //!
 //! **The rule.** A file that a path or pattern matches belongs to another log only if its inode or content was seen
-//! under that log's path, or if that log has `missed` the file. Any other such file is a log of its own, whatever its
-//! name.
+//! under that log's path, if that log has `missed` the file, or if the file extends the name of a live log beside it and
+//! is no newer. Any other such file is a log of its own.
 //!
 //! An [`Entry`] records a file from earlier scans, and a [`Candidate`] is a file that this scan found. A *log* is a
 //! watched path, given by its index. The file at that path is *named*, and also *live* unless it is named like another
@@ -425,6 +425,12 @@ impl<'s> Identification<'s> {
         let mut truncated = Vec::new();
         let mut has_losses = false;
         let listed: HashSet<_> = candidates.iter().map(|candidate| candidate.id.number()).collect();
+        let moved_to = self
+            .tracked
+            .files
+            .iter()
+            .filter_map(|entry| entry.found.as_ref().filter(|file| file.path != entry.log.target));
+        let moved_to: HashSet<PathBuf> = moved_to.map(|file| file.path.clone()).collect();
         for mut entry in std::mem::take(&mut self.tracked.files) {
             if let Some(found) = entry.found.clone() {
                 if self.was_truncated(&entry, &found) {
@@ -440,7 +446,7 @@ impl<'s> Identification<'s> {
             } else if self.scope.log_of(&entry).is_some_and(|log| self.exists[log] && !self.waiting.contains(&log)) {
                 // A file counts as lost only once its log exists again: until then, the volume may just be unmounted.
                 has_losses |= entry.role == Role::Read;
-                self.report_loss(entry);
+                self.report_loss(entry, &moved_to);
                 continue;
             } else {
                 entry.file = None;
@@ -450,9 +456,14 @@ impl<'s> Identification<'s> {
         Identified { tracked: self.tracked, notices: self.notices, truncated, failures: self.failures, has_losses }
     }
 
-    /// Adds a notice about a lost file, if lines may have been lost with the file.
-    fn report_loss(&mut self, entry: Entry) {
-        let is_log_of = |path: &PathBuf| self.scope.log_at(path).is_some() && is_usual_rotation(&entry.log.name, path);
+    /// Adds a notice about a lost file, if lines may have been lost with the file. `moved_to` has the paths at which
+    /// rotated files were found.
+    fn report_loss(&mut self, entry: Entry, moved_to: &HashSet<PathBuf>) {
+        // Only a rotation that takes its place shows that a file such as log4j2's `app-1.log` was no live log.
+        let is_displaced = moved_to.contains(&entry.log.target);
+        let is_log_of = |path: &PathBuf| {
+            self.scope.log_at(path).is_some() && (is_displaced || is_usual_rotation(&entry.log.name, path))
+        };
         let is_rotation = originals(&entry.log.name).iter().any(is_log_of);
         let was_live = entry.is_current && !is_rotation;
         let offset = entry.position.offset;
@@ -476,13 +487,15 @@ impl<'s> Identification<'s> {
 
     /// Updates an entry from the file that it has matched. A file that was not read starts to be read once it is named,
     /// unless it is a copy with the name of a rotation.
-    fn update(&self, entry: &mut Entry, found: &Candidate) {
+    fn update(&mut self, entry: &mut Entry, found: &Candidate) {
         if let Some(log) = found.named {
             if entry.role == Role::Ignored || (entry.role == Role::Copy && originals(&found.path).is_empty()) {
                 let log = self.logs[log].clone();
                 let is_compressed = entry.is_compressed;
-                *entry = Entry { log, is_compressed, found: Some(found.clone()), ..Entry::default() };
+                let owner = self.owner_of(found);
+                *entry = Entry { log, owner, is_compressed, found: Some(found.clone()), ..Entry::default() };
             } else if found.is_live() && self.changes_to(log, entry, found) {
+                entry.owner.take_if(|_| !are_related(&entry.log.target, &found.path));
                 entry.log = self.logs[log].clone();
             }
         }

@@ -6,6 +6,7 @@ use crate::docker::{self, Unread};
 use crate::lines::Encoding;
 use crate::parse;
 pub use glob::{Pattern, PatternError};
+use metlog_model::rotation::{originals, uncompressed};
 use std::collections::{BTreeSet, HashMap};
 use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
@@ -71,6 +72,8 @@ pub(super) struct Reason {
     pub input: usize,
     /// The pattern that the log matches, with its directory resolved. `None` if the input names the log directly.
     pub pattern: Option<PathBuf>,
+    /// Whether the log was found by a compressed file alone.
+    pub is_archived: bool,
 }
 
 /// The logs of one scan. A log that several inputs match belongs to the first of them.
@@ -119,7 +122,41 @@ impl Watched {
                 watched.add(log.clone(), reason);
             }
         }
+        for (at, pattern) in &patterns {
+            watched.add_archived(pattern, *at, &inputs[*at], excluded, &mut resolver);
+        }
         watched
+    }
+
+    /// Adds the logs that a pattern would match if they had not been compressed. A program without a fixed file name may
+    /// begin and compress a file between two scans.
+    fn add_archived(
+        &mut self,
+        pattern: &Pattern,
+        at: usize,
+        input: &Input,
+        excluded: &[PathBuf],
+        resolver: &mut Resolver,
+    ) {
+        // Such a pattern matches the compressed files themselves.
+        if pattern.as_str().ends_with('*') {
+            return;
+        }
+        for path in matches(&format!("{pattern}.*"), |_| ()) {
+            let Some(name) = uncompressed(&path).filter(|name| pattern.matches_path_with(name, MATCHING)) else {
+                continue;
+            };
+            let archive = resolver.resolve(&path);
+            let has_log =
+                originals(&archive.name).iter().chain([&archive.name]).any(|log| self.indexes.contains_key(log));
+            let is_excluded = excluded.iter().any(|excluded| archive.target.starts_with(excluded))
+                || input.excludes(&path)
+                || input.excludes(&name);
+            if !has_log && !is_excluded {
+                let reason = Reason { input: at, pattern: Some(pattern.as_str().into()), is_archived: true };
+                self.add(resolver.resolve(&name), reason);
+            }
+        }
     }
 
     /// Adds the logs that `path` names or matches. The path belongs to `input`, which has the index `at`.
@@ -154,7 +191,7 @@ impl Watched {
             {
                 problems.add(&error);
             }
-            self.add(log, Reason { input: at, pattern: pattern.clone() });
+            self.add(log, Reason { input: at, pattern: pattern.clone(), is_archived: false });
         }
         self.patterns.extend(pattern.map(|pattern| (at, pattern)));
     }
@@ -193,7 +230,7 @@ fn reason_of_missing(log: &Log, patterns: &[(usize, Pattern)], inputs: &[Input])
     let (input, pattern) = patterns.iter().find(|(input, pattern)| {
         pattern.matches_path_with(&log.name, MATCHING) && !inputs[*input].excludes(&log.name)
     })?;
-    let reason = Reason { input: *input, pattern: Some(pattern.as_str().into()) };
+    let reason = Reason { input: *input, pattern: Some(pattern.as_str().into()), is_archived: false };
     let is_missing = log.name.symlink_metadata().is_err();
     is_missing.then_some(reason)
 }

@@ -6,6 +6,7 @@
 use super::Lag;
 use super::inputs::Input;
 use super::listing::{self, Candidate, FileId, Log, Stamp};
+use super::names::extended_log;
 use super::seam::{self, Cut};
 use crate::parse::Keys;
 use metlog_model::rotation;
@@ -154,7 +155,8 @@ impl Inventory {
     ) -> io::Result<(Content, Option<Outdated>)> {
         let file = found.open()?;
         let size = found.stamp.size;
-        let log_name = crc32c::crc32c(Path::new(name).file_name().unwrap_or_default().as_encoded_bytes());
+        let log = extended_log(&found.path).unwrap_or_else(|| name.into());
+        let log_name = crc32c::crc32c(log.file_name().unwrap_or_default().as_encoded_bytes());
         let mut content = Content { id: found.id, bytes: 0, crc: 0, modified: found.stamp.modified.0, log_name };
         let mut outdated = None;
         if let Some(before) = self.files.get(name) {

@@ -65,6 +65,7 @@ use pods::{Describe, Treatment};
 use queue::Turn;
 use read::Reading;
 use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -123,6 +124,7 @@ pub struct Follower {
     watched: Watched,
     /// The name and the settings of each of the watched logs.
     identities: Vec<Identity>,
+    naming: Naming,
     tracked: Tracked,
     /// The indexes of the entries read since the last [`Changes::take`]. `None` if a scan may have changed any entry.
     touched: Option<BTreeSet<usize>>,
@@ -160,6 +162,7 @@ impl Follower {
             settings_only: 0,
             watched: Watched::default(),
             identities: Vec::new(),
+            naming: Naming::default(),
             tracked,
             touched: None,
             cache: Cache::new(),
@@ -335,18 +338,21 @@ impl Follower {
         let entries = &self.tracked.files;
         self.watched = Watched::find(inputs, self.settings_only, excluded, entries, &self.watched, &mut self.problems);
         // If some inputs only supply settings, only those inputs decide the names and settings of the files.
-        let naming = if self.settings_only > 0 {
+        self.naming = if self.settings_only > 0 {
             Naming::from_inputs(&inputs[..self.settings_only.min(inputs.len())])
         } else {
             Naming::from_watched(inputs, &self.watched)
         };
-        self.identities = self.watched.logs.iter().map(|log| naming.identify_resolved(log)).collect();
+        self.identities = self.watched.logs.iter().map(|log| self.naming.identify_resolved(log)).collect();
         self.list()
     }
 
-    /// The identity of the path under which the entry's file was first read.
-    fn identity_of(&self, entry: &Entry) -> Option<&Identity> {
-        self.identities.get(self.watched.index_of(&entry.log)?)
+    /// The identity of the entry's owner, or else of the path under which its file was first read.
+    fn identity_of(&self, entry: &Entry) -> Option<Cow<'_, Identity>> {
+        match &entry.owner {
+            Some(owner) => Some(Cow::Owned(self.naming.identify_rotation(&entry.log, owner))),
+            None => self.identities.get(self.watched.index_of(&entry.log)?).map(Cow::Borrowed),
+        }
     }
 
     /// Identifies the files that were listed in `before`, and queues them. If some files have moved since the listing,

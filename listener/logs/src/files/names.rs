@@ -1,10 +1,11 @@
 //! Says what the names of files suggest about rotations.
 //!
-//! A name is never proof: Celery writes `worker.log` and `worker-1.log` at the same time. So these functions only
-//! choose the files that `identify` compares, and the files that share a plan.
+//! A name is seldom proof: Celery writes `worker.log` and `worker-1.log` at the same time. So except for
+//! [`extended_log`], these functions only choose the files that `identify` compares, and the files that share a plan.
 use chrono::NaiveDate;
 use metlog_model::rotation::{DATE_DIGITS, originals, uncompressed, uncompressed_name};
 use std::ffi::OsStr;
+use std::fs::Metadata;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
@@ -32,6 +33,14 @@ pub fn extends_name(file: &Path, log: &Path) -> bool {
     let name = uncompressed_name(file);
     let has_suffix = name == log_name.as_bytes() || has_counter(file, log) || adds_date(file, log);
     name.starts_with(log_name.as_bytes()) && has_suffix && is_named_after(file, log)
+}
+
+/// The live log beside a file, if the file [extends its name](extends_name) and is no newer. A rotation is never written
+/// after its log, whereas a program that numbers its files may go on from `app.log` to `app.log.1`.
+pub fn extended_log(file: &Path) -> Option<PathBuf> {
+    let modified = |path: &Path| path.metadata().ok().filter(Metadata::is_file)?.modified().ok();
+    let mut logs = originals(file).into_iter().filter(|log| extends_name(file, log));
+    logs.find(|log| modified(log).zip(modified(file)).is_some_and(|(live, own)| own <= live))
 }
 
 /// Whether moving the file of `log` to `path` looks like a rotation, as from `app.log.0` to `old/app.log.1`.

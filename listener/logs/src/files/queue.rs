@@ -40,7 +40,13 @@ impl Follower {
         let mut read = Vec::new();
         for (at, entry) in self.tracked.files.iter_mut().enumerate() {
             let log = log_to_read(entry, &scope);
-            entry.input = log.map(|log| self.identities[log].input.unwrap_or(self.watched.reasons[log].input));
+            entry.input = log.map(|log| {
+                let configured = match &entry.owner {
+                    Some(owner) => self.naming.identify_rotation(&entry.log, owner).input,
+                    None => self.identities[log].input,
+                };
+                configured.unwrap_or(self.watched.reasons[log].input)
+            });
             entry.predecessor = None;
             entry.heir = None;
             let Some(log) = log else { continue };

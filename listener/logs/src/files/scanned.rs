@@ -14,6 +14,10 @@ use std::path::{Path, PathBuf};
 /// Separates a pattern from one of its closed paths, which are stored among the scanned ones. No path has a NUL.
 const SEPARATOR: char = '\0';
 
+/// Stored among the scanned paths once a scan has looked for logs that exist only compressed. In a state without it,
+/// such files have no entries, however old they are.
+const ARCHIVED_LOGS: &str = "archived logs";
+
 /// A directory or a link that a pattern has never been allowed to search.
 struct Closed {
     pattern: PathBuf,
@@ -49,9 +53,11 @@ impl Follower {
         let known = entries.flat_map(|entry| entry.log.paths()).chain(&self.tracked.logs);
         let known: HashSet<_> = known.map(|path| path.as_os_str()).collect();
         let opened: HashSet<usize> = self.closed().iter().flat_map(|closed| closed.logs(&self.watched)).collect();
+        let knows_archived_logs = self.tracked.logs.contains(Path::new(ARCHIVED_LOGS));
         let mut is_known = Vec::new();
         for (at, (log, reason)) in self.watched.logs.iter().zip(&self.watched.reasons).enumerate() {
-            let pattern = reason.pattern.as_ref().filter(|_| !opened.contains(&at));
+            let is_new_to_pattern = opened.contains(&at) || (reason.is_archived && !knows_archived_logs);
+            let pattern = reason.pattern.as_ref().filter(|_| !is_new_to_pattern);
             is_known.push(log.paths().into_iter().chain(pattern).any(|path| known.contains(path.as_os_str())));
         }
         is_known
@@ -67,6 +73,7 @@ impl Follower {
             }
         }
         for (_, pattern) in self.watched.patterns.clone() {
+            self.tracked.logs.insert(ARCHIVED_LOGS.into());
             if !self.tracked.logs.contains(&pattern) {
                 self.note_closed(&pattern, Path::new(""));
                 self.tracked.logs.insert(pattern);

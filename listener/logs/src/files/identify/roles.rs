@@ -3,8 +3,8 @@
 use super::{END, Identification, has_content};
 use crate::files::content::{Position, Sample, is_start_of};
 use crate::files::entry::{Entry, Role};
-use crate::files::listing::Candidate;
-use crate::files::names::{extends_name, is_usual_rotation};
+use crate::files::listing::{Candidate, Log};
+use crate::files::names::{extended_log, extends_name, is_usual_rotation};
 use crate::parse::Plan;
 use metlog_model::rotation::originals;
 use std::fs::File;
@@ -16,8 +16,7 @@ impl Identification<'_> {
     pub(super) fn add(&mut self, candidate: Candidate) {
         // A path that is followed for the first time has old files, which no log has missed.
         let may_be_missed = candidate.named.is_none_or(|log| self.is_known[log]);
-        let rotated_log = self.rotations.log_of(&candidate).or_else(|| self.log_extended_by(&candidate));
-        let missed_by = rotated_log.filter(|log| may_be_missed && self.intact(*log).is_none());
+        let missed_by = self.rotations.log_of(&candidate).filter(|log| may_be_missed && self.intact(*log).is_none());
         let Some(log) = missed_by.or(candidate.log()) else { return };
         let originals = originals(&candidate.path);
         let namesakes = originals.iter().filter_map(|original| self.by_name.get(original.file_name()?));
@@ -37,18 +36,30 @@ impl Identification<'_> {
         let position = end.map(|end| end.position()).unwrap_or_default();
         let heritage = if role == Role::Read { self.latest_plan(log) } else { Plan::default() };
         let log = self.logs[log].clone();
+        let owner = if role == Role::Read { self.owner_of(&candidate) } else { None };
         let found = Some(candidate);
-        self.tracked.files.push(Entry { log, role, position, heritage, is_compressed, found, ..Entry::default() });
+        let entry = Entry { log, owner, role, position, heritage, is_compressed, found, ..Entry::default() };
+        self.tracked.files.push(entry);
         self.join_family(self.tracked.files.len() - 1);
     }
 
-    /// The followed log beside a named file, if only a rotation of that log can have the file's name. A rotation is
-    /// never written after the log's live file.
-    fn log_extended_by(&self, file: &Candidate) -> Option<usize> {
-        let log = file.rotation_of.filter(|log| file.named.is_some() && self.followed.contains(log))?;
-        let mut live = self.family(log).filter_map(|entry| entry.found.as_ref()).filter(|it| it.named == Some(log));
-        let is_older = live.all(|live| file.stamp.modified <= live.stamp.modified);
-        (is_older && self.logs[log].paths().iter().any(|path| extends_name(&file.path, path))).then_some(log)
+    /// The [`Entry::owner`] of a named file that is about to be read. Adds a notice if only the file's age keeps it from
+    /// the log whose name it extends.
+    pub(super) fn owner_of(&mut self, file: &Candidate) -> Option<Log> {
+        file.named?;
+        if let Some(log) = extended_log(&file.path) {
+            return Some(Log::resolve(&log));
+        }
+        let at =
+            file.rotation_of.filter(|at| self.logs[*at].paths().iter().any(|log| extends_name(&file.path, log)))?;
+        let log = &self.logs[at];
+        if self.exists[at] {
+            let notice = format!("read as a log of its own, because it is newer than {}", log.name.display());
+            self.notices.push((file.path.clone(), notice));
+            return None;
+        }
+        // A log may have no file from its rotation until its next line.
+        self.followed.contains(&at).then(|| log.clone())
     }
 
     /// The latest plan (where lines have their time, level and text) of the files of `log`, for a new file to inherit.
@@ -135,6 +146,10 @@ impl Identification<'_> {
         {
             return role_of_copy(original, end);
         }
+        let is_only_archived = !is_named && !self.exists[log] && family.is_empty();
+        if is_only_archived && self.is_known_content(candidate, end.as_ref().ok()) {
+            return Some(Role::Ignored);
+        }
         let is_usual = self.logs[log].paths().iter().any(|path| is_usual_rotation(&candidate.path, path));
         match (end, self.intact(log)) {
             _ if is_named => Some(Role::Read),
@@ -157,6 +172,21 @@ impl Identification<'_> {
                 Some(Role::Ignored)
             }
         }
+    }
+
+    /// Whether a new archive is a known file under another name or inode, given the archive's last bytes.
+    fn is_known_content(&mut self, archive: &Candidate, end: Option<&Sample>) -> bool {
+        let is_same_file = |entry: &Entry| entry.is_compressed && entry.stamp == archive.stamp && entry.found.is_none();
+        if self.tracked.files.iter().any(is_same_file) {
+            return true;
+        }
+        let Some(end) = end else { return false };
+        let begins_alike = |entry: &&Entry| entry.position.offset > 0 && end.starts_like(&entry.position);
+        let alike = Vec::from_iter(self.tracked.files.iter().filter(begins_alike).cloned());
+        alike.iter().any(|entry| match entry.found {
+            Some(_) => has_content(entry, &end.position()),
+            None => self.sample_if_same(entry, archive).is_some(),
+        })
     }
 
     /// Whether `candidate` is a compressed file that is still being written, because its original still exists. If

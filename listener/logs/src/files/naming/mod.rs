@@ -1,13 +1,14 @@
 //! Says what the messages of the log at a path are called, and with which settings the log is read.
 //!
 //! A log has its own name and the settings of the first *input*, a group of configured paths and patterns, that matches
-//! it. A name such as `app.log.1` changes neither, and only brings the log under the masks of `app.log`. A file that
-//! was seen under another log's path is no log of its own: `identify` keeps it with that log.
+//! it. A name such as `worker-1.log` changes neither, and only brings the log under the masks of `worker.log`. A file
+//! such as `app.log.1` has the name and the settings of a live `app.log` beside it, unless the file is newer.
 #[cfg(test)]
 mod tests;
 
 use super::inputs::{Input, MATCHING, Pattern, Problems, Watched};
 use super::listing::Log;
+use super::names::extended_log;
 use crate::parse;
 use metlog_model::rotation::log_names;
 use std::collections::{BTreeSet, HashMap};
@@ -17,7 +18,8 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Identity {
-    /// The path of the log. This is the file's own path, unless the file is the target of a configured link.
+    /// The path of the log. This is the file's own path, unless the file is the target of a configured link, or a
+    /// rotation of the live log beside it.
     pub log: PathBuf,
     /// The logger of the file's messages, unless they or the settings name one.
     pub name: String,
@@ -89,7 +91,24 @@ impl Naming {
 
     /// The name and the settings of the log at `path`.
     pub fn identify(&self, path: &Path) -> Identity {
-        self.identify_resolved(&Log::resolve(path))
+        let file = Log::resolve(path);
+        match extended_log(&file.target) {
+            Some(owner) => self.identify_rotation(&file, &Log::resolve(&owner)),
+            None => self.identify_resolved(&file),
+        }
+    }
+
+    /// The identity of a `rotation` of the live log `owner`. If the input that matches the rotation itself names another
+    /// logger, that logger's masks apply too.
+    pub(super) fn identify_rotation(&self, rotation: &Log, owner: &Log) -> Identity {
+        let mut identity = self.identify_resolved(owner);
+        let logger_of = |input: Option<usize>| self.inputs[input?].parse.logger.clone();
+        let own_input = self.first_input(&rotation.name);
+        identity.input = identity.input.or(own_input);
+        if logger_of(own_input) != logger_of(identity.input) {
+            identity.similar_loggers.extend(logger_of(own_input));
+        }
+        identity
     }
 
     /// The identity of a log whose absolute path and link target are already known.

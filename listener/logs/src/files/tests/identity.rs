@@ -1,4 +1,4 @@
-//! Tests that a file belongs to the log under whose path it was seen, and otherwise to no other log, whatever its name.
+//! Tests that a file belongs to the log under whose path it was seen, or whose name it extends, and to no other.
 use super::*;
 use crate::lines::tests::gzip;
 
@@ -20,6 +20,14 @@ impl Harness {
     fn compress(&self, from: &str, to: &str) {
         self.append(to, gzip(&fs::read(self.path(from)).unwrap()));
         fs::remove_file(self.path(from)).unwrap();
+    }
+
+    /// Writes a file that was last changed this many hours ago, and compresses it if its name says so.
+    fn write_old(&self, name: &str, message: &str, hours: u64) {
+        let line = json(message);
+        self.append(name, if name.ends_with(".gz") { gzip(line.as_bytes()) } else { line.into_bytes() });
+        let modified = std::time::SystemTime::now() - Duration::from_secs(hours * 3_600);
+        fs::File::open(self.path(name)).unwrap().set_modified(modified).unwrap();
     }
 
     /// Reads everything, and takes the messages since the last call as sorted `payload:logger`.
@@ -229,6 +237,117 @@ fn a_file_that_is_written_after_an_empty_log_is_no_rotation_of_it() {
     harness.rows();
     harness.write("app.log.1", "a");
     assert_eq!(harness.rows(), "a:app.log.1");
+    assert!(harness.follower().take_notices().concat().contains("app.log.1: read as a log of its own"));
+}
+
+#[test]
+fn an_old_rotation_belongs_to_the_live_log_whenever_it_is_found() {
+    let files = [
+        ("app.log.1", "app.log"),
+        ("app.log.2.gz", "app.log"),
+        ("app.log-20260303.gz", "app.log"),
+        ("app-1.log.1", "app-1.log"),
+        ("app-1.log.gz", "app-1.log"),
+        ("app-2.log", "app-2.log"),
+        ("app.log.4711", "app.log.4711"),
+        ("gc.log.0", "gc.log.0"),
+        ("old/app.log.3", "app.log.3"),
+    ];
+    for (name, logger) in files {
+        for when in ["at the first scan", "by a new pattern", "later"] {
+            let mut harness = Harness::from_patterns(if when == "by a new pattern" { &["app.log"] } else { &["**/*"] });
+            harness.write("app.log", "live");
+            harness.write("app-1.log", "other");
+            if when == "later" {
+                harness.rows();
+            }
+            harness.write_old(name, "old", 1);
+            if when == "by a new pattern" {
+                harness.rows();
+                harness.kill();
+                harness.patterns = &["**/*"];
+            }
+            harness.drain();
+            let old = Vec::from_iter(harness.records.iter().filter(|record| record.payload == "old"));
+            let found =
+                Vec::from_iter(old.iter().map(|record| (&*record.logger, record.fields.get(parse::PATH_FIELD))));
+            assert_eq!(found, [(logger, resolved(&harness.path(name)).to_str())], "{name} {when}");
+        }
+    }
+}
+
+#[test]
+fn a_known_file_keeps_its_logger() {
+    let mut harness = Harness::from_patterns(&["*"]);
+    harness.write_old("app.log.1", "a", 2);
+    harness.write_old("web.log.1", "b", 2);
+    harness.write_old("web.log", "c", 1);
+    assert_eq!(harness.rows(), "a:app.log.1 b:web.log c:web.log");
+    harness.kill();
+    harness.write("app.log.1", "d");
+    harness.write("web.log.1", "e");
+    harness.write("app.log", "f");
+    assert_eq!(harness.rows(), "d:app.log.1 e:web.log f:app.log");
+}
+
+#[test]
+fn a_file_that_is_begun_and_compressed_during_a_stop_is_read_once_and_older_ones_never() {
+    for names in [
+        ["app-2026-03-04.0.log", "app-2026-03-04.1.log", "app-2026-03-04.2.log", "app-2026-03-04.3.log"],
+        ["old/a.log", "b.log", "old/c.log", "d.log"],
+    ] {
+        for is_upgrade in [false, true] {
+            let mut harness = Harness::from_patterns(&["**/*.log"]);
+            harness.write(names[1], "a");
+            if is_upgrade {
+                // A state that has no entry for the old file, and does not say that such files were looked for.
+                harness.rows();
+                harness.kill();
+                let scanned = harness.positions.values_mut().find(|value| value.contains("archived logs")).unwrap();
+                *scanned = scanned.replace("archived logs", "other");
+            }
+            harness.write_old(&format!("{}.gz", names[0]), "old", 1);
+            assert_eq!(harness.rows(), if is_upgrade { String::new() } else { format!("a:{}", names[1]) });
+            harness.kill();
+            for (name, message) in [(names[1], "b"), (names[2], "c")] {
+                harness.write(name, message);
+                harness.compress(name, &format!("{name}.gz"));
+            }
+            harness.write(names[3], "d");
+            harness.write_old("own.log.gz", "excluded", 0);
+            let [_, first, second, third] = names.map(|name| name.trim_start_matches("old/"));
+            assert_eq!(harness.rows(), format!("b:{first} c:{second} d:{third}"));
+            harness.kill();
+            assert_eq!(harness.rows(), "");
+        }
+    }
+}
+
+#[test]
+fn a_compressed_file_with_known_content_is_not_read_as_a_new_log() {
+    let mut harness = Harness::from_patterns(&["**/*.log"]);
+    harness.write_old("first.log.gz", "old", 1);
+    harness.write("app.log", "a");
+    harness.write("web.log", "b");
+    assert_eq!(harness.rows(), "a:app.log b:web.log");
+    harness.kill();
+    harness.compress("app.log", "old/app-2026-03-04.log.gz");
+    harness.append("backup.log.gz", gzip(&fs::read(harness.path("web.log")).unwrap()));
+    harness.rename("first.log.gz", "old/moved.log.gz");
+    assert_eq!(harness.rows(), "");
+}
+
+#[test]
+fn an_old_numbered_rotation_that_the_next_one_replaces_is_no_loss() {
+    let mut harness = Harness::new();
+    harness.write_old("app-1.log", "old", 1);
+    harness.write("app.log", "a");
+    harness.rows();
+    harness.rename("app.log", "app-1.log");
+    harness.write("app.log", "b");
+    harness.kill();
+    assert_eq!(harness.rows(), "b:app.log");
+    assert_eq!(harness.follower().take_notices(), [""; 0]);
 }
 
 #[test]
