@@ -45,8 +45,21 @@ pub(super) struct Gauges<'c> {
     /// `None` if the whole range is one bucket.
     pub(super) bucket_seconds: Option<i64>,
     pub(super) statistics: &'c [Statistic],
-    /// False if none of the series is kept. The others can be read from rollups, and only within the range.
-    pub(super) may_be_kept: bool,
+    /// See [`Metric::lookback_seconds`](super::Metric::lookback_seconds).
+    pub(super) lookback_seconds: Option<i64>,
+}
+
+/// Returns the query for [`Metric::lookback_seconds`](super::Metric::lookback_seconds) of the series that meet
+/// `condition`. Each series needs its last report before the range, and rollups know the time of that.
+pub(super) fn lookback_sql(condition: &str) -> String {
+    let condition = format!("{condition} and {}", idle::is_kept_sql());
+    format!(
+        "select cast(ceil(extract(epoch from :from - min(latest)) / 60) * 60 + 60 as bigint) as seconds from (
+  select max(timestamp) as latest from metrics where {} and {condition} group by name, hostname, {TAGS}
+  union all select :from from metrics
+    where timestamp > :from and timestamp < :to + interval '1 hour' and {condition} group by name)",
+        kept_before()
+    )
 }
 
 /// Returns the SQL aggregate for a statistic of parts.
@@ -75,8 +88,8 @@ impl Gauges<'_> {
     /// Returns a subquery of the parts.
     pub(super) fn parts(&self) -> String {
         let mut parts = self.reported_parts();
-        if self.may_be_kept {
-            parts = format!("{parts}\n  union all\n  {}", self.kept_parts());
+        if let Some(seconds) = self.lookback_seconds {
+            parts = format!("{parts}\n  union all\n  {}", self.kept_parts(seconds));
         }
         if self.statistics.contains(&Statistic::Deviation) {
             let centre = format!("sum(value * weight) over ({OF_LINE}) / sum(weight) over ({OF_LINE})");
@@ -121,7 +134,7 @@ impl Gauges<'_> {
     }
 
     /// Returns a query for the parts of the kept series.
-    fn kept_parts(&self) -> String {
+    fn kept_parts(&self, lookback_seconds: i64) -> String {
         let in_order = "partition by series_key order by moment, reported nulls first rows unbounded preceding";
         // From the innermost query outwards: give each moment the latest report; find when that value stops counting;
         // combine the values of a series in a bucket; find what they add to the line.
@@ -135,45 +148,43 @@ impl Gauges<'_> {
   from (select line_name, series_key, moment, arg_max(value, reported) over ({in_order}) as value,
     least(lead(moment) over ({in_order}), max(reported) over ({in_order}) + {life}, {end}) as until
   from ({moments}))
-  where value is not null and moment >= :from and until > moment)
+  where value is not null and until > moment)
   group by line_name, bucket_start, series_key{by_value})",
             mean = mean("value", "value"),
             bucket = self.bucket("moment"),
             life = gauge_life(),
             end = self.windows.end(),
-            moments = self.moments(),
+            moments = self.moments(lookback_seconds),
             by_value = self.by_value(),
         )
     }
 
-    /// Returns a query for the moments at which a kept series gets a value or enters a bucket. Its three sources are
-    /// the reports in the range, the last report before the range, and the starts of the buckets. `reported` is the
-    /// time of a report. A value counts from the start of its window, and a report without a value ends its series.
-    fn moments(&self) -> String {
+    /// Returns a query for the moments of the range at which a kept series gets a value or enters a bucket. Its sources
+    /// are the reports in the range, the last report before it, and the starts of the buckets. `reported` is the time
+    /// of a report. A value counts from the start of its window, and a report without a value ends its series.
+    fn moments(&self, lookback_seconds: i64) -> String {
         let series = format!("{} as line_name, concat(name, ' ', hostname, ' ', {TAGS}) as series_key", self.line);
         let condition = format!("{} and {}", self.condition, idle::is_kept_sql());
-        let life = gauge_life();
-        let starts = match self.bucket_seconds {
-            // Buckets vary in length with the calendar, so several steps fall into each.
-            Some(seconds) => format!(
-                "select distinct greatest({}, :from) as moment
-      from generate_series(:from, :to + {step}, {step})",
-                self.bucket("value"),
-                step = format_args!("interval '{} milliseconds'", seconds * 250)
-            ),
-            None => "select :from as moment".to_owned(),
-        };
+        let is_recent = format!("timestamp > :from - interval '{lookback_seconds} seconds'");
+        let reports = format!(
+            "select {series}, greatest(least(window_start, {LAST_INSTANT}), :from) as moment,
+    timestamp as reported, value from metrics where {} and {condition}
+  union all select {series}, :from, max(timestamp), last_value(value order by timestamp)
+    from metrics where {is_recent} and timestamp <= :from and {condition} group by 1, 2",
+            self.windows.condition
+        );
+        let Some(seconds) = self.bucket_seconds else { return reports };
+        // Buckets vary in length with the calendar, so several steps fall into each.
+        let step = format!("interval '{} milliseconds'", seconds * 250);
         format!(
-            "select {series}, least(window_start, {LAST_INSTANT}) as moment, timestamp as reported, value
-    from metrics where {within} and {condition}
-  union all select {series}, max({LAST_INSTANT}), max(timestamp), last_value(value order by timestamp)
-    from metrics where {before} and {condition} group by 1, 2
+            "{reports}
   union all select line_name, series_key, moment, null, null
     from (select {series}, max(timestamp) as latest from metrics
-      where timestamp > :from - {life} and timestamp < :to + interval '1 hour' and {condition} group by 1, 2)
-    join ({starts}) on moment < latest + {life}",
-            within = self.windows.condition,
-            before = kept_before(),
+      where {is_recent} and timestamp < :to + interval '1 hour' and {condition} group by 1, 2)
+    join (select distinct {start} as moment from generate_series(:from, :to + {step}, {step}))
+    on moment > :from and moment < latest + {life}",
+            start = self.bucket("value"),
+            life = gauge_life(),
         )
     }
 }

@@ -12,13 +12,13 @@ use super::gauges::{self, Gauges};
 use super::grouped::{Column, Show};
 use super::keys::{InvalidChart, Keys};
 use super::statistic::Statistic;
-use crate::range::{Micros, Range, within};
+use crate::range::{Micros, Range};
 use crate::unit;
 use crate::window::{Windows, overlapping};
 use metlog_model::sent::idle;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
-use metlog_model::time::{DAY, HOUR};
+use metlog_model::time::{DAY, SECOND};
 use metlog_read::filter::{self, Filter};
 use metlog_read::labels;
 
@@ -64,8 +64,9 @@ pub struct Metric {
     pub show: Show,
     /// The name of the earlier period that is shown too, if any.
     pub previous: Option<&'static str>,
-    /// False once [`Metric::kept_gauges_sql`] has found no row, which allows a faster query.
-    pub may_have_kept_gauges: bool,
+    /// How far before the range the last reports of [kept gauges](idle::is_kept) are looked for, or `None` if the chart
+    /// has no such gauge. The default is always right. [`Metric::lookback_sql`] finds a value that reads fewer rows.
+    pub lookback_seconds: Option<i64>,
     is_scraped: bool,
 }
 
@@ -88,7 +89,7 @@ impl Metric {
             is_in_ms: keys.is_set("milliseconds")?,
             show,
             previous: keys.previous()?.filter(|_| show != Show::Heat),
-            may_have_kept_gauges: true,
+            lookback_seconds: Some(idle::GAUGE_LIFE / SECOND),
             is_scraped: keys.kind() == "scraped",
         })
     }
@@ -231,7 +232,7 @@ impl Metric {
             windows,
             bucket_seconds,
             statistics: &self.statistics,
-            may_be_kept: self.may_have_kept_gauges,
+            lookback_seconds: self.lookback_seconds,
         };
         let value = |it: &Statistic| format!("{} as \"{}\"", gauges::statistic_sql(it), it.name());
         let values = Vec::from_iter(self.statistics.iter().map(value)).join(", ");
@@ -239,12 +240,10 @@ impl Metric {
         format!("select {time}line_name as series, {values}\n  from {}\n  group by {groups}", gauges.parts())
     }
 
-    /// Returns a query that has a row if a [kept gauge](idle::is_kept) may count in the chart of `range`, or `None` if
-    /// the chart is not of a gauge. The query reads rollups.
-    pub fn kept_gauges_sql(&self, range: &Range) -> Option<String> {
-        let times = within(&(range.start - idle::GAUGE_LIFE..range.end + HOUR));
-        let condition = format!("{times} and {} and {}", self.condition(None), idle::is_kept_sql());
-        (self.kind == "gauge").then(|| format!("select name from metrics where {condition} group by name"))
+    /// Returns a query whose one row has [`Metric::lookback_seconds`] as `seconds`, or `None` if the chart is not of a
+    /// gauge. The query reads rollups.
+    pub fn lookback_sql(&self) -> Option<String> {
+        (self.kind == "gauge").then(|| gauges::lookback_sql(&self.condition(None)))
     }
 
     /// Returns a query with a row for each line, and for each bucket if `bucket_seconds` is given. A value for the

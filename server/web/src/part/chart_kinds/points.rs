@@ -23,6 +23,12 @@ pub(super) struct Point {
     pub(super) values: Vec<Option<f64>>,
 }
 
+/// The row of [`Metric::lookback_sql`].
+#[derive(Deserialize)]
+struct Lookback {
+    seconds: Option<i64>,
+}
+
 /// Reads the points of sent metrics in the order of time, in buckets of `every` seconds if given.
 pub(super) async fn sent(
     request: &RequestContext,
@@ -31,8 +37,9 @@ pub(super) async fn sent(
     every: Option<i64>,
 ) -> Result<Vec<Point>, ViewError> {
     let mut metric = metric.clone();
-    if let Some(sql) = metric.kept_gauges_sql(range) {
-        metric.may_have_kept_gauges = !request.query(&sql).await?.texts().is_empty();
+    if let Some(sql) = metric.lookback_sql() {
+        let found: Vec<Lookback> = request.query_over(sql, range).await?.parse()?;
+        metric.lookback_seconds = found.first().and_then(|lookback| lookback.seconds);
     }
     let rows = request.query_over(format!("{} limit {ROWS_MAX}", metric.sql(range, request.now, every)), range).await?;
     let values = rows.numbers(&Vec::from_iter(metric.statistics.iter().map(Statistic::name)));
