@@ -51,13 +51,9 @@ pub(super) enum Within<'r> {
     Fields(&'r Key),
     /// The tokens, or any other values that are searched for without a key.
     Tokens,
-    /// The payload. A payload rule can match part of a word, so the copies of its values need not be whole words
-    /// either.
-    Payload,
 }
 
-/// Applies a rule's action to the copies of the `found` values in a message's fields and payload. For a payload rule,
-/// call this before the payload is changed.
+/// Applies a rule's action to the copies of the `found` values in a message's fields and payload.
 pub(super) fn redact(message: &mut Message, mut found: CoveredValues<'_>) -> Result<(), Unreadable> {
     // Punctuation and JSON's constants reveal nothing, and would match all over a line.
     let is_informative =
@@ -67,7 +63,7 @@ pub(super) fn redact(message: &mut Message, mut found: CoveredValues<'_>) -> Res
     found.values.dedup();
     // A counter or timer was not parsed from a line, so do not search it by value. Its field `name` is the metric's
     // name, and is skipped below.
-    let is_statistic = matches!(message.r#type.as_str(), "counter" | "timer");
+    let is_statistic = is_statistic(message);
     if is_statistic {
         found.values.clear();
     }
@@ -99,6 +95,11 @@ pub(super) fn redact(message: &mut Message, mut found: CoveredValues<'_>) -> Res
     Ok(())
 }
 
+/// Whether a message is a counter or a timer, which becomes a metric's value instead of a row.
+pub(super) fn is_statistic(message: &Message) -> bool {
+    matches!(message.r#type.as_str(), "counter" | "timer")
+}
+
 /// The search for one rule's data in one message. `searched` counts the bytes searched so far.
 struct CopySearch<'s> {
     found: CoveredValues<'s>,
@@ -113,8 +114,6 @@ impl CopySearch<'_> {
     fn is_payload_a_line(&self) -> Result<bool, Unreadable> {
         let Message { r#type, payload, .. } = self.message;
         Ok(match self.found.within {
-            // The caller rewrites the payload itself.
-            Within::Payload => false,
             _ if r#type == LINE_TYPE => true,
             // The payload has a JSON member with a covered key.
             Within::Fields(key) if !members::covered("", payload, key)?.is_empty() => true,
@@ -198,9 +197,8 @@ impl CopySearch<'_> {
             for form in forms(value) {
                 for (at, _) in text.match_indices(&*form) {
                     let range = at..at + form.len();
-                    let is_delimited = matches!(self.found.within, Within::Payload) || is_word(text, &range);
                     // A short value may occur by chance, so it counts only in a copy of the line.
-                    if is_delimited && (value.len() >= DISTINCT_BYTES_MIN || *is_copy) {
+                    if is_word(text, &range) && (value.len() >= DISTINCT_BYTES_MIN || *is_copy) {
                         places.push((range, Cow::Borrowed(value.as_str())));
                     }
                 }
@@ -225,7 +223,7 @@ impl CopySearch<'_> {
         let is_other = |part: &&String| !part.is_empty() && part.len() < text.len();
         let occurs_as_word =
             |form: Cow<'_, str>| text.match_indices(&*form).any(|(at, _)| is_word(text, &(at..at + form.len())));
-        let is_payload = text == payload && (depth > 0 || matches!(self.found.within, Within::Payload));
+        let is_payload = text == payload && depth > 0;
         is_payload || parts.filter(is_other).flat_map(|part| forms(part)).any(occurs_as_word)
     }
 }

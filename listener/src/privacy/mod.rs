@@ -6,7 +6,8 @@
 //!
 //! The submodules apply the rules to other places where covered data can appear: `copies` to the copies of a parsed
 //! line, `members` to broken JSON, `unpacked` to the parts of a line, and `written` to the fields that intake rules
-//! write. `scan` applies the rules to log files that a query reads, and `selection` says which messages a rule is for.
+//! write. `values` applies a pattern to every value, `scan` applies the rules to log files that a query reads, and
+//! `selection` says which messages a rule is for.
 //!
 //! A message has a *payload* (its text), *fields* (keys and values) and *tokens* (a list of strings). Any of these can
 //! hold JSON, which `nested::rewritten` walks: a visitor (`nested::Taken`) says which values are covered and what to
@@ -20,34 +21,43 @@ mod pattern;
 mod scan;
 mod selection;
 mod unpacked;
+mod values;
 mod written;
 
 pub(crate) use copies::LINE_TYPE;
-pub(crate) use written::{Scope, Written};
+pub(crate) use written::{Former, Scope, Written};
 
 use copies::{CoveredValues, Within};
 use hmac::{Hmac, KeyInit, Mac};
 use metlog_formats::metlog_json::nested;
 use metlog_formats::{DROPPED, Redactor, UNREADABLE};
 use metlog_model::wire::Message;
+use metlog_model::wire::limits::NAME_BYTES_MAX;
 use pattern::{FullMatch, Key};
 use regex::Regex;
-use selection::{File, Reach};
+use selection::{Origin, Reach};
 use sha2::Sha256;
 use std::cell::RefCell;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::OnceLock;
+use values::IsNamed;
 
 /// How many times JSON may be wrapped in a string of other JSON, and still be searched.
 const JSON_IN_STRINGS_MAX: usize = 8;
 /// How many bytes of an HMAC are kept as the hash of a value.
 const HASH_BYTES: usize = 16;
+/// The number of hex digits in a hash.
+const HASH_DIGITS: usize = 2 * HASH_BYTES;
+/// The labels that hold a metric's name, a bucket's bound or a host's address, and so deserve no warning.
+const PLAIN_LABELS: [&str; 4] = ["__name__", "le", "quantile", "instance"];
 
 /// One privacy rule, for the messages whose type and logger match. `None` matches all.
 #[derive(Debug, Clone)]
 pub struct Rule {
     /// Only messages of this type.
     pub r#type: Option<String>,
-    /// Only messages from this logger. The part that the rule covers is also masked or hashed in the files that are
-    /// named like rotations of the logger's log.
+    /// Only messages from this logger. The part that the rule covers is also masked or hashed in the rows of the
+    /// service with this name, and in the files that are named like rotations of the logger's log.
     pub logger: Option<String>,
     /// The part of a message that the rule covers.
     pub target: Target,
@@ -61,8 +71,9 @@ pub enum Target {
     /// Each token that matches in full, or is a JSON object or array with a key or value that matches in full.
     Tokens(Regex),
     /// The value of each field (for statsd lines, each tag) whose key matches in full, including anything nested in it.
+    /// The key may be at any depth and in any case, unless the pattern begins with `^`.
     Fields(Regex),
-    /// Each part of the payload that matches.
+    /// Each part that matches of the payload, of a token, or of the value of a field or tag.
     Payload(Regex),
     /// The message as a whole; only [`Action::Drop`] makes sense for it.
     Message,
@@ -94,6 +105,8 @@ impl std::fmt::Debug for Action {
 #[derive(Debug)]
 pub struct Rules {
     rules: Vec<CompiledRule>,
+    /// The first key that was given to [`Redactor::note_label`] with something that a rule would cover elsewhere.
+    label_in_clear: OnceLock<String>,
 }
 
 /// A rule together with the matcher that was built for its target.
@@ -116,7 +129,7 @@ enum Matcher {
 impl Rules {
     /// Compiles the rules, which are applied in the given order.
     pub fn new(rules: Vec<Rule>) -> Rules {
-        Rules { rules: selection::compile(&rules) }
+        Rules { rules: selection::compile(&rules), label_in_clear: OnceLock::new() }
     }
 
     /// True if there are no rules.
@@ -127,53 +140,115 @@ impl Rules {
     /// True if a rule covers a part of the messages of just this logger.
     pub fn protects(&self, logger: &str) -> bool {
         let mut rules = self.rules.iter().map(|compiled| &compiled.rule);
-        rules.any(|rule| rule.logger.as_deref() == Some(logger) && !matches!(rule.target, Target::Message))
+        rules.any(|rule| rule.owner() == Some(logger) && !matches!(rule.target, Target::Message))
     }
 
-    /// True if any rule can change a metric's tags or a series' labels.
+    /// True if any rule can change a series' labels.
     pub(crate) fn has_tag_rules(&self) -> bool {
-        self.tag_rules().next().is_some()
+        self.tag_rules().any(|compiled| matches!(compiled.matcher, Matcher::Fields(_)))
     }
 
     /// The rules for metric tags: those that specify neither type nor logger.
-    fn tag_rules(&self) -> impl Iterator<Item = (&Key, &Action)> {
-        self.rules
-            .iter()
-            .filter(|compiled| compiled.rule.r#type.is_none() && compiled.rule.logger.is_none())
-            .filter_map(|compiled| match &compiled.matcher {
-                Matcher::Fields(key) => Some((key, &compiled.rule.action)),
-                _ => None,
-            })
+    fn tag_rules(&self) -> impl Iterator<Item = &CompiledRule> {
+        self.rules.iter().filter(|compiled| compiled.rule.r#type.is_none() && compiled.rule.logger.is_none())
+    }
+
+    /// A warning if a series was stored with a label that the rules would have covered in a message.
+    pub(crate) fn warning(&self) -> Option<String> {
+        let key = self.label_in_clear.get()?;
+        Some(format!(
+            "privacy.rules: the label {key:?} of OTLP's or Prometheus's series is stored in clear, since a mask could \
+             merge series: remove it at the sender, or name it in full and in its case in a rule's `fields`"
+        ))
+    }
+
+    /// The rules for an input whose constant fields give this service to the messages that name none.
+    pub(crate) fn for_input<'r>(&'r self, constant_service: Option<&'r str>) -> impl Redactor + 'r {
+        InputRules { rules: self, constant_service }
     }
 }
 
 impl Redactor for Rules {
     fn message(&self, message: &mut Message) -> Result<(), &'static str> {
         // This also handles messages that were never unpacked from a line, and calls `CompiledRule::apply`.
-        self.apply_to_unpacked(message)
+        self.apply_to_unpacked(message, None)
     }
 
     fn tags(&self, tags: &mut Vec<(String, String)>) {
-        for (key, action) in self.tag_rules() {
-            rewrite(tags, |name| key.matches_tag(name), action);
+        let is_named = |name: &str| {
+            self.tag_rules().any(|it| matches!(&it.matcher, Matcher::Fields(key) if key.matches_tag(name)))
+        };
+        for CompiledRule { rule, matcher, .. } in self.tag_rules() {
+            match matcher {
+                Matcher::Fields(key) => drop(rewrite(tags, |name| key.matches_tag(name), &rule.action)),
+                Matcher::Payload(pattern) => {
+                    for (key, value) in tags.iter_mut() {
+                        values::redact_field(key, value, pattern, &rule.action, &is_named);
+                    }
+                }
+                Matcher::Tokens(_) | Matcher::Message => (),
+            }
         }
     }
 
     fn covers_tag(&self, name: &str) -> bool {
-        self.tag_rules().any(|(key, _)| key.matches_tag(name))
+        self.tag_rules().any(|compiled| matches!(&compiled.matcher, Matcher::Fields(key) if key.names_tag(name)))
+    }
+
+    fn note_label(&self, name: &str, value: &str) {
+        let would_cover = |compiled: &CompiledRule| match &compiled.matcher {
+            Matcher::Fields(key) => key.matches(name),
+            Matcher::Payload(pattern) => values::is_searched(name) && pattern.is_match(value),
+            Matcher::Tokens(_) | Matcher::Message => false,
+        };
+        if self.label_in_clear.get().is_none() && !PLAIN_LABELS.contains(&name) && self.tag_rules().any(would_cover) {
+            self.label_in_clear.get_or_init(|| name.chars().take(NAME_BYTES_MAX).collect());
+        }
     }
 
     fn is_by_field(&self) -> bool {
         true
     }
 
-    /// A file's path matters only if the file may be a rotation, and a rule names that rotation or its log.
+    /// The field for the service matters if a rule names that service. A file's path matters only if the file may be a
+    /// rotation, and a rule names that rotation or its log.
     fn selects_by(&self, fields: &[(String, String)]) -> bool {
-        let Some(file) = File::from_fields(fields.iter().map(|(key, value)| (key.as_str(), value.as_str()))) else {
-            return false;
-        };
-        let mut loggers = self.rules.iter().filter_map(|compiled| compiled.rule.logger.as_deref());
-        loggers.any(|logger| file.matters_to(logger))
+        let Origin { file, service, .. } =
+            Origin::from_fields(fields.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+        let mut owners = self.rules.iter().filter_map(|compiled| compiled.rule.owner());
+        owners.any(|owner| service == Some(owner) || file.is_some_and(|file| file.matters_to(owner)))
+    }
+}
+
+/// See [`Rules::for_input`].
+struct InputRules<'r> {
+    rules: &'r Rules,
+    constant_service: Option<&'r str>,
+}
+
+impl Redactor for InputRules<'_> {
+    fn message(&self, message: &mut Message) -> Result<(), &'static str> {
+        self.rules.apply_to_unpacked(message, self.constant_service)
+    }
+
+    fn tags(&self, tags: &mut Vec<(String, String)>) {
+        self.rules.tags(tags);
+    }
+
+    fn covers_tag(&self, name: &str) -> bool {
+        self.rules.covers_tag(name)
+    }
+
+    fn note_label(&self, name: &str, value: &str) {
+        self.rules.note_label(name, value);
+    }
+
+    fn is_by_field(&self) -> bool {
+        self.rules.is_by_field()
+    }
+
+    fn selects_by(&self, fields: &[(String, String)]) -> bool {
+        self.rules.selects_by(fields)
     }
 }
 
@@ -188,12 +263,35 @@ impl CompiledRule {
         CompiledRule { rule, matcher, reach }
     }
 
+    /// Like [`CompiledRule::apply`], but leaves the `hashes` that other rules have made, so that a value has the same
+    /// hash however many rules cover it.
+    fn apply_sparing(
+        &self,
+        message: &mut Message,
+        hashes: &BTreeSet<String>,
+        is_named: IsNamed<'_>,
+    ) -> Result<(), &'static str> {
+        self.apply(message, is_named)?;
+        if hashes.is_empty() || !matches!(self.rule.action, Action::Hash(_)) {
+            return Ok(());
+        }
+        let twice = |hash| Some((self.rule.action.replacement(hash)?, hash));
+        let originals: HashMap<String, &str> = hashes.iter().map(String::as_str).filter_map(twice).collect();
+        for text in message.fields.iter_mut().map(|(_, value)| value).chain([&mut message.payload]) {
+            let restore = |word: &str| {
+                let start = word.as_ptr().addr() - text.as_ptr().addr();
+                Some((start..start + word.len(), (*originals.get(word)?).to_owned()))
+            };
+            if let Some(restored) = copies::replaced(text, hash_words(text).filter_map(restore)) {
+                *text = restored;
+            }
+        }
+        Ok(())
+    }
+
     /// Applies the rule to a message. An error is the reason why the message is rejected.
-    fn apply(&self, message: &mut Message) -> Result<(), &'static str> {
+    fn apply(&self, message: &mut Message, is_named: IsNamed<'_>) -> Result<(), &'static str> {
         let CompiledRule { rule, matcher, .. } = self;
-        let redact_copies = |message: &mut Message, values: Vec<String>, within: Within<'_>| {
-            copies::redact(message, CoveredValues { values, within, action: &rule.action }).map_err(|_| UNREADABLE)
-        };
         match matcher {
             Matcher::Message => {
                 if matches!(rule.action, Action::Drop) {
@@ -216,16 +314,11 @@ impl CompiledRule {
                 }
                 message.tokens = tokens;
                 values.extend(tokens_in_damaged(&message.payload, pattern)?);
-                redact_copies(message, values, Within::Tokens)?;
+                let found = CoveredValues { values, within: Within::Tokens, action: &rule.action };
+                copies::redact(message, found).map_err(|_| UNREADABLE)?;
             }
             Matcher::Fields(key) => redact_fields(message, key, &rule.action)?,
-            Matcher::Payload(pattern) => {
-                unescape(&mut message.payload)?;
-                let values = pattern.find_iter(&message.payload).map(|found| found.as_str().to_owned()).collect();
-                redact_copies(message, values, Within::Payload)?;
-                let replace = |found: &regex::Captures<'_>| rule.action.replacement(&found[0]).unwrap_or_default();
-                message.payload = pattern.replace_all(&message.payload, replace).into_owned();
-            }
+            Matcher::Payload(pattern) => values::redact(message, pattern, &rule.action, is_named)?,
         }
         Ok(())
     }
@@ -360,6 +453,16 @@ impl Action {
             }
         }
     }
+}
+
+/// The words of a text that may be hashes.
+fn hash_words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !c.is_ascii_hexdigit()).filter(|word| word.len() == HASH_DIGITS)
+}
+
+/// The values of a message's fields, and its payload.
+fn texts_of(message: &Message) -> impl Iterator<Item = &str> {
+    message.fields.iter().map(|(_, value)| value.as_str()).chain([message.payload.as_str()])
 }
 
 /// Applies an action to the value of each matching key, and removes the pair if the action drops the value. Returns the

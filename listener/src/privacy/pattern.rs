@@ -2,10 +2,7 @@
 //!
 //! With normal regex semantics, `session-.*` stops at a newline, `a|ab` matches only the `a` of `ab`, and `^` and `$`
 //! rule out a key's prefixes and suffixes. Here a pattern applies to the whole string: `.` matches any character,
-//! anchors are removed, and every alternative is tried against the whole. Matching is case-sensitive unless the pattern
-//! starts with `(?i)`.
-//!
-//! A key matches by its full path, so that a rule never removes more than it names.
+//! anchors are removed, and every alternative is tried against the whole.
 use regex::{Regex, RegexBuilder};
 use regex_syntax::ParserBuilder;
 use regex_syntax::hir::{Capture, Hir, HirKind, Look};
@@ -14,6 +11,10 @@ use std::borrow::Cow;
 /// The size limit for a compiled pattern, which is higher than the limit under which the configured pattern compiled.
 const SIZE_BYTES_MAX: usize = 64 << 20;
 
+/// The fields that say whose a row is. Like a logger, they change only by a rule that names them in full, and not by
+/// one for `name`.
+pub(super) const NAMES: [&str; 2] = [metlog_filter::service::FIELD, "host.name"];
+
 /// A pattern that must match a whole string. A pattern that fails to compile matches everything, since hiding too much
 /// is safer than hiding too little.
 #[derive(Debug)]
@@ -21,14 +22,13 @@ pub(super) struct FullMatch(Option<Regex>);
 
 impl FullMatch {
     pub fn new(configured: &Regex) -> FullMatch {
-        FullMatch::between(r"\A", configured, r"\z")
+        FullMatch::build(configured, |whole, _| format!(r"\A(?:{whole})\z"))
     }
 
-    /// Compiles the configured pattern, without its anchors, between the patterns `before` and `after`.
-    fn between(before: &str, configured: &Regex, after: &str) -> FullMatch {
+    /// Compiles what `combine` makes of two forms of the configured pattern: see [`Form`].
+    fn build(configured: &Regex, combine: impl Fn(&str, &str) -> String) -> FullMatch {
         let build = || -> Result<Regex, Box<dyn std::error::Error>> {
-            let inner = unanchored(configured.as_str())?;
-            let all = format!("{before}(?:{inner}){after}");
+            let all = combine(&Form::Whole.of(configured)?, &Form::Loose.of(configured)?);
             Ok(RegexBuilder::new(&all).size_limit(SIZE_BYTES_MAX).build()?)
         };
         let regex = build()
@@ -47,31 +47,56 @@ impl FullMatch {
 /// nested in the field; `tag.email`, the tag of an event or service check; and `fields.email`, if `fields` is a list or
 /// appears twice. `headers.cookie` also covers `headers[0].cookie`, in a list of such objects. Whitespace around a key
 /// and control characters in a key are ignored.
+///
+/// Unless the pattern begins with `^`, it also matches *loosely*: at any depth and in any case, as in `user.Email`.
 #[derive(Debug)]
-pub(super) struct Key(FullMatch);
+pub(super) struct Key {
+    exact: FullMatch,
+    exact_or_loose: FullMatch,
+}
 
 impl Key {
     pub fn new(configured: &Regex) -> Key {
         // Any number of `fields.` and `tag.`
-        let prefixes = r"\A(?:(?:fields|tag)\.)*";
+        let prefixes = r"(?:(?:fields|tag)\.)*";
+        // The keys that a field is nested in: `user.`, or `user[` as in a form's `user[email]`
+        let parents = r"(?s:.*[.\[])?";
         // Numbers of repetitions such as `#2`, and then any nested path that begins with `.` or `[`
         let suffixes = r"(?:#[0-9]+)*(?s:[.\[].*)?\z";
-        Key(FullMatch::between(prefixes, configured, suffixes))
+        Key {
+            exact: FullMatch::build(configured, |whole, _| format!(r"\A{prefixes}(?:{whole}){suffixes}")),
+            exact_or_loose: FullMatch::build(configured, |whole, loose| {
+                format!(r"\A(?:{prefixes}(?:{whole})|{parents}(?:{loose})\]?){suffixes}")
+            }),
+        }
     }
 
     pub fn matches(&self, key: &str) -> bool {
-        let plain = if key.trim().contains(char::is_control) || key.trim().len() < key.len() {
-            Cow::Owned(key.trim().chars().filter(|c| !c.is_control()).collect::<String>())
-        } else {
-            Cow::Borrowed(key)
-        };
-        self.0.matches(&plain) || (plain.contains('[') && self.0.matches(&without_indices(&plain)))
+        matches_key(if NAMES.contains(&key) { &self.exact } else { &self.exact_or_loose }, key)
     }
 
     /// Matches a metric tag, which rules may name with or without `tag.`.
     pub fn matches_tag(&self, key: &str) -> bool {
-        self.matches(key) || self.matches(&format!("tag.{key}"))
+        if NAMES.contains(&key) {
+            self.names_tag(key)
+        } else {
+            self.matches(key) || self.matches(&format!("tag.{key}"))
+        }
     }
+
+    /// Like [`Key::matches_tag`], but not loosely.
+    pub fn names_tag(&self, key: &str) -> bool {
+        matches_key(&self.exact, key) || matches_key(&self.exact, &format!("tag.{key}"))
+    }
+}
+
+fn matches_key(pattern: &FullMatch, key: &str) -> bool {
+    let plain = if key.trim().contains(char::is_control) || key.trim().len() < key.len() {
+        Cow::Owned(key.trim().chars().filter(|c| !c.is_control()).collect::<String>())
+    } else {
+        Cow::Borrowed(key)
+    };
+    pattern.matches(&plain) || (plain.contains('[') && pattern.matches(&without_indices(&plain)))
 }
 
 /// Turns `a[0].b` into `a.b`.
@@ -93,28 +118,40 @@ fn without_indices(key: &str) -> String {
     plain
 }
 
-/// The pattern without anchors, with `.` matching any character.
-fn unanchored(configured: &str) -> Result<String, Box<regex_syntax::Error>> {
-    let parsed = ParserBuilder::new().dot_matches_new_line(true).build().parse(configured)?;
-    Ok(without_anchors(parsed).to_string())
+/// A form of a configured pattern, without anchors and with `.` matching any character.
+#[derive(Clone, Copy, PartialEq)]
+enum Form {
+    /// Matches what the configured pattern matches.
+    Whole,
+    /// Ignores case, and lacks the alternatives that begin with `^`.
+    Loose,
 }
 
-fn without_anchors(hir: Hir) -> Hir {
-    match hir.into_kind() {
-        HirKind::Look(Look::Start | Look::End | Look::StartLF | Look::EndLF | Look::StartCRLF | Look::EndCRLF) => {
-            Hir::empty()
+impl Form {
+    fn of(self, configured: &Regex) -> Result<String, Box<regex_syntax::Error>> {
+        let mut parser = ParserBuilder::new().dot_matches_new_line(true).case_insensitive(self == Form::Loose).build();
+        Ok(self.without_anchors(parser.parse(configured.as_str())?).to_string())
+    }
+
+    fn without_anchors(self, hir: Hir) -> Hir {
+        let each = |parts: Vec<Hir>| parts.into_iter().map(|part| self.without_anchors(part)).collect();
+        match hir.into_kind() {
+            HirKind::Look(Look::Start | Look::StartLF | Look::StartCRLF) if self == Form::Loose => Hir::fail(),
+            HirKind::Look(Look::Start | Look::End | Look::StartLF | Look::EndLF | Look::StartCRLF | Look::EndCRLF) => {
+                Hir::empty()
+            }
+            HirKind::Look(look) => Hir::look(look),
+            HirKind::Empty => Hir::empty(),
+            HirKind::Literal(literal) => Hir::literal(literal.0),
+            HirKind::Class(class) => Hir::class(class),
+            HirKind::Repetition(repetition) => {
+                let inner = self.without_anchors((*repetition.sub).clone());
+                Hir::repetition(repetition.with(inner))
+            }
+            HirKind::Capture(Capture { sub, .. }) => self.without_anchors(*sub),
+            HirKind::Concat(parts) => Hir::concat(each(parts)),
+            HirKind::Alternation(parts) => Hir::alternation(each(parts)),
         }
-        HirKind::Look(look) => Hir::look(look),
-        HirKind::Empty => Hir::empty(),
-        HirKind::Literal(literal) => Hir::literal(literal.0),
-        HirKind::Class(class) => Hir::class(class),
-        HirKind::Repetition(repetition) => {
-            let inner = without_anchors((*repetition.sub).clone());
-            Hir::repetition(repetition.with(inner))
-        }
-        HirKind::Capture(Capture { sub, .. }) => without_anchors(*sub),
-        HirKind::Concat(parts) => Hir::concat(parts.into_iter().map(without_anchors).collect()),
-        HirKind::Alternation(parts) => Hir::alternation(parts.into_iter().map(without_anchors).collect()),
     }
 }
 
@@ -153,6 +190,24 @@ mod tests {
         {
             check(pattern, text, false);
         }
+    }
+
+    #[test]
+    fn a_key_matches_at_any_depth_and_in_any_case_unless_it_is_anchored() {
+        let keys = ["email", "Email", "user.email", "a[0].user.EMAIL#2", "user[email]", "my_email", "user.emails"];
+        for (pattern, expected) in [
+            ("email", &keys[..5]),
+            (r"user\.email", &keys[2..4]),
+            ("^email$", &keys[..1]),
+            ("(?i)^email", &keys[..2]),
+            (r"^user\.email|^Email", &keys[1..3]),
+            ("^email|emails", &["email", "user.emails"]),
+        ] {
+            let key = Key::new(&regex(pattern));
+            assert_eq!(Vec::from_iter(keys.into_iter().filter(|name| key.matches(name))), expected, "{pattern}");
+        }
+        assert!(!Key::new(&regex("name|service.*x")).matches("service.name"));
+        assert!(Key::new(&regex(r"service\.name")).matches("service.name"));
     }
 
     #[test]

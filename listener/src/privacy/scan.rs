@@ -10,7 +10,8 @@
 //!
 //! **Invariant.** The screen *passes* a record only if the rules leave its wanted parts as they are. The screen
 //! predicts only how the rules treat plain texts, and leaves every other record to the rules themselves.
-use super::{Action, CompiledRule, File, KeepAll, Matcher, Rules, copies, members};
+use super::selection::Origin;
+use super::{Action, CompiledRule, KeepAll, Matcher, Rules, copies, members};
 use metlog_formats::Redactor;
 use metlog_formats::metlog_json::nested;
 use metlog_logs::files::{Redact, Redaction, WantedParts};
@@ -182,8 +183,9 @@ fn ends_with_pair(text: &str) -> bool {
 
 /// False if the rule is for other messages. Broken JSON may have been meant as any message.
 fn may_apply(compiled: &CompiledRule, record: &Record) -> bool {
-    let file = if compiled.rule.logger.is_some() { File::from_fields(record.fields.iter()) } else { None };
-    compiled.applies_to(&record.r#type, &record.logger, file) || record.payload.contains('{')
+    let origin =
+        if compiled.rule.logger.is_some() { Origin::from_fields(record.fields.iter()) } else { Origin::default() };
+    compiled.applies_to(&record.r#type, &record.logger, origin) || record.payload.contains('{')
 }
 
 /// Whether a text has a quote or an opening bracket, without which it holds no JSON, whole or broken.
@@ -240,7 +242,7 @@ fn changed_texts(compiled: &CompiledRule, covered: TextSet, record: &Record, exa
     let mut changed = covered;
     match &compiled.matcher {
         Matcher::Message if matches!(compiled.rule.action, Action::Drop) => return None,
-        Matcher::Tokens(_) if !record.tokens.is_empty() => return None,
+        Matcher::Tokens(_) | Matcher::Payload(_) if !record.tokens.is_empty() => return None,
         Matcher::Message | Matcher::Tokens(_) => (),
         Matcher::Fields(_) if covered.count_ones() as usize > VALUES_MAX => return None,
         Matcher::Fields(key) => {
@@ -255,6 +257,11 @@ fn changed_texts(compiled: &CompiledRule, covered: TextSet, record: &Record, exa
             }
         }
         Matcher::Payload(pattern) => {
+            for (bit, text) in texts_in(record, examined & !PAYLOAD) {
+                if pattern.is_match(text) {
+                    changed |= bit;
+                }
+            }
             for (at, found) in pattern.find_iter(&record.payload).enumerate() {
                 if at == VALUES_MAX {
                     return None;

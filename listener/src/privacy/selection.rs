@@ -1,23 +1,60 @@
-//! Decides which messages a privacy rule applies to, by their type, their logger and their file.
+//! Decides which messages a privacy rule applies to, by their type, their logger, their service and their file.
 //!
-//! A rule for the logger `app.log` also covers the files that are *similar*: named like its rotations, as `app.log.1`
-//! is. Such a file may be a log of its own, like `worker-1.log` beside `worker.log`, so a similar name only ever adds a
-//! mask or a hash:
+//! A rule for a logger also covers *similar* messages: those of the service with that name, and those of the files that
+//! are named like the log's rotations, as `app.log.1` is. These may be logs of their own, like `worker-1.log` beside
+//! `worker.log`, so a similar name only ever adds a mask or a hash:
 //!
 //! ```text
-//! the rule                    in a similar file
+//! the rule                    in a similar message
 //! masks or hashes a part      does the same
 //! drops a part                masks that part
 //! drops the message           does nothing
 //! ```
+//!
+//! A rule for a service treats that service's messages as it does the logger's own.
 use super::{Action, CompiledRule, Rule, Target, is_json};
+use metlog_filter::service;
 use metlog_logs::files::is_name_of;
 use metlog_logs::parse::{SIMILAR_FIELD, SIMILAR_SEPARATOR};
+use metlog_model::privacy::stored_type;
 use metlog_model::rotation::{PATH_FIELD, log_names};
+use metlog_model::span::redact::TYPE as SPAN;
 use metlog_model::wire::Message;
 
-/// What a similar file has in place of a part that a rule drops.
+/// What a similar message has in place of a part that a rule drops.
 const MASK: &str = "***";
+/// Marks a [`Rule::logger`] as the name of a service. Programs build a `Rule` by its fields, so it can get no new one.
+const SERVICE_MARK: &str = "\0service ";
+
+/// What selects rules for a message, besides its type and logger.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Origin<'m> {
+    pub file: Option<File<'m>>,
+    /// The value of the field that names the service.
+    pub service: Option<&'m str>,
+    /// See [`metlog_model::privacy::with_stored_type`].
+    pub stored_type: Option<&'m str>,
+}
+
+impl<'m> Origin<'m> {
+    pub fn from_fields(mut fields: impl Iterator<Item = (&'m str, &'m str)> + Clone) -> Origin<'m> {
+        let file = File::from_fields(fields.clone());
+        let service = fields.find(|(key, _)| *key == service::FIELD).map(|(_, value)| value);
+        Origin { file, service, stored_type: None }
+    }
+
+    /// `constant_service` is the service that the listener will give the message if it names none.
+    pub fn from_message(message: &'m Message, constant_service: Option<&'m str>) -> Origin<'m> {
+        let Origin { file, service, .. } =
+            Origin::from_fields(message.fields.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+        Origin { file, service: service.or(constant_service), stored_type: stored_type(message) }
+    }
+
+    /// The service of a message with this logger. For a span, the logger is the service.
+    fn service_of<'s>(&'s self, logger: &'s str) -> &'s str {
+        if self.stored_type == Some(SPAN) { logger } else { service::rules().of_message(logger, self.service) }
+    }
+}
 
 /// The file that a message was read from.
 #[derive(Debug, Clone, Copy)]
@@ -29,7 +66,7 @@ pub(super) struct File<'f> {
 
 impl<'f> File<'f> {
     /// Finds the file among a message's fields. A line may have the same keys, which come before the parser's.
-    pub fn from_fields(fields: impl Iterator<Item = (&'f str, &'f str)>) -> Option<File<'f>> {
+    fn from_fields(fields: impl Iterator<Item = (&'f str, &'f str)>) -> Option<File<'f>> {
         let mut path = None;
         let mut similar_loggers = "";
         for (key, value) in fields {
@@ -40,10 +77,6 @@ impl<'f> File<'f> {
             }
         }
         Some(File { name: path?.rsplit('/').next()?, similar_loggers })
-    }
-
-    pub fn from_message(message: &'f Message) -> Option<File<'f>> {
-        File::from_fields(message.fields.iter().map(|(key, value)| (key.as_str(), value.as_str())))
     }
 
     /// Whether the file's name can bring a rule for this logger to the messages of another logger.
@@ -61,14 +94,14 @@ impl<'f> File<'f> {
 pub(super) struct Reach {
     /// Whether it applies to the messages of that logger.
     has_own: bool,
-    /// Whether it applies to the messages of similar files.
+    /// Whether it applies to similar messages.
     has_similar: bool,
     /// The rules with the same target. A similar name adds nothing where one of these applies, so that no value is
     /// hashed twice.
     rivals: Vec<Rule>,
 }
 
-/// Compiles the rules in order. A rule that drops a part for one logger is followed by its mask for similar files.
+/// Compiles the rules in order. A rule that drops a part for one logger is followed by its mask for similar messages.
 pub(super) fn compile(rules: &[Rule]) -> Vec<CompiledRule> {
     let mut compiled = Vec::new();
     for rule in rules {
@@ -93,57 +126,85 @@ fn is_same(one: &Target, other: &Target) -> bool {
 }
 
 impl Rule {
-    fn has_type(&self, r#type: &str) -> bool {
-        self.r#type.as_ref().is_none_or(|wanted| wanted == r#type)
+    /// Limits the rule to the rows of a service, and to those of the logger with the same name.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_service(self, service: &str) -> Rule {
+        Rule { logger: Some(format!("{SERVICE_MARK}{service}")), ..self }
+    }
+
+    /// The name of the logger or service that the rule is limited to.
+    #[doc(hidden)]
+    pub fn owner(&self) -> Option<&str> {
+        self.logger.as_deref().map(|name| name.strip_prefix(SERVICE_MARK).unwrap_or(name))
+    }
+
+    /// Whether the rule comes from [`Rule::for_service`].
+    #[doc(hidden)]
+    pub fn is_for_service(&self) -> bool {
+        self.logger.as_ref().is_some_and(|name| name.starts_with(SERVICE_MARK))
+    }
+
+    /// Whether the rule is for this type. A rule that drops whole rows does not go by the stored type.
+    fn has_type(&self, r#type: &str, origin: Origin<'_>) -> bool {
+        let Some(wanted) = self.r#type.as_deref() else { return true };
+        wanted == r#type || (origin.stored_type == Some(wanted) && !matches!(self.target, Target::Message))
     }
 
     /// Whether the rule names this logger. A rule for `app.log.1` also names the messages of that very file if their
     /// sender has given them the logger `app.log`.
-    fn names(&self, logger: &str, file: Option<File<'_>>) -> bool {
-        let Some(wanted) = &self.logger else { return true };
-        wanted == logger || file.is_some_and(|file| wanted == file.name && is_name_of(logger, file.name))
+    fn names(&self, logger: &str, origin: Origin<'_>) -> bool {
+        let Some(wanted) = self.owner() else { return true };
+        wanted == logger
+            || origin.file.is_some_and(|file| wanted == file.name && is_name_of(logger, file.name))
+            || (self.is_for_service() && wanted == origin.service_of(logger))
     }
 
-    /// Whether the file is named like a rotation of the rule's logger.
-    fn resembles(&self, logger: &str, file: Option<File<'_>>) -> bool {
-        let (Some(wanted), Some(file)) = (&self.logger, file) else { return false };
-        file.lists(wanted) || (is_name_of(wanted, file.name) && is_name_of(logger, file.name))
+    /// Whether the message is similar to those of the rule's logger.
+    fn resembles(&self, logger: &str, origin: Origin<'_>) -> bool {
+        let Some(wanted) = self.owner() else { return false };
+        let is_rotation =
+            |file: File<'_>| file.lists(wanted) || (is_name_of(wanted, file.name) && is_name_of(logger, file.name));
+        wanted == origin.service_of(logger) || origin.file.is_some_and(is_rotation)
     }
 }
 
 impl CompiledRule {
-    /// `file` is the file that the message was read from, if any.
-    pub(super) fn applies_to(&self, r#type: &str, logger: &str, file: Option<File<'_>>) -> bool {
+    pub(super) fn applies_to(&self, r#type: &str, logger: &str, origin: Origin<'_>) -> bool {
         let CompiledRule { rule, reach, .. } = self;
-        if !rule.has_type(r#type) {
+        if !rule.has_type(r#type, origin) {
             return false;
         }
-        if rule.names(logger, file) {
+        if rule.names(logger, origin) {
             return reach.has_own;
         }
-        let is_covered = || reach.rivals.iter().any(|rival| rival.has_type(r#type) && rival.names(logger, file));
-        reach.has_similar && rule.resembles(logger, file) && !is_covered()
+        let is_covered =
+            || reach.rivals.iter().any(|rival| rival.has_type(r#type, origin) && rival.names(logger, origin));
+        reach.has_similar && rule.resembles(logger, origin) && !is_covered()
     }
 
     /// True if the message is broken JSON that was stored as text, and the rule could have applied to the intact
     /// message.
-    pub(super) fn applies_to_damaged(&self, message: &Message, file: Option<File<'_>>) -> bool {
+    pub(super) fn applies_to_damaged(&self, message: &Message, origin: Origin<'_>) -> bool {
         let CompiledRule { rule, reach, .. } = self;
         let text = &message.payload;
         let has_quoted = |string: &str| text.contains(&format!("\"{string}\""));
         // Sorted keys put `fields` before `logger` and `type`, so a truncated message may have lost those two keys.
         let is_cut_off = |key| !matches!(rule.target, Target::Message) && has_quoted("fields") && !has_quoted(key);
         // Whether the intact message may have had the type or logger that the rule wants.
-        let may_match = |wanted: &Option<String>, key, actual: &str| {
-            wanted.as_ref().is_none_or(|wanted| wanted == actual || has_quoted(wanted) || is_cut_off(key))
+        let may_match = |wanted: Option<&str>, key, actual: &str| {
+            wanted.is_none_or(|wanted| wanted == actual || has_quoted(wanted) || is_cut_off(key))
         };
         let has_logger = || {
-            if may_match(&rule.logger, "logger", &message.logger) || rule.names(&message.logger, file) {
+            if may_match(rule.owner(), "logger", &message.logger) || rule.names(&message.logger, origin) {
                 reach.has_own
             } else {
-                reach.has_similar && rule.resembles(&message.logger, file)
+                reach.has_similar && rule.resembles(&message.logger, origin)
             }
         };
-        text.starts_with('{') && may_match(&rule.r#type, "type", &message.r#type) && has_logger() && !is_json(text)
+        text.starts_with('{')
+            && may_match(rule.r#type.as_deref(), "type", &message.r#type)
+            && has_logger()
+            && !is_json(text)
     }
 }

@@ -7,7 +7,9 @@ mod copies;
 mod damaged;
 mod forms;
 mod scan;
+mod services;
 mod unpacked;
+mod values;
 
 use super::*;
 use metlog_formats::metlog_json::Decoder;

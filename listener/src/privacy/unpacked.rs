@@ -13,48 +13,57 @@
 //! The parser leaves two fields from which this module learns about the whole line. `LIST_FIELD` marks a message as an
 //! item of a list, and names the list. `ORIGINAL_FIELD` keeps the *original line*, if only the text inside that line
 //! has become the payload: for the line `{"msg": "login", "user": "ann"}`, the text is `login`.
-//!
-//! `file` is the log file that a message was read from, by which a rule for a log also covers the log's rotations.
 use super::copies::{self, CoveredValues, LINE_TYPE, Within};
 use super::members::{self, Place};
-use super::{CompiledRule, File, Matcher, Rules, rewrite};
+use super::selection::Origin;
+use super::{Action, CompiledRule, Matcher, Rules, hash_words, rewrite, texts_of};
 use metlog_formats::UNREADABLE;
 use metlog_logs::parse::unpacked::{LIST_FIELD, List, ORIGINAL_FIELD, OTLP_LIST, fields_within};
 use metlog_model::wire::Message;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 impl Rules {
     /// Applies all rules. If the message keeps the original line that its payload was taken from, and the rules change
     /// that line, the rewritten line becomes the payload.
-    pub(super) fn apply_to_unpacked(&self, message: &mut Message) -> Result<(), &'static str> {
+    pub(super) fn apply_to_unpacked(
+        &self,
+        message: &mut Message,
+        constant_service: Option<&str>,
+    ) -> Result<(), &'static str> {
         let list = list_field(message).and_then(List::from_field);
-        let file = File::from_message(message);
-        // This first test saves the copies below. Each rule is tested again later, as earlier rules leave the message.
-        if !self.rules.iter().any(|compiled| reaches(compiled, list, file, message)) {
+        let origin = Origin::from_message(message, constant_service);
+        // Choose the rules first, since a rule may change the fields that select the others.
+        let rules = Vec::from_iter(self.rules.iter().filter(|compiled| reaches(compiled, list, origin, message)));
+        if rules.is_empty() {
             return Ok(());
         }
+        let rules = Selected(&rules);
         if let Some(at) = message.fields.iter().position(|(key, _)| key == ORIGINAL_FIELD) {
             let line = &message.fields[at].1;
             // Rebuild the message with the original line as its payload.
             let mut unsplit = message.clone();
             unsplit.payload = unsplit.fields.remove(at).1;
             // If the rules change the line, keep this rebuilt message. Otherwise the message can stay unpacked.
-            self.apply_to_line(&mut unsplit)?;
+            rules.apply_to_line(&mut unsplit)?;
             if unsplit.payload != *line {
-                self.cover_unpacked_text(&message.payload, line, file, &mut unsplit);
+                rules.cover_unpacked_text(&message.payload, line, &mut unsplit);
                 *message = unsplit;
                 return Ok(());
             }
         }
-        self.apply_to_line(message)
+        rules.apply_to_line(message)
     }
+}
 
+/// The rules that apply to one message, in their order.
+struct Selected<'r>(&'r [&'r CompiledRule]);
+
+impl Selected<'_> {
     /// Applies the payload rules that match the unpacked `text` but not the `line` that contains it, such as patterns
     /// that begin with `^`. The matches are replaced in the payload of `unsplit`.
-    fn cover_unpacked_text(&self, text: &str, line: &str, file: Option<File<'_>>, unsplit: &mut Message) {
-        for compiled in &self.rules {
+    fn cover_unpacked_text(&self, text: &str, line: &str, unsplit: &mut Message) {
+        for compiled in self.0 {
             if let Matcher::Payload(pattern) = &compiled.matcher
-                && compiled.applies_to(&unsplit.r#type, &unsplit.logger, file)
                 && !pattern.is_match(line)
             {
                 for found in pattern.find_iter(text).filter(|found| !found.is_empty()) {
@@ -73,18 +82,20 @@ impl Rules {
         // find out afterwards which fields came from a part that the rules have changed.
         let may_be_line = !message.fields.is_empty() && message.payload.contains(['"', '=']);
         let received = may_be_line.then(|| message.clone());
-        // Copy the fields that describe the file and the list, since a rule may change those fields too.
-        let file = File::from_message(message).map(|file| (file.name.to_owned(), file.similar_loggers.to_owned()));
-        let file = file.as_ref().map(|(name, similar_loggers)| File { name, similar_loggers });
+        // Copy the field that describes the list, since a rule may change that field too.
         let list = list_field(message).map(str::to_owned);
         let list = list.as_deref().and_then(List::from_field);
-        for compiled in &self.rules {
-            if reaches(compiled, list, file, message) {
-                if let Some(list) = list {
-                    cover_item(list, compiled, message)?;
-                }
-                compiled.apply(message)?;
+        // Two rules may cover the same value, as those for `email` and `user.email` do. The words that look like hashes
+        // on arrival are noted, to tell which hashes the rules have made.
+        let hashes_twice = self.0.iter().filter(|it| matches!(it.rule.action, Action::Hash(_))).nth(1).is_some();
+        let words = |message: &Message| BTreeSet::from_iter(texts_of(message).flat_map(hash_words).map(str::to_owned));
+        let arrived = hashes_twice.then(|| words(message));
+        for compiled in self.0 {
+            let hashes = arrived.as_ref().map(|arrived| &words(message) - arrived).unwrap_or_default();
+            if let Some(list) = list {
+                cover_item(list, compiled, message)?;
             }
+            compiled.apply_sparing(message, &hashes, &|name| self.names_field(name))?;
         }
         if let Some(received) = received.filter(|received| received.payload != message.payload) {
             self.follow_payload(&received, message);
@@ -107,7 +118,7 @@ impl Rules {
         for (key, value) in &received.fields {
             // A rule may leave a line that cannot be parsed. A value is then safe to keep only if it is intact.
             let is_changed = lost_pairs.contains(&(without_repetition(key).to_owned(), value.clone()))
-                && !self.names_field(key, received)
+                && !self.names_field(key)
                 && !(new_pairs.is_empty() && is_intact(value, &received.payload, &message.payload));
             if is_changed {
                 changed_keys.insert(key);
@@ -127,11 +138,8 @@ impl Rules {
     }
 
     /// True if a rule replaces the whole value of this field.
-    fn names_field(&self, name: &str, message: &Message) -> bool {
-        let file = File::from_message(message);
-        let mut rules =
-            self.rules.iter().filter(|compiled| compiled.applies_to(&message.r#type, &message.logger, file));
-        rules.any(|compiled| matches!(&compiled.matcher, Matcher::Fields(key) if key.matches(name)))
+    fn names_field(&self, name: &str) -> bool {
+        self.0.iter().any(|compiled| matches!(&compiled.matcher, Matcher::Fields(key) if key.matches(name)))
     }
 }
 
@@ -153,51 +161,40 @@ fn list_field(message: &Message) -> Option<&str> {
 }
 
 /// True if the rule applies to the message, or to the whole line of which the message is a list item.
-fn reaches(rule: &CompiledRule, list: Option<List<'_>>, file: Option<File<'_>>, message: &Message) -> bool {
-    rule.applies_to(&message.r#type, &message.logger, file)
+fn reaches(rule: &CompiledRule, list: Option<List<'_>>, origin: Origin<'_>, message: &Message) -> bool {
+    rule.applies_to(&message.r#type, &message.logger, origin)
         || list.is_some_and(|list| {
-            rule.applies_to(&message.r#type, list.logger, file) || rule.applies_to(LINE_TYPE, list.logger, file)
+            rule.applies_to(&message.r#type, list.logger, origin) || rule.applies_to(LINE_TYPE, list.logger, origin)
         })
-        || rule.applies_to_damaged(message, file)
+        || rule.applies_to_damaged(message, origin)
 }
 
-/// Removes from a list item what a rule would cover only in the whole line. In the whole line, the item's fields are
-/// part of the payload, and their keys begin with the list's path.
+/// Removes from a list item what a field rule would cover only in the whole line, where the keys of the item's fields
+/// begin with the list's path.
 fn cover_item(list: List<'_>, compiled: &CompiledRule, item: &mut Message) -> Result<(), &'static str> {
     let action = &compiled.rule.action;
-    match &compiled.matcher {
-        Matcher::Payload(pattern) => {
-            let replace = |found: &regex::Captures<'_>| action.replacement(&found[0]).unwrap_or_default();
-            for (_, value) in item.fields.iter_mut().filter(|(key, _)| key != LIST_FIELD) {
-                *value = pattern.replace_all(value, replace).into_owned();
-            }
+    let Matcher::Fields(key) = &compiled.matcher else { return Ok(()) };
+    let is_covered = |name: &str| key.matches(&format!("{}.{name}", list.path));
+    // OTLP has all attribute values under one path, so a rule for that path covers every field of the item.
+    let covers_attributes = list.path == OTLP_LIST && is_covered("attributes.value.stringValue");
+    // Skip the keys that the rule matches directly: it is applied to those later, and no value may be hashed
+    // twice.
+    let needs_rewrite = |name: &str| (covers_attributes || is_covered(name)) && !key.matches(name);
+    let mut values = rewrite(&mut item.fields, |name| name != LIST_FIELD && needs_rewrite(name), action);
+    // `text_key` is the key in the item whose value became the payload. If that key is not covered, the payload
+    // may be JSON with covered members.
+    if list.text_key.is_some_and(is_covered) {
+        let replacement = action.replacement(&item.payload).unwrap_or_default();
+        values.push(std::mem::replace(&mut item.payload, replacement));
+    } else if item.payload.starts_with('{') && list.path != OTLP_LIST {
+        let is_wanted = |path: &[std::borrow::Cow<'_, str>]| needs_rewrite(&path.join("."));
+        let places = members::find(&item.payload, is_wanted).map_err(|_| UNREADABLE)?;
+        let replace = |(range, value): Place<'_>| (range, action.replacement(&value).unwrap_or_default());
+        if let Some(payload) = copies::replaced(&item.payload, places.into_iter().map(replace)) {
+            item.payload = payload;
         }
-        Matcher::Fields(key) => {
-            let is_covered = |name: &str| key.matches(&format!("{}.{name}", list.path));
-            // OTLP has all attribute values under one path, so a rule for that path covers every field of the item.
-            let covers_attributes = list.path == OTLP_LIST && is_covered("attributes.value.stringValue");
-            // Skip the keys that the rule matches directly: it is applied to those later, and no value may be hashed
-            // twice.
-            let needs_rewrite = |name: &str| (covers_attributes || is_covered(name)) && !key.matches(name);
-            let mut values = rewrite(&mut item.fields, |name| name != LIST_FIELD && needs_rewrite(name), action);
-            // `text_key` is the key in the item whose value became the payload. If that key is not covered, the payload
-            // may be JSON with covered members.
-            if list.text_key.is_some_and(is_covered) {
-                let replacement = action.replacement(&item.payload).unwrap_or_default();
-                values.push(std::mem::replace(&mut item.payload, replacement));
-            } else if item.payload.starts_with('{') && list.path != OTLP_LIST {
-                let is_wanted = |path: &[std::borrow::Cow<'_, str>]| needs_rewrite(&path.join("."));
-                let places = members::find(&item.payload, is_wanted).map_err(|_| UNREADABLE)?;
-                let replace = |(range, value): Place<'_>| (range, action.replacement(&value).unwrap_or_default());
-                if let Some(payload) = copies::replaced(&item.payload, places.into_iter().map(replace)) {
-                    item.payload = payload;
-                }
-            }
-            // A text that was made from a template contains the values too. As with tokens, they are searched without
-            // keys.
-            copies::redact(item, CoveredValues { values, within: Within::Tokens, action }).map_err(|_| UNREADABLE)?;
-        }
-        Matcher::Tokens(_) | Matcher::Message => (),
     }
-    Ok(())
+    // A text that was made from a template contains the values too. As with tokens, they are searched without
+    // keys.
+    copies::redact(item, CoveredValues { values, within: Within::Tokens, action }).map_err(|_| UNREADABLE)
 }

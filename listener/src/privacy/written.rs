@@ -19,16 +19,14 @@
 //! second hash.
 use super::copies::{self, CoveredValues, Within};
 use super::pattern::Key;
-use super::{Action, File, Matcher, Rules, redact_fields};
+use super::selection::Origin;
+use super::{Action, Matcher, Rules, hash_words, redact_fields, texts_of, values};
 use metlog_filter::row::Row;
 use metlog_formats::UNREADABLE;
 use metlog_formats::metlog_json::nested;
 use metlog_model::wire::Message;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-
-/// The number of hex digits in a hash.
-const HASH_DIGITS: usize = 2 * super::HASH_BYTES;
 
 /// A field that an intake rule has written.
 #[derive(Debug, Clone, Copy)]
@@ -46,6 +44,15 @@ pub(crate) struct Written<'a> {
 pub(crate) struct Scope<'s> {
     pub types: &'s [&'s str],
     pub loggers: &'s [&'s str],
+}
+
+/// What a row had before the intake rules.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Former<'a> {
+    pub logger: &'a str,
+    /// The value of the field that names the service.
+    pub service: Option<&'a str>,
+    pub payload: &'a str,
 }
 
 /// A covered value and its replacement; `None` removes the value.
@@ -69,8 +76,7 @@ impl Rules {
         scope: Scope<'_>,
         others: &mut [&mut String],
     ) -> Result<Message, &'static str> {
-        let file = File::from_fields(row.own.iter().chain(row.shared.iter()).copied());
-        let rules = self.field_rules(scope, file);
+        let rules = self.field_rules(scope, Origin::from_fields(row.fields()));
         let secrets = find_secrets(written, row.r#type, &rules)?;
         // Remove the secrets from each of the row's texts. `lines` are the texts that have a secret among other text.
         let mut message = row.to_message();
@@ -105,11 +111,12 @@ impl Rules {
     }
 
     /// The field rules that apply to any of the types and loggers in the scope.
-    fn field_rules(&self, scope: Scope<'_>, file: Option<File<'_>>) -> Vec<(&Key, &Action)> {
+    fn field_rules(&self, scope: Scope<'_>, origin: Origin<'_>) -> Vec<(&Key, &Action)> {
         let mut rules = Vec::new();
         for compiled in &self.rules {
             let Matcher::Fields(key) = &compiled.matcher else { continue };
-            let applies_to = |logger: &&str| scope.types.iter().any(|r#type| compiled.applies_to(r#type, logger, file));
+            let applies_to =
+                |logger: &&str| scope.types.iter().any(|r#type| compiled.applies_to(r#type, logger, origin));
             if scope.loggers.iter().any(applies_to) {
                 rules.push((key, &compiled.rule.action));
             }
@@ -117,35 +124,28 @@ impl Rules {
         rules
     }
 
-    /// Applies the privacy rules that concern a message only because an intake rule gave it another logger, or took its
-    /// payload from a field. `message` is the result of [`Rules::cover`] for `row`.
+    /// Applies the privacy rules that concern a message only because an intake rule gave it another logger or service,
+    /// or took its payload from a field. `message` is the result of [`Rules::cover`] for `row`.
     pub(crate) fn cover_moved(
         &self,
         message: &mut Message,
         row: &Row<'_>,
-        former_logger: &str,
-        has_new_payload: bool,
+        former: Former<'_>,
     ) -> Result<(), &'static str> {
         let hashes = new_hashes(message, row);
-        let file = File::from_fields(row.own.iter().chain(row.shared.iter()).copied());
+        let origin = Origin::from_fields(row.fields());
+        let has_new_payload = !former.payload.contains(row.payload);
         for compiled in &self.rules {
-            let has_applied = compiled.applies_to(&message.r#type, former_logger, file);
-            // A rule that was applied on arrival is repeated only for a new payload.
-            let is_needed = if has_applied {
-                has_new_payload && matches!(compiled.matcher, Matcher::Payload(_))
-            } else {
-                compiled.applies_to(&message.r#type, &message.logger, file)
-            };
-            if !is_needed {
-                continue;
-            }
-            compiled.apply(message)?;
-            // The written fields were hashed already, so undo the second hash.
-            if matches!(compiled.rule.action, Action::Hash(_)) {
-                for hash in &hashes {
-                    let double_hash = compiled.rule.action.replacement(hash).unwrap_or_default();
-                    replace_everywhere(message, &double_hash, hash);
+            if !compiled.applies_to(&message.r#type, former.logger, Origin { service: former.service, ..origin }) {
+                if compiled.applies_to(&message.r#type, &message.logger, origin) {
+                    compiled.apply_sparing(message, &hashes, &|_| false)?;
                 }
+            } else if let Matcher::Payload(pattern) = &compiled.matcher
+                && has_new_payload
+                && let Some(payload) = values::replaced(&message.payload, pattern, &compiled.rule.action)
+            {
+                // The pattern has seen the whole field on arrival, but with `^` or `$` may match only this part of it.
+                message.payload = payload;
             }
         }
         Ok(())
@@ -198,16 +198,10 @@ fn without_secrets_or_copies(text: &str, secrets: &[Secret<'_>], lines: &[(&str,
     Some(cleaned)
 }
 
-/// The words of a text that may be hashes.
-fn hash_words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|c: char| !c.is_ascii_hexdigit()).filter(|word| word.len() == HASH_DIGITS)
-}
-
 /// The hashes that are in `message` but not in the `row` that it was made from.
 fn new_hashes(message: &Message, row: &Row<'_>) -> BTreeSet<String> {
     let before = BTreeSet::from_iter(row.fields().map(|(_, value)| value).chain([row.payload]).flat_map(hash_words));
-    let texts = message.fields.iter().map(|(_, value)| value).chain([&message.payload]);
-    texts.flat_map(|text| hash_words(text)).filter(|word| !before.contains(word)).map(str::to_owned).collect()
+    texts_of(message).flat_map(hash_words).filter(|word| !before.contains(word)).map(str::to_owned).collect()
 }
 
 /// The texts that contain a secret among other text, each with its rewritten form. The longest texts come first.

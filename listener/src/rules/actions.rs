@@ -11,7 +11,7 @@
 //! Privacy rules have run before these rules, and *cover* the data that they hide. A field that a rule writes may have
 //! a covered key, so the privacy rules are applied to such fields again.
 use super::{Rule, Rules, TimeField, joined};
-use crate::privacy::{LINE_TYPE, Scope, Written};
+use crate::privacy::{Former, LINE_TYPE, Scope, Written};
 use metlog_filter::row::{Row, RowFilter};
 use metlog_filter::service;
 use metlog_model::table::Table;
@@ -61,8 +61,8 @@ impl Rules {
         let mut verdict = Verdict::Unchanged;
         // The fields that rules have written, and that a privacy rule may cover.
         let mut written = Vec::new();
-        let former_logger = row.logger;
-        let former_payload = row.payload;
+        let service = if self.privacy.is_empty() { None } else { row.field(service::FIELD) };
+        let former = Former { logger: row.logger, service, payload: row.payload };
         // True once a rule has dropped the row's first lines, but kept an exception or crash that followed them (see
         // `joined`).
         let mut is_only_failure = false;
@@ -108,7 +108,8 @@ impl Rules {
             }
             // Apply the privacy rules of both the former and the current logger to all fields written so far. The row
             // keeps its uncovered values, and the covered message is rebuilt from the row after each rule.
-            let scope = Scope { types: &[row.r#type], loggers: &[former_logger, row.logger] };
+            let former_service = service::rules().of_message(former.logger, former.service);
+            let scope = Scope { types: &[row.r#type], loggers: &[former.logger, former_service, row.logger] };
             match self.privacy.cover(row, &written, scope, &mut []) {
                 Ok(message) => verdict = Verdict::Covered(Box::new(message)),
                 Err(reason) => return Verdict::Refused(reason),
@@ -117,24 +118,18 @@ impl Rules {
         if matches!(verdict, Verdict::Unchanged) || self.privacy.is_empty() {
             return verdict;
         }
-        self.cover_new_columns(verdict, row, former_logger, former_payload)
+        self.cover_new_columns(verdict, row, former)
     }
 
-    /// Applies the privacy rules again if rules have given the row another logger, or a payload from a field.
-    fn cover_new_columns<'r>(
-        &self,
-        verdict: Verdict<'r>,
-        row: &Row<'_>,
-        former_logger: &str,
-        former_payload: &str,
-    ) -> Verdict<'r> {
+    /// Applies the privacy rules again if rules have given the row another logger or service, or a payload from a field.
+    fn cover_new_columns<'r>(&self, verdict: Verdict<'r>, row: &Row<'_>, former: Former<'_>) -> Verdict<'r> {
         // A part of the original payload has already been through the privacy rules for payloads.
-        let has_new_payload = !former_payload.contains(row.payload);
-        if !has_new_payload && row.logger == former_logger {
+        let has_new_payload = !former.payload.contains(row.payload);
+        if !has_new_payload && row.logger == former.logger && row.field(service::FIELD) == former.service {
             return verdict;
         }
         let mut message = if let Verdict::Covered(message) = verdict { message } else { Box::new(row.to_message()) };
-        match self.privacy.cover_moved(&mut message, row, former_logger, has_new_payload) {
+        match self.privacy.cover_moved(&mut message, row, former) {
             Ok(()) => Verdict::Covered(message),
             Err(reason) => Verdict::Refused(reason),
         }

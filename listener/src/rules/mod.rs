@@ -160,7 +160,8 @@ impl Rules {
                 rules.message_rules.push((filter, rule));
                 continue;
             }
-            let service_privacy = privacy.iter().filter(|other| other.logger.is_some() && other.logger == rule.service);
+            let service_privacy =
+                privacy.iter().filter(|other| rule.service.is_some() && other.owner() == rule.service.as_deref());
             let service_privacy = privacy::Rules::new(service_privacy.cloned().collect());
             rules.span_rules.push((rule, service_privacy));
         }
@@ -229,13 +230,19 @@ impl Rules {
         all
     }
 
+    /// The privacy rules for the messages that will get these constant fields.
+    fn privacy_with<'r>(&'r self, constants: &'r [(String, String)]) -> impl Redactor + 'r {
+        let service = constants.iter().find(|(key, _)| key == metlog_filter::service::FIELD);
+        self.privacy.for_input(service.map(|(_, name)| name.as_str()))
+    }
+
     /// Tries the privacy rules and rules on a message, as if it came from a log file with these constant fields.
     pub fn try_on(&self, mut message: Message, fields: &[(String, String)]) -> Trial {
         let mut trial = Trial { selected_by: Vec::new(), stored: None, rejection: None };
-        if let Err(reason) = self.privacy.message(&mut message) {
+        let constants = self.constants(None, fields);
+        if let Err(reason) = self.privacy_with(&constants).message(&mut message) {
             return Trial { rejection: Some(reason), ..trial };
         }
-        let constants = self.constants(None, fields);
         let mut row = Row { constants: &constants, received_at: crate::clock::wall(), ..Row::from_message(&message) };
         let stored = |message| with_constants(message, &constants);
         let is_from_log = true;

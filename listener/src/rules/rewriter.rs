@@ -73,7 +73,8 @@ impl<'r> Rewriter<'r> {
         if self.rules.privacy.is_empty() {
             return self.apply(code, datagram);
         }
-        Some(self.apply_to_parts(code, metlog_formats::redact(code, datagram, &*self.rules.privacy)))
+        let redacted = metlog_formats::redact(code, datagram, &self.rules.privacy_with(self.constants));
+        Some(self.apply_to_parts(code, redacted))
     }
 
     /// Applies the rules to the messages that were taken out of their datagrams. Returns the remaining messages in

@@ -342,6 +342,21 @@ fn privacy_rules_follow_a_new_payload_and_a_new_logger() {
 }
 
 #[test]
+fn privacy_rules_follow_a_service_from_a_rule_or_a_constant_field() {
+    let hash = Action::Hash(b"key".to_vec());
+    let for_shop = [privacy::Rule { logger: Some("shop".into()), ..field_privacy("email", hash) }];
+    let sent = message("", &[("email", "ann@a.org")]);
+    let no_rules = compile(&for_shop, Vec::new());
+    let expected = stored(&no_rules, Message { logger: "shop".into(), ..sent.clone() }).fields.remove(0);
+    assert_ne!(expected, sent.fields[0]);
+    let naming = compile(&for_shop, vec![Rule { service: Some("shop".into()), ..rule("") }]);
+    assert_eq!(stored(&naming, sent.clone()).fields[0], expected);
+    for rules in [no_rules, naming] {
+        assert_eq!(rules.try_on(sent.clone(), &pairs(&[("service.name", "shop")])).stored.unwrap().fields[0], expected);
+    }
+}
+
+#[test]
 fn a_secret_that_a_rule_finds_in_a_span_is_hidden_in_its_events_links_and_status() {
     use metlog_formats::otlp::{Signal, json::to_protobuf};
     use serde_json::json;

@@ -21,8 +21,13 @@ pub trait Redactor {
     /// Rewrites the tags of a value that is not a message.
     fn tags(&self, tags: &mut Vec<(String, String)>);
 
-    /// True if [`Redactor::tags`] would rewrite a tag with this key.
+    /// True if a rule names a tag with this very key. A format that must refuse a value in order to hide a tag does so
+    /// only for these keys, although [`Redactor::tags`] may rewrite more.
     fn covers_tag(&self, key: &str) -> bool;
+
+    /// Is told of a series' label that stays as it is, because [`Redactor::covers_tag`] is false for its key.
+    #[doc(hidden)]
+    fn note_label(&self, _key: &str, _value: &str) {}
 
     /// True if the rules treat each field independently. That holds if [`Redactor::message`] selects messages only by
     /// type and logger, changes only tokens, payload and fields, and leaves a message unchanged whenever it would leave
@@ -36,6 +41,22 @@ pub trait Redactor {
     fn selects_by(&self, _fields: &[(String, String)]) -> bool {
         false
     }
+}
+
+/// Marks a message's `env_version` as a stored type. That part is unused in a message that only stands for other data.
+const STORED_TYPE_MARK: &str = "\0";
+
+/// Adds the type that the row will have, to a message that stands for a span or an OTLP log record. The message's own
+/// type may differ from it: that of an OTLP span is its name.
+#[doc(hidden)]
+pub fn with_stored_type(message: Message, r#type: &str) -> Message {
+    Message { env_version: [STORED_TYPE_MARK, r#type].concat(), ..message }
+}
+
+/// The type that [`with_stored_type`] has added.
+#[doc(hidden)]
+pub fn stored_type(message: &Message) -> Option<&str> {
+    message.env_version.strip_prefix(STORED_TYPE_MARK)
 }
 
 /// A datagram after redaction.

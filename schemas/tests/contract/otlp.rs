@@ -323,6 +323,7 @@ impl format::Redactor for Rules {
             return Err(format::DROPPED);
         }
         message.payload = message.payload.replace("hunter2", "***");
+        message.fields.iter_mut().for_each(|(_, value)| *value = value.replace("hunter2", "***"));
         message.fields.retain(|(key, _)| key != "drop");
         mask_secrets(&mut message.fields);
         Ok(())

@@ -76,7 +76,7 @@ impl Recipe {
     /// Finds a logger that the configuration assigns to some files, and that has its own privacy rules.
     fn configured_logger_with_rules(&self) -> Option<&String> {
         let mut loggers = self.intake.files.iter().filter_map(|input| input.parse.logger.as_ref());
-        loggers.find(|logger| self.privacy.iter().any(|rule| rule.logger.as_ref() == Some(logger)))
+        loggers.find(|logger| self.privacy.iter().any(|rule| rule.owner() == Some(logger.as_str())))
     }
 
     /// The settings with which a file is read.

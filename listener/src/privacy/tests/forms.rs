@@ -102,6 +102,8 @@ fn a_field_rule_covers_every_form_of_a_json_field() {
         ("email|user", r#""fields":{"user":"hunter2"}"#),
         ("e|email", r#""fields":{"email":"hunter2"}"#),
         ("^email$", r#""fields":{"email":["hunter2"]}"#),
+        ("email", r#""fields":{"req":{"body":[{"EMail":"hunter2"}]}}"#),
+        (r"headers\.cookie", r#""req":{"Headers":{"Cookie":"hunter2"}}"#),
         ("(?i)email", r#""fields":{"EMail":"hunter2"}"#),
         ("(?i)email", r#""fields":{"EMAIL":{"x":"hunter2"}}"#),
         (".*email", r#""fields":{"a":{"email":{"x":"hunter2"}}}"#),
@@ -185,6 +187,7 @@ fn a_field_rule_covers_every_form_of_a_statsd_tag() {
     for (rule, line) in [
         ("email", "bystander;email=hunter2:1|c"),
         ("email", "bystander,email=hunter2:1|c"),
+        ("email", "bystander:1|c|#user.Email:hunter2"),
         ("email", "bystander#email=hunter2:1|c"),
         ("email", "bystander[a=b,email=hunter2]:1|c"),
         ("email", "[email=x:hunter2]bystander:1|c|T1656581400"),
@@ -267,6 +270,10 @@ fn token_and_payload_rules_cover_every_form() {
     check(&Target::Payload(pattern("hunter2")), STATSD, "_e{9,7}:bystander|hunter2", Clean);
     check(&Target::Payload(pattern("hunter2")), STATSD, "_e{10,9}:is hunter2|bystander", Clean);
     check(&Target::Tokens(pattern("hunter2")), METLOG, r#"{"type":"t","tokens":[["hunter2"],["bystander"]]}"#, Clean);
+    check(&Target::Payload(pattern("hunter2")), STATSD, "bystander:1|c|#who:a-hunter2", Clean);
+    for members in [r#""a":{"b":["is hunter2"]}"#, r#""tokens":["a hunter2"]"#, r#""a":"[\"\\u0068unter2\"]""#] {
+        check(&Target::Payload(pattern("unter2")), METLOG, &message_with(members), Clean);
+    }
     check(&Target::Payload(pattern("hunter2")), STATSD, "_sc|bystander|0|m:hunter2", Clean);
 }
 
@@ -289,7 +296,7 @@ fn a_field_rule_covers_every_form_of_a_wire_field() {
 /// Anything a rule does not target is unchanged.
 #[test]
 fn other_fields_stay() {
-    let rules = Rules::new(vec![rule(Target::Fields(pattern("email")), Action::Drop)]);
+    let rules = Rules::new(vec![rule(Target::Fields(pattern("^email")), Action::Drop)]);
     let members = concat!(
         r#""metlog_hostname":"email","fields":{"emails":"a","my.email":"b","my_email":"c","#,
         r#""data":"{\"a\":\"email\", \"b\":1}","EMAIL":"d","deep":{"x":[1]}}"#,

@@ -1,7 +1,7 @@
 //! Applies privacy rules to OTLP requests, by copying a request field by field and rewriting what the rules change.
 //!
 //! The rules know nothing about OTLP. They work on metlog's `Message`: *field rules* mask or remove a field by its key,
-//! and *payload rules* replace patterns in free-form text. So this file presents each part of a request as a temporary
+//! and *payload rules* replace patterns in any value. So this file presents each part of a request as a temporary
 //! `Message`, and writes the result back as protobuf. With a field rule that masks `email`:
 //!
 //! ```text
@@ -10,10 +10,9 @@
 //! span in the copy      name: "mail to ***", attributes: {email: "***"}
 //! ```
 //!
-//! - Field rules apply to the attributes of spans, events, links, log records, data points, scopes and resources. A
-//!   resource's `service.name` and `host.name` are exempt.
-//! - Payload rules apply to span names, event names, status messages, log bodies and attribute values. Payload rules do
-//!   not apply to requests with metrics.
+//! - The rules apply to log bodies, and to the attributes of spans, events, links, log records, scopes and resources. A
+//!   resource's `service.name` and `host.name` are exempt. Span names, event names and status messages are payloads.
+//! - In a request with metrics, only the attributes that a field rule names are changed.
 //! - A rule may be limited to one message type, which here is a span's name or a log record's event name. Such a rule
 //!   does not reach the resource or the scope, because spans or records of other types share those.
 //! - A protobuf field that is not in the schemas of `messages.rs` is left out, because no rule could inspect the field.
@@ -21,16 +20,14 @@
 //! An *item* is a span, a log record or a data point. An item that cannot be redacted is left out and counted as
 //! refused, and the rest of the request is kept.
 //!
-//! A span or log record is read twice. The first pass gives all of its attributes to the field rules together, and
-//! keeps the results in the `Context`. The second pass writes the copy: it looks each attribute up in those results,
-//! and applies the payload rules. The attributes of resources, scopes and data points are redacted one at a time, while
+//! A span or log record is read twice. The first pass gives all of its attributes to the rules together, and
+//! keeps the results in the `Context`. The second pass writes the copy: it looks each attribute up in those results.
+//! The attributes of resources, scopes and data points are redacted one at a time, while
 //! being copied.
 //!
 //! In names, `pair` is an encoded `KeyValue`, `any` is an encoded `AnyValue`, and `to` is the copy. `UNREADABLE` is the
 //! refusal reason for data that the rules cannot inspect or cannot safely change.
-use super::fields::{
-    any_field, event_field, link_field, log_field, pair_field, resource_field, resource_group_field, span_field,
-};
+use super::fields::{any_field, event_field, link_field, log_field, resource_field, resource_group_field, span_field};
 use super::messages::{
     ANY_VALUE, EVENT, Field, KEY_VALUE, LOG_RECORD, METRIC, Message as Schema, ProtoType, RESOURCE, RESOURCE_LOGS,
     RESOURCE_METRICS, RESOURCE_SPANS, SCOPE_LOGS, SCOPE_METRICS, SCOPE_SPANS, SPAN, STATUS,
@@ -38,10 +35,13 @@ use super::messages::{
 use super::proto::{Cursor, Malformed, Value, put_bytes, put_fixed32, put_fixed64, put_message, put_number};
 use super::{Signal, count, count_in, count_in_scope, each, points, value};
 use crate::UNREADABLE;
-use metlog_model::privacy::{Redacted, Redactor};
+use jiter::JsonValue;
+use metlog_model::privacy::{Redacted, Redactor, with_stored_type};
 use metlog_model::span::copies::Copies;
-use metlog_model::span::redact::redact_fields;
+use metlog_model::span::proto::{AnyValue, ArrayValue, KeyValue, KeyValueList, any_value};
+use metlog_model::span::redact::{TYPE as SPAN_TYPE, redact_fields};
 use metlog_wire::Message;
+use prost::Message as _;
 use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -88,6 +88,8 @@ pub fn redact(signal: Signal, request: &[u8], rules: &dyn Redactor) -> Redacted 
 struct Context {
     r#type: Rc<str>,
     logger: Rc<str>,
+    /// Inside a log record without an event name, the attribute `event.name`, which becomes the row's type.
+    name_attribute: Rc<str>,
     /// True if the innermost message is a `Resource`.
     is_resource: bool,
     /// Inside a span or log record, the redacted values of all its attributes; `None` elsewhere.
@@ -220,18 +222,17 @@ impl Writer<'_> {
             // tag, and their cumulative totals would be mixed up.
             return Err(UNREADABLE);
         }
-        put_message(number, to, |to| {
-            put_bytes(pair_field::KEY, key.as_bytes(), to);
-            put_message(pair_field::VALUE, to, |any| {
-                put_bytes(any_field::STRING, redacted.as_bytes(), any);
-                Ok(())
-            })
-        })
+        // A log's list or map must stay one, or its row would lack the fields that are made of the items.
+        let is_flattened = self.signal == Signal::Logs && matches!(value, metlog_model::span::Value::Nested(_));
+        let json = if is_flattened { JsonValue::parse(redacted.as_bytes(), true).ok() } else { None };
+        let json = json.filter(|json| matches!(json, JsonValue::Array(_) | JsonValue::Object(_)));
+        let pair = key_value(key, &json.unwrap_or(JsonValue::Str(redacted.as_str().into())));
+        put_bytes(number, &pair.encode_to_vec(), to);
+        Ok(())
     }
 
     /// Returns the original and the redacted text of the attribute or log body in `bytes`. The redacted text is `None`
-    /// if the rules remove the value. Inside a span or log record, the field rules have already run, so only the
-    /// payload rules are left to apply.
+    /// if the rules remove the value. Inside a span or log record, the rules have already run.
     fn original_and_redacted<'c>(
         &self,
         bytes: &[u8],
@@ -240,11 +241,7 @@ impl Writer<'_> {
     ) -> Result<(Cow<'c, str>, Option<String>), Reason> {
         if let Some(redacted_texts) = &context.redacted {
             let (text, redacted) = redacted_texts.get(&bytes.as_ptr()).ok_or(UNREADABLE)?;
-            let redacted = match redacted {
-                Some(redacted) => Some(self.redact_payload(redacted, context)?),
-                None => None,
-            };
-            return Ok((text.into(), redacted));
+            return Ok((text.into(), redacted.clone()));
         }
         let text = text_of(value)?;
         let redacted = self.redact_field(key, &text, context)?;
@@ -255,6 +252,10 @@ impl Writer<'_> {
     /// data point's attribute would merge series, so that is an error.
     fn redact_field(&self, key: &str, text: &str, context: &Context) -> Result<Option<String>, Reason> {
         if self.signal == Signal::Metrics {
+            if !self.rules.covers_tag(key) {
+                self.rules.note_label(key, text);
+                return Ok(Some(text.to_owned()));
+            }
             let mut tags = vec![(key.to_owned(), text.to_owned())];
             self.rules.tags(&mut tags);
             if tags.is_empty() && !context.is_resource {
@@ -265,8 +266,7 @@ impl Writer<'_> {
         let mut message = self.empty_message(context)?;
         message.fields.push((key.to_owned(), text.to_owned()));
         self.rules.message(&mut message)?;
-        let Some((_, redacted)) = message.fields.pop() else { return Ok(None) };
-        self.redact_payload(&redacted, context).map(Some)
+        Ok(message.fields.pop().map(|(_, redacted)| redacted))
     }
 
     /// Redacts a log record's body and attributes in one step. The rules must see these values together,
@@ -336,12 +336,13 @@ impl Writer<'_> {
 
     /// A temporary `Message` with the context's type and logger, to which the caller adds the text to redact.
     fn empty_message(&self, context: &Context) -> Result<Message, Reason> {
-        let Context { r#type, logger, .. } = context;
+        let Context { r#type, logger, name_attribute, .. } = context;
         self.name_bytes.update(|bytes| bytes + (r#type.len() + logger.len()) as u64);
         if self.name_bytes.get() > NAME_BYTES_MAX {
             return Err("resource_too_large");
         }
-        Ok(Message { r#type: (**r#type).to_owned(), logger: (**logger).to_owned(), ..Message::default() })
+        let message = Message { r#type: (**r#type).to_owned(), logger: (**logger).to_owned(), ..Message::default() };
+        Ok(with_stored_type(message, if self.signal == Signal::Traces { SPAN_TYPE } else { name_attribute }))
     }
 }
 
@@ -350,6 +351,30 @@ fn text_of(value: metlog_model::span::Value<'_>) -> Result<String, Reason> {
     let mut text = Vec::new();
     value.write(&mut text).ok_or(UNREADABLE)?;
     String::from_utf8(text).map_err(|_| UNREADABLE)
+}
+
+fn key_value(key: &str, json: &JsonValue<'_>) -> KeyValue {
+    KeyValue { key: key.to_owned(), value: Some(any_value_of(json)) }
+}
+
+/// Turns the JSON that the rules have left of a value back into an OTLP value.
+fn any_value_of(json: &JsonValue<'_>) -> AnyValue {
+    use any_value::Value as Any;
+    let value = match json {
+        JsonValue::Bool(flag) => Some(Any::BoolValue(*flag)),
+        JsonValue::Int(number) => Some(Any::IntValue(*number)),
+        JsonValue::Float(number) => Some(Any::DoubleValue(*number)),
+        JsonValue::Str(text) => Some(Any::StringValue(text.to_string())),
+        JsonValue::Array(items) => {
+            Some(Any::ArrayValue(ArrayValue { values: items.iter().map(any_value_of).collect() }))
+        }
+        JsonValue::Object(members) => {
+            let values = members.iter().map(|(key, member)| key_value(key, member)).collect();
+            Some(Any::KvlistValue(KeyValueList { values }))
+        }
+        _ => None,
+    };
+    AnyValue { value }
 }
 
 /// True if the field holds free-form text: a span's name, an event's name or a status message.
@@ -368,6 +393,16 @@ fn context_for(schema: &'static Schema, bytes: &[u8], outer: &Context) -> Result
     } else if is(schema, &LOG_RECORD) {
         let event_name = string_field(bytes, log_field::EVENT_NAME)?;
         inner_context.r#type = Rc::from(if event_name.is_empty() { LOG } else { event_name });
+        if event_name.is_empty() {
+            each(bytes, log_field::ATTRIBUTES, |pair| {
+                if let ("event.name", metlog_model::span::Value::Str(name)) = value::attribute(pair)?
+                    && inner_context.name_attribute.is_empty()
+                {
+                    inner_context.name_attribute = name.into();
+                }
+                Ok(())
+            })?;
+        }
     } else if is(schema, &RESOURCE_SPANS) || is(schema, &RESOURCE_LOGS) || is(schema, &RESOURCE_METRICS) {
         each(bytes, resource_group_field::RESOURCE, |resource| read_service_name(resource, &mut inner_context))?;
     }

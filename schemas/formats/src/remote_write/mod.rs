@@ -212,6 +212,7 @@ fn redact(request: &[u8], rules: &dyn Redactor) -> Result<Vec<u8>, Malformed> {
         let mut is_covered = |name| *covered.entry(name).or_insert_with(|| rules.covers_tag(name));
         let (covered_labels, mut labels): (Vec<_>, Vec<_>) =
             series.labels.iter().copied().partition(|(name, _)| *name != NAME && is_covered(*name));
+        labels.iter().for_each(|(name, value)| rules.note_label(name, value));
         let mut tags: Vec<_> =
             covered_labels.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         rules.tags(&mut tags);

@@ -24,7 +24,6 @@ use metlog_model::privacy::{Redacted, Redactor, UNREADABLE};
 use metlog_model::rows::MessageRows;
 use metlog_model::sent::TimerTypes;
 use metlog_model::time::SECOND;
-use metlog_wire::Message;
 use std::collections::HashSet;
 
 /// Applies the rules to a datagram, and writes one line for each value that remains.
@@ -103,15 +102,6 @@ impl LineWriter<'_> {
         let mut pairs = text.split([',', ';', '#', '|', '[']).filter_map(|part| part.split_once(['=', ':']));
         pairs.any(|(key, _)| self.rules.covers_tag(key))
     }
-
-    /// An event's title is free-form text like its body, so payload rules apply to it as well as field rules.
-    fn redact_title(&self, event: &mut Message) -> Result<(), &'static str> {
-        let Some((_, title)) = event.fields.iter_mut().find(|(key, _)| key == "title") else { return Ok(()) };
-        let mut text = Message { r#type: event.r#type.clone(), payload: std::mem::take(title), ..Message::default() };
-        self.rules.message(&mut text)?;
-        *title = text.payload;
-        Ok(())
-    }
 }
 
 impl Lines for LineWriter<'_> {
@@ -133,7 +123,7 @@ impl Lines for LineWriter<'_> {
         annotation.write(&mut row);
         let timestamp = row.timestamp;
         let mut message = row.to_message(0);
-        match self.redact_title(&mut message).and_then(|()| self.rules.message(&mut message)) {
+        match self.rules.message(&mut message) {
             Ok(()) => self.redacted.moved.push((metlog_json::CODE, metlog_json::as_json(&message, timestamp))),
             Err(reason) => self.redacted.rejected.push((reason, 1)),
         }

@@ -14,7 +14,7 @@
 use super::copies::Copies;
 use super::proto::{AnyValue, KeyValue, Resource, TracesData, any_value};
 use super::{Value, text};
-use crate::privacy::{Redactor, UNREADABLE};
+use crate::privacy::{Redactor, UNREADABLE, with_stored_type};
 use crate::wire::Message;
 use prost::Message as _;
 use std::collections::HashMap;
@@ -84,6 +84,7 @@ impl<'r> SpanRules<'r> {
     /// Creates the rules for a service's spans.
     pub fn new(rules: &'r dyn Redactor, service: &str) -> SpanRules<'r> {
         let message = Message { r#type: TYPE.to_owned(), logger: service.to_owned(), ..Message::default() };
+        let message = with_stored_type(message, TYPE);
         SpanRules { rules, message, redacted: RedactedValues::new(), copies: Copies::default() }
     }
 
