@@ -2,6 +2,7 @@
 use super::error::InvalidValue;
 use super::{ConfigOptions, warehouse};
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use metlog_model::table::Table;
 
 pub(super) const COMPACT_HELP: &str = "Examples:
@@ -55,8 +56,11 @@ pub struct DeleteOptions {
     #[arg(long, value_parser = table)]
     pub table: Table,
     /// The rows to erase, as an SQL condition.
-    #[arg(long = "where", value_name = "SQL", allow_hyphen_values = true)]
-    pub condition: String,
+    #[arg(long = "where", value_name = "SQL", allow_hyphen_values = true, required_unless_present = "containing")]
+    pub condition: Option<String>,
+    /// Only the rows that have this text anywhere, such as in a field or in a span's event. Case matters.
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true, value_parser = NonEmptyStringValueParser::new())]
+    pub containing: Option<String>,
     /// Erase without asking.
     #[arg(short, long)]
     pub yes: bool,

@@ -129,7 +129,7 @@ pub fn serve(
     });
     let identity = identity(config, &state);
     let log = NotificationLog::new(Arc::clone(&warehouse.objects), warehouse.prefix.clone(), identity);
-    let library = Library::new(warehouse.objects, warehouse.prefix, warehouse.folder);
+    let library = Library::new(Arc::clone(&warehouse.objects), warehouse.prefix.clone(), warehouse.folder.clone());
     // Servers agree on who notifies as members of the *fleet*, the processes that share a warehouse. With the fleet
     // turned off, they cannot. Only a server with a listener evaluates alerts then, so that nobody is notified twice.
     let evaluates = listener.is_some() || config.fleet.is_some();
@@ -143,6 +143,7 @@ pub fn serve(
     if let Some(alerts) = &alerts {
         let own = live.as_ref().map(Arc::downgrade);
         let peers = pool.as_ref().and_then(|pool| pool.peers()).cloned();
+        alerts.follow_erasures(warehouse);
         alerts.watch_incidents(peers, move || Some(own.as_ref()?.upgrade()?.snapshot().ledger.received));
     }
     let site = Site::new(pool, live, config.web.reports.clone(), config.sinks.parquet.place().to_owned());

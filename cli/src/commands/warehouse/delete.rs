@@ -1,21 +1,28 @@
 //! `metlog delete`: erases the stored rows that match a condition.
+use super::containing::rows_containing;
 use super::{Opened, check, failed, open, runtime};
 use crate::arguments::DeleteOptions;
 use crate::commands::print;
 use crate::failure::Failure;
+use crate::output::logs;
 use crate::output::plural::counted;
 use arrow::array::{BooleanArray, RecordBatch};
+use arrow::compute::and;
 use arrow::error::ArrowError;
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 use metlog_compactor::RowFilter;
 use metlog_engine::Condition;
 use metlog_engine::output::harmless;
+use metlog_reports::alert::announce_erasure;
+use metlog_runtime::error::with_causes;
+use metlog_store::LISTING_REUSE_TIME;
 use std::cell::RefCell;
 
 const OUT_OF_REACH: &str = "Not erased:
   - rows that listeners have not stored yet: run this again after `sink.parquet.roll_after`
   - journals, `graphite` and `set_aside` in the listeners' data directories
   - what Graphite, HTTP and Kafka sinks have delivered
+  - alerts until they resolve, and their silences and sent notifications
   - backups, and the queries' cache on disk
   - what a bucket keeps by versioning or soft delete, which Google Cloud Storage has on for seven days by default
 ";
@@ -27,18 +34,23 @@ const VALUE_CHARS_MAX: usize = 100;
 /// A row filter that also remembers the first few matching rows, to show as examples.
 struct Matching {
     condition: Condition,
+    /// A text that a row must also have.
+    containing: Option<String>,
     examples: RefCell<Vec<String>>,
 }
 
 impl From<Condition> for Matching {
     fn from(condition: Condition) -> Matching {
-        Matching { condition, examples: RefCell::default() }
+        Matching { condition, containing: None, examples: RefCell::default() }
     }
 }
 
 impl RowFilter for Matching {
     fn matches(&self, rows: &RecordBatch) -> Result<BooleanArray, ArrowError> {
-        let matches = self.condition.evaluate(rows).map_err(|error| ArrowError::ComputeError(error.message))?;
+        let mut matches = self.condition.evaluate(rows).map_err(|error| ArrowError::ComputeError(error.message))?;
+        if let Some(text) = &self.containing {
+            matches = and(&matches, &rows_containing(rows, text).into())?;
+        }
         let mut examples = self.examples.borrow_mut();
         let matching = matches.iter().enumerate().filter(|(_, matches)| *matches == Some(true));
         for (row, _) in matching.take(EXAMPLES - examples.len()) {
@@ -71,11 +83,11 @@ fn describe_row(rows: &RecordBatch, row: usize) -> Result<String, ArrowError> {
 /// matching rows may be left.
 pub fn run(options: &DeleteOptions) -> Result<(), Failure> {
     let table = options.table;
-    let condition =
-        Condition::new(table, &options.condition).map_err(|error| Failure::usage(format!("--where: {error}")))?;
-    let filter = Matching::from(condition);
+    let condition = Condition::new(table, options.condition.as_deref().unwrap_or("true"))
+        .map_err(|error| Failure::usage(format!("--where: {error}")))?;
+    let filter = Matching { containing: options.containing.clone(), ..condition.into() };
     let runtime = runtime()?;
-    let Opened { mut compactor, bar, emptiness, .. } = open(&options.target, !options.dry_run, &runtime)?;
+    let Opened { mut compactor, store, bar, emptiness, .. } = open(&options.target, !options.dry_run, &runtime)?;
     emptiness.map_or(Ok(()), Err)?;
     let result = runtime.block_on(compactor.count(table, &filter));
     bar.finish_and_clear();
@@ -99,10 +111,15 @@ pub fn run(options: &DeleteOptions) -> Result<(), Failure> {
     bar.reset();
     let result = runtime.block_on(compactor.erase(table, &filter));
     bar.finish_and_clear();
+    // The alerts' history is cleared even if no row was found, since it outlasts the rows' retention.
+    let complete_at = (chrono::Utc::now() + LISTING_REUSE_TIME).timestamp_micros();
+    if is_approved && let Err(error) = runtime.block_on(announce_erasure(&store, complete_at)) {
+        logs::say(&format!("the alerts' history is not cleared, so run this again: {}", with_causes(&error)));
+    }
     // Servers cache their lists of stored objects for a short time. Wait for that to pass, because until then a query
     // could still return the erased rows.
     if count.erased_rows > 0 || !result.as_ref().is_ok_and(|report| report.erased_rows == 0) {
-        std::thread::sleep(metlog_store::LISTING_REUSE_TIME);
+        std::thread::sleep(LISTING_REUSE_TIME);
     }
     let report = result.map_err(failed)?;
     print(&format!("erased {}\n{OUT_OF_REACH}", counted(report.erased_rows, "row")))?;

@@ -3,6 +3,7 @@
 //! They all work through the *compactor*, which merges, deletes and verifies objects. This file opens the warehouse for
 //! them, and reports the failures of a *pass*, which is one run of the compactor over the warehouse.
 pub mod compact;
+mod containing;
 pub mod delete;
 pub mod verify;
 pub mod worker;

@@ -123,6 +123,7 @@ pub(crate) fn of_operators() -> Vec<Arc<ScalarUDF>> {
     let mut functions = growth::Operators::new().into_functions();
     functions.extend(operators::number_order::functions());
     functions.extend([operators::row_key::function(), operators::seconds::function()].map(Arc::new));
+    functions.push(Arc::new(operators::nested_text::function()));
     functions
 }
 

@@ -16,6 +16,7 @@
 //! - `evaluation` runs the rules according to the `schedule`. `saved` adds the rules that users saved.
 //! - `notify` sends each `receiver` the alerts that are due, unless a `silence` holds them back.
 //! - `route` names a rule's receivers, and `pacing` spaces the requests to each receiver.
+//! - `erasure` clears the history after rows were erased.
 //!
 //! # Invariants
 //!
@@ -27,6 +28,7 @@
 //!   missing rows could not undo.
 mod definition;
 mod details;
+mod erasure;
 mod evaluation;
 mod instances;
 mod notify;
@@ -50,6 +52,7 @@ mod window;
 
 pub use definition::Definition;
 pub use details::Details;
+pub use erasure::announce_erasure;
 pub use instances::{Evaluation, EvaluationError, Labels, compared_column, instances, shortened, values};
 pub use notify::TestError;
 pub use receiver::{DEFAULT_RECEIVER, ReceiverConfig, ReceiverKind, ReceiverStatus, Receivers, UnusableReceiver};

@@ -201,10 +201,10 @@ impl Tracked {
         }
         self.alert.phase = phase;
         self.alert.until = (phase == Phase::Resolved).then_some(now);
-        let Alert { labels, summary, .. } = self.alert.clone();
-        let transition = Transition { at: now, phase, labels, summary };
+        let Alert { labels, summary, since, .. } = self.alert.clone();
+        let transition = Transition { at: now, phase, labels, summary, since: Some(since) };
         // The alert's copy for another receiver may have just recorded the same transition.
-        if history.front() != Some(&transition) {
+        if history.front().is_none_or(|last| *last != Transition { since: last.since, ..transition.clone() }) {
             history.push_front(transition);
         }
         history.truncate(HISTORY_MAX);
@@ -234,6 +234,9 @@ pub struct Transition {
     pub labels: Labels,
     /// The alert's summary as of the last breach.
     pub summary: String,
+    /// When the alert's breach began. `None` in files from earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) since: Option<Micros>,
 }
 
 /// The alerts, history and progress of one rule.

@@ -17,7 +17,7 @@ mod times;
 
 use super::meaning::Scope;
 use crate::functions::hive;
-use crate::functions::operators::row_key;
+use crate::functions::operators::{nested_text, row_key};
 use crate::walk::{Walk, WalkPlan, map_expressions};
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, NullEquality};
@@ -93,6 +93,7 @@ pub(crate) fn before_coercion(expr: Expr, schema: &DFSchema, scope: &Scope) -> R
                 constants::apply(other, schema, scope)?
                     | comparisons::apply(other, schema, scope)?
                     | extremes::apply(other, schema, scope)?
+                    | nested_text::apply(other, schema)?
                     | times::read_days(other, schema, scope)
                     | times::apply(other, schema, scope)
             }

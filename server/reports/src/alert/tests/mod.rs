@@ -105,6 +105,19 @@ fn an_alert_that_ends_while_it_is_sent_is_resolved() {
     assert!(state.rules["errors"].alerts.is_empty());
 }
 
+#[test]
+fn an_erasure_clears_the_history_of_the_alerts_that_began_before_it() {
+    let of = rule("threshold = 5");
+    let mut state = State::new();
+    state.evaluated(&of, found(&of, &rows(&[("erased", 9.0)])), SECOND);
+    // The first alert resolves only after the erasure, at the same time as another one begins.
+    state.evaluated(&of, found(&of, &rows(&[("later", 9.0)])), 3 * SECOND);
+    state.clear_history_before(2 * SECOND);
+    let history = &state.rules["errors"].history;
+    let labels = Vec::from_iter(history.iter().flat_map(|transition| transition.labels.values()));
+    assert_eq!((history.len(), labels), (3, vec![&"later".to_owned()]));
+}
+
 /// With this status the receiver keeps the notification, as if a proxy had lost its response.
 const RESPONSE_LOST: StatusCode = StatusCode::GATEWAY_TIMEOUT;
 
