@@ -1,4 +1,4 @@
-//! The `[listener]`, `[journal]`, `[statsd]` and `[privacy]` sections: their keys, defaults, bounds and constraints.
+//! The `[listener]`, `[journal]` and `[statsd]` sections: their keys, defaults, bounds and constraints.
 //!
 //! A *listener* receives messages, and keeps them in its *journal* on disk until they are stored. The journal's files
 //! are called *segments*.
@@ -13,7 +13,6 @@ use metlog_http::access::TlsFiles;
 use metlog_listener::SERVERS;
 use metlog_listener::config::scale::scaled;
 use metlog_listener::config::{At, Config, JournalConfig, Listen, Options, Serve, TlsConfig, WindowConfig};
-use metlog_listener::privacy::{Action, Rule, Target};
 use metlog_model::object_path::{LISTENER_BYTES_MAX, is_listener_name};
 use metlog_model::wire::limits::NAME_BYTES_MAX;
 use metlog_model::wire::v1::{SigningKey, secret};
@@ -69,7 +68,7 @@ pub fn read(
         json_tags: section.read("json_tags", values::texts).unwrap_or_default(),
         gauge_deltas,
         statsd_windows,
-        privacy: privacy(root),
+        privacy: Vec::new(),
     };
     let reads_itself = ["files", "journald", "scrape"].into_iter().any(|key| section.has(key));
     if config.sockets.is_empty() && config.http.is_empty() && config.servers.is_empty() && !reads_itself {
@@ -227,69 +226,6 @@ fn statsd(document: &Document<'_>, root: &mut Section<'_>, budget: &Budget) -> S
         document.conflict(&["statsd.idle_after", "statsd.flush_interval"], message);
     }
     Statsd { windows: config, gauge_deltas, repeats_gauges }
-}
-
-/// The `action` of a privacy rule, without the hash key or the mask text that goes with it.
-#[derive(Clone, Copy)]
-enum Verb {
-    Drop,
-    Hash,
-    Mask,
-}
-
-fn privacy(root: &mut Section<'_>) -> Vec<Rule> {
-    let mut section = root.section("privacy");
-    let rules = section.sections("rules").into_iter().filter_map(rule).collect();
-    section.finish();
-    rules
-}
-
-fn rule(mut section: Section<'_>) -> Option<Rule> {
-    let r#type = section.read("type", values::text);
-    let logger = section.read("logger", values::text);
-    let tokens = section.read("tokens", values::whole_regex).map(Target::Tokens);
-    let fields = section.read("fields", values::whole_regex).map(Target::Fields);
-    let payload = section.read("payload", values::regex).map(Target::Payload);
-    let verb =
-        section.read("action", values::choice(&[("drop", Verb::Drop), ("hash", Verb::Hash), ("mask", Verb::Mask)]));
-    let key = section.read("key", |value| secret(&values::text(value)?).map_err(ValueError::refused));
-    let mask = section.read("mask", values::any_text);
-    let named = [tokens.is_some(), fields.is_some(), payload.is_some()].into_iter().filter(|named| *named).count();
-    let typed = ["tokens", "fields", "payload"].into_iter().filter(|key| section.has(key)).count();
-    if typed > 1 {
-        section.problem(
-            "action",
-            "a rule can target only one of tokens, fields and payload: split it into separate rules",
-        );
-    }
-    if !section.has("action") {
-        section.problem("action", "is required: drop, hash or mask");
-    }
-    let action = match verb {
-        Some(Verb::Drop) => Some(Action::Drop),
-        Some(Verb::Hash) if !section.has("key") => {
-            section.problem("key", "a hash needs a key: `key = \"hex:…\"` or any string");
-            None
-        }
-        Some(Verb::Hash) => key.map(Action::Hash),
-        Some(Verb::Mask) => Some(Action::Mask(mask.unwrap_or_else(|| "***".to_owned()))),
-        None => None,
-    };
-    if section.has("key") && !matches!(verb, Some(Verb::Hash)) {
-        section.problem("key", "only `action = \"hash\"` takes a key");
-    }
-    if section.has("mask") && !matches!(verb, Some(Verb::Mask)) {
-        section.problem("mask", "only `action = \"mask\"` takes a mask");
-    }
-    if typed == 0 && matches!(verb, Some(Verb::Hash | Verb::Mask)) {
-        section.problem(
-            "action",
-            "a rule without tokens, fields or payload applies to the whole message, so its action must be drop",
-        );
-    }
-    section.finish();
-    let target = if named == 0 { Some(Target::Message) } else { tokens.or(fields).or(payload) };
-    Some(Rule { r#type, logger, target: target?, action: action? })
 }
 
 #[cfg(test)]

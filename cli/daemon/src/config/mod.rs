@@ -19,6 +19,7 @@ mod intake;
 mod limits;
 mod listener;
 mod mesh;
+mod privacy;
 mod program;
 mod query;
 mod rules;
@@ -84,6 +85,8 @@ pub struct Config {
     unused: Vec<&'static str>,
     /// Warnings about the defaults that environment variables have given.
     pub default_warnings: Vec<String>,
+    /// Warnings about the rows that a privacy rule or a retention does not reach, although its author may expect it to.
+    pub reach_warnings: Vec<String>,
     /// The file, if there is one.
     pub source: Option<Source>,
     /// The file's keys and values, from which a reload tells what has changed.
@@ -161,6 +164,7 @@ impl Config {
                 "listener.fields.instance: scraped series have their own: set it in each job's `fields`".to_owned(),
             );
         }
+        warnings.extend(self.reach_warnings.iter().cloned());
         warnings.extend(self.sinks.graphite.warning(self.listener.statsd_windows.flush_interval));
         warnings
     }
@@ -324,7 +328,10 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
         listener.statsd_windows.flush_interval = Duration::from_secs(1);
     }
     intake.rules.rules = rules::read(&mut root);
-    let warehouse = warehouse::read(&mut root, sinks.parquet.merged_compression_level);
+    let (privacy, mut reach_warnings) = privacy::read(&mut root, !intake.gateway_tokens.is_empty());
+    listener.privacy = privacy;
+    let services = services::read(&mut root);
+    let warehouse = warehouse::read(&mut root, sinks.parquet.merged_compression_level, &services, &mut reach_warnings);
     let (access, groups) = access::read(&mut root, defaults.insecure);
     // `METLOG_BIND` sets the IP address of the default ports, for example to 0.0.0.0 in a container. The query port
     // gives out the stored data, so it follows that variable only if readers must authenticate or `access.insecure` is
@@ -351,7 +358,6 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     check_addresses(document, &listener, &query, &mesh, fleet.as_ref());
     access::check(document, &access, &groups, &query);
     let alert = alert::read(&mut root, alert::own_url(&query.listen, &context.hostname, access.tls.is_some()));
-    let services = services::read(&mut root);
     root.finish();
     let unused = program::check(document, context, &sinks, &warehouse, &mesh);
     let settings = Settings::from_table(document.table());
@@ -370,6 +376,7 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
         services,
         unused,
         default_warnings,
+        reach_warnings,
         source: None,
         settings,
     }

@@ -4,10 +4,12 @@
 //! wrote, into large objects. It can then *replace* the originals, that is, delete them. It also deletes expired data.
 use super::document::{InvalidSetting, Section, ValueError};
 use super::values;
-use metlog_compactor::{Compactor, Settings, default_workers};
+use metlog_compactor::{Compactor, MESSAGES_BY_SERVICE, Retention, Settings, default_workers};
 use metlog_model::table::Table;
+use metlog_read::service;
 use metlog_store::Store;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 const MIB: u64 = 1 << 20;
@@ -41,6 +43,8 @@ pub struct WarehouseConfig {
     pub follows_default: bool,
     /// The rules for merging, replacing and retention that each pass applies.
     pub settings: Settings,
+    /// The rules that say which service's retention a message has.
+    pub services: service::Rules,
 }
 
 impl WarehouseConfig {
@@ -55,7 +59,11 @@ impl WarehouseConfig {
 
     /// Builds a compactor with these settings for `store`, whose URL is `url`.
     pub fn compactor_for(&self, store: Store, url: &str) -> Compactor {
+        // A compactor's own process has read no configuration file.
+        self.services.clone().install();
         let compactor = Compactor::new(store, self.settings.clone()).with_export(url);
+        let compactor = compactor
+            .with_services(|loggers, fields| Ok(service::of_messages(loggers, service::field_values(fields)?)));
         let compactor = compactor.with_memory(self.memory_bytes).with_workers(self.workers);
         match self.settings.replace_after {
             Some(_) => compactor,
@@ -66,7 +74,12 @@ impl WarehouseConfig {
 }
 
 /// Reads `[warehouse]`. `compression_level` applies to merged objects.
-pub fn read(root: &mut Section<'_>, compression_level: i32) -> WarehouseConfig {
+pub fn read(
+    root: &mut Section<'_>,
+    compression_level: i32,
+    services: &service::Rules,
+    warnings: &mut Vec<String>,
+) -> WarehouseConfig {
     const HOSTS: &[(&str, Option<CompactorHost>)] =
         &[("listener", Some(CompactorHost::Listener)), ("serve", Some(CompactorHost::Serve)), ("none", None)];
     let mut section = root.section("warehouse");
@@ -76,24 +89,12 @@ pub fn read(root: &mut Section<'_>, compression_level: i32) -> WarehouseConfig {
             .map(Some)
             .map_err(|cause| ValueError::NorNever(Box::new(cause))),
     });
-    let mut settings = Settings {
+    let settings = Settings {
         compression_level,
         replace_after: replace_after.flatten(),
         max_bytes: section.read("max_bytes", values::size(1 << 10..=1 << 60)),
-        ..Settings::default()
+        retention: read_retention(&mut section, warnings),
     };
-    let tables = section.texts("retention", |name, text| match Table::from_name(name) {
-        Some(_) => retention(name, text),
-        None => Err(ValueError::refused(InvalidSetting::UnknownTable)),
-    });
-    for (table, keep) in tables {
-        settings.retention.entry(table).or_default().default = Some(keep);
-    }
-    for (key, table) in [("logger_retention", Table::Messages), ("service_retention", Table::Spans)] {
-        for (owner, keep) in section.texts(key, retention) {
-            settings.retention.entry(table.name().to_owned()).or_default().owners.insert(owner, keep);
-        }
-    }
     let memory_bytes = section.read("memory", values::size(512 * MIB..=1 << 40)).unwrap_or(512 * MIB);
     let workers = section.read("workers", values::integer(1..=256));
     let config = WarehouseConfig {
@@ -104,9 +105,54 @@ pub fn read(root: &mut Section<'_>, compression_level: i32) -> WarehouseConfig {
         workers: workers.map_or_else(|| default_workers(memory_bytes), |workers| workers as usize),
         follows_default: replace_after.is_none(),
         settings,
+        services: services.clone(),
     };
     section.finish();
     config
+}
+
+/// Reads the tables of retention times. A name in `logger_retention` or `service_retention` also holds for all rows of
+/// the service with that name, but only where it keeps them longer than their table would.
+fn read_retention(section: &mut Section<'_>, warnings: &mut Vec<String>) -> BTreeMap<String, Retention> {
+    let tables = section.texts("retention", |name, text| match Table::from_name(name) {
+        Some(_) => retention(name, text),
+        None => Err(ValueError::refused(InvalidSetting::UnknownTable)),
+    });
+    let tables = BTreeMap::from_iter(tables);
+    let [loggers, span_services, message_services] =
+        ["logger_retention", "service_retention", "service_message_retention"]
+            .map(|key| BTreeMap::from_iter(section.texts(key, retention)));
+    let longer = |owners: &BTreeMap<String, Duration>, table: Table| {
+        let usual = tables.get(table.name());
+        let longer = owners.iter().filter(|(_, keep)| usual.is_some_and(|usual| *keep > usual));
+        Vec::from_iter(longer.map(|(name, keep)| (name.clone(), *keep)))
+    };
+    let usual = tables.get(Table::Messages.name());
+    let shorter = loggers.iter().filter(|(_, keep)| usual.is_none_or(|usual| *keep < usual)).map(|(name, _)| name);
+    let shorter = Vec::from_iter(shorter.filter(|name| !message_services.contains_key(*name)));
+    if !shorter.is_empty() {
+        warnings.push(format!(
+            "warehouse.logger_retention: the shorter times of {shorter:?} hold only for these loggers, and not for \
+             other rows of services with these names: name a service in warehouse.service_message_retention for its \
+             messages, and in warehouse.service_retention for its spans"
+        ));
+    }
+    // Of several times for one name, the last holds.
+    let of_messages = [longer(&span_services, Table::Messages), longer(&loggers, Table::Messages)].concat();
+    let of_messages = BTreeMap::from_iter(of_messages.into_iter().chain(message_services));
+    let of_spans = BTreeMap::from_iter(longer(&loggers, Table::Spans).into_iter().chain(span_services));
+    let mut all = BTreeMap::<String, Retention>::new();
+    for (table, keep) in tables {
+        all.entry(table).or_default().default = Some(keep);
+    }
+    for (key, owners) in
+        [(Table::Messages.name(), loggers), (Table::Spans.name(), of_spans), (MESSAGES_BY_SERVICE, of_messages)]
+    {
+        if !owners.is_empty() {
+            all.entry(key.to_owned()).or_default().owners = owners;
+        }
+    }
+    all
 }
 
 fn retention(name: &str, text: &str) -> Result<(String, Duration), ValueError> {
@@ -131,6 +177,22 @@ mod tests {
         let spans = &retention["spans"];
         assert_eq!((messages.default, messages.owners["a.b"]), (Some(48 * HOUR), HOUR));
         assert_eq!((spans.default, spans.owners["cart"]), (None, 3 * HOUR));
+    }
+
+    #[test]
+    fn a_name_holds_for_its_service_only_where_it_keeps_rows_longer() {
+        let text = "[warehouse]\nretention = { messages = '9h', spans = '5h' }\n\
+                    logger_retention = { shop = '20h', debug = '7h', cart = '1h' }\n\
+                    service_retention = { pay = '30h', probe = '1h' }\nservice_message_retention = { cart = '2h' }";
+        let config = config(text);
+        let hours = |key: &str| {
+            let owners = config.warehouse.settings.retention[key].owners.iter();
+            Vec::from_iter(owners.map(|(name, keep)| (name.as_str(), keep.as_secs() / 3_600)))
+        };
+        assert_eq!(hours(MESSAGES_BY_SERVICE), [("cart", 2), ("pay", 30), ("shop", 20)]);
+        assert_eq!(hours("spans"), [("debug", 7), ("pay", 30), ("probe", 1), ("shop", 20)]);
+        assert_eq!(config.warnings().len(), 1);
+        assert!(config.warnings()[0].contains(r#"times of ["debug"] hold"#));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use super::clock::Clock;
 use super::policy;
 use super::refusals::Refusals;
 use super::report::Report;
-use super::settings::{Cutoffs, Mode, Settings, micros};
+use super::settings::{Cutoffs, MESSAGES_BY_SERVICE, Mode, ServicesOf, Settings, micros};
 use crate::catalog::{self, Cover, HourState, Manifest, Versions};
 use crate::codec::{self, Codec, RowFilter, is_joined};
 use crate::error::{Error, Result};
@@ -56,6 +56,7 @@ pub(super) type SkippedObjects = BTreeSet<(String, u64)>;
 pub(crate) struct Context {
     pub(super) storage: Storage,
     pub(super) settings: Settings,
+    pub(super) services_of: ServicesOf,
     /// The warehouse's URL, if tables are exported.
     pub(super) export_url: Option<String>,
     pub(super) refusals: Refusals,
@@ -111,6 +112,7 @@ impl Context {
             storage: store.into(),
             codec: Arc::new(codec::Parquet::new(settings.compression_level)),
             settings,
+            services_of: |loggers, _| Ok(loggers.clone()),
             export_url: None,
             refusals: Refusals::default(),
             has_run_full: false,
@@ -157,7 +159,12 @@ impl Context {
     /// Returns the current *cutoffs* of a table's retention: the times before which its rows have expired. All rows
     /// before `floor`, in µs, expire as well.
     pub(super) fn cutoffs(&self, table: Table, floor: i64) -> Cutoffs {
-        Cutoffs::new(table, self.settings.retention.get(table.name()), self.clock.retention_time(), floor)
+        let retention = &self.settings.retention;
+        let of = |key: &str| Cutoffs::new(table, retention.get(key), self.clock.retention_time(), floor);
+        if table == Table::Messages && retention.contains_key(MESSAGES_BY_SERVICE) {
+            return of(table.name()).with_services(of(MESSAGES_BY_SERVICE), self.services_of);
+        }
+        of(table.name())
     }
 
     /// True if an hour ended so long ago that merged objects may replace its originals.

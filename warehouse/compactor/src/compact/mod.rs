@@ -66,7 +66,7 @@ pub use expire::cap::{CapObstacle, CapOutcome};
 pub use lease::Role;
 pub use refusals::refusal_warning;
 pub use report::{Progress, Report, status};
-pub use settings::{Mode, Retention, Settings};
+pub use settings::{MESSAGES_BY_SERVICE, Mode, Retention, Settings};
 pub use verify::{Event, Finding, FindingOutcome, Scope, Totals};
 pub use work::default_workers;
 
@@ -176,6 +176,14 @@ impl Compactor {
     #[must_use]
     pub fn with_memory(mut self, memory_bytes: u64) -> Compactor {
         self.context.limits.memory_bytes = memory_bytes;
+        self
+    }
+
+    /// Sets how a message's service is found, for its retention. By default, the service is the logger.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_services(mut self, services_of: settings::ServicesOf) -> Compactor {
+        self.context.services_of = services_of;
         self
     }
 

@@ -2,7 +2,7 @@
 //! from retention.
 use crate::codec::RowFilter;
 use crate::layout;
-use arrow::array::{AsArray, BooleanArray, RecordBatch};
+use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, StringArray};
 use arrow::datatypes::TimestampMicrosecondType;
 use arrow::error::ArrowError;
 use metlog_model::table::{Owner, Table};
@@ -10,6 +10,13 @@ use metlog_model::time::Hour;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+/// The key in [`Settings::retention`] whose `owners` are services. Their times hold for the messages whose loggers have
+/// none. Programs build the settings by their fields, so this cannot be a new one.
+pub const MESSAGES_BY_SERVICE: &str = "messages by service";
+
+/// Returns the service of each message, given the columns `logger` and `fields`.
+pub(super) type ServicesOf = fn(&StringArray, &ArrayRef) -> Result<StringArray, ArrowError>;
 
 /// A compactor's configuration. With the default settings, a compactor adds merged objects, and deletes none of the
 /// *originals*, the objects that the receiving processes have stored.
@@ -92,6 +99,10 @@ pub(crate) struct Cutoffs {
     /// The cutoff for the rows whose logger or service has none in `owners`.
     default: i64,
     owners: BTreeMap<String, i64>,
+    /// The cutoffs of the messages whose logger has none in `owners`, by their service.
+    services: BTreeMap<String, i64>,
+    /// `None` if `services` is empty.
+    services_of: Option<ServicesOf>,
     /// As a filter, the cutoffs also match the rows from this time on. See [`Cutoffs::until`].
     ceiling: i64,
 }
@@ -105,8 +116,15 @@ impl Cutoffs {
             table,
             default: retention.and_then(|retention| retention.default.as_ref()).map_or(floor, cutoff),
             owners: owners.map(|(owner, keep)| (owner.clone(), cutoff(keep))).collect(),
+            services: BTreeMap::new(),
+            services_of: None,
             ceiling: i64::MAX,
         }
+    }
+
+    /// Adds the cutoffs of services, which are the `owners` in `by_service`.
+    pub(super) fn with_services(self, by_service: Cutoffs, services_of: ServicesOf) -> Cutoffs {
+        Cutoffs { services: by_service.owners, services_of: Some(services_of), ..self }
     }
 
     /// Returns cutoffs under which no row expires.
@@ -121,7 +139,7 @@ impl Cutoffs {
     }
 
     fn all(&self) -> impl Iterator<Item = i64> {
-        self.owners.values().copied().chain([self.default])
+        self.owners.values().chain(self.services.values()).copied().chain([self.default])
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -136,11 +154,12 @@ impl Cutoffs {
     /// Returns a checksum that identifies the retention rules under which an hour has expired, or `None` if there are
     /// none.
     ///
-    /// The rules are the default, and one for each entry in `owners`. The manifest keeps the checksum once the hour has
-    /// been searched for expired rows, so that the hour is read again only when these rules change.
+    /// The rules are the default, and one for each entry in `owners` and `services`. The manifest keeps the checksum
+    /// once the hour has been searched for expired rows, so that the hour is read again only when these rules change.
     pub(super) fn rules(&self, hour: Hour) -> Option<u32> {
         let due: Vec<bool> = self.all().map(|cutoff| layout::end(hour) <= cutoff).collect();
-        due.contains(&true).then(|| crc32c::crc32c(format!("{:?}{due:?}", self.owners.keys()).as_bytes()))
+        let services: String = self.services.keys().map(|service| format!("{service:?}")).collect();
+        due.contains(&true).then(|| crc32c::crc32c(format!("{:?}{due:?}{services}", self.owners.keys()).as_bytes()))
     }
 }
 
@@ -154,7 +173,14 @@ impl RowFilter for Cutoffs {
             Some(Owner::Column(name)) => rows.column_by_name(name).and_then(|column| column.as_string_opt::<i32>()),
             _ => None,
         };
-        let cutoff = |row| *owners.and_then(|owners| self.owners.get(owners.value(row))).unwrap_or(&self.default);
+        let services = match (self.services_of, owners, rows.column_by_name("fields")) {
+            (Some(services_of), Some(loggers), Some(fields)) => Some(services_of(loggers, fields)?),
+            (Some(_), ..) => return Err(ArrowError::SchemaError("no column logger or fields".to_owned())),
+            (None, ..) => None,
+        };
+        let of_owner = |row| self.owners.get(owners?.value(row));
+        let of_service = |row| self.services.get(services.as_ref()?.value(row));
+        let cutoff = |row| *of_owner(row).or_else(|| of_service(row)).unwrap_or(&self.default);
         Ok((0..rows.num_rows()).map(|row| Some(!(cutoff(row)..self.ceiling).contains(&times.value(row)))).collect())
     }
 }

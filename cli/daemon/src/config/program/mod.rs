@@ -11,8 +11,13 @@ use super::{CompactorHost, Context, MeshConfig, SinksConfig, WarehouseConfig};
 const OF_SERVERS: [&str; 4] = ["alert.webhook", "alert.receivers", "web.reports", "query.flight"];
 /// The keys that ask for data to be deleted, which only a *compactor* does: the process that merges and expires stored
 /// files.
-const OF_DELETION: [&str; 4] =
-    ["warehouse.retention", "warehouse.logger_retention", "warehouse.service_retention", "warehouse.max_bytes"];
+const OF_DELETION: [&str; 5] = [
+    "warehouse.retention",
+    "warehouse.logger_retention",
+    "warehouse.service_retention",
+    "warehouse.service_message_retention",
+    "warehouse.max_bytes",
+];
 
 /// A binary that runs a *listener*, which receives and stores messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,8 +5,13 @@ use crate::failure::Failure;
 use std::collections::BTreeSet;
 
 /// The keys that decide when stored data is deleted.
-pub const RETENTION: [&str; 4] =
-    ["warehouse.retention", "warehouse.logger_retention", "warehouse.service_retention", "warehouse.max_bytes"];
+pub const RETENTION: [&str; 5] = [
+    "warehouse.retention",
+    "warehouse.logger_retention",
+    "warehouse.service_retention",
+    "warehouse.service_message_retention",
+    "warehouse.max_bytes",
+];
 const READERS: [&str; 3] = ["access.users", "access.tokens", "access.groups"];
 /// The sections that are live no matter which other keys have changed. `access.tls` is an exception: see `is_live`.
 const ALWAYS: &[&str] = &["access", "alert", "listener.submit", "listener.gateway", "listener.scrape"];

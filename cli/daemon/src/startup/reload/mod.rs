@@ -198,6 +198,8 @@ impl Reloader {
         warnings.extend(live::check_privacy(running.privacy_rules, &change.needs_restart, &config)?);
         if live::RULES.iter().any(|path| change.has(path)) {
             warnings.extend(config.warnings());
+        } else if change.has_retention() || change.has("listener.gateway") {
+            warnings.extend(config.reach_warnings.iter().cloned());
         }
         let prepared: Vec<_> = running.parts.iter().map(|part| part(&change)).collect::<Result<_, _>>()?;
         prepared.into_iter().flatten().for_each(|apply| apply());

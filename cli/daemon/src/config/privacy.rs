@@ -1,0 +1,113 @@
+//! The `[privacy]` section: its rules, and the warnings about rows that they do not reach.
+use super::document::{Section, ValueError};
+use super::values;
+use metlog_listener::privacy::{Action, Rule, Target};
+use metlog_model::wire::v1::secret;
+
+/// The `action` of a privacy rule, without the hash key or the mask text that goes with it.
+#[derive(Clone, Copy)]
+enum Verb {
+    Drop,
+    Hash,
+    Mask,
+}
+
+/// Returns the rules, and the warnings about them. `is_gateway` is true if other hosts forward their rows to this one.
+pub fn read(root: &mut Section<'_>, is_gateway: bool) -> (Vec<Rule>, Vec<String>) {
+    let mut section = root.section("privacy");
+    let hosts_have_rules = section.read("hosts_have_rules", values::boolean).unwrap_or(false);
+    let rules = Vec::from_iter(section.sections("rules").into_iter().filter_map(rule));
+    section.finish();
+    let mut warnings = Vec::from_iter(rules.iter().enumerate().filter_map(|(index, rule)| drop_warning(index, rule)));
+    if is_gateway && !rules.is_empty() && !hosts_have_rules {
+        warnings.push(
+            "privacy.rules: a gateway's rules do not cover the rows that its hosts forward: give each host these \
+             rules, and then set privacy.hosts_have_rules = true here"
+                .to_owned(),
+        );
+    }
+    (rules, warnings)
+}
+
+/// Returns a warning if a rule drops from a logger, but not from the service with that name.
+fn drop_warning(index: usize, rule: &Rule) -> Option<String> {
+    let logger = rule.owner().filter(|_| matches!(rule.action, Action::Drop) && !rule.is_for_service())?;
+    let others = if matches!(rule.target, Target::Message) { "are stored" } else { "get a mask instead" };
+    Some(format!(
+        "privacy.rules[{index}]: drops only from the logger {logger:?}, and other messages of a service with that name \
+         {others}: to drop from both, write `service = {logger:?}` in place of `logger`"
+    ))
+}
+
+fn rule(mut section: Section<'_>) -> Option<Rule> {
+    let r#type = section.read("type", values::text);
+    let logger = section.read("logger", values::text);
+    let service = section.read("service", values::text);
+    if logger.is_some() && service.is_some() {
+        section.problem("service", "also covers the logger with this name, so a rule has only one of the two keys");
+    }
+    let tokens = section.read("tokens", values::whole_regex).map(Target::Tokens);
+    let fields = section.read("fields", values::regex).map(Target::Fields);
+    let payload = section.read("payload", values::regex).map(Target::Payload);
+    let verb =
+        section.read("action", values::choice(&[("drop", Verb::Drop), ("hash", Verb::Hash), ("mask", Verb::Mask)]));
+    let key = section.read("key", |value| secret(&values::text(value)?).map_err(ValueError::refused));
+    let mask = section.read("mask", values::any_text);
+    let named = [tokens.is_some(), fields.is_some(), payload.is_some()].into_iter().filter(|named| *named).count();
+    let typed = ["tokens", "fields", "payload"].into_iter().filter(|key| section.has(key)).count();
+    if typed > 1 {
+        section.problem(
+            "action",
+            "a rule can target only one of tokens, fields and payload: split it into separate rules",
+        );
+    }
+    if !section.has("action") {
+        section.problem("action", "is required: drop, hash or mask");
+    }
+    let action = match verb {
+        Some(Verb::Drop) => Some(Action::Drop),
+        Some(Verb::Hash) if !section.has("key") => {
+            section.problem("key", "a hash needs a key: `key = \"hex:…\"` or any string");
+            None
+        }
+        Some(Verb::Hash) => key.map(Action::Hash),
+        Some(Verb::Mask) => Some(Action::Mask(mask.unwrap_or_else(|| "***".to_owned()))),
+        None => None,
+    };
+    if section.has("key") && !matches!(verb, Some(Verb::Hash)) {
+        section.problem("key", "only `action = \"hash\"` takes a key");
+    }
+    if section.has("mask") && !matches!(verb, Some(Verb::Mask)) {
+        section.problem("mask", "only `action = \"mask\"` takes a mask");
+    }
+    if typed == 0 && matches!(verb, Some(Verb::Hash | Verb::Mask)) {
+        section.problem(
+            "action",
+            "a rule without tokens, fields or payload applies to the whole message, so its action must be drop",
+        );
+    }
+    section.finish();
+    let target = if named == 0 { Some(Target::Message) } else { tokens.or(fields).or(payload) };
+    let rule = Rule { r#type, logger, target: target?, action: action? };
+    Some(match service {
+        Some(service) => rule.for_service(&service),
+        None => rule,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{config, problems};
+
+    #[test]
+    fn only_a_drop_for_a_logger_warns() {
+        let warnings = |keys: &str| config(&format!("[[privacy.rules]]\n{keys}")).warnings();
+        assert!(warnings("logger = 'shop'\naction = 'drop'")[0].contains("`service = \"shop\"`"));
+        assert!(warnings("logger = 'shop'\nfields = 'a'\naction = 'drop'")[0].contains("get a mask instead"));
+        for keys in ["service = 'shop'\naction = 'drop'", "logger = 'shop'\nfields = 'a'\naction = 'mask'"] {
+            assert_eq!(warnings(keys), [""; 0]);
+        }
+        let both = "[[privacy.rules]]\nlogger = 'a'\nservice = 'b'\naction = 'drop'";
+        assert!(problems(both).contains("privacy.rules[0].service: also covers the logger"));
+    }
+}
