@@ -47,6 +47,7 @@ const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
     ("charts", PYTHON, "benches/query/bench_charts.py", &["--binary"]),
     ("pages", PYTHON, "benches/query/bench_pages.py", &["--binary"]),
     ("patterns", PYTHON, "benches/query/bench_patterns.py", &["--binary"]),
+    ("words", PYTHON, "benches/query/bench_words.py", &["--binary"]),
     ("otlp", PYTHON, "benches/pipeline/otlp_bench.py", &["--binary"]),
     ("points", PYTHON, "benches/pipeline/bench_points.py", &[]),
     ("series", PYTHON, "benches/query/bench_series.py", &[]),

@@ -62,10 +62,8 @@ pub fn pool(
         tokio::spawn(fleet.refresh());
         options.peers = Some(Arc::new(fleet));
     }
-    match directory {
-        Some(directory) => options.directory = Some(directory),
-        None => options.cache = object_cache(config)?.map(Arc::new),
-    }
+    options.cache = object_cache(config, directory.is_some())?.map(Arc::new);
+    options.directory = directory;
     let pool = Pool::with_options(pool_config(config), launch(config)?, hot, options);
     if let Some(relay) = relay {
         relay.lend_from(&pool);
@@ -90,12 +88,12 @@ pub fn follow_credentials(pool: &Arc<Pool>, config: &Config, reloader: &Reloader
     Ok(())
 }
 
-fn object_cache(config: &Config) -> Result<Option<ObjectCache>, Failure> {
+fn object_cache(config: &Config, is_local: bool) -> Result<Option<ObjectCache>, Failure> {
     let budget = config.listener.budget.clone();
     let data = &config.listener.data;
     let memory_bytes = config.query.object_cache_bytes.min(budget.bytes_max() / CACHE_FRACTION);
     let cache = ObjectCache::in_memory(memory_bytes, budget);
-    if config.query.disk_cache_bytes == 0 {
+    if is_local || config.query.disk_cache_bytes == 0 {
         return Ok((memory_bytes > 0).then_some(cache));
     }
     let cache = std::fs::create_dir_all(data).and_then(|()| cache.with_disk(data, config.query.disk_cache_bytes));

@@ -14,7 +14,7 @@ pub(super) enum Expression {
     Not(Box<Expression>),
     /// A test of one column.
     Is(Column, Test),
-    /// A `text` or `any_field` term, which searches several columns.
+    /// A `text`, `anywhere` or `any_field` term, which searches several columns.
     Anywhere(Anywhere),
     /// `logger=name`, where `name` could be the name of a rotated log file, such as `app.log.1`. `meaning` is the
     /// condition that the `rotation` module expands the term to.

@@ -10,7 +10,7 @@
 //! not     = "not" not | "(" filter ")" | term
 //! term    = column operator value | text        text is searched in the payload (or in the name, without payloads)
 //! column  = name | map "." key | list           `fields.user.id`, `tags.host`; a list matches if any item does
-//!         | "text" | "any_field"                several columns at once
+//!         | "anywhere" | "text" | "any_field"   several columns at once
 //! operator = "=" "!=" "~" "!~" "<" "<=" ">" ">="
 //! ```
 //!
@@ -25,12 +25,15 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod anywhere;
+pub mod as_typed;
 mod column;
 pub mod conventions;
 mod error;
 mod evaluate;
 pub mod exception;
 mod expression;
+mod field_values;
+pub mod fields;
 pub mod labels;
 mod long_integer;
 pub mod nearest;
@@ -81,12 +84,18 @@ pub struct Filter {
     table: Table,
     /// `None` matches all rows.
     wanted: Option<Expression>,
+    /// How a person typed the filter, if that is [known](as_typed::remembered).
+    typed: Option<String>,
 }
 
 impl Filter {
+    fn new(table: Table, wanted: Option<Expression>) -> Filter {
+        Filter { table, wanted, typed: None }
+    }
+
     /// Returns the filter that matches every row of the table.
     pub fn all(table: Table) -> Filter {
-        Filter { table, wanted: None }
+        Filter::new(table, None)
     }
 
     /// Parses a filter against a table's columns. An empty text matches all rows.
@@ -94,7 +103,7 @@ impl Filter {
     /// # Errors
     /// If the text is invalid. The error has the position of the mistake and, if possible, a suggestion.
     pub fn parse(table: Table, text: &str) -> Result<Filter, FilterError> {
-        Ok(Filter { table, wanted: parse::parse(table, text)? })
+        Ok(Filter::new(table, parse::parse(table, text)?))
     }
 
     /// Returns a filter for the rows whose column (`type`, `token`, `fields.user`) has this value, taken literally.
@@ -111,7 +120,7 @@ impl Filter {
     /// # Errors
     /// If the table has no text to search.
     pub fn containing(table: Table, text: &str) -> Result<Filter, FilterError> {
-        Ok(Filter { table, wanted: Some(parse::containing(table, text)?) })
+        Ok(Filter::new(table, Some(parse::containing(table, text)?)))
     }
 
     /// Returns a filter for the rows that match both filters, which must be for the same table.
@@ -125,12 +134,12 @@ impl Filter {
             (Some(one), Some(two)) => Some(Expression::And(vec![one, two])),
             (one, two) => one.or(two),
         };
-        Filter { wanted: both, ..self }
+        Filter::new(self.table, both)
     }
 
     /// Splits the filter at its top-level `and`s. The web UI shows the parts as removable items.
     pub fn parts(&self) -> Vec<Filter> {
-        let part = |wanted: &Expression| Filter { wanted: Some(wanted.clone()), ..*self };
+        let part = |wanted: &Expression| Filter::new(self.table, Some(wanted.clone()));
         match &self.wanted {
             None => Vec::new(),
             Some(Expression::And(parts)) => parts.iter().map(part).collect(),

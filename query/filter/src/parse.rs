@@ -2,7 +2,7 @@
 //!
 //! Users save filters, so a text that is valid today must keep its meaning. That is why some texts that look like
 //! comparisons are searched for as plain words.
-use super::anywhere::{ANY_FIELD, Anywhere, Kind, TEXT};
+use super::anywhere::{ANYWHERE, Anywhere, Kind, NAMES, TEXT};
 use super::column::{self, Column, ColumnType};
 use super::error::FilterError;
 use super::exception::Group;
@@ -139,11 +139,11 @@ impl<'p> Parser<'p> {
 
     /// Parses a word as a comparison if it names a column, and otherwise as text to search for.
     fn term(&mut self, word: &Word, position: usize) -> Result<Expression, FilterError> {
-        // `text=x` and `any_field=x` search several columns only in exactly this form. In quotes, or with spaces around
+        // `text=x` and the like search several columns only in exactly this form. In quotes, or with spaces around
         // the operator, they are plain words to search for, because saved filters rely on that meaning.
         if let Some((left, operator, right)) = compared(word)
             && !word.is_quoted
-            && [TEXT, ANY_FIELD].contains(&left.as_str())
+            && NAMES.contains(&left.as_str())
         {
             return Term { word, position }.anywhere(self.table, &left, operator, &right);
         }
@@ -305,17 +305,20 @@ impl Term<'_> {
         Ok(if operator.starts_with('!') { Expression::Not(Box::new(is)) } else { is })
     }
 
-    /// Builds a `text` or `any_field` term.
+    /// Builds a `text`, `anywhere` or `any_field` term.
     fn anywhere(&self, table: Table, name: &str, operator: &str, value: &str) -> Result<Expression, FilterError> {
         let kind = match (name, operator) {
-            (TEXT, "=" | "!=") => Kind::Contains(self.compile(&format!("(?i){}", regex::escape(value)), value)?),
-            (TEXT, "~" | "!~") => Kind::Matches(self.pattern("(?i)", value)?),
-            (TEXT, _) => return Err(self.wrong("text needs =, !=, ~ or !~")),
+            (TEXT | ANYWHERE, "=" | "!=") => {
+                Kind::Contains(self.compile(&format!("(?i){}", regex::escape(value)), value)?)
+            }
+            (TEXT | ANYWHERE, "~" | "!~") => Kind::Matches(self.pattern("(?i)", value)?),
+            (TEXT | ANYWHERE, _) => return Err(self.wrong(format!("{name} needs =, !=, ~ or !~"))),
             (_, "=" | "!=") => Kind::Field,
             _ => return Err(self.wrong("any_field needs = or !=")),
         };
         let nothing = || self.wrong(format!("{} has nothing that `{name}` searches", table.name()));
-        let is = Expression::Anywhere(Anywhere::new(table, kind, value).ok_or_else(nothing)?);
+        let search = Anywhere::new(table, kind, value).ok_or_else(nothing)?;
+        let is = Expression::Anywhere(if name == ANYWHERE { search.with_fields(table) } else { search });
         Ok(if operator.starts_with('!') { Expression::Not(Box::new(is)) } else { is })
     }
 

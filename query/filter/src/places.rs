@@ -11,7 +11,7 @@
 //! A field's *prefix* is the map column that holds it, as in `fields.user`. Throughout this file, the parameter `known`
 //! lists the fields that the rows are known to have, with their prefixes. The list is empty if the caller has not
 //! looked at any rows.
-use crate::anywhere::{ANY_FIELD, TEXT};
+use crate::anywhere::NAMES;
 use crate::column;
 use crate::nearest::{called_elsewhere, nearest};
 use crate::parse::resolved;
@@ -109,7 +109,7 @@ pub fn of(table: Table, name: &str, known: &[String]) -> Vec<String> {
 
 /// Returns true if a place is a column, or one of the `known` fields.
 pub fn exists(table: Table, place: &str, known: &[String]) -> bool {
-    [TEXT, ANY_FIELD].contains(&place)
+    NAMES.contains(&place)
         || known.iter().any(|field| field == place)
         || resolved(table, place).is_some_and(|column| column.key.is_none())
 }

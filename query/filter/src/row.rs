@@ -3,7 +3,7 @@
 use crate::anywhere::Kind;
 use crate::column::{Column, ColumnType, EXCEPTION, EXCEPTION_ID, PATTERN, SERVICE};
 use crate::expression::{Expression, Literal, Test};
-use crate::{Filter, exception, long_integer, service};
+use crate::{Filter, exception, field_values, long_integer, service};
 use arrow::compute::kernels::cast_utils::Parser;
 use arrow::datatypes::Float64Type;
 use metlog_model::rows::MessageRows;
@@ -126,6 +126,8 @@ enum Node {
     ExceptionId(Test),
     /// A `text` term, which searches the payload and the fields that describe an exception.
     AnyText(Regex),
+    /// An `anywhere` term, which searches the payload and the fields that are no labels.
+    Anywhere(Regex),
     /// An `any_field` term: some field has this value.
     AnyField(String),
 }
@@ -158,6 +160,9 @@ impl Node {
             Expression::Is(column, test) => Node::of_column(column, test.clone())?,
             Expression::Rotation { meaning, .. } => Node::compile(meaning)?,
             Expression::Anywhere(search) => match &search.kind {
+                Kind::Contains(pattern) | Kind::Matches(pattern) if search.has_fields() => {
+                    Node::Anywhere(pattern.clone())
+                }
                 Kind::Contains(pattern) | Kind::Matches(pattern) => Node::AnyText(pattern.clone()),
                 Kind::Field => Node::AnyField(search.value.clone()),
             },
@@ -195,6 +200,7 @@ impl Node {
             Node::Number(_, test) | Node::Text(_, test) => of_test(test),
             Node::Field(_, test) | Node::Token(test) => 1 + of_test(test),
             Node::AnyField(_) | Node::AnyText(_) => 10,
+            Node::Anywhere(_) => 30,
             Node::NumberedField(..) | Node::Pattern(_) | Node::Exception(_) | Node::ExceptionId(_) => 50,
         }
     }
@@ -223,6 +229,12 @@ impl Node {
                 let exceptions = row.fields().filter(|(key, _)| is_exception_key(key.as_bytes()));
                 pattern.is_match(row.payload)
                     || pattern.is_match(&Vec::from_iter(exceptions.map(|(_, value)| value)).join(SEPARATOR))
+            }
+            Node::Anywhere(pattern) => {
+                pattern.is_match(row.payload)
+                    || row
+                        .fields()
+                        .any(|(key, value)| pattern.is_match(value) && !field_values::is_label(key.as_bytes()))
             }
             Node::AnyField(wanted) => row.fields().any(|(_, value)| value == wanted),
         }

@@ -311,3 +311,35 @@ fn parts_are_taken_apart_and_searches_are_found_again() {
     let more = filter.and(read("pid=1"));
     assert!(more.to_string().ends_with("and payload!~need and pid=1"));
 }
+
+#[test]
+fn anywhere_finds_a_word_in_the_text_and_in_fields() {
+    finds("anywhere=FOUND", &[1]);
+    finds("anywhere=échecerror2", &[2]);
+    finds("text=échecerror2", &[]);
+    finds("anywhere!=ERROR2", &[0, 1]);
+    finds("anywhere~^/$", &[0, 1, 2]);
+    finds("anywhere=note or anywhere=web or anywhere=token1", &[]);
+}
+
+#[test]
+fn anywhere_leaves_out_the_labels_of_a_sender() {
+    let filter = read("anywhere=product");
+    for (key, is_found) in [("resource.env", false), ("namespace", false), ("resource", true), ("pods", true)] {
+        let message = Message { fields: vec![(key.into(), "Production".into())], ..Message::default() };
+        let mut rows = MessageRows::default();
+        rows.push_message(&message, 0);
+        assert_eq!(filter.select(&rows.finish().unwrap()).unwrap().value(0), is_found, "{key}");
+        assert_eq!(row::RowFilter::new(&filter).unwrap().matches(&row::Row::from_message(&message)), is_found);
+        assert_eq!(fields::place(&filter, key, "Production"), is_found.then_some(0..7), "{key}");
+    }
+}
+
+#[test]
+fn a_search_of_fields_is_narrowed_and_widened() {
+    let filter = read("anywhere=a not anywhere~b pid=1 any_field=c");
+    assert_eq!(fields::in_text_only(&filter).unwrap().to_string(), "text=a and not text~b and pid=1 and any_field=c");
+    assert_eq!(fields::without_words(&filter).to_string(), "pid=1 and any_field=c");
+    assert_eq!(fields::within_values(&read("any_field=c")).unwrap().to_string(), "anywhere=c");
+    assert!(fields::in_text_only(&read("text=a")).is_none());
+}

@@ -1,5 +1,5 @@
 //! Prints filters in their own language: for terms added by a click in the web UI, and for display.
-use super::anywhere::{ANY_FIELD, Kind, TEXT};
+use super::anywhere::{ANY_FIELD, ANYWHERE, Kind, TEXT};
 use super::column::{Column, EXCEPTION, EXCEPTION_ID};
 use super::expression::{Expression, Literal, Test};
 use super::long_integer;
@@ -57,6 +57,8 @@ pub(super) fn written(expression: &Expression) -> String {
         },
         Expression::Rotation { name, .. } => term(LOGGER, "=", name),
         Expression::Anywhere(search) => match search.kind {
+            Kind::Contains(_) if search.has_fields() => term(ANYWHERE, "=", &search.value),
+            Kind::Matches(_) if search.has_fields() => term(ANYWHERE, "~", &search.value),
             Kind::Contains(_) => term(TEXT, "=", &search.value),
             Kind::Matches(_) => term(TEXT, "~", &search.value),
             Kind::Field => term(ANY_FIELD, "=", &search.value),

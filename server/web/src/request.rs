@@ -8,7 +8,9 @@ use axum::http::request::Parts;
 use futures::future::{BoxFuture, FutureExt};
 use maud::{Markup, html};
 use metlog_engine::{Batches, Error, ErrorKind, Permissions, Pool, Query};
+use metlog_read::as_typed;
 use metlog_reports::calendar::Calendar;
+use metlog_reports::chart::is_search;
 use metlog_reports::incidents::Reader;
 use metlog_reports::period::Shift;
 use metlog_reports::range::{Micros, Range, Zone};
@@ -145,9 +147,11 @@ impl RequestContext {
     }
 
     /// Returns the URL for a path, with the range and zone from this request's URL and the parameters in `more`. A
-    /// parameter in `more` replaces one of the same name.
+    /// parameter in `more` replaces one of the same name. A search in `more` also gets the texts that were typed.
     pub fn link(&self, path: &str, more: &[(&str, &str)]) -> String {
-        let frame = self.parameters.iter().filter(|(key, _)| matches!(key.as_str(), "from" | "to" | "zone"));
+        let has_search = more.iter().any(|(key, value)| is_search(key) && !value.is_empty());
+        let is_kept = |key: &str| matches!(key, "from" | "to" | "zone") || (has_search && key == as_typed::KEY);
+        let frame = self.parameters.iter().filter(|(key, _)| is_kept(key));
         let kept = frame.filter(|(key, _)| more.iter().all(|(other, _)| other != key));
         let kept = kept.map(|(key, value)| (key.as_str(), value.as_str()));
         address(path, kept.chain(more.iter().copied()))
@@ -214,12 +218,15 @@ impl RequestContext {
     /// # Errors
     /// If the query fails, or this server cannot run SQL.
     pub async fn query(&self, sql: &str) -> Result<ResultSet, ViewError> {
+        let _turn = crate::round::turn(sql).await;
         Ok(self.rows(Query::batches(sql, &self.rights)).await?)
     }
 
     /// Runs a prepared query in SQL or PromQL.
     pub(crate) async fn run(&self, prepared: &Prepared) -> Result<ResultSet, ViewError> {
-        Ok(self.rows(self.query_of(prepared, Query::batches).await?).await?)
+        let query = self.query_of(prepared, Query::batches).await?;
+        let _turn = crate::round::turn(&prepared.filled.sql).await;
+        Ok(self.rows(query).await?)
     }
 
     /// Runs SQL with the parameters for a time range and the user's time zone filled in.

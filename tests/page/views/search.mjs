@@ -56,19 +56,19 @@ export default async function search(browser, server) {
   const open = (path, filter) => page.goto(`${server.base}${path}?filter=${encodeURIComponent(filter)}`);
 
   for (const [typed, written, count] of [
-    ["RuntimeError logger=notes.app", "text=RuntimeError logger=notes.app", 1],
-    ["\"database timeout\" type:incident", "text=\"database timeout\" type=incident", 1],
+    ["RuntimeError logger=notes.app", "anywhere=RuntimeError logger=notes.app", 1],
+    ["\"database timeout\" type:incident", "anywhere=\"database timeout\" type=incident", 1],
     [TRACE, `text=${TRACE} or any_field=${TRACE}`, 3],
     [REQUEST, `text=${REQUEST} or any_field=${REQUEST}`, 2],
-    ["logger=notes.main -pool", "logger=notes.main not text=pool", 2],
-    ["logger=notes.main !pool", "logger=notes.main not text=pool", 2],
+    ["logger=notes.main -pool", "logger=notes.main not anywhere=pool", 2],
+    ["logger=notes.main !pool", "logger=notes.main not anywhere=pool", 2],
     ["user:u3 type=incident", "fields.user=u3 type=incident", 1],
     ["user=u3 type=incident", "fields.user=u3 type=incident", 1],
     ["logger=note*", "logger~\"^note\"", 5],
-    ["pool* type=incident", "text~\"\\bpool\" type=incident", 1],
+    ["pool* type=incident", "anywhere~\"\\bpool\" type=incident", 1],
   ]) {
-    same([await type(page, typed), await rows()], [written, count], typed);
-    same([...new URL(page.url()).searchParams], [["filter", written], ["zone", "utc"]], "the URL");
+    same([await type(page, typed), await rows()], [typed, count], typed);
+    same([...new URL(page.url()).searchParams], [["filter", written], ["zone", "utc"], ["as", typed]], "the URL");
     same(await elsewhere(), [], "suggestions beside rows");
   }
   same(await page.locator("#rows mark").allTextContents(), ["Pool"], "the highlighted text");
@@ -96,7 +96,7 @@ export default async function search(browser, server) {
   for (const [typed, suggestion, count] of [
     ["certificate renewed", "2 messages outside this range", 2],
     ["tenant=t9", "1 message with this in the text", 1],
-    ["u4 type=incident", "1 message with this in a field", 1],
+    ["text:u4 type=incident", "1 message with this in a field", 1],
     ["logger=NOTES.APP", "1 message in another case", 1],
   ]) {
     await open("/messages", "type=incident");
@@ -107,7 +107,7 @@ export default async function search(browser, server) {
   }
 
   for (const [typed, meant, name] of [
-    ["{logger=\"notes.main\"} |= \"GET /notes/1\"", "logger=notes.main text=\"GET /notes/1\"", "search-loki"],
+    ["{logger=\"notes.main\"} |= \"GET /notes/1\"", "logger=notes.main anywhere=\"GET /notes/1\"", "search-loki"],
     ["type=incident severity>=error", "type=incident severity<=error", "search-severity"],
   ]) {
     same([await type(page, typed), await page.locator(".hint a").textContent()], [typed, meant], "the hint");

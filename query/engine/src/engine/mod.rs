@@ -35,6 +35,7 @@ use crate::scan::hot::external::{External, MessageSource};
 use crate::scan::hot::{Hot, LocalSource, Source};
 use crate::scan::objects::OnlyStore;
 use crate::scan::peers::Peers;
+use crate::scan::restricted::barrier::RemoveBarriers;
 use crate::scan::snapshot::{CATALOG, SCHEMA};
 use crate::scan::store::cache::RangeCache;
 use crate::scan::store::shared_listings::ListingServer;
@@ -223,9 +224,10 @@ impl Engine {
         self
     }
 
-    /// Caches the byte ranges that the engine fetches from the store.
+    /// Caches the byte ranges that the engine fetches from a remote store, and the rows in which it finds a word.
     pub(crate) fn with_cache(mut self, cache: Arc<dyn RangeCache>) -> Engine {
-        self.store.ranges = Some(cache);
+        self.store.ranges = Some(Arc::clone(&cache)).filter(|_| !self.store.is_local());
+        self.store.matches = Some(cache);
         self
     }
 
@@ -392,6 +394,7 @@ fn state(runtime: Arc<RuntimeEnv>, memory_bytes: usize) -> SessionStateBuilder {
         .with_analyzer_rule(Arc::new(Pass("workarounds", workarounds::as_coerced)))
         .with_analyzer_rule(Arc::new(Pass("wide_sums", rules::integers::widen_sums)))
         .with_physical_optimizer_rules(orderings::rules())
+        .with_physical_optimizer_rule(Arc::new(RemoveBarriers))
         .with_physical_optimizer_rule(Arc::new(PushDownFields))
         .with_file_formats(Vec::new())
         .with_table_factories(Default::default());

@@ -336,10 +336,8 @@ impl Run {
         } else {
             state.config_mut().options_mut().optimizer.max_passes = passes::needed(written);
         }
-        // Three cases bypass the plan cache, because the same query is optimised differently in them. For a restricted
-        // reader, other filters can be pushed down into the tables. The plan that spills and the cautious plan use
-        // other optimiser rules.
-        let optimized = match self.permissions.is_restricted() || self.prefers_spilling || is_cautious {
+        // The plan that spills and the cautious plan bypass the plan cache, because they use other optimiser rules.
+        let optimized = match self.prefers_spilling || is_cautious {
             true => state.optimize(written),
             false => self.engine.plans.optimize(written, state),
         };

@@ -1,13 +1,13 @@
-//! Functions that reach into a trace span's events, links and attributes: `attribute_values`, `event_names` and
-//! `exception_text`.
+//! Functions that reach into a trace span's events, links and attributes: `attribute_values`, `event_names`,
+//! `exception_text` and `any_field_matches`.
 //!
 //! `attribute_values(events, 'exception.type')` returns all values of a key as a list of strings. That is awkward in
 //! plain SQL, for two reasons. Each event has its own map of attributes, so the list of events would have to be
 //! unnested. And if a key occurs twice in one map, the second is stored under another name, `key#2`.
 use super::simple;
 use arrow::array::{
-    Array, ArrayRef, AsArray, ListArray, ListBuilder, MapArray, StringArray, StringBuilder, new_empty_array,
-    new_null_array,
+    Array, ArrayRef, AsArray, BooleanArray, ListArray, ListBuilder, MapArray, StringArray, StringBuilder,
+    new_empty_array, new_null_array,
 };
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::{ScalarValue, exec_datafusion_err, plan_datafusion_err, plan_err};
@@ -15,6 +15,8 @@ use datafusion::error::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use metlog_catalog::search::fields::exception_texts;
 use metlog_model::table::list_type;
+use metlog_read::fields;
+use regex::Regex;
 use std::sync::Arc;
 
 /// The field that holds an event's or link's attributes.
@@ -79,6 +81,28 @@ fn exceptions(arguments: &[ArrayRef]) -> Result<ArrayRef> {
         return Ok(Arc::new(texts));
     }
     plan_err!("exception_text(fields) or (events): a map of strings or a list of events is required")
+}
+
+/// `any_field_matches(fields, pattern)`: whether a regular expression matches the value of a field that is no label.
+pub(super) fn any_field_matches() -> ScalarUDF {
+    let check = |call: &ReturnFieldArgs| match call.scalar_arguments {
+        [_, Some(pattern)] if pattern.data_type().is_string() => Ok(()),
+        _ => plan_err!("any_field_matches(fields, 'pattern'): the pattern must be a string constant"),
+    };
+    simple::with_check(fields::FUNCTION, 2, DataType::Boolean, check, |arguments| match arguments[0].is_empty() {
+        true => Ok(new_empty_array(&DataType::Boolean)),
+        false => matching_fields(&arguments[0], &ScalarValue::try_from_array(&arguments[1], 0)?),
+    })
+}
+
+fn matching_fields(maps: &ArrayRef, pattern: &ScalarValue) -> Result<ArrayRef> {
+    let Some(regex) = pattern.try_as_str().flatten().and_then(|pattern| Regex::new(pattern).ok()) else {
+        return plan_err!("any_field_matches: '{pattern}' is not a regular expression");
+    };
+    let Some(found) = fields::matching(maps, &regex) else {
+        return plan_err!("any_field_matches(fields, 'pattern'): a map of strings is required");
+    };
+    Ok(Arc::new(BooleanArray::new(found, maps.logical_nulls())))
 }
 
 /// Returns empty arrays of the arguments' types. Calling a function on these checks the types at planning time.

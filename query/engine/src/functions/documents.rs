@@ -4,7 +4,12 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// Each function's name, syntax, and a description of its result.
-const OWN: [(&str, &str, &str); 64] = [
+const OWN: [(&str, &str, &str); 65] = [
+    (
+        "any_field_matches",
+        "any_field_matches(fields, pattern)",
+        "True if the pattern matches the value of a field, except for the labels that say where a row comes from.",
+    ),
     ("arg_max", "arg_max(x, y)", "The x of the row with the largest y."),
     ("arg_min", "arg_min(x, y)", "The x of the row with the smallest y."),
     ("array_regexp_like", "array_regexp_like(list, pattern)", "True if the pattern matches any string in the list."),

@@ -56,6 +56,7 @@ fn own_scalar() -> Vec<Arc<ScalarUDF>> {
         Arc::new(attributes::values()),
         Arc::new(attributes::names()),
         Arc::new(attributes::exception_text()),
+        Arc::new(attributes::any_field_matches()),
     ];
     json::functions().into_iter().chain(exception::functions()).chain(hive::functions()).chain(others).collect()
 }

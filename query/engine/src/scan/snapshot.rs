@@ -31,6 +31,7 @@ use crate::scan::store::{Gaps, QueryStore};
 use crate::scan::table::FactTable;
 use crate::scan::trace_summaries::Summaries;
 use crate::scan::warehouse::Warehouse;
+use crate::service;
 use async_trait::async_trait;
 use datafusion::catalog::{
     CatalogProvider, CatalogProviderList, MemoryCatalogProvider, MemoryCatalogProviderList, SchemaProvider, Session,
@@ -111,11 +112,11 @@ impl Sources {
     /// Peers whose hot rows are all newer than the query's time range are then not contacted, and hot rows are fetched
     /// without the keys of `fields` that no plan reads.
     pub(crate) fn narrow_to(&self, plans: &[LogicalPlan], state: &dyn Session) -> Result<()> {
-        // A *restricted* user may see only some rows. The filter that hides the other rows reads keys of `fields` that
-        // the plan does not name, so for such a user all keys are fetched.
         let keys: Option<Vec<BTreeSet<String>>> = plans.iter().map(keys::of_plan).collect();
-        if let Some(keys) = keys.filter(|_| !self.permissions.is_restricted()) {
-            let _ = self.keys.set(keys.into_iter().flatten().collect());
+        if let Some(keys) = keys {
+            // The condition that hides other teams' rows reads one more key, which no plan names.
+            let of_permission = self.permissions.is_restricted().then(|| service::FIELD.to_owned());
+            let _ = self.keys.set(keys.into_iter().flatten().chain(of_permission).collect());
         }
         if self.peers.is_some() {
             let times = plans.iter().map(|plan| latest_time(plan, state)).collect::<Result<Vec<_>>>()?;

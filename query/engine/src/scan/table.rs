@@ -166,6 +166,7 @@ impl FactTable {
             // newest messages. There, a separate filter node would hold rows back until it has a full batch, and the
             // sort would learn too late that no older rows are needed.
             filters_first: !predicates.iter().all(|predicate| is_of_times(self.table, predicate))
+                || self.sources.permissions().is_restricted()
                 || (self.table == Table::Messages && pruning.has_window()),
             is_selective: (self.table == Table::Spans || self.table.definition().series().is_some())
                 && !filters.is_empty(),

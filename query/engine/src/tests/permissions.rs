@@ -130,7 +130,7 @@ async fn a_reader_of_a_logger_sees_its_rows_only() {
 }
 
 /// Scenario: conditions and columns that fail or succeed depending on a value in a hidden row.
-/// Guarantees: the expressions are never evaluated for a hidden row, and so reveal nothing about that row.
+/// Guarantees: no hidden row makes a query fail.
 #[tokio::test]
 async fn what_fails_on_others_rows_does_not_fail() {
     let engine = two_services().await;
@@ -170,18 +170,16 @@ async fn explaining_tells_nothing() {
     assert_eq!(error.kind, ErrorKind::ReadOnly);
 }
 
-/// Guarantees: a reader's permissions choose the rows that leave the listener, and the reader's conditions do not.
+/// Guarantees: only the rows that a reader may see, and has asked for, leave the listener.
 #[tokio::test]
 async fn rows_of_other_loggers_stay_in_the_listener() {
-    for (logger, leaves) in [("browserid", false), ("sync", true)] {
-        let engine = engine(&Arc::default(), Some(FakeHot::new(0, vec![of_loggers(&[(logger, "x")])])));
-        for payload in ["x", "y"] {
-            let sql = format!("select payload from messages where payload = '{payload}'");
-            let rows = engine.query_within(&sql, &reader(), PATIENCE, true).await.unwrap();
-            // If the listener finds no rows, the plan has no node for hot rows.
-            let plan = displayable(rows.plan().as_ref()).indent(false).to_string();
-            assert_eq!(plan.contains("StreamingTableExec"), leaves, "{logger}: {plan}");
-        }
+    for (logger, payload, leaves) in [("browserid", "x", false), ("sync", "x", true), ("sync", "y", false)] {
+        let engine = engine(&Arc::default(), Some(FakeHot::new(0, vec![of_loggers(&[(logger, payload)])])));
+        let sql = "select payload from messages where payload = 'x'";
+        let rows = engine.query_within(sql, &reader(), PATIENCE, true).await.unwrap();
+        // If the listener finds no rows, the plan has no node for hot rows.
+        let plan = displayable(rows.plan().as_ref()).indent(false).to_string();
+        assert_eq!(plan.contains("StreamingTableExec"), leaves, "{logger}: {plan}");
     }
 }
 

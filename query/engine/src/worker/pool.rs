@@ -112,7 +112,7 @@ pub struct StoreOptions {
     /// The directory of the *warehouse*, the stored tables, if that is on a local disk; see
     /// [`crate::Engine::with_directory`].
     pub directory: Option<PathBuf>,
-    /// The cache for the bytes that workers fetch. Not used for a local warehouse.
+    /// The cache for the bytes that workers fetch from a remote store, and for the rows in which they find a word.
     pub cache: Option<Arc<ObjectCache>>,
     /// The other *listeners*: servers that receive data and write it to the warehouse.
     pub peers: Option<Arc<dyn Peers>>,

@@ -93,11 +93,10 @@ pub fn run_worker_with(
     let peers = setup.has_peers.then(|| Arc::new(RemotePeers(Arc::clone(&line))) as _);
     let engine =
         engine.map(|engine| engine.with_peers(peers).with_cluster(cluster).with_spill(setup.spill)).map(|engine| {
+            let engine = if setup.has_cache { engine.with_cache(Arc::clone(&line) as _) } else { engine };
             match setup.directory {
                 Some(directory) => engine.with_directory(directory.into()),
-                None if setup.has_cache => {
-                    engine.with_cache(Arc::clone(&line) as _).with_listing_server(Arc::clone(&line) as _)
-                }
+                None if setup.has_cache => engine.with_listing_server(Arc::clone(&line) as _),
                 None => engine,
             }
         });

@@ -1,6 +1,6 @@
 //! Recognises Loki's LogQL, and translates stream selectors, line filters and label filters into a filter.
 use super::write_out_among;
-use crate::anywhere::TEXT;
+use crate::anywhere::ANYWHERE;
 use crate::text::{quoted, term};
 use metlog_model::table::Table;
 use regex::Regex;
@@ -45,7 +45,7 @@ pub(super) fn translate(table: Table, query: &str) -> Option<String> {
         });
         labels.extend(name.filter(|_| table == Table::Messages).map(|name| format!("fields.{name}")));
         terms.push(match (name, operator.as_str()) {
-            (None, operator) => term(TEXT, operator.trim_start_matches('|'), &value),
+            (None, operator) => term(ANYWHERE, operator.trim_start_matches('|'), &value),
             // In LogQL, a regular expression must match the label's whole value.
             (Some(name), operator @ ("=~" | "!~")) => {
                 term(name, operator.trim_start_matches('='), &format!("^({value})$"))

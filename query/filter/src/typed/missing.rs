@@ -5,7 +5,8 @@ use crate::places::{exists, key_of};
 use crate::{FILTER_BYTES_MAX, Filter};
 use metlog_model::table::Table;
 
-fn compared_names(table: Table, filter: &str) -> Vec<String> {
+/// Returns the columns and fields that a filter compares.
+pub(crate) fn compared_names(table: Table, filter: &str) -> Vec<String> {
     let mut names = Vec::new();
     rewrite(table, filter, |term| {
         if let Term::Comparison(comparison) = term {

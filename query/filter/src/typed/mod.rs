@@ -1,9 +1,9 @@
 //! Translates what people type into a search box into a filter. For example, `-Pool user:u3` is *written out* as
-//! `not text=Pool fields.user=u3`.
+//! `not anywhere=Pool fields.user=u3`.
 //!
 //! The filter language itself cannot accept this syntax, because the same text already has a meaning there: `user:u3`
-//! is a word to search for. Saved filters, URLs and API calls rely on that meaning. So only a search box calls
-//! [`write_out`], and the box shows the result. [`hint`] and [`alternatives`] suggest other filters.
+//! is a word to search for. Saved filters, URLs and API calls rely on that meaning. So only what a person
+//! has typed is passed to [`write_out`]. [`hint`] and [`alternatives`] suggest other filters.
 //!
 //! **Invariant.** Writing out a filter that is already written out changes nothing.
 mod groups;
@@ -16,17 +16,17 @@ mod terms;
 mod tests;
 mod units;
 
+pub(crate) use missing::compared_names;
 pub use missing::missing_names;
 pub use suggest::{Alternative, Difference, Hint, alternatives, hint, pasted_id, with_longer_names};
 
-use super::FILTER_BYTES_MAX;
-use super::anywhere::{ANY_FIELD, TEXT};
+use super::anywhere::{ANY_FIELD, ANYWHERE, NAMES, TEXT};
 use super::column::{self, ColumnType};
 use super::parse::resolved;
 use super::text::term;
-use crate::has_case;
 use crate::nearest::called_elsewhere;
 use crate::places::{self, LONGER_NAMES_MAX};
+use crate::{FILTER_BYTES_MAX, Filter, has_case};
 use metlog_model::table::Table;
 use metlog_model::wire::Severity;
 use metlog_search::fields::is_id;
@@ -38,6 +38,9 @@ const TRACE_DIGITS: usize = 32;
 const SPAN_DIGITS: usize = 16;
 /// The number of digits to which the web UI shortens a trace ID in lists.
 const LISTED_DIGITS: usize = 8;
+/// A word is taken for an ID if it has this many hexadecimal digits in a row, or is [`LONG_ID_BYTES`] long.
+const ID_RUN_DIGITS: usize = 6;
+const LONG_ID_BYTES: usize = 20;
 const DURATION: &str = "duration_nanos";
 
 /// Translates typed text into a filter. Text that is not understood is left unchanged, so that the parser reports the
@@ -49,6 +52,21 @@ pub fn write_out(table: Table, typed: &str) -> String {
 /// Like [`write_out`], but also accepts the end of a `known` field's name, such as `version` for
 /// `fields.resource.service.version`.
 pub fn write_out_among(table: Table, typed: &str, known: &[String]) -> String {
+    translate(table, typed, |comparison| compare(table, comparison, known))
+}
+
+/// Like [`write_out`], for a search that a file holds. A comparison in the filter language keeps its meaning there, so
+/// the `*` of `fields.route=/api/*` is no wildcard.
+#[doc(hidden)]
+pub fn write_out_saved(table: Table, typed: &str) -> String {
+    translate(table, typed, |comparison| {
+        let is_plain = !comparison.is_respelled
+            && Filter::parse(table, &term(&comparison.name, comparison.operator, &comparison.value.text())).is_ok();
+        if is_plain { None } else { compare(table, comparison, &[]) }
+    })
+}
+
+fn translate(table: Table, typed: &str, compare: impl Fn(&Comparison) -> Option<String>) -> String {
     if typed.len() > FILTER_BYTES_MAX || loki::is_used_in(typed) {
         return typed.to_owned();
     }
@@ -63,7 +81,7 @@ pub fn write_out_among(table: Table, typed: &str, known: &[String]) -> String {
     let Ok(spelled) = groups::spell_out(table, typed) else { return typed.to_owned() };
     rewrite(table, &spelled, |term| match term {
         Term::Text(value) => Some(search(table, value)),
-        Term::Comparison(comparison) => compare(table, comparison, known),
+        Term::Comparison(comparison) => compare(comparison),
     })
 }
 
@@ -87,15 +105,23 @@ fn without_parent(text: &str) -> &str {
     }
 }
 
+/// True for an ID that a program has made up, which is looked up in the search index. A name with a number, such as
+/// `iPhone15`, is a word like any other.
+fn is_random_id(text: &str) -> bool {
+    let is_random = |run: &str| run.len() >= ID_RUN_DIGITS && run.contains(|c: char| c.is_ascii_digit());
+    is_id(text) && (text.len() >= LONG_ID_BYTES || text.split(|c: char| !c.is_ascii_hexdigit()).any(is_random))
+}
+
 /// Writes out a search for a word, a phrase or an ID.
 fn search(table: Table, value: &Value) -> String {
     let text = value.text();
+    let words = || words(if table == Table::Metrics { TEXT } else { ANYWHERE }, value);
     // Python prints `cart.py:17` as `"cart.py", line 17`, so search the exception's name as well as the text.
     if table == Table::Messages && terms::is_place(&text) {
-        return either(vec![words(value), term(column::EXCEPTION, "~", &format!("{}$", regex::escape(&text)))]);
+        return either(vec![words(), term(column::EXCEPTION, "~", &format!("{}$", regex::escape(&text)))]);
     }
-    if value.has_outer_wildcard() || !is_id(&text) {
-        return words(value);
+    if value.has_outer_wildcard() || !is_random_id(&text) {
+        return words();
     }
     let id = without_parent(&text);
     // metlog and most other programs store hexadecimal digits in lower case.
@@ -124,13 +150,13 @@ fn search(table: Table, value: &Value) -> String {
     either(terms)
 }
 
-/// Writes out a `text` search. A trailing wildcard, as in `pool*`, matches the start of a word.
-fn words(value: &Value) -> String {
+/// Writes out a `text` or `anywhere` term. A trailing wildcard, as in `pool*`, matches the start of a word.
+fn words(name: &str, value: &Value) -> String {
     let (has_leading, text, has_trailing) = value.between_wildcards();
     let starts_word = text.starts_with(|c: char| c.is_ascii_digit() || (c.is_alphabetic() && has_case(c)));
     match has_trailing && !has_leading && starts_word {
-        true => term(TEXT, "~", &format!(r"\b{}", regex::escape(&text))),
-        false => term(TEXT, "=", &text),
+        true => term(name, "~", &format!(r"\b{}", regex::escape(&text))),
+        false => term(name, "=", &text),
     }
 }
 
@@ -156,13 +182,18 @@ fn compare(table: Table, comparison: &Comparison, known: &[String]) -> Option<St
         || name == TEXT
         || ours == Some("payload")
         || (name == "payload" && *is_respelled);
-    if is_plain && (resolved(table, name).is_some() || name == TEXT || name == ANY_FIELD) {
+    if is_plain && (resolved(table, name).is_some() || NAMES.contains(&name.as_str())) {
         return None;
     }
+    let searched = if name == ANYWHERE { Some(ANYWHERE) } else { is_message.then_some(TEXT) };
+    if let Some(searched) = searched {
+        return Some(match *operator {
+            "=" => words(searched, value),
+            "!=" => format!("not {}", words(searched, value)),
+            _ => term(searched, operator, &value.text()),
+        });
+    }
     Some(match (resolved(table, name), ours) {
-        _ if is_message && *operator == "=" => words(value),
-        _ if is_message && *operator == "!=" => format!("not {}", words(value)),
-        _ if is_message => term(TEXT, operator, &value.text()),
         // Match a part of the value, because the column also holds the exception's place, which people do not type.
         (Some(_), _) if name == column::EXCEPTION && *operator == "=" && !comparison.has_wildcard() => {
             term(name, "~", &format!("(?i){}", regex::escape(&value.text())))

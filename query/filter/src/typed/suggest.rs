@@ -2,7 +2,7 @@
 //! found nothing.
 use super::terms::{Comparison, Term, rewrite};
 use super::{fields_named, groups, in_fields, is_severity_name, loki, reversed, units, without_parent, write_out};
-use crate::anywhere::{ANY_FIELD, Anywhere, Kind, TEXT};
+use crate::anywhere::{ANY_FIELD, ANYWHERE, Anywhere, Kind, NAMES, TEXT};
 use crate::expression::{Expression, Literal, Test};
 use crate::has_case;
 use crate::parse::{parse, resolved};
@@ -82,7 +82,7 @@ pub fn hint(table: Table, text: &str) -> Option<Hint> {
         if let Some(message) = about_units(table, text) {
             return Some(Hint { message, filter: None });
         }
-        let is_unknown = |name: &str| resolved(table, name).is_none() && ![TEXT, ANY_FIELD].contains(&name);
+        let is_unknown = |name: &str| resolved(table, name).is_none() && !NAMES.contains(&name);
         let filter =
             of_comparisons(table, text, |it| is_unknown(&it.name).then(|| in_fields(table, it, None, &[]))?)?;
         return Some(Hint { message: "If that is the name of a field, it needs a prefix.", filter: Some(filter) });
@@ -147,8 +147,10 @@ pub fn alternatives(table: Table, text: &str) -> Vec<Alternative> {
         Some(term(TEXT, "~", &format!(r"{}\W?[=:]\W{{0,2}}{}", regex::escape(&key), regex::escape(&value))))
     };
     let in_field = |Comparison { name, operator, value, .. }: &Comparison| {
-        // An ID may be in a field with another name, such as `trace_id` for `traceId`.
-        let is_in_any = [TEXT, "trace_id"].contains(&name.as_str()) || (name.contains('.') && is_id(&value.text()));
+        // A word may be the value of a label. An ID may be in a field with another name, such as `trace_id` for
+        // `traceId`.
+        let is_in_any =
+            [TEXT, ANYWHERE, "trace_id"].contains(&name.as_str()) || (name.contains('.') && is_id(&value.text()));
         (*operator == "=" && is_in_any).then(|| term(ANY_FIELD, "=", &value.text()))
     };
     // If the filter already searches both the text and all fields, moving a term between them finds nothing new.
@@ -220,7 +222,9 @@ pub fn pasted_id(table: Table, text: &str) -> Option<String> {
     rewrite(table, text, |term| {
         let value = match term {
             Term::Text(value) => value.text(),
-            Term::Comparison(it) if [TEXT, ANY_FIELD, "trace_id"].contains(&it.name.as_str()) => it.value.text(),
+            Term::Comparison(it) if [TEXT, ANYWHERE, ANY_FIELD, "trace_id"].contains(&it.name.as_str()) => {
+                it.value.text()
+            }
             Term::Comparison(_) => return None,
         };
         id = id.take().or_else(|| is_id(&value).then(|| without_parent(&value).to_owned()));

@@ -1,7 +1,7 @@
 //! Splits the text that was typed into a search box into terms, such as `timeout` or `user:u3`, and reassembles the
 //! text with some terms replaced.
 use super::units;
-use crate::anywhere::{ANY_FIELD, TEXT};
+use crate::anywhere::NAMES;
 use crate::parse::{OPERATORS, compared, resolved};
 use crate::text::term;
 use crate::words::{Letter, Piece, Word, cut_before_groups};
@@ -158,8 +158,8 @@ fn read(table: Table, word: &Word) -> Option<Term> {
                 [first, ..] => first.is_quoted || !":\\<>".contains(first.c),
             };
             let comparison = at.and_then(|at| Comparison::split(&word.letters, at));
-            // Like real columns, `text` and `any_field` accept any value.
-            let is_ours = |it: &Comparison| !it.is_respelled && [TEXT, ANY_FIELD].contains(&it.name.as_str());
+            // Like real columns, `text` and the like accept any value.
+            let is_ours = |it: &Comparison| !it.is_respelled && NAMES.contains(&it.name.as_str());
             comparison.filter(|it| is_ours(it) || (is_name(&it.name) && is_value(&it.value)))
         }
     };

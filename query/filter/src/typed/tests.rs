@@ -21,22 +21,55 @@ fn words_phrases_and_negations() {
     check(
         Table::Messages,
         &[
-            ("  timeout ", "text=timeout"),
-            ("RuntimeError logger=app", "text=RuntimeError logger=app"),
-            ("\"database timeout\"", "text=\"database timeout\""),
-            ("logger=__main__ -pool", "logger=__main__ not text=pool"),
-            ("!pool -\"a b\" -type=x -user:u3", "not text=pool not text=\"a b\" not type=x not fields.user=u3"),
-            ("-(a OR b) && !(c) || d", "not (text=a OR text=b) and not (text=c) or text=d"),
-            ("\"-pool\" --force -> \"and\"", "text=-pool text=--force text=\"->\" text=\"and\""),
-            ("pool* *pool* \"pool*\" a.b* 连接*", r#"text~"\bpool" text=pool text="pool*" text~"\ba\.b" text=连接"#),
-            ("count(*) *", "text=\"count(*)\" text=\"\""),
+            ("  timeout ", "anywhere=timeout"),
+            ("RuntimeError logger=app", "anywhere=RuntimeError logger=app"),
+            ("\"database timeout\"", "anywhere=\"database timeout\""),
+            ("logger=__main__ -pool", "logger=__main__ not anywhere=pool"),
+            ("!pool -\"a b\" -type=x -user:u3", "not anywhere=pool not anywhere=\"a b\" not type=x not fields.user=u3"),
+            ("-(a OR b) && !(c) || d", "not (anywhere=a OR anywhere=b) and not (anywhere=c) or anywhere=d"),
+            ("\"-pool\" --force -> \"and\"", "anywhere=-pool anywhere=--force anywhere=\"->\" anywhere=\"and\""),
+            (
+                "pool* *pool* \"pool*\" a.b* 连接*",
+                r#"anywhere~"\bpool" anywhere=pool anywhere="pool*" anywhere~"\ba\.b" anywhere=连接"#,
+            ),
+            ("count(*) *", "anywhere=\"count(*)\" anywhere=\"\""),
             (
                 "Error: std::vector 12:30 https://x.org/?a=b",
-                "text=Error: text=std::vector text=12:30 text=\"https://x.org/?a=b\"",
+                "anywhere=Error: anywhere=std::vector anywhere=12:30 anywhere=\"https://x.org/?a=b\"",
             ),
-            ("\"user=u3\"", "text=\"user=u3\""),
+            ("\"user=u3\"", "anywhere=\"user=u3\""),
         ],
     );
+}
+
+#[test]
+fn a_file_has_the_words_of_the_box_and_keeps_its_comparisons() {
+    for (saved, expected) in [
+        ("Googlebot -health user:u3", "anywhere=Googlebot not anywhere=health fields.user=u3"),
+        ("text=a fields.route=/api/* severity <= 3", "text=a fields.route=/api/* severity <= 3"),
+        ("fields.took_ms>1s", "fields.took_ms>1000"),
+    ] {
+        assert_eq!(write_out_saved(Table::Messages, saved), expected);
+    }
+}
+
+#[test]
+fn a_box_shows_what_was_typed_as_far_as_the_filter_means_it() {
+    use crate::as_typed::shown;
+    let known = ["attributes.http.route", "resource_attributes.service.version"].map(String::from);
+    for typed in ["duration>1s", "route:/checkout -health", "error:true or a*", "service:(a OR b) version:2 route:/"] {
+        let written = write_out_among(Table::Spans, typed, &known);
+        assert_eq!(shown(Table::Spans, &written, ["other", typed]), typed);
+    }
+    for (written, expected) in [
+        ("anywhere=bot and fields.user=u3 and severity=3", "bot user:u3 severity=3"),
+        ("fields.user=u3 and (pid=1 or pid=2)", "user:u3 (pid=1 or pid=2)"),
+        ("anywhere=robot", "anywhere=robot"),
+        ("not anywhere=bot", "not anywhere=bot"),
+        ("anywhere=bot service=${name}", "anywhere=bot service=${name}"),
+    ] {
+        assert_eq!(shown(Table::Messages, written, ["bot user:u3"]), expected);
+    }
 }
 
 #[test]
@@ -52,7 +85,7 @@ fn fields_and_wildcards() {
                 r#"logger~"^note" type!~"\.v1$" fields.user~"^a.*b$" fields.user~"""#,
             ),
             ("logger==app logger=~a.c", "logger=app logger~a.c"),
-            ("service:a service = b \"service=c\"", "service=a service=b text=\"service=c\""),
+            ("service:a service = b \"service=c\"", "service=a service=b anywhere=\"service=c\""),
             ("exception:KeyError exception.type:E", "exception~\"(?i)KeyError\" fields.exception.type=E"),
             ("level:error level>=warn", "severity=error severity<=warn"),
             ("host:a host!=b", "(hostname=a or fields.host=a) not (hostname=b or fields.host=b)"),
@@ -69,7 +102,7 @@ fn groups_and_ranges_become_a_term_for_each_value() {
         Table::Messages,
         &[
             ("service:(pricing OR mailer)", "(service=pricing or service=mailer)"),
-            ("a -user:(u1 \"u 2\") b", "text=a not (fields.user=u1 or fields.user=\"u 2\") text=b"),
+            ("a -user:(u1 \"u 2\") b", "anywhere=a not (fields.user=u1 or fields.user=\"u 2\") anywhere=b"),
             ("(logger:(a* AND NOT (ab || ac)))", "((logger~\"^a\" and not (logger=ab or logger=ac)))"),
             ("logger:(a* -ab)", "(logger~\"^a\" and not logger=ab)"),
             ("type!=(a or b) type in ('a', b)", "not (type=a or type=b) (type=a or type=b)"),
@@ -78,8 +111,8 @@ fn groups_and_ranges_become_a_term_for_each_value() {
             ("n:{-1 to 2.5} n:[3 TO *] n:*..4", "(fields.n>-1 and fields.n<2.5) fields.n>=3 fields.n<=4"),
             ("level:[warning TO error]", "(severity<=warning and severity>=error)"),
             ("timestamp:[2026-01-01 TO 2026-01-02}", "(timestamp>=2026-01-01 and timestamp<2026-01-02)"),
-            ("failed in (main) path:a..b", "text=failed text=in (text=main) fields.path=a..b"),
-            ("\"service:(a OR b)\" logger=(x) or pid=1", "text=\"service:(a OR b)\" logger=(x) or pid=1"),
+            ("failed in (main) path:a..b", "anywhere=failed anywhere=in (anywhere=main) fields.path=a..b"),
+            ("\"service:(a OR b)\" logger=(x) or pid=1", "anywhere=\"service:(a OR b)\" logger=(x) or pid=1"),
         ],
     );
 }
@@ -181,6 +214,8 @@ fn ids_are_searched_in_fields_too() {
             ("#", "text=# or any_field=#"),
             ("00-#-00f067aa0ba902b7-01 type=x", "(text=# or any_field=#) type=x"),
             (&upper, &format!("text={upper} or any_field={upper} or any_field=#")),
+            ("iPhone15 customer42 python3-requests", "anywhere=iPhone15 anywhere=customer42 anywhere=python3-requests"),
+            ("ch_3NkQzWLx9vTqYpRm2sHu", "text=ch_3NkQzWLx9vTqYpRm2sHu or any_field=ch_3NkQzWLx9vTqYpRm2sHu"),
             ("-req-7F3a9c", "not (text=req-7F3a9c or any_field=req-7F3a9c)"),
         ],
     );
@@ -218,12 +253,12 @@ fn filters_and_mistakes_stay_as_they_are() {
 fn hints_name_the_filter_that_was_meant() {
     let meant = |text: &str| hint(Table::Messages, text).map(|hint| hint.filter);
     for (text, expected) in [
-        ("{logger=\"app\"} |= \"x\"", "logger=app text=x"),
+        ("{logger=\"app\"} |= \"x\"", "logger=app anywhere=x"),
         (
             r#"{logger=~"a|b", env!="dev"} != `a b` |~ "\\d+" | json | status >= 500"#,
-            r#"logger~"^(a|b)$" fields.env!=dev text!="a b" text~"\d+" fields.status>=500"#,
+            r#"logger~"^(a|b)$" fields.env!=dev anywhere!="a b" anywhere~"\d+" fields.status>=500"#,
         ),
-        ("|= \"x\"", "text=x"),
+        ("|= \"x\"", "anywhere=x"),
         ("logger=app severity>=error", "logger=app severity<=error"),
         ("severity > WARN", "severity<WARN"),
         ("logger=app user=u3", "logger=app fields.user=u3"),
@@ -241,9 +276,13 @@ fn hints_name_the_filter_that_was_meant() {
 fn text_that_is_copied_from_the_screen_is_searched_as_it_stands() {
     for (table, typed, expected) in [
         (Table::Messages, "KeyError at cart.py:17", r#"exception~"KeyError at cart\.py:17""#),
-        (Table::Messages, "cart.py:17", r#"text="cart.py:17" or exception~"cart\.py:17$""#),
-        (Table::Messages, r#"raise Error("it is gone")"#, r#"text=raise text="Error(\"it is gone\")""#),
-        (Table::Messages, r#"File "/app/cart.py", line"#, r#"text=File text="\"/app/cart.py\"," text=line"#),
+        (Table::Messages, "cart.py:17", r#"anywhere="cart.py:17" or exception~"cart\.py:17$""#),
+        (Table::Messages, r#"raise Error("it is gone")"#, r#"anywhere=raise anywhere="Error(\"it is gone\")""#),
+        (
+            Table::Messages,
+            r#"File "/app/cart.py", line"#,
+            r#"anywhere=File anywhere="\"/app/cart.py\"," anywhere=line"#,
+        ),
         (Table::Spans, "exception:KeyError", "text=KeyError"),
         (Table::Spans, "status:500", "attributes.http.response.status_code=500 or attributes.http.status_code=500"),
     ] {
@@ -263,7 +302,7 @@ fn alternatives_loosen_one_thing_each() {
         of("timeout logger=APP pid=1"),
         [
             (Difference::Case, r#"payload~"(?i)timeout" and logger~"(?i)^APP$" and pid=1"#.to_owned()),
-            (Difference::Typed, "text=timeout logger=APP pid=1".to_owned()),
+            (Difference::Typed, "anywhere=timeout logger=APP pid=1".to_owned()),
             (Difference::InField, "any_field=timeout and logger=APP and pid=1".to_owned()),
         ]
     );
@@ -276,7 +315,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(metlog_test_libraries::random_cases(32, 256)))]
 
     #[test]
-    fn random_text_is_written_once(text in r#"([ ()"\\*:=~!<.{|é-]| or |not |user|type|text|fields\.|level|error|12345678){0,10}"#) {
+    fn random_text_is_written_once(text in r#"([ ()"\\*:=~!<.{|é-]| or |not |user|type|text|anywhere|fields\.|level|error|12345678){0,10}"#) {
         for table in [Table::Messages, Table::Spans, Table::Metrics] {
             let written = write_out(table, &text);
             if let Ok(filter) = Filter::parse(table, &written) {

@@ -100,7 +100,6 @@ impl Selector {
 
     /// Returns a batch from which some unwanted rows may have been removed, and the mask of that batch's selected rows.
     fn search(&self, table: Table, batch: &RecordBatch) -> Result<(RecordBatch, BooleanArray), ArrowError> {
-        // First remove the rows that the user may not see, so that the search's duration reveals nothing about them.
         let is_restricted = self.permissions.is_restricted();
         let batch = if is_restricted { self.permissions.filter(table, &expand(batch)?)? } else { batch.clone() };
         let mut mask = BooleanArray::new(self.compiled.select(&batch), None);

@@ -10,6 +10,7 @@ use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_model::time::SECOND;
 use metlog_model::wire::Severity;
+use metlog_read::as_typed;
 use metlog_read::filter::{Filter, term};
 use regex::{Captures, Regex};
 use std::sync::LazyLock;
@@ -172,7 +173,7 @@ pub fn in_words(filter: &Filter) -> String {
         let prefixes = ["tokens=", "fields.", "attributes.", "tags."];
         prefixes.iter().find_map(|prefix| word[0].strip_prefix(prefix)).unwrap_or(&word[0]).to_owned()
     };
-    WORD.replace_all(&filter.to_string(), shorten).into_owned()
+    WORD.replace_all(&as_typed::text(filter), shorten).into_owned()
 }
 
 /// Replaces the number of a severity with its name: `severity<=3` becomes `severity error or worse`.

@@ -50,7 +50,7 @@ impl Funnel {
         let events = Events::from_keys(keys)?;
         let table = events.source.table();
         let steps = keys.at_most("step", STEPS_MAX)?.iter().enumerate().map(|(at, text)| {
-            Filter::parse(table, text).map_err(|error| InvalidChart::new(&format!("step {}", at + 1), error))
+            keys.parse(table, text).map_err(|error| InvalidChart::new(&format!("step {}", at + 1), error))
         });
         let steps: Vec<Filter> = steps.collect::<Result<_, _>>()?;
         if steps.len() < 2 {

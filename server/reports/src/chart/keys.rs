@@ -3,7 +3,8 @@
 use crate::number::{MONTH, MONTH_SECONDS};
 use metlog_model::duration::millis;
 use metlog_model::table::Table;
-use metlog_read::filter::Filter;
+use metlog_read::as_typed;
+use metlog_read::filter::{Filter, FilterError};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use toml::Value;
@@ -118,12 +119,48 @@ impl Keys {
         self
     }
 
-    /// Returns a copy that has only the `wanted` keys.
+    /// Returns a copy that has only the `wanted` keys and, if one of them holds a search, the typed texts.
     #[must_use]
     pub fn only(&self, wanted: &[&str]) -> Keys {
         let mut keys = self.clone();
-        keys.0.retain(|key, _| wanted.contains(&key.as_str()));
+        let has_search = wanted.iter().any(|key| is_search(key) && self.0.contains_key(*key));
+        keys.0.retain(|key, _| wanted.contains(&key.as_str()) || (has_search && key == as_typed::KEY));
         keys
+    }
+
+    /// Adds texts as which the searches were [typed](as_typed).
+    #[must_use]
+    pub fn with_typed<'t>(mut self, texts: impl IntoIterator<Item = &'t str>) -> Keys {
+        for text in texts {
+            if !self.typed().any(|known| known == text) {
+                self.0.entry(as_typed::KEY.to_owned()).or_default().push(text.to_owned());
+            }
+        }
+        self
+    }
+
+    /// Returns the keys with `write` applied to each search. A search that changes is kept as a typed text.
+    #[must_use]
+    pub fn written_out(&self, mut write: impl FnMut(&str) -> String) -> Keys {
+        let mut keys = self.clone();
+        let mut typed = Vec::new();
+        for search in keys.0.iter_mut().filter(|(key, _)| is_search(key)).flat_map(|(_, values)| values) {
+            let written = write(search);
+            if written != search.trim() {
+                typed.push(search.trim().to_owned());
+            }
+            *search = written;
+        }
+        keys.with_typed(typed.iter().map(String::as_str))
+    }
+
+    fn typed(&self) -> impl Iterator<Item = &str> {
+        self.all(as_typed::KEY).iter().map(String::as_str)
+    }
+
+    /// Returns the text that a box shows for one of the searches.
+    pub fn as_typed(&self, search: &str) -> String {
+        as_typed::shown(self.table(), search, self.typed())
     }
 
     /// Returns all values of a key.
@@ -192,6 +229,11 @@ impl Keys {
     }
 
     pub(super) fn filter(&self, key: &str, table: Table) -> Result<Filter, InvalidChart> {
-        Filter::parse(table, self.get(key).unwrap_or_default()).map_err(|error| InvalidChart::new(key, error))
+        self.parse(table, self.get(key).unwrap_or_default()).map_err(|error| InvalidChart::new(key, error))
+    }
+
+    /// Parses one of the searches, so that titles show it as it was typed.
+    pub(super) fn parse(&self, table: Table, search: &str) -> Result<Filter, FilterError> {
+        Ok(as_typed::remembered(Filter::parse(table, search)?, self.typed()))
     }
 }

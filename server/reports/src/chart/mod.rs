@@ -43,6 +43,7 @@ pub use overview::Overview;
 pub use retention::Retention;
 pub use scraped::{Scraped, scraped_among, scraped_names};
 pub use statistic::Statistic;
+pub(crate) use template::write_out_saved;
 pub use template::{Template, write_out};
 
 use crate::calendar::{Calendar, DAY_SECONDS, MONTH_SECONDS, is_whole_days};

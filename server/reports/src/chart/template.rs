@@ -86,9 +86,19 @@ impl Keys {
     }
 }
 
-/// Expands the shorthand that a search box accepts to a full filter, for rows with the `known` fields. The expansion
-/// would put a variable in quotes, so each variable is swapped for a plain word first, and swapped back afterwards.
+/// Expands the shorthand that a search box accepts to a full filter, for rows with the `known` fields.
 pub fn write_out(table: Table, text: &str, known: &[String]) -> String {
+    keeping_variables(text, |masked| typed::write_out_among(table, masked, known))
+}
+
+/// Expands the words and the shorthand in a search of a report's file.
+pub(crate) fn write_out_saved(table: Table, text: &str) -> String {
+    keeping_variables(text, |masked| typed::write_out_saved(table, masked))
+}
+
+/// Applies `write` to a search. That would put a variable in quotes, so each variable is swapped for a plain word
+/// first, and swapped back afterwards.
+fn keeping_variables(text: &str, write: impl Fn(&str) -> String) -> String {
     let mut hidden = Vec::new();
     let masked = WORD.replace_all(text, |word: &Captures<'_>| {
         let Some(reference) = Reference::from_term(&word[0]) else { return word[0].to_owned() };
@@ -96,7 +106,7 @@ pub fn write_out(table: Table, text: &str, known: &[String]) -> String {
         hidden.push((stand_in.clone(), word[0][reference.comparison.len()..].to_owned()));
         format!("{}{stand_in}", reference.comparison)
     });
-    let written = typed::write_out_among(table, &masked, known);
+    let written = write(&masked);
     hidden.iter().fold(written, |written, (stand_in, variable)| written.replace(stand_in, variable))
 }
 

@@ -175,6 +175,7 @@ fn read_description(root: &Section<'_>, table: &Section<'_>, parameters: &[Param
         fields.extend(texts.into_iter().map(|text| (key.to_owned(), text)));
     }
     let keys = Keys::from_fields(&fields, "");
+    let keys = keys.written_out(|search| crate::chart::write_out_saved(keys.table(), search));
     let template = Template::from_keys(&keys, |name| is_declared(parameters, name));
     let template = template.map_err(|error| table.problem(&error.key, error.message)).ok()?;
     if let Some(name) = template.variables.iter().find(|name| !is_declared(parameters, name)) {

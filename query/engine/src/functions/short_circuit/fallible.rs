@@ -88,7 +88,7 @@ pub(crate) fn is_regex(operator: Operator) -> bool {
 fn call_can_fail(function: &ScalarUDF, second: Option<&ScalarValue>) -> bool {
     match (function.inner().downcast_ref::<Sealed>(), function.name()) {
         (Some(sealed), _) => sealed.outline.can_fail,
-        (None, name) if name.contains("regexp_") => second.is_none(),
+        (None, name) if name.contains("regexp_") || name == metlog_read::fields::FUNCTION => second.is_none(),
         (None, name) => !name.starts_with("json_") && !TOTAL.contains(&name),
     }
 }

@@ -5,7 +5,7 @@
 //! are taken out. So `select count(*) … where timestamp >= '10:00'` has the same recipe as that query with `'10:05'`.
 //!
 //! Only operators and expressions on an allow-list are accepted. A computation that depends on more than the row itself
-//! has no recipe, and is never cached. Examples are `random()`, a subquery, a limit, a user's permissions, and a filter
+//! has no recipe, and is never cached. Examples are `random()`, a subquery, a limit, and a filter
 //! that DataFusion changes while the query runs.
 use super::Plan;
 use super::window::Window;

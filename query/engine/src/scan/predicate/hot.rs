@@ -115,6 +115,7 @@ fn test(subject: &Subject, op: &Op) -> Option<(Operand, Test)> {
         Op::StartsWith(prefix) => Test::Text(of_like(&[literal(prefix), Part::AnyText], false)),
         Op::EndsWith(suffix) => Test::Text(of_like(&[Part::AnyText, literal(suffix)], false)),
         Op::HasItem(item) => return Some((items(subject)?, Test::Text(TextTest::OneOf([item.clone()].into())))),
+        Op::AnyFieldMatches(pattern) => return Some((items(subject)?, Test::Text(of_regex(pattern)))),
     };
     Some((operand(subject)?, test))
 }

@@ -15,8 +15,7 @@
 //! | [`substrings`] | the texts that a payload must contain | log files |
 //!
 //! The filters that DataFusion pushes into Parquet arrive later, as physical expressions, which [`physical`] reads.
-//! Predicates also choose objects: `time_range` finds the allowed times, `trace_index` finds the named traces, and
-//! `restricted` finds the predicates that are safe to apply to rows that the user may not see.
+//! Predicates also choose objects: `time_range` finds the allowed times, and `trace_index` finds the named traces.
 //!
 //! **Invariant.** Apart from [`Predicate::Unknown`] parts, a predicate means exactly what the expression means, also
 //! for nulls. A module that uses a predicate may approximate it, but must keep at least the rows for which the
@@ -31,6 +30,7 @@ pub(crate) mod terms;
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{BinaryExpr, Expr, Like, Operator};
+use metlog_read::fields;
 use pattern::{Part, like_parts};
 
 /// A condition on a row, in SQL's logic of true, false and null.
@@ -105,6 +105,8 @@ pub(crate) enum Op {
     EndsWith(String),
     /// The subject is a list that contains this text.
     HasItem(String),
+    /// The subject is a map, and this regular expression matches the value of a field that is no label.
+    AnyFieldMatches(String),
 }
 
 impl Predicate {
@@ -183,6 +185,7 @@ impl Predicate {
                 ("starts_with", [subject, prefix]) => (subject, Op::StartsWith(text(prefix)?), false),
                 ("ends_with", [subject, suffix]) => (subject, Op::EndsWith(text(suffix)?), false),
                 ("array_has", [list, item]) => (uncast(list), Op::HasItem(text(item)?), false),
+                (fields::FUNCTION, [map, pattern]) => (map, Op::AnyFieldMatches(text(pattern)?), false),
                 _ => return None,
             },
             _ => return None,

@@ -55,6 +55,8 @@ pub(crate) struct SharedStore {
     pub(crate) footers: Arc<FileMetadataCache>,
     /// The cache of byte ranges that were read from objects.
     pub(crate) ranges: Option<Arc<dyn RangeCache>>,
+    /// The cache of the rows in which a word was found. Unlike `ranges`, it is also of use for a local directory.
+    pub(crate) matches: Option<Arc<dyn RangeCache>>,
     /// In a *worker*, a process that runs queries for a server: the connection to that server, through which workers
     /// share their listings.
     pub(crate) listing_server: Option<Arc<dyn ListingServer>>,
@@ -66,7 +68,17 @@ impl SharedStore {
     pub(crate) fn new(inner: Arc<dyn ObjectStore>, prefix: Path, footers: Arc<FileMetadataCache>) -> SharedStore {
         let catalog = Arc::new(Catalog::new(prefix.clone(), None));
         let listings = Arc::default();
-        SharedStore { inner, prefix, catalog, listings, footers, ranges: None, listing_server: None, page_cache: None }
+        SharedStore {
+            inner,
+            prefix,
+            catalog,
+            listings,
+            footers,
+            ranges: None,
+            matches: None,
+            listing_server: None,
+            page_cache: None,
+        }
     }
 
     /// Declares that the warehouse is this local directory.

@@ -127,15 +127,10 @@ async fn a_partial_result_is_not_cached() {
 }
 
 #[tokio::test]
-async fn volatile_queries_and_restricted_readers_bypass_the_cache() {
+async fn volatile_queries_bypass_the_cache() {
     let engine = store().await.engine(Config::default(), None);
-    ask(&engine, COUNT).await.unwrap();
     let random = "select count(payload) from messages where random() < 0.5";
     for _ in 0..2 {
         assert_eq!(cached_objects(&engine, random, &crate::Permissions::everything()).await, 0);
-        assert_eq!(
-            cached_objects(&engine, COUNT, &crate::Permissions::reader("ann", Some(vec!["other".into()]))).await,
-            0
-        );
     }
 }

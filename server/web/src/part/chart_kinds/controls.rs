@@ -299,9 +299,11 @@ impl<'c> Controls<'c> {
     }
 
     fn nth_input(&self, label: &str, key: &str, at: usize, takes: Takes, example: &str) -> Markup {
+        let value = self.value(key, at);
+        let value = if takes == Takes::Search { self.keys.as_typed(value) } else { value.to_owned() };
         html! { label data-key=(key) {
             (label)
-            input name=(self.name(key, at)) value=(self.value(key, at)) placeholder=(example)
+            input name=(self.name(key, at)) value=(value) placeholder=(example)
                 data-field[takes == Takes::Field] data-search[takes == Takes::Search]
                 autocomplete="off" autocapitalize="off" spellcheck="false";
         } }

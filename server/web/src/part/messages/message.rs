@@ -1,6 +1,7 @@
 //! Reads messages from a query result, and renders their columns.
 use super::prefix::without_prefix;
 use crate::cell::Cell;
+use crate::part::search::reach;
 use crate::query::ViewError;
 use crate::text::{block, cell, has_lines, headline, key_lines, line_break, visible, visible_plain, without_colours};
 use arrow::array::{AsArray, RecordBatch};
@@ -139,15 +140,20 @@ impl Message {
         html! { @if !words.is_empty() { " " span.thrown { (headline(&words)) } } }
     }
 
-    /// Renders the most informative fields, and the type unless it is the generic type of log lines.
-    fn details(&self) -> Markup {
+    /// Renders the fields that the search has found, the most informative others, and the type unless it is the generic
+    /// type of log lines.
+    fn details(&self, filter: &Filter) -> Markup {
         let kind = self.text("type");
-        let (statuses, others): (Vec<_>, Vec<_>) = telling::fields(&self.text("payload"), self.pairs())
-            .into_iter()
-            .partition(|(key, value)| telling::is_status(key, value));
+        let payload = self.text("payload");
+        // A field that repeats a part of the text need not show a match again.
+        let found = reach::matches(filter, self.pairs().filter(|(_, value)| !payload.contains(value)));
+        let rest = self.pairs().filter(|(key, _)| found.iter().all(|(shown, _)| shown != key));
+        let (statuses, others): (Vec<_>, Vec<_>) =
+            telling::fields(&payload, rest).into_iter().partition(|(key, value)| telling::is_status(key, value));
         html! {
             // A status comes first and has a short name, so that it is in sight even in a narrow column.
             @for (key, code) in statuses { span.pair title=(visible_plain(key)) { "status=" b class=(status_badge(code)) { (code) } } " " }
+            @for (_, shown) in &found { (shown) }
             @if let Some(kind) = telling::kind(&kind) { span.token { (cell(kind)) } " " }
             @for (key, value) in others { span.pair { (headline(key)) "=" b { (headline(value)) } } " " }
         }
@@ -172,7 +178,7 @@ impl Message {
                 let text = without_prefix(&without_colours(&self.text(column)), self.timestamp, shown);
                 html! { (payload(&text, filter)) (self.exception()) }
             }
-            "details" => self.details(),
+            "details" => self.details(filter),
             "pattern" => {
                 let mut masked = String::new();
                 pattern::write(&self.text("payload"), &mut masked);

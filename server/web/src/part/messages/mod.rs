@@ -14,6 +14,7 @@ use crate::text::visible;
 use maud::{Markup, html};
 use message::Message;
 use metlog_model::table::Table;
+use metlog_read::as_typed;
 use metlog_reports::chart::{Keys, List, Order};
 use metlog_reports::number::iso;
 
@@ -72,6 +73,7 @@ pub(crate) async fn saved(request: &RequestContext, keys: &Keys) -> Result<Marku
         ("to", &request.range.to),
         ("zone", request.get("zone").unwrap_or_default()),
         ("filter", keys.get("filter").unwrap_or_default()),
+        (as_typed::KEY, keys.get(as_typed::KEY).unwrap_or_default()),
         ("sort", keys.get("sort").unwrap_or_default()),
         ("columns", &columns),
     ];

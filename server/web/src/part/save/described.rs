@@ -8,6 +8,7 @@ use crate::part::block;
 use crate::part::source::in_explore;
 use crate::request::RequestContext;
 use maud::{Markup, html};
+use metlog_read::as_typed;
 use metlog_read::filter::Filter;
 use metlog_reports::chart::{Description, Keys, Kind, Source};
 use metlog_reports::number::length;
@@ -100,6 +101,9 @@ fn alert_fields(chart: &Description) -> Fields {
 /// can have display settings besides the chart's own keys. The link for an alert is left out if the chart cannot become
 /// an alert.
 pub(crate) fn save_links(request: &RequestContext, chart: &Description, shown: &Keys) -> Markup {
+    let with_typed = |keys: &Keys| keys.clone().with_typed(request.all(as_typed::KEY));
+    let Ok(chart) = &Description::from_keys(&with_typed(&chart.keys)) else { return html! {} };
+    let shown = &with_typed(shown);
     html! {
         @if chart.alert_statement(false).is_ok() { (alert_link(request, &borrowed(&alert_fields(chart)))) }
         (report_links(request, &borrowed(&fields(shown, &chart.title()))))

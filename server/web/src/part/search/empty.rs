@@ -1,11 +1,12 @@
 //! Helps with a search that found nothing, by linking to similar searches that find rows: with other capitalization, in
 //! another field, on another page (logs or traces), or outside the time range.
 use super::count::count;
-use super::{complete, names};
+use super::{complete, names, reach};
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_model::table::Table;
+use metlog_read::filter::Filter;
 use metlog_read::filter::typed::{self, Difference};
 use metlog_read::places;
 use metlog_reports::number::iso;
@@ -153,7 +154,10 @@ impl Searched {
         let before = items.len();
         // The range itself has no matches, so these conditions need not exclude it.
         for (condition, how) in [(&near, "within a day of this range"), (others, "outside this range")] {
-            let Some(found) = count(&self.request, self.table, self.text(), condition).await else { continue };
+            let Ok(filter) = Filter::parse(self.table, self.text()) else { return };
+            let narrowed = reach::narrowed(&self.request, &filter, condition).await;
+            let text = narrowed.unwrap_or(filter).to_string();
+            let Some(found) = count(&self.request, self.table, &text, condition).await else { continue };
             // If all matches are inside the range, they arrived after the original search, and no other range is
             // needed.
             if range.start <= found.earliest && found.latest < range.end {

@@ -5,6 +5,7 @@ pub(crate) mod complete;
 mod count;
 pub(crate) mod empty;
 pub(crate) mod names;
+pub(crate) mod reach;
 pub(crate) mod trace_limits;
 pub(crate) mod typed;
 
@@ -43,6 +44,8 @@ pub(crate) struct Search {
     /// A further condition in SQL, with which a click on a report's chart selects the messages behind it. Such a search
     /// cannot be saved or watched live.
     pub(crate) selection: Option<String>,
+    /// The filter that this page's queries use instead, if the fields are [too much to read](reach).
+    pub(crate) narrowed: Option<Filter>,
 }
 
 impl Search {
@@ -50,14 +53,28 @@ impl Search {
         let text = request.get("filter").unwrap_or_default().to_owned();
         let selection = request.get("where").filter(|_| path == super::messages::PATH).map(str::to_owned);
         match Filter::parse(Table::Messages, &text) {
-            Ok(filter) => Search { path, text, filter, error: None, selection },
-            Err(error) => Search { path, text, filter: Filter::all(Table::Messages), error: Some(error), selection },
+            Ok(filter) => Search { path, text, filter, error: None, selection, narrowed: None },
+            Err(error) => Search {
+                path,
+                text,
+                filter: Filter::all(Table::Messages),
+                error: Some(error),
+                selection,
+                narrowed: None,
+            },
         }
+    }
+
+    /// Narrows the search to the text if the range has too many fields to read. [`Search::form`] then says so.
+    pub(crate) async fn within_reach(self, request: &RequestContext) -> Search {
+        let narrowed = reach::narrowed(request, &self.filter, &request.range.condition("timestamp")).await;
+        Search { narrowed, ..self }
     }
 
     /// Returns the SQL condition for messages that are in the range and match the search.
     pub(crate) fn condition(&self, request: &RequestContext) -> String {
-        format!("{} and ({}){}", request.range.condition("timestamp"), self.filter.to_sql(), self.and_selected(request))
+        let filter = self.narrowed.as_ref().unwrap_or(&self.filter);
+        format!("{} and ({}){}", request.range.condition("timestamp"), filter.to_sql(), self.and_selected(request))
     }
 
     /// Returns the SQL that adds the selection to a condition, or the empty string if there is none.
@@ -92,12 +109,13 @@ impl Search {
         html! {
             form.search method="get" action=(self.path) role="search" {
                 @let error = self.error.as_ref().map(|_| "filter-error");
-                (bar::show("filter", &self.text, "words, an ID, -word, user:u3, severity<=warning", error))
+                (bar::show("filter", &typed::shown(request, Table::Messages, &self.text), "words, an ID, -word, user:u3, severity<=warning", error))
                 (request.frame(&KEPT))
                 (typed::marker(Table::Messages))
             }
             @if let Some(error) = &self.error { (self.wrong(request, error)) }
             (typed::hint(request, Table::Messages, "filter"))
+            (reach::note(request, &self.filter, self.narrowed.is_some()))
             div.chips {
                 @if self.error.is_none() { (self.chips(request)) }
                 details.help {
@@ -189,8 +207,9 @@ fn chip(text: &str, without: &str) -> Markup {
 }
 
 fn help() -> Markup {
-    const TERMS: [(&str, &str); 15] = [
-        ("refused \"not found\"", "words and phrases, in any case, in the payload or the exception"),
+    const TERMS: [(&str, &str); 16] = [
+        ("refused \"not found\"", "words and phrases, in any case, in the text or in any field"),
+        ("text:refused", "in the text or the exception only, which is faster"),
         ("-health pool*", "without a word; a word that starts so"),
         ("4bf92f3577b34da6", "a trace or request ID, in the text or in any field"),
         ("user:u3", "a field has this value, the same as user=u3"),
@@ -209,7 +228,7 @@ fn help() -> Markup {
     html! {
         table.data.terms { tbody { @for (term, meaning) in TERMS { tr { td { code { (term) } } td { (meaning) } } } } }
         p.note {
-            "The box writes out what you type as a filter, which also works in the API. "
+            "The labels below the box are your search as a filter, which also works in the API. "
             code { "metlog tail" } " takes both."
         }
     }

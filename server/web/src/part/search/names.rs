@@ -12,7 +12,7 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_read::filter::{Filter, typed};
-use metlog_read::places;
+use metlog_read::{as_typed, places};
 use metlog_reports::chart::{Description, Field, Keys, Kind, MEASURE_KEYS, Metric, is_search, write_out};
 use metlog_reports::window::overlapping;
 use std::time::Duration;
@@ -65,8 +65,8 @@ pub(crate) async fn resolve(request: &RequestContext, keys: &Keys) -> Resolved {
 /// the URL keeps its meaning.
 pub(crate) async fn resolve_address(request: &RequestContext, keys: &Keys) -> Resolved {
     let resolved = resolve(request, keys).await;
-    let searches = keys.pairs().filter(|(key, _)| is_search(key));
-    let others = resolved.keys.pairs().filter(|(key, _)| !is_search(key));
+    let searches = keys.pairs().filter(|(key, _)| is_of_search(key));
+    let others = resolved.keys.pairs().filter(|(key, _)| !is_of_search(key));
     Resolved { keys: Keys::new(others.chain(searches)), missing: resolved.missing }
 }
 
@@ -105,8 +105,12 @@ pub(crate) async fn write_out_for(
     missing.into_iter().next().map_or(Ok(keys.get("filter").unwrap_or_default().to_owned()), Err)
 }
 
+fn is_of_search(key: &str) -> bool {
+    is_search(key) || key == as_typed::KEY
+}
+
 fn without_searches(keys: &Keys) -> Keys {
-    Keys::new(keys.pairs().filter(|(key, _)| !is_search(key)))
+    Keys::new(keys.pairs().filter(|(key, _)| !is_of_search(key)))
 }
 
 /// Resolves `keys` against the rows of the chart `source`, reading as little as possible.
@@ -140,11 +144,11 @@ fn among(keys: &Keys, known: &[String], are_all: bool) -> Resolved {
         let mut lacking = Vec::new();
         let mut resolved = value.to_owned();
         if is_search(key) {
-            resolved = write_out(table, value, known);
+            let written = write_out(table, value, known);
             // If the search does not parse, report its unknown names even when `known` is incomplete. For example,
             // `severity<=error` is invalid for spans, whichever fields they have. A search with a `$variable` cannot be
             // judged before the variable is filled in.
-            if are_all || (!value.contains('$') && Filter::parse(table, &resolved).is_err()) {
+            if are_all || (!value.contains('$') && Filter::parse(table, &written).is_err()) {
                 lacking = typed::missing_names(table, value, known);
             }
         } else if let Some(field) = field_in(keys, key, value).filter(|_| are_all) {
@@ -160,7 +164,8 @@ fn among(keys: &Keys, known: &[String], are_all: bool) -> Resolved {
             Missing { key: key.to_owned(), is_explicit: places::key_of(table, &name).is_some(), meant, name }
         }));
     }
-    Resolved { keys: Keys::new(pairs.iter().map(|(key, value)| (*key, value.as_str()))), missing }
+    let keys = Keys::new(pairs.iter().map(|(key, value)| (*key, value.as_str())));
+    Resolved { keys: keys.written_out(|search| write_out(table, search, known)), missing }
 }
 
 /// Returns the field that a key's value names, if the chart reads that field. For example, a form still sends

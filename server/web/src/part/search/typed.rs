@@ -1,7 +1,7 @@
 //! Translates the free-form text in a search box into a filter, and redirects to the URL with that filter.
 //!
-//! For example, `user:u3` becomes an explicit comparison on the field `user`. The box then shows exactly what is
-//! searched, and a URL keeps the same meaning in every release.
+//! For example, `user:u3` becomes an explicit comparison on the field `user`, so that a URL keeps the same meaning in
+//! every release. The URL also gets the text [as it was typed](as_typed), which is what the box shows.
 use super::{complete, trace_limits};
 use crate::request::{RequestContext, address, pairs};
 use crate::site::Site;
@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 use metlog_model::table::Table;
 use metlog_read::filter::{Filter, typed};
-use metlog_read::places;
+use metlog_read::{as_typed, places};
 use std::time::Duration;
 
 /// The URL parameter that marks a form's search boxes as typed text. The value names the table.
@@ -32,12 +32,17 @@ pub(crate) fn marker(table: Table) -> Markup {
     html! { input type="hidden" name=(TYPED) value=(table.name()); }
 }
 
+/// Returns the text that a box shows for a filter of this request's URL.
+pub(crate) fn shown(request: &RequestContext, table: Table, filter: &str) -> String {
+    as_typed::shown(table, filter, request.all(as_typed::KEY))
+}
+
 /// Middleware that translates the search boxes of a form with a [`marker`], and redirects to the result.
 pub(crate) async fn write_out(State(site): State<Site>, request: Request, next: Next) -> Response {
     let mut parameters = pairs(request.uri().query().unwrap_or_default());
     let table = parameters.iter().find(|(key, _)| key == TYPED).and_then(|(_, name)| Table::from_name(name));
     let Some(table) = table.filter(|_| request.method() == Method::GET) else { return next.run(request).await };
-    parameters.retain(|(key, _)| key != TYPED);
+    parameters.retain(|(key, _)| key != TYPED && key != as_typed::KEY);
     let (mut parts, _) = request.into_parts();
     if parts.uri.path() == trace_limits::PATH {
         let filter = parameters.iter_mut().find(|(key, _)| key == "filter");
@@ -56,9 +61,15 @@ pub(crate) async fn write_out(State(site): State<Site>, request: Request, next: 
         let standard = places::STANDARD.iter().filter(|_| table == Table::Metrics);
         known.extend(standard.flat_map(|name| places::of(table, name, &[])));
     }
+    let mut texts = Vec::new();
     for (_, text) in parameters.iter_mut().filter(|(key, _)| is_box(key)) {
-        *text = typed::write_out_among(table, text, &known);
+        let written = typed::write_out_among(table, text, &known);
+        if written != text.trim() {
+            texts.push((as_typed::KEY.to_owned(), text.trim().to_owned()));
+        }
+        *text = written;
     }
+    parameters.extend(texts);
     let parameters = parameters.iter().map(|(key, value)| (key.as_str(), value.as_str()));
     Redirect::to(&address(parts.uri.path(), parameters)).into_response()
 }

@@ -29,7 +29,7 @@ fn example(source: Source) -> &'static str {
 
 fn form(request: &RequestContext, source: Source) -> Markup {
     let input = |name: &str, example: &str| {
-        let value = request.get(name).unwrap_or_default();
+        let value = typed::shown(request, source.table(), request.get(name).unwrap_or_default());
         html! { input name=(name) value=(value) spellcheck="false" autocomplete="off" placeholder=(example); }
     };
     html! { section.card {

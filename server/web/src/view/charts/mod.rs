@@ -59,7 +59,7 @@ async fn show(mut request: RequestContext, source: Source) -> Page {
     page.now(html! {
         (tabs(&request, source))
         form.query #controls method="get" action=(request.path) data-redraws {
-            div.search { (bar::show(key, keys.get(key).unwrap_or_default(), &format!("all {}", source.name()), None)) }
+            div.search { (bar::show(key, &keys.as_typed(keys.get(key).unwrap_or_default()), &format!("all {}", source.name()), None)) }
             (request.frame(&["sort", "order"]))
             div.card {
                 @if source != Source::Counters { (kinds(&request, &keys)) }

@@ -11,17 +11,21 @@ use crate::view::reports::fields::ReportQuery;
 use maud::{Markup, html};
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
-use metlog_read::labels;
+use metlog_read::{fields, labels};
 
 /// The URL parameter of the search. The reports' parameters are in the same URL, but their names cannot have a hyphen.
 const NAME: &str = "panel-filter";
+/// The URL parameter that says that words are also searched in fields. The form adds it. An address without it keeps
+/// its meaning, and searches the text.
+const WORDS: &str = "panel-words";
 
 /// Renders the search box. Submitting it keeps all other URL parameters.
 pub(super) fn form(request: &RequestContext) -> Markup {
     html! { form.search.panel-filter method="get" action=(request.path) role="search" {
-        @for (key, value) in request.parameters.iter().filter(|(key, _)| key != NAME) {
+        @for (key, value) in request.parameters.iter().filter(|(key, _)| key != NAME && key != WORDS) {
             input type="hidden" name=(key) value=(value);
         }
+        input type="hidden" name=(WORDS) value="anywhere";
         // `search.js` reads this input to learn which table's fields to suggest. If the input were submitted, the
         // server would translate the form's searches for that one table. It is disabled because panels read different
         // tables, so `apply` translates the search for each.
@@ -45,6 +49,7 @@ pub(super) async fn apply(request: &RequestContext, filled: &mut Filled) -> Resu
     };
     let more =
         Filter::parse(chart.keys.table(), &written).map_err(|error| ViewError::new(format!("filter: {error}")))?;
+    let more = fields::in_text_only(&more).filter(|_| request.get(WORDS).is_none()).unwrap_or(more);
     // Metrics have no message text, so a plain word such as `timeout` is matched against their names. The panel has
     // already chosen its metrics by name, so such a term would keep or drop whole metrics instead of narrowing them.
     if more.table() == Table::Metrics && more.parts().iter().flat_map(Filter::parts).any(|it| labels::is_of_names(&it))

@@ -61,6 +61,7 @@ async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Logs");
     let path = [PATTERNS, LIVE].into_iter().find(|path| request.path == *path).unwrap_or(PATH);
     let search = Search::new(&request, path);
+    let search = if path == LIVE { search } else { search.within_reach(&request).await };
     page.now(html! { (tabs(&request)) (search.form(&request)) });
     if search.error.is_some() {
         return page;

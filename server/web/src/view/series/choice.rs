@@ -76,7 +76,7 @@ impl Choice {
         html! {
             form.search method="get" action=(PATH) role="search" {
                 @let example = r#"part of a name, tags.host=web-1, kind=timer, name~"^api\.""#;
-                (bar::show("find", &self.text, example, self.error.as_ref().map(|_| "find-error")))
+                (bar::show("find", &typed::shown(request, Table::Metrics, &self.text), example, self.error.as_ref().map(|_| "find-error")))
                 (request.hidden(|key| key != "find" && key != "under"))
                 (typed::marker(Table::Metrics))
             }

@@ -22,7 +22,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page.now(tabs(&request));
     page.now(html! {
         section.card { form.inline method="get" action="/traces/live" {
-            label { "Filter" input name="filter" value=(request.get("filter").unwrap_or_default()) spellcheck="false" placeholder="status=error"; }
+            label { "Filter" input name="filter" value=(typed::shown(&request, Table::Spans, request.get("filter").unwrap_or_default())) spellcheck="false" placeholder="status=error"; }
             @if let Some(zone) = request.get("zone") { input type="hidden" name="zone" value=(zone); }
             (typed::marker(Table::Spans))
             button type="submit" { "Show" }

@@ -8,14 +8,14 @@ use crate::part::block;
 use crate::part::save::described;
 use crate::part::scroll::ScrollTable;
 use crate::part::search::empty::Searched;
-use crate::part::search::{bar, trace_limits, typed};
+use crate::part::search::{bar, reach, trace_limits, typed};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
 use maud::{Markup, html};
 use metlog_engine::trace::find::{Order, Search, Summary};
-use metlog_engine::trace::{Span, Status};
+use metlog_engine::trace::{Span, Status, Value};
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
 use metlog_reports::chart::{Description, Keys, all_of};
@@ -86,7 +86,7 @@ pub(super) fn wanted(request: &RequestContext) -> Result<Search, ViewError> {
 /// Returns the text for the query bar: the filter, plus the limits on durations that the URL keeps in separate
 /// parameters.
 fn typed_search(request: &RequestContext) -> String {
-    let filter = request.get("filter").map(str::to_owned);
+    let filter = request.get("filter").map(|filter| typed::shown(request, Table::Spans, filter));
     all_of(filter.into_iter().chain(duration_terms(request)).chain(trace_limits::typed(request)))
 }
 
@@ -103,7 +103,15 @@ pub(super) async fn show(request: RequestContext) -> Page {
         }
     });
     page.later("Search", form(request.clone()));
-    let matches = wanted(&request).map(|search| Matches::new(&request, search));
+    let mut search = wanted(&request);
+    if let Ok(search) = &mut search
+        && let Some(filter) = search.filter.clone()
+    {
+        let narrowed = reach::narrowed(&request, &filter, &Search { filter: None, ..search.clone() }.condition()).await;
+        page.now(reach::note(&request, &filter, narrowed.is_some()));
+        search.filter = narrowed.or(Some(filter));
+    }
+    let matches = search.map(|search| Matches::new(&request, search));
     // The page is streamed in order, so send the results first, where they do not wait for the chart. The style sheet
     // moves the chart above them.
     page.begin("found-traces");
@@ -263,6 +271,16 @@ fn pages(request: &RequestContext, search: &Search, shown: usize) -> Markup {
     }
 }
 
+/// Renders the attributes in which the search has found a word.
+fn matching_attributes(span: &Span, search: &Search) -> Markup {
+    let Some(filter) = &search.filter else { return html! {} };
+    let texts = span.attributes.iter().filter_map(|attribute| match &attribute.value {
+        Value::Text(text) => Some((attribute.key.as_str(), text.as_str())),
+        _ => None,
+    });
+    html! { span.details { @for (_, shown) in reach::matches(filter, texts) { (shown) } } }
+}
+
 async fn of_spans(request: &RequestContext, search: &Search) -> Result<Markup, ViewError> {
     let found = traces(request)?.found_spans(search).await?;
     let spans = found.plain();
@@ -289,7 +307,7 @@ async fn of_spans(request: &RequestContext, search: &Search) -> Result<Markup, V
         (table.show(html! { @for span in &spans { tr {
             td.t { (time((span.start / 1_000).cast_signed())) }
             td { span class={ "service " (colour(&span.service)) } { (visible(&span.service)) } }
-            td { a href=(link(span)) { (visible(&span.name)) } }
+            td { a href=(link(span)) { (visible(&span.name)) } " " (matching_attributes(span, search)) }
             td { (span.kind.word()) }
             td.n { (format::nanos(span.duration())) (track(span.duration() as f64 / longest as f64)) }
             td { @if span.status == Status::Error { span.badge.bad { "error" } " " (visible(&span.status_message)) } @else { (span.status.word()) } }

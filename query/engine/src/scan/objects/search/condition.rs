@@ -53,6 +53,8 @@ pub(super) enum Input {
     Derived { column: String, nth: usize },
     /// Whether a map has this value under any key.
     HasValue { column: String, value: String },
+    /// Whether a regular expression matches the value of one of a map's fields: see [`words`](super::words).
+    HasMatch { column: String, pattern: String },
     /// A *label*: a column with few distinct values, such as `logger`. The values are texts, lists of texts, or
     /// numbers.
     Label { column: String, is_text: bool },
@@ -76,6 +78,7 @@ impl Input {
         | Input::Exceptions { column }
         | Input::Derived { column, .. }
         | Input::HasValue { column, .. }
+        | Input::HasMatch { column, .. }
         | Input::Label { column, .. }
         | Input::Text { column, .. }) = self;
         column
@@ -108,12 +111,19 @@ impl Input {
         }
     }
 
-    /// Returns the input for a predicate of the form `array_has(map_values(column), 'value')`.
+    /// Returns the input for `array_has(map_values(column), 'value')` or `any_field_matches(column, 'pattern')`.
     fn of_value(predicate: &Predicate, schema: &Schema) -> Option<Input> {
-        let Predicate::Test(Subject::MapValues { map }, Op::HasItem(value)) = predicate else { return None };
-        let field = schema.field_with_name(map).ok()?;
-        (matches!(field.data_type(), DataType::Map(..)) && !field.is_nullable())
-            .then(|| Input::HasValue { column: map.clone(), value: value.clone() })
+        let input = match predicate {
+            Predicate::Test(Subject::MapValues { map }, Op::HasItem(value)) => {
+                Input::HasValue { column: map.clone(), value: value.clone() }
+            }
+            Predicate::Test(Subject::Column(map), Op::AnyFieldMatches(pattern)) => {
+                Input::HasMatch { column: map.clone(), pattern: pattern.clone() }
+            }
+            _ => return None,
+        };
+        let field = schema.field_with_name(input.column()).ok()?;
+        (matches!(field.data_type(), DataType::Map(..)) && !field.is_nullable()).then_some(input)
     }
 
     /// Returns the input for a predicate that searches a text column for a pattern, or for the negation of such a

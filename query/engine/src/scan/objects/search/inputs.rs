@@ -111,6 +111,11 @@ impl Reader {
         if columns.contains_key(input) {
             return Ok(true);
         }
+        if let Input::HasMatch { column, pattern } = input {
+            let found = self.find_in_fields(column, pattern, row_range, selection).await?;
+            columns.extend(found.map(|found| (input.clone(), found)));
+            return Ok(columns.contains_key(input));
+        }
         if let Input::Exceptions { column } = input
             && self.lacks_exceptions(column, row_range, selection).await?
         {
@@ -141,7 +146,11 @@ impl Reader {
             Input::Text { column, fits_shapes: true, .. }
             | Input::Exceptions { column }
             | Input::Pattern { column } => section.column(column, None)?,
-            Input::Text { .. } | Input::Label { .. } | Input::HasValue { .. } | Input::Derived { .. } => return None,
+            Input::Text { .. }
+            | Input::Label { .. }
+            | Input::HasValue { .. }
+            | Input::HasMatch { .. }
+            | Input::Derived { .. } => return None,
         };
         let blocks = selection.blocks();
         let is_small = (bytes.end - bytes.start) as usize <= (blocks + 1) * COLUMN_BYTES_PER_BLOCK;

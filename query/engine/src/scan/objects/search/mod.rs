@@ -37,6 +37,7 @@ mod stored_tally;
 pub(crate) mod tally;
 mod times;
 mod traces;
+mod words;
 
 pub(crate) use traces::rows_of_traces;
 
@@ -118,13 +119,14 @@ impl Condition {
         self.test.iter().flat_map(Test::leaves)
     }
 
-    /// Ranks the condition by its most costly input, from 0 for labels to 2 for texts. Returns `None` if the condition
+    /// Ranks the condition by its most costly input, from 0 for labels to 3 for all fields. Returns `None` if the condition
     /// cannot be tested on dictionaries.
     fn cost(&self) -> Option<u8> {
         let cost = |leaf: &Leaf| match leaf.input {
             Input::Label { .. } | Input::Derived { .. } => 0,
             Input::Field { .. } | Input::Number { .. } | Input::Pattern { .. } | Input::Exceptions { .. } => 1,
             Input::Text { .. } | Input::HasValue { .. } => 2,
+            Input::HasMatch { .. } => 3,
         };
         self.leaves().map(cost).max()
     }

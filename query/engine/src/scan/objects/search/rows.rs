@@ -16,9 +16,10 @@ use super::output::Output;
 use super::selection::{Selection, groups};
 use super::times::Overlap;
 use super::{ObjectSearch, decode};
-use crate::scan::objects::TimeBounds;
 use crate::scan::objects::metrics::Rows;
 use crate::scan::objects::piece::{Partition, Piece, Request};
+use crate::scan::objects::{Object, TimeBounds};
+use crate::scan::store::QueryStore;
 use crate::scan::{footers, map_values};
 use arrow::array::BooleanBufferBuilder;
 use arrow::buffer::BooleanBuffer;
@@ -93,6 +94,14 @@ impl Reader {
 
     pub(super) fn file(&self) -> Box<dyn AsyncFileReader> {
         self.partition.readers(&self.piece, false).reader(self.search.counters.bytes_scanned.clone())
+    }
+
+    pub(super) fn object(&self) -> &Object {
+        &self.piece.object
+    }
+
+    pub(super) fn store(&self) -> &QueryStore {
+        &self.partition.scan.store
     }
 
     pub(super) fn batch_rows(&self) -> usize {

@@ -4,12 +4,14 @@
 //! row. An index has a *section* for each row group, and rules out *blocks* of consecutive rows.
 mod dictionaries;
 mod released;
+mod restricted;
 mod skipping;
 mod stored_tallies;
 mod streams;
 mod tallies;
 mod typed;
 mod users;
+mod words;
 
 use super::fake_store::FakeStore;
 use super::merged::{compact, keys, store_segment, warehouse};

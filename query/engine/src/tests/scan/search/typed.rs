@@ -57,6 +57,8 @@ fn searches() -> Vec<String> {
         "ERROR* or ord*",
         "\"100% OF DISK_\" C:\\LOGS\\DEAD",
         "status:500 logger=sy*",
+        "text:runtimeerror",
+        "üNKNOWN -yes",
         "any_field=404",
         "-any_field=200",
     ];
@@ -102,7 +104,14 @@ async fn words_are_found_without_reading_a_page() {
     for rows in [rows(0..ROWS), rows_with_exceptions(0..ROWS)] {
         let store = with_index_alone(rows.clone()).await;
         let engine = store.engine(Config::default(), None);
-        for typed in ["ERROR", "\"FAILED password\"", "-error -password", "pass*", "-pass* line", "status:500"] {
+        for typed in [
+            "text:ERROR",
+            "text:\"FAILED password\"",
+            "-text:error -text:password",
+            "text:pass*",
+            "-text:pass* text:line",
+            "status:500",
+        ] {
             let filter = filter(Table::Messages, typed);
             let found = scan(&engine, &format!("select 1 from messages where {}", filter.to_sql())).await.0;
             assert_eq!(found, filter.select(&rows).unwrap().true_count(), "{typed}");
@@ -142,7 +151,7 @@ async fn objects_without_an_index_are_searched_in_their_pages() {
     let count = async |condition: String| scan(&engine, &format!("select 1 from messages where {condition}")).await;
     let of_typed = async |typed: &str| count(filter(Table::Messages, typed).to_sql()).await;
     let (rows, exact) = count("contains(payload, 'Failed')".to_owned()).await;
-    for typed in ["FAILED", "fail*"] {
+    for typed in ["text:FAILED", "text:fail*"] {
         let (found, scanned) = of_typed(typed).await;
         // The search reads only the key dictionary of `fields`, and decodes no row.
         assert_eq!((found, scanned.row_groups_pruned), (rows, exact.row_groups_pruned), "{typed}");
@@ -168,7 +177,7 @@ async fn released_indexes_miss_no_row_and_still_skip_blocks() {
     // A text whose letters have no case is looked up whole, like an exact search.
     let engine = store.engine(Config::default(), None);
     let exact = blocks(&engine, "select pid from messages where contains(payload, '数据库连接失败')", BLOCK_ROWS).await;
-    assert_eq!(blocks(&engine, &select("数据库连接失败"), BLOCK_ROWS).await, exact);
+    assert_eq!(blocks(&engine, &select("text:数据库连接失败"), BLOCK_ROWS).await, exact);
     assert!(exact < ROWS.div_ceil(BLOCK_ROWS));
 }
 
@@ -194,7 +203,9 @@ async fn spans_are_found_by_their_exceptions_and_ids() {
     ]);
     store_segment(&store, "b", 0, vec![(Table::Spans, spans.clone())]).await;
     let engine = store.engine(Config::default(), None);
-    for (typed, span) in [("timeout", 1), ("-timeout", 2), ("req-12345", 2), ("id:req*", 2), ("0000000000000002", 2)] {
+    for (typed, span) in
+        [("timeout", 1), ("-timeout", 2), ("req-12345", 2), ("REQ", 2), ("id:req*", 2), ("0000000000000002", 2)]
+    {
         let filter = filter(Table::Spans, typed);
         let found = ask(&engine, &format!("select span_id from spans where {}", filter.to_sql())).await;
         check(found, json!([{"span_id": format!("{span:016x}")}]));

@@ -13,6 +13,7 @@
 mod chunks;
 mod fields;
 mod lists;
+pub(super) mod words;
 
 pub(crate) use chunks::map_texts;
 
