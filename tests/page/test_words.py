@@ -90,7 +90,7 @@ def count(markup):
 
 
 def box(markup, name="filter"):
-    return html.unescape(re.search(f'<input [^>]*name="{name}"[^>]* value="([^"]*)"', markup)[1])
+    return html.unescape(re.findall(f'<input [^>]*name="{name}"[^>]* value="([^"]*)"', markup.split("<main")[1])[-1])
 
 
 def link(markup, label):
@@ -172,7 +172,7 @@ def test_panels_alerts_and_files_keep_a_word_and_its_meaning(start_metlog, tmp_p
     metlog = crawled(start_metlog, extra=f'[web]\nreports = "{tmp_path}"\n')
 
     def total(markup):
-        return int(re.search(r'class="big[^>]*>(?:<[^>]*>)*(\d+)', markup)[1])
+        return int(re.search(r"<strong[^>]*>(?:<[^>]*>)*(\d+)", markup.split("<main")[1])[1])
 
     assert total(page(metlog, "/reports/bots")) == 2
     form = page(metlog, link(search(metlog, "googlebot agent:Google*"), "Alert on this"))
