@@ -10,6 +10,7 @@ use metlog_fleet::Fleet;
 use metlog_http::{Gate, Process, error, iceberg, openapi, ready};
 use metlog_listener::Listener;
 use metlog_model::merge_status::MergeStatus;
+use metlog_model::omitted_tags::OmittedTags;
 use metlog_model::warehouse_status::WarehouseStatus;
 use metlog_reports::alert::Alerts;
 use metlog_store::Store;
@@ -26,6 +27,7 @@ pub fn router(
     warehouse: Option<Store>,
     site: Site,
     graphite: metlog_graphite::Config,
+    omitted_tags: OmittedTags,
     gate: &Gate,
 ) -> Router {
     // On a host that cannot run queries, the live tail shows only local messages, and none from the other listeners.
@@ -39,7 +41,7 @@ pub fn router(
     }
     if let Some(pool) = &site.pool {
         let queries = metlog_traces::router(Arc::clone(pool))
-            .merge(metlog_graphite::router(Arc::clone(pool), graphite))
+            .merge(metlog_graphite::router_omitting(Arc::clone(pool), graphite, omitted_tags))
             .merge(crate::incidents::routes(Arc::clone(pool), site.alerts.clone()))
             .merge(metlog_promql::router(Arc::clone(pool)));
         api = api.merge(gate.guard(queries)).merge(crate::servers::routes(Arc::clone(pool)));

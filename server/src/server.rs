@@ -14,6 +14,7 @@ use metlog_fleet::Fleet;
 use metlog_http::access::{LoginForm, protect};
 use metlog_http::{BindError, Config, Gate, Ports, SubPath};
 use metlog_listener::Listener;
+use metlog_model::omitted_tags::OmittedTags;
 use metlog_runtime::boxed;
 use metlog_store::Store;
 use metlog_web::{LOGIN_POLICY, Library, Notice, Site};
@@ -34,6 +35,7 @@ pub struct Server {
     ports: Ports,
     fleet: Option<Fleet>,
     warehouse: Option<Store>,
+    omitted_tags: OmittedTags,
     gate: Gate,
 }
 
@@ -48,6 +50,7 @@ impl Server {
             ports: Ports::bind(config, login_page).await?,
             fleet: None,
             warehouse: None,
+            omitted_tags: OmittedTags::default(),
             gate: Gate::default(),
         })
     }
@@ -60,6 +63,12 @@ impl Server {
     /// Adds the readiness check and the Iceberg catalog, and shares logins with the other servers of the warehouse.
     pub fn with_warehouse(self, warehouse: Option<Store>) -> Server {
         Server { warehouse, ..self }
+    }
+
+    /// Sets the tags that the paths of Graphite's API leave out.
+    #[doc(hidden)]
+    pub fn with_omitted_tags(self, omitted_tags: OmittedTags) -> Server {
+        Server { omitted_tags, ..self }
     }
 
     /// Returns the bound ports, with the authentication and certificate that protect them.
@@ -147,8 +156,9 @@ impl Server {
         if let Some(warehouse) = &self.warehouse {
             self.ports.access().share_sessions(warehouse.clone());
         }
-        let routes = crate::routes::router(listener, self.fleet, self.warehouse, site, graphite, &self.gate)
-            .layer(axum::Extension(library));
+        let routes =
+            crate::routes::router(listener, self.fleet, self.warehouse, site, graphite, self.omitted_tags, &self.gate)
+                .layer(axum::Extension(library));
         let flight = pool.map(|pool| {
             let access = Arc::clone(self.ports.access());
             let start_session = Arc::new(move |permissions: &Permissions| access.start_session(permissions.clone()).0);

@@ -118,6 +118,7 @@ pub fn serve(
     reloader: &Arc<Reloader>,
 ) -> Result<JoinSet<()>, Failure> {
     server = server.with_warehouse(pool.is_some().then(|| warehouse.clone()));
+    server = server.with_omitted_tags(config.sinks.graphite.omitted_tags.clone());
     let host = if listener.is_some() { CompactorHost::Listener } else { CompactorHost::Serve };
     let merging = super::compactor::start(config, warehouse.clone(), host, pool.is_some(), reloader)?;
     ports::follow(server.ports(), config, reloader, merging.clone());

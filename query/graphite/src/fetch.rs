@@ -191,7 +191,8 @@ impl Gathered {
     /// Returns the time and value of each row of a query with one column, ordered by time and host.
     fn reports(&self) -> Vec<(i64, Option<f64>)> {
         let mut rows = Vec::from_iter(self.at.iter().zip(&self.numbers));
-        rows.sort_by_key(|((at, _, host), _)| (*at, self.hosts.get(*host)));
+        // A null ends a gauge, but not if the gauge goes on at the same time with other omitted tags, or on another host.
+        rows.sort_by_key(|((at, _, host), value)| (*at, !value.is_nan(), self.hosts.get(*host)));
         rows.into_iter().map(|((at, ..), value)| (*at, Some(*value).filter(|value| !value.is_nan()))).collect()
     }
 }

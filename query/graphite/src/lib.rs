@@ -33,6 +33,7 @@ mod find;
 mod functions;
 mod names;
 mod number;
+mod omit;
 mod pattern;
 mod render;
 mod request;
@@ -54,9 +55,11 @@ use axum::handler::Handler;
 use axum::routing::{MethodRouter, get};
 use metlog_engine::Pool;
 use metlog_model::carbon::Naming;
+use metlog_model::omitted_tags::OmittedTags;
 use metlog_read::permissions::Permissions;
 use metlog_runtime::openapi::Description;
 use names::Names;
+use omit::Omitting;
 use request::BODY_BYTES_MAX;
 use rows::{MetricSource, OfPool};
 use std::sync::Arc;
@@ -78,12 +81,13 @@ pub(crate) struct Graphite {
     pool: Arc<Pool>,
     names: Arc<Names>,
     idle_after: i64,
+    omitted_tags: OmittedTags,
 }
 
 impl Graphite {
     /// Returns a source of the rows that a user with these permissions may see.
     fn rows(&self, permissions: Permissions) -> impl MetricSource + use<> {
-        OfPool::new(Arc::clone(&self.pool), permissions)
+        Omitting::new(OfPool::new(Arc::clone(&self.pool), permissions), self.omitted_tags.clone())
     }
 }
 
@@ -103,8 +107,14 @@ pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
 /// Returns Graphite's API routes. A route also accepts a trailing slash, unless it ends in a parameter or a file name.
 /// The pool's workers must run [`evaluate()`].
 pub fn router(pool: Arc<Pool>, config: Config) -> Router {
+    router_omitting(pool, config, OmittedTags::default())
+}
+
+/// Like [`router`], with paths that leave out some tags. These should equal the Graphite sink's.
+#[doc(hidden)]
+pub fn router_omitting(pool: Arc<Pool>, config: Config, omitted_tags: OmittedTags) -> Router {
     let idle_after = config.idle_after.as_secs() as i64;
-    let state = Graphite { pool, names: Arc::new(Names::new(config.naming)), idle_after };
+    let state = Graphite { pool, names: Arc::new(Names::new(config.naming)), idle_after, omitted_tags };
     let routes = [
         ("/metrics/index.json", asked(find::index)),
         ("/functions/{name}", get(find::function)),

@@ -6,6 +6,7 @@ use super::Graphite;
 use super::evaluate::Evaluator;
 use super::fetch::Lives;
 use super::names::Names;
+use super::omit::Omitting;
 use super::render::RenderRequest;
 use super::request::{ApiError, Parameters, with_type};
 use super::rows::{OfEngine, deserves_run_alone};
@@ -17,6 +18,7 @@ use metlog_engine::api::responses::explained;
 use metlog_engine::output::{MaybePartial, is_partial_allowed};
 use metlog_engine::{Engine, Query, Scanned, Task};
 use metlog_model::carbon::Naming;
+use metlog_model::omitted_tags::OmittedTags;
 use metlog_read::error::{Error, ErrorKind};
 use metlog_read::permissions::Permissions;
 use parking_lot::Mutex;
@@ -43,6 +45,7 @@ struct Request {
     idle_after: i64,
     prefix: String,
     legacy_namespace: bool,
+    omitted_tags: OmittedTags,
     /// Whether the client accepts a result for which some of the data could not be read.
     allows_partial: bool,
 }
@@ -56,8 +59,16 @@ pub(super) async fn render(
     let media_type = RenderRequest::read(&parameters, now)?.media_type();
     let Naming { prefix, legacy_namespace } = graphite.names.naming().clone();
     let allows_partial = is_partial_allowed();
-    let request =
-        Request { parameters, now, idle_after: graphite.idle_after, prefix, legacy_namespace, allows_partial };
+    let omitted_tags = graphite.omitted_tags.clone();
+    let request = Request {
+        parameters,
+        now,
+        idle_after: graphite.idle_after,
+        prefix,
+        legacy_namespace,
+        omitted_tags,
+        allows_partial,
+    };
     let request = serde_json::to_string(&request).map_err(internal)?;
     let query = Query::streamed(request, &permissions).for_named_evaluator(EVALUATOR);
     let progress = tokio::sync::watch::Sender::new(Scanned::default());
@@ -86,13 +97,13 @@ fn joined(pieces: &RecordBatch) -> Vec<u8> {
 /// If the request is invalid, a limit is reached, or a query fails. Partial data is an error, unless the
 /// request allows it.
 pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
-    let Request { parameters, now, idle_after, prefix, legacy_namespace, allows_partial } =
+    let Request { parameters, now, idle_after, prefix, legacy_namespace, omitted_tags, allows_partial } =
         serde_json::from_str(&task.request).map_err(internal)?;
     let request =
         RenderRequest::read(&parameters, now).map_err(|ApiError(_, why)| Error::new(ErrorKind::Request, why))?;
     let rows_max = engine.config().rows_max;
     let names = names(Naming { prefix, legacy_namespace });
-    let rows = OfEngine::new(engine, task.permissions, task.deadline);
+    let rows = Omitting::new(OfEngine::new(engine, task.permissions, task.deadline), omitted_tags);
     let evaluator = Evaluator::new(&rows, &names, Lives::new(idle_after), parameters.templates());
     // Why some of the data could not be read, if the result is partial.
     let mut gap = None;

@@ -21,6 +21,8 @@ pub mod key_numbers;
 pub mod losses;
 pub mod merge_status;
 pub mod object_path;
+#[doc(hidden)]
+pub mod omitted_tags;
 mod packed;
 pub mod privacy;
 pub mod rotation;

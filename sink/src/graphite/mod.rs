@@ -11,6 +11,7 @@
 //! were written to the socket.
 pub mod config;
 mod merge;
+mod omit;
 mod points;
 mod queue;
 mod receiver;
@@ -28,6 +29,7 @@ pub use resend::{Resend, Resent};
 use crate::{Batch, Receipt, Role, Sink, SinkError};
 use futures::future::BoxFuture;
 use metlog_formats::statsd::timestamped;
+use metlog_model::omitted_tags::OmittedTags;
 use metlog_model::table::Table;
 use metlog_model::time::SECOND;
 use points::{Flush, PART_POINTS_MAX, encode, shares, window_points};
@@ -53,6 +55,7 @@ pub struct Graphite {
     /// Statistics on the sending of the previous window, which are sent as metrics with the next window.
     last_flush: Flush,
     receiver: Receiver,
+    omitted_tags: OmittedTags,
     /// See [`Graphite::with_confirm_after`].
     confirm_after: Duration,
     /// See [`Graphite::with_resend_arguments`].
@@ -72,6 +75,7 @@ impl Graphite {
             config,
             last_flush: Flush::default(),
             receiver: Receiver::default(),
+            omitted_tags: OmittedTags::default(),
             confirm_after: CONFIRM_AFTER,
             resend_arguments: String::new(),
             queue: None,
@@ -114,9 +118,16 @@ impl Graphite {
         Graphite { resend_arguments: arguments.into(), ..self }
     }
 
+    /// Sets the tags that paths leave out.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_omitted_tags(self, omitted_tags: OmittedTags) -> Graphite {
+        Graphite { omitted_tags, ..self }
+    }
+
     /// Begins to send stored windows to carbon again.
     pub fn resend(&self) -> Resend {
-        Resend::new(self.patient_sender(), self.receiver)
+        Resend::new(self.patient_sender(), self.receiver, self.omitted_tags.clone())
     }
 
     /// Creates a sender with a longer write timeout, because carbon's flow control can stop reading for longer than the
@@ -159,7 +170,8 @@ impl Graphite {
         // One window at a time: after an outage there are many, and their combined points would be large.
         for window in &batch.windows {
             let started = Instant::now();
-            let points = window_points(window, Some(&self.last_flush), &self.config);
+            let points =
+                window_points(&omit::from_window(&self.omitted_tags, window), Some(&self.last_flush), &self.config);
             self.last_flush.calculation_ms = elapsed_ms(started);
             let started = Instant::now();
             let bytes = self
@@ -168,7 +180,8 @@ impl Graphite {
             self.last_flush =
                 Flush { write_ms: elapsed_ms(started), bytes, ended_at: seconds_now(), ..self.last_flush };
         }
-        let values: Vec<_> = batch.rows[Table::Metrics].iter().filter_map(timestamped::values).flatten().collect();
+        let values = batch.rows[Table::Metrics].iter().filter_map(timestamped::values).flatten();
+        let values: Vec<_> = values.map(|value| omit::from_value(&self.omitted_tags, &value)).collect();
         let count = values.len() as u64;
         if count > 0 {
             let interval = self.receiver.interval;

@@ -5,6 +5,7 @@
 //! only the last point of a path and interval, so an interval's input is collected and combined first. The points then
 //! join a *batch*, which is sent over one connection, and which carbon *confirms* by closing the connection.
 use super::merge::{Point, stored_path};
+use super::omit;
 use super::points::{PART_POINTS_MAX, Share, WindowPoints, encode, shares, window_points};
 use super::queue::rfc3339_seconds;
 use super::receiver::Receiver;
@@ -13,6 +14,7 @@ use super::totals::Totals;
 use crate::SinkError;
 use futures::FutureExt;
 use metlog_formats::statsd::timestamped::Timestamped;
+use metlog_model::omitted_tags::OmittedTags;
 use metlog_model::time::SECOND;
 use metlog_model::window::Window;
 use std::collections::HashSet;
@@ -30,6 +32,7 @@ const BATCH_BYTES: usize = 8 << 20;
 pub struct Resend {
     sender: Sender,
     receiver: Receiver,
+    omitted_tags: OmittedTags,
     /// The start of the interval that `windows` and `shares` belong to, in µs since 1970 UTC; `i64::MIN` before any
     /// input.
     start: i64,
@@ -55,12 +58,13 @@ pub struct Resent {
 }
 
 impl Resend {
-    pub(super) fn new(mut sender: Sender, receiver: Receiver) -> Resend {
+    pub(super) fn new(mut sender: Sender, receiver: Receiver, omitted_tags: OmittedTags) -> Resend {
         // Wait the whole write timeout for a close before concluding that the receiver confirms nothing.
         sender.closing = Closing::Expected;
         Resend {
             sender,
             receiver,
+            omitted_tags,
             start: i64::MIN,
             windows: Vec::new(),
             shares: Vec::new(),
@@ -80,7 +84,7 @@ impl Resend {
     /// Adds a window. statsd's statistics about itself are not sent, because the table `metrics` does not have them.
     pub async fn add_window(&mut self, window: &Window) -> Result<(), SinkError> {
         self.advance_to(window.end).boxed().await?;
-        self.windows.push(window_points(window, None, &self.sender.config));
+        self.windows.push(window_points(&omit::from_window(&self.omitted_tags, window), None, &self.sender.config));
         Ok(())
     }
 
@@ -88,7 +92,11 @@ impl Resend {
     pub async fn add_values(&mut self, values: &[Timestamped]) -> Result<(), SinkError> {
         for value in values {
             self.advance_to(value.time).boxed().await?;
-            self.shares.extend(shares(std::slice::from_ref(value), self.receiver.interval, &self.sender.config));
+            self.shares.extend(shares(
+                &[omit::from_value(&self.omitted_tags, value)],
+                self.receiver.interval,
+                &self.sender.config,
+            ));
         }
         Ok(())
     }

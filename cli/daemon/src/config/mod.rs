@@ -166,7 +166,13 @@ impl Config {
         }
         warnings.extend(self.reach_warnings.iter().cloned());
         warnings.extend(self.sinks.graphite.warning(self.listener.statsd_windows.flush_interval));
+        warnings.extend(self.graphite_paths_warning());
         warnings
+    }
+
+    /// Returns a warning if Graphite is in use, and constant fields change its paths.
+    pub fn graphite_paths_warning(&self) -> Option<String> {
+        self.sinks.graphite.fields_warning(&self.intake.rules).filter(|_| self.sinks.graphite.is_in_use())
     }
 
     /// Returns an error message for each scrape job whose token or certificate files cannot be used.

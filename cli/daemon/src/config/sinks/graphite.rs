@@ -7,8 +7,11 @@ use super::optional::{Opened, OptionalSink};
 use crate::config::document::{Section, ValueError};
 use crate::config::values;
 use metlog_fleet::CarbonTarget;
+use metlog_listener::rules;
 use metlog_model::carbon::Naming;
+use metlog_model::omitted_tags::OmittedTags;
 use metlog_sink::graphite::{CONFIRM_AFTER, Config, FINEST_RETENTION, Graphite, Protocol};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 use toml::de::DeValue;
@@ -24,6 +27,10 @@ const AGGREGATOR_WAIT_INTERVALS: u32 = 4;
 #[derive(Debug, Clone)]
 pub struct Settings {
     pub config: Config,
+    /// The tags that paths leave out, in the sink and in the server's Graphite API.
+    pub omitted_tags: OmittedTags,
+    /// The constant fields that are meant to be in paths, so that they need no warning.
+    kept_tags: OmittedTags,
     /// How long the sink waits between connecting and writing, so that a proxy that cannot reach carbon has time to
     /// close the connection.
     confirm_after: Duration,
@@ -48,6 +55,7 @@ impl Settings {
     /// Builds the sink, without connecting.
     pub fn sink(&self, listener: &metlog_listener::config::Config) -> Graphite {
         Graphite::new(self.config.clone())
+            .with_omitted_tags(self.omitted_tags.clone())
             .with_confirm_after(self.confirm_after)
             .with_running_totals(self.has_running_totals)
             .with_finest_retention(self.finest_retention)
@@ -83,6 +91,36 @@ impl Settings {
         })
     }
 
+    /// True if the settings show that somebody reads Graphite's paths. Every server has `/render`, so having that
+    /// shows nothing.
+    pub fn is_in_use(&self) -> bool {
+        self.is_enabled() || self.naming() != Naming::default() || !self.omitted_tags.is_empty()
+    }
+
+    /// Returns a warning if constant fields become tags of Graphite's paths, and no setting says that this is wanted.
+    pub fn fields_warning(&self, constants: &rules::Settings) -> Option<String> {
+        let of_inputs = constants.input_fields.iter().filter(|(input, _)| may_have_metrics(input));
+        let of_inputs = of_inputs.map(|(_, fields)| ("listener.input_fields", fields));
+        let mut tables = BTreeSet::new();
+        let mut tags = BTreeSet::new();
+        for (table, fields) in [("listener.fields", &constants.fields)].into_iter().chain(of_inputs) {
+            for (key, value) in fields {
+                if !self.omitted_tags.has(key, value) && !self.kept_tags.has(key, value) {
+                    tables.insert(table);
+                    tags.insert(format!("{}={value}", key.replace('=', "_")));
+                }
+            }
+        }
+        let example = tags.first()?.clone();
+        Some(format!(
+            "{}: these fields change metrics' Graphite paths, as in `stats.gauges.a;{example}`, so charts of the plain \
+             paths go empty. To keep the paths, add {:?} to sink.graphite.omit_tags; to accept the tags, to \
+             sink.graphite.keep_tags",
+            Vec::from_iter(tables).join(", "),
+            Vec::from_iter(tags)
+        ))
+    }
+
     /// True if the receiver adds up the points that it gets, as carbon-aggregator does.
     pub fn is_aggregator(&self) -> bool {
         !self.has_running_totals
@@ -104,6 +142,8 @@ impl OptionalSink for Settings {
         config.protocol = section.read("protocol", values::choice(PROTOCOLS)).unwrap_or_default();
         config.prefix = section.read("prefix", prefix).unwrap_or_default();
         config.legacy_namespace = section.read("legacy_namespace", values::boolean).unwrap_or(false);
+        let omitted_tags = OmittedTags::new(&section.read("omit_tags", tags).unwrap_or_default());
+        let kept_tags = OmittedTags::new(&section.read("keep_tags", tags).unwrap_or_default());
         let bounds = Duration::from_millis(100)..=Duration::from_secs(600);
         let confirm_after = section.read("confirm_after", values::duration(bounds)).unwrap_or(CONFIRM_AFTER);
         let has_running_totals = section.read("running_totals", values::boolean).unwrap_or(true);
@@ -116,7 +156,16 @@ impl OptionalSink for Settings {
             section.read("finest_retention", values::duration(retentions)).unwrap_or(FINEST_RETENTION);
         section.finish();
         let resend_arguments = String::new();
-        Settings { config, confirm_after, has_running_totals, cache_address, finest_retention, resend_arguments }
+        Settings {
+            config,
+            omitted_tags,
+            kept_tags,
+            confirm_after,
+            has_running_totals,
+            cache_address,
+            finest_retention,
+            resend_arguments,
+        }
     }
 
     fn is_enabled(&self) -> bool {
@@ -140,6 +189,19 @@ impl OptionalSink for Settings {
 fn shell_word(text: &str) -> String {
     let is_plain = !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-:".contains(c));
     if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
+/// False for the inputs that carry only messages or spans.
+fn may_have_metrics(input: &str) -> bool {
+    !["syslog", "journald", "jaeger", "zipkin"].iter().any(|protocol| input.starts_with(protocol))
+}
+
+fn tags(value: &DeValue<'_>) -> Result<Vec<String>, ValueError> {
+    let tags = values::texts(value)?;
+    if tags.iter().any(|tag| tag.starts_with('=') || tag.ends_with('=')) {
+        return Err(ValueError::Constraint { rule: "must list keys such as \"env\", or tags such as \"env=prod\"" });
+    }
+    Ok(tags)
 }
 
 fn prefix(value: &DeValue<'_>) -> Result<String, ValueError> {

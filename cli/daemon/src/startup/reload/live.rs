@@ -14,9 +14,13 @@ pub const RETENTION: [&str; 5] = [
 ];
 const READERS: [&str; 3] = ["access.users", "access.tokens", "access.groups"];
 /// The sections that are live no matter which other keys have changed. `access.tls` is an exception: see `is_live`.
-const ALWAYS: &[&str] = &["access", "alert", "listener.submit", "listener.gateway", "listener.scrape"];
+const ALWAYS: &[&str] = &["access", "alert", "listener.submit", "listener.gateway", "listener.scrape", KEEP_TAGS];
 /// The keys that transform or filter input before it is written to the *journal*, the local files of received messages.
 pub const RULES: [&str; 4] = ["rules", "privacy", "listener.fields", "listener.input_fields"];
+/// The constant fields, which are among [`RULES`].
+pub const FIELDS: [&str; 2] = ["listener.fields", "listener.input_fields"];
+/// A key that only silences a warning about [`FIELDS`].
+pub const KEEP_TAGS: &str = "sink.graphite.keep_tags";
 
 /// Whether `key` is `path` itself, or a key in the table at `path`.
 fn is_within(key: &str, path: &str) -> bool {
@@ -56,6 +60,8 @@ pub fn is_live(key: &str, changed: &BTreeSet<String>, started: &Config, new: &Co
         // otherwise be read without the pods' annotations from the Kubernetes API, so the logs of pods that an
         // annotation excludes would be stored.
         _ if is_in(&["listener.files"]) => keeps(&["listener.kubernetes"]),
+        // A new field would otherwise rename Graphite's series until the restart that makes paths leave it out.
+        _ if is_in(&FIELDS) => keeps(&["sink.graphite.omit_tags"]),
         // The destination of the data changes only with a restart, whether it is a store or the gateways to which this
         // host forwards. A token, credential or retention that changes along with the destination must wait too, or it
         // would be applied to the old one.

@@ -58,6 +58,11 @@ impl Change<'_> {
         live::has(&self.needs_restart, path)
     }
 
+    /// Whether the constant fields, or which of them are meant to be in Graphite's paths, are to change.
+    pub fn has_fields(&self) -> bool {
+        live::FIELDS.iter().any(|path| self.has(path)) || self.has(live::KEEP_TAGS)
+    }
+
     /// Whether a retention time or the warehouse's size limit has a new value that is to be applied.
     pub fn has_retention(&self) -> bool {
         live::RETENTION.iter().any(|path| self.has(path))
@@ -200,6 +205,10 @@ impl Reloader {
             warnings.extend(config.warnings());
         } else if change.has_retention() || change.has("listener.gateway") {
             warnings.extend(config.reach_warnings.iter().cloned());
+        }
+        // Nothing shows whether `/render` is in use, so warn of its paths at the moment when they change.
+        if change.has_fields() && !config.sinks.graphite.is_in_use() {
+            warnings.extend(config.sinks.graphite.fields_warning(&config.intake.rules));
         }
         let prepared: Vec<_> = running.parts.iter().map(|part| part(&change)).collect::<Result<_, _>>()?;
         prepared.into_iter().flatten().for_each(|apply| apply());
