@@ -1,20 +1,16 @@
 //! Says which of a ledger's counts are losses, and which losses are *recent*: less than a day old. The totals never
 //! fall back to zero, so only recent losses fail `metlog status` and mark the overview.
 use crate::fleet::{FleetStatus, State};
-use crate::status::Ledger;
+use crate::status::{Ledger, runs};
 use crate::time::{DAY, rfc3339};
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+
+pub use crate::status::{Run, set_run};
 
 /// The reasons for rejecting a valid value that finds no room. They stay among the rejections, where programs look for
 /// them.
 const NO_ROOM: [&str; 3] = ["too_many_series", "too_many_tags", "window_full"];
 /// The reasons for refusing a request before its body is read.
 const NOT_ADMITTED: [&str; 5] = ["wrong_path", "no_token", "wrong_token", "expired_token", "wrong_origin"];
-
-/// The prefix of the keys in `rejected_by_reason` that hold a ledger's [`Run`]s, for the same reason as
-/// [`FILTERED`](crate::status::FILTERED). Only a ledger that is reported to other processes or the web UI has them.
-pub(crate) const RUN: &str = "recent_loss:";
 
 /// A way in which data fails to reach the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -121,16 +117,6 @@ impl Kind {
     }
 }
 
-/// The losses of one kind since the last whole day without any.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Run {
-    /// How much was lost; 0 once the last loss is a day old.
-    pub count: u64,
-    /// When the last loss was counted, in µs since 1970 UTC.
-    pub last_at: i64,
-}
-
 /// A recent loss.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Loss {
@@ -163,22 +149,6 @@ impl Loss {
 /// True if a loss at `at` is still recent at `now`. Both are in µs since 1970 UTC.
 pub fn is_recent(at: i64, now: i64) -> bool {
     now.saturating_sub(at) < DAY
-}
-
-/// Adds the run of the kind with this name to a ledger.
-pub fn set_run(ledger: &mut Ledger, name: &str, run: Run) {
-    ledger.rejected_by_reason.insert(format!("{RUN}count:{name}"), run.count);
-    ledger.rejected_by_reason.insert(format!("{RUN}last_at:{name}"), run.last_at.max(0).cast_unsigned());
-}
-
-/// A ledger's runs, by the name of their kind.
-pub(crate) fn runs(ledger: &Ledger) -> BTreeMap<String, Run> {
-    let run = |(key, count): (&String, &u64)| {
-        let name = key.strip_prefix(RUN)?.strip_prefix("count:")?;
-        let last_at = ledger.rejected_by_reason.get(&format!("{RUN}last_at:{name}"))?.cast_signed();
-        Some((name.to_owned(), Run { count: *count, last_at }))
-    };
-    ledger.rejected_by_reason.iter().filter_map(run).collect()
 }
 
 /// The losses that were recent when a listener reported this ledger, by the listener's own clock.

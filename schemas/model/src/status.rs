@@ -12,7 +12,6 @@
 //! `SinkRow` describes one output of the listener, `JournalRow` the journal in which messages wait on disk, and
 //! `SenderRow` one process that sends to the listener. A *segment* is one file of the journal, and is *sealed* once
 //! nothing more is written to it.
-use crate::losses::{self, RUN, Run};
 use arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
 use arrow::error::ArrowError;
 use serde::{Deserialize, Serialize};
@@ -79,6 +78,38 @@ pub struct Ledger {
 /// follows the prefix.
 pub const FILTERED: &str = "filtered:";
 
+/// The prefix of the keys in `rejected_by_reason` that hold a ledger's [`Run`]s, for the same reason as
+/// [`FILTERED`]. Only a ledger that is reported to other processes or the web UI has them.
+const RUN: &str = "recent_loss:";
+
+/// The losses of one [kind](crate::losses::Kind) since the last whole day without any.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Run {
+    /// How much was lost; 0 once the last loss is a day old.
+    pub count: u64,
+    /// When the last loss was counted, in µs since 1970 UTC.
+    pub last_at: i64,
+}
+
+/// Adds the run of the kind with this name to a ledger.
+#[doc(hidden)]
+pub fn set_run(ledger: &mut Ledger, name: &str, run: Run) {
+    ledger.rejected_by_reason.insert(format!("{RUN}count:{name}"), run.count);
+    ledger.rejected_by_reason.insert(format!("{RUN}last_at:{name}"), run.last_at.max(0).cast_unsigned());
+}
+
+/// A ledger's runs, by the name of their kind.
+pub(crate) fn runs(ledger: &Ledger) -> BTreeMap<String, Run> {
+    let run = |(key, count): (&String, &u64)| {
+        let name = key.strip_prefix(RUN)?.strip_prefix("count:")?;
+        let last_at = ledger.rejected_by_reason.get(&format!("{RUN}last_at:{name}"))?.cast_signed();
+        Some((name.to_owned(), Run { count: *count, last_at }))
+    };
+    ledger.rejected_by_reason.iter().filter_map(run).collect()
+}
+
 /// A ledger as it appears in JSON, where the messages that rules have filtered out have fields of their own.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -117,7 +148,7 @@ impl From<Ledger> for LedgerDocument {
             lost: ledger.lost,
             dropped_by_clients: ledger.dropped_by_clients,
             dropped_by_kernel: ledger.dropped_by_kernel,
-            recent_losses: losses::runs(&ledger),
+            recent_losses: runs(&ledger),
         }
     }
 }
@@ -139,7 +170,7 @@ impl From<LedgerDocument> for Ledger {
             dropped_by_kernel: document.dropped_by_kernel,
         };
         for (name, run) in document.recent_losses {
-            losses::set_run(&mut ledger, &name, run);
+            set_run(&mut ledger, &name, run);
         }
         ledger
     }
