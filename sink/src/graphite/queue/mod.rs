@@ -35,6 +35,7 @@ use crate::set_aside::write_synced;
 use crate::{Receipt, SinkError, in_background};
 use label::Times;
 use metlog_runtime::atomic_file::sync_directory;
+use metlog_runtime::outage::Outage;
 use notes::Note;
 use parking_lot::Mutex;
 use spool::{Spool, Summary};
@@ -139,12 +140,13 @@ impl Queue {
 
     /// Waits until each queued part is on disk, delivered or given up. The journal may then delete the parts' segments.
     pub(super) async fn save(&self) {
-        // The inner error is the disk's. The first such error is logged, and the save is retried until it succeeds.
-        let Ok(Err(error)) = self.with_spool(Spool::save).await else { return };
-        tracing::warn!("graphite: windows stay in the journal for now: {}", self.disk_error(error));
-        while let Ok(Err(_)) = self.with_spool(Spool::save).await {
+        let mut outage = Outage::default();
+        // The inner error is the disk's.
+        while let Ok(Err(error)) = self.with_spool(Spool::save).await {
+            outage.fail(format_args!("graphite: windows stay in the journal for now: {}", self.disk_error(error)));
             sleep(TICK).await;
         }
+        outage.end("graphite: the queue takes windows again");
     }
 
     /// The segment of the oldest window that is not delivered, and when that window was queued.

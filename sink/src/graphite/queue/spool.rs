@@ -30,6 +30,7 @@ use crate::graphite::receiver::Receiver;
 use crate::graphite::sender::Close;
 use crate::graphite::totals::{MakePoints, Totals};
 use metlog_runtime::atomic_file::sync_directory;
+use metlog_runtime::outage::Outage;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -93,6 +94,8 @@ pub struct Spool {
     /// last segment are replayed, and their parts must not be queued a second time.
     inherited: BTreeMap<(u64, Times), usize>,
     totals: Totals,
+    /// Lasts while `totals` cannot be saved.
+    totals_outage: Outage,
     /// The number of statsd values that were added but belong to no part yet. The next part takes this count.
     values: u64,
     /// The fields of the summary that do not follow from `parts`: see [`Spool::summary`].
@@ -272,8 +275,13 @@ impl Spool {
             // A failure to write the totals is only logged. An error would keep the journal from deleting segments,
             // which is how a full disk gets space back.
             match write(&self.directory, TOTALS, &compress(&serde_json::to_vec(&self.totals)?)?) {
-                Ok(()) => self.totals.is_unsaved = false,
-                Err(error) => tracing::warn!("graphite: {TOTALS} cannot be written, and will be retried: {error}"),
+                Ok(()) => {
+                    self.totals.is_unsaved = false;
+                    self.totals_outage.end(format_args!("graphite: {TOTALS} is written again"));
+                }
+                Err(error) => self
+                    .totals_outage
+                    .fail(format_args!("graphite: {TOTALS} cannot be written, and will be retried: {error}")),
             }
         }
         Ok(())
