@@ -17,6 +17,7 @@ import clock
 import pytest
 from http_stub import Stub
 from metlog_process import Metlog, all_stored, until
+from reloading import token
 from wire import wire_datagram
 
 PAYLOADS = "select payload from messages order by payload"
@@ -360,3 +361,24 @@ def test_a_quiet_service_that_fails_is_listed_among_many(start):
     deliver(server, [json.dumps({"type": "t", "logger": "quiet", "severity": 3})])
     page = server.get(f"/services?from={int(clock.now()) - 600}&to={int(clock.now()) + 600}").decode()
     assert ">quiet</a>" in page and "Showing 201 of 211 services" in page
+
+
+def test_only_the_server_needs_the_rules_for_services(start):
+    rule = '[[services]]\nname = "notes"\nloggers = ["werkzeug", "notes.*"]\nmetrics = ["db"]\n'
+    tokens = token("access", "all") + token("access", "team", 'loggers = ["notes"]')
+    # The server's rules also prevail over a listener's own.
+    listener = start("listener", extra=f'{PATIENT}{SECRET}[[services]]\nname = "notes"\nloggers = ["bank"]\n')
+    server = start("server", "serve", PATIENT + SECRET + rule + tokens, token="all")
+    with request(server, "/api/tail", "team") as own, request(server, "/api/tail?filter=service%3Dnotes") as filtered:
+        for logger in ["bank", "werkzeug", "mail", "notes.views"]:
+            send(listener, logger, logger=logger)
+        for tail in [own, filtered]:
+            payloads = (json.loads(line)["payload"] for line in tail if b'"payload"' in line)
+            assert [next(payloads), next(payloads)] == ["werkzeug", "notes.views"]
+    assert query(server, PAYLOADS, "team") == (["notes.views", "werkzeug"], None)
+
+    deliver(listener, ["db.reads:1|c", "cache.reads:1|c"], listener.statsd)
+    names = "select distinct name from metrics where name like '%.reads' order by 1"
+    until("the window closes", lambda: query(server, names) == (["cache.reads", "db.reads"], None))
+    assert query(server, names, "team") == (["db.reads"], None)
+    assert listener.ledger()["stored"] == 0

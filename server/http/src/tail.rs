@@ -16,6 +16,7 @@
 //! arrives whole, and the messages that the rate skips belong right before the next `live` line.
 use crate::error::bad_request;
 use arrow::array::RecordBatch;
+use arrow::compute::filter_record_batch;
 use arrow::error::ArrowError;
 use arrow::json::writer::{LineDelimited, WriterBuilder};
 use axum::Router;
@@ -312,7 +313,7 @@ impl Tail {
 
     fn render(&mut self, batch: &RecordBatch) -> Result<Vec<u8>, ArrowError> {
         let seen = self.permissions.filter(Table::Messages, batch)?;
-        let matched = self.filter.apply(&seen)?;
+        let matched = filter_record_batch(&seen, &self.filter.select_with(&seen, self.permissions.services())?)?;
         let shown = matched.slice(0, self.allow(matched.num_rows()));
         self.counts.received += seen.num_rows() as u64;
         self.counts.matched += matched.num_rows() as u64;
