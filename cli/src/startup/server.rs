@@ -6,7 +6,7 @@ use metlog_daemon::startup::reload::Reloader;
 use metlog_engine::{Pool, PoolConfig, Spill, memory_within};
 use metlog_listener::Listener;
 use metlog_reports::alert::{Alerts, NotificationLog, Receivers, SavedRules};
-use metlog_server::Server;
+use metlog_server::{HiddenRoute, Server};
 use metlog_store::Store;
 use metlog_web::{Library, Site};
 use std::os::unix::fs::MetadataExt;
@@ -99,9 +99,15 @@ pub fn pool_config(config: &Config) -> PoolConfig {
 /// Binds `query.listen` and `query.flight`.
 ///
 /// # Errors
-/// If an address is in use, or the certificate is unusable.
+/// If an address is in use, or the certificate or the sub-path is unusable.
 pub async fn bind(config: &Config) -> Result<Server, Failure> {
-    Server::bind(ports::config(config)).await.map_err(ports::not_started)
+    let mut server = Server::bind(ports::config(config)).await.map_err(ports::not_started)?;
+    if let Some(sub_path) = config.web.sub_path.clone()
+        && let Err(HiddenRoute(route)) = server.serve_under(sub_path)
+    {
+        return Err(Failure::usage(format!("web.url: the path would hide the route {route}: choose another")));
+    }
+    Ok(server)
 }
 
 /// Serves the listener's state if there is a listener, and queries if there is a pool, until the result is dropped.

@@ -33,6 +33,9 @@ pub fn run(
     if let Some(lines) = &options.lines {
         return super::trial::run(&config, lines, options.logger.as_deref());
     }
+    if let Some(problem) = config.logger_pattern_problem() {
+        return Err(Failure::usage(problem));
+    }
     let rules = check_rules(&config)?;
     print(&format!("{}: fine\n{}{rules}", options.config.display(), summary(&config)))?;
     config.warn_of_unused();

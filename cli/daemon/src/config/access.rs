@@ -68,6 +68,20 @@ pub fn check(document: &Document<'_>, access: &AccessConfig, groups: &Groups, qu
     }
 }
 
+/// Describes the first entry whose `loggers` have a `*`. As a prefix, it would grant more than it has so far.
+pub fn logger_pattern_problem(access: &AccessConfig, groups: &Groups) -> Option<String> {
+    let of_users = access.users.iter().map(|user| &user.permissions);
+    let of_tokens = access.tokens.iter().map(|token| &token.permissions);
+    of_users.chain(of_tokens).chain(groups.permissions.values()).find_map(|permissions| {
+        let pattern = permissions.loggers()?.iter().find(|logger| logger.contains('*'))?;
+        let name = permissions.user()?;
+        Some(format!(
+            "access: `{pattern}` in the loggers of {name} is no pattern there, and matches only that very name. Give \
+             the pattern to a service in [[services]] and name that service, or remove `loggers` to allow all"
+        ))
+    })
+}
+
 /// Reads the certificate and key of a `tls` table. The closure `more` reads any other keys of the table.
 pub(super) fn tls<T>(section: &mut Section<'_>, more: impl FnOnce(&mut Section<'_>) -> T) -> (Option<TlsFiles>, T) {
     let mut tls = section.section("tls");

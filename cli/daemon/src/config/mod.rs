@@ -156,9 +156,16 @@ impl Config {
         self.intake.stop_timeout.unwrap_or(2 * self.query.time_max)
     }
 
+    /// Returns what is wrong if a reader's `loggers` have a pattern, which grants nothing. `check` refuses such a file,
+    /// but a server only warns, so that one which has run with the file still starts.
+    pub fn logger_pattern_problem(&self) -> Option<String> {
+        access::logger_pattern_problem(&self.access, &self.groups)
+    }
+
     /// Returns warnings about settings that are valid, but probably do not do what was intended.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.intake.rules.rules.iter().flat_map(rules::warnings));
+        warnings.extend(self.logger_pattern_problem());
         if !self.intake.scrape.is_empty() && self.intake.rules.fields.iter().any(|(key, _)| key == "instance") {
             warnings.push(
                 "listener.fields.instance: scraped series have their own: set it in each job's `fields`".to_owned(),
@@ -338,7 +345,7 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     listener.privacy = privacy;
     let services = services::read(&mut root);
     let warehouse = warehouse::read(&mut root, sinks.parquet.merged_compression_level, &services, &mut reach_warnings);
-    let (access, groups) = access::read(&mut root, defaults.insecure);
+    let (mut access, groups) = access::read(&mut root, defaults.insecure);
     // `METLOG_BIND` sets the IP address of the default ports, for example to 0.0.0.0 in a container. The query port
     // gives out the stored data, so it follows that variable only if readers must authenticate or `access.insecure` is
     // set. Otherwise the query port stays on loopback.
@@ -351,6 +358,7 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
         default_warnings.push(access::ON_LOOPBACK.to_owned());
     }
     let web = web::read(&mut root, &context.folder);
+    access.hosts.extend(web.url.as_ref().and_then(|url| url.host_str()).map(str::to_owned));
     let mesh = mesh::read(&mut root, &context.hostname, context.addresses.listen_offset);
     let fleet = fleet::read(&mut root);
     if query.is_distributed && fleet.as_ref().is_none_or(|fleet| fleet.peers.token.is_none()) {
@@ -363,7 +371,11 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     }
     check_addresses(document, &listener, &query, &mesh, fleet.as_ref());
     access::check(document, &access, &groups, &query);
-    let alert = alert::read(&mut root, alert::own_url(&query.listen, &context.hostname, access.tls.is_some()));
+    let own_url = match &web.url {
+        Some(url) => url.to_string(),
+        None => alert::own_url(&query.listen, &context.hostname, access.tls.is_some()),
+    };
+    let alert = alert::read(&mut root, own_url);
     root.finish();
     let unused = program::check(document, context, &sinks, &warehouse, &mesh);
     let settings = Settings::from_table(document.table());
