@@ -81,6 +81,10 @@ export default async function search(browser, server) {
   await page.getByText("Filter syntax").click();
   await browser.judge(page, "search");
 
+  await type(page, "U4 type=incident");
+  same(await page.locator("#rows .pair:has(mark)").allTextContents(), ["user=u4"], "the field that matched");
+  await browser.judge(page, "search-field");
+
   // A bookmark keeps its result, and says what else would find something.
   await open("/messages", "POOL type=incident");
   same(await rows(), 0, "another case");
@@ -123,7 +127,7 @@ export default async function search(browser, server) {
     same([await traces(), await page.locator("#results tbody tr").count()], [1, 1], typed);
   }
   await page.goto(`${server.base}/traces?from=-30d&to=-29d`);
-  same(await type(page, TRACE), `trace_id=${TRACE}`, "an old range");
+  same(await type(page, TRACE), TRACE, "an old range");
   await suggests(["1 span outside this range"], "an old range");
   await browser.judge(page, "search-traces");
   await follow(page, page.locator(".elsewhere a"));
