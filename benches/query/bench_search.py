@@ -54,7 +54,7 @@ QUERIES = {
     ),
     "a number in a field": Query(COUNT + "cast(fields['ms'] as double) > 90{turn}", "fields.ms:>90{turn} | count() n"),
 }
-# What a search box writes, and the exact filter for the same rows.
+# What a search box writes for `text:` and for IDs, and the exact filter for the same rows.
 TYPED = {
     "a word": ("text={word}", "{word}"),
     "without a word": ("not text={word}", "not {word}"),

@@ -12,7 +12,6 @@ import collections
 import datetime
 import hashlib
 import json
-import pathlib
 import random
 import re
 import statistics
@@ -25,6 +24,7 @@ from collections.abc import Iterator
 
 from log_search import LINES, NOUNS, Row, generated_line, post
 from metlog_process import Metlog, all_stored, free_port
+from process_cost import cpu_seconds
 
 TEAM = "service0"
 SERVICES = [f"service{number}" for number in range(20)]
@@ -83,15 +83,6 @@ def iso(seconds: float) -> str:
     return datetime.datetime.fromtimestamp(seconds, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
-def cpu_ms(pid: int) -> float:
-    """The time that the threads of a process and of its descendants have run."""
-    total = 0.0
-    for task in pathlib.Path(f"/proc/{pid}/task").iterdir():
-        total += int((task / "schedstat").read_text().split()[0]) / 1e6
-        total += sum(cpu_ms(int(child)) for child in (task / "children").read_text().split())
-    return total
-
-
 def token(reader: str) -> str:
     return f"benchmark-token-of-{reader}"
 
@@ -106,10 +97,11 @@ def search(metlog: Metlog, reader: str, typed: str, start: float) -> tuple[float
     form = {"typed": "messages", "filter": typed, "from": iso(start), "to": iso(start + DAY_SECONDS)}
     address = f"http://127.0.0.1:{metlog.http}/messages?{urllib.parse.urlencode(form)}"
     request = urllib.request.Request(address, headers={"Authorization": f"Bearer {token(reader)}"})
-    before = cpu_ms(metlog.process.pid)
+    before = cpu_seconds(metlog.process.pid)
     with urllib.request.urlopen(request, timeout=300) as response:
         stated = re.search(r"<strong>([\d,]+) \w+</strong>", response.read().decode())
-    return cpu_ms(metlog.process.pid) - before, int(stated[1].replace(",", "")) if stated else 0
+    ms = 1_000 * (cpu_seconds(metlog.process.pid) - before)
+    return ms, int(stated[1].replace(",", "")) if stated else 0
 
 
 def made_up_words(count: int) -> list[str]:

@@ -62,7 +62,7 @@ export default async function traces(browser, server) {
   check(await rows.count() === 10, "spans that failed");
   await page.evaluate(() => localStorage.setItem("traces.saved", JSON.stringify([{ name: "bank", search: "service=bank" }])));
   await page.reload();
-  check(await page.locator(".saved li a").getAttribute("href") === "/traces?service=bank", "a search in the browser's storage is listed");
+  check(await page.locator(".saved li a").getAttribute("href") === `${server.base}/traces?service=bank`, "a search in the browser's storage is listed");
   await page.getByTitle("Forget bank").click();
   await page.keyboard.press("/");
   check(await page.evaluate(() => document.activeElement.id) === "filter", "a slash leads to the search box");
