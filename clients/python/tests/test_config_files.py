@@ -26,6 +26,10 @@ def test_the_applications_defaults_are_not_options(read):
     assert read(OPENSTACK + "[metlog]\nhost = compute1\n") == {"host": "compute1"}
 
 
+def test_the_applications_sections_may_repeat_a_key(read):
+    assert read(OPENSTACK + "driver = a\ndriver = b\n[metlog]\nstatsd = false\n") == {"statsd": "false"}
+
+
 def test_defaults_that_are_all_options_apply(read):
     text = "[DEFAULT]\nhost = a\nlogger = b\n[metlog]\nlogger = c\n[metlog:filters]\nseverity_max = 4\n"
     assert read(text) == {"host": "a", "logger": "c", "filters": {"severity_max": "4"}}

@@ -191,7 +191,8 @@ def from_ini(path: "str | os.PathLike[str]", section: str = "metlog") -> Dict[st
     """
     import configparser
 
-    parser = configparser.RawConfigParser()
+    # An application's own sections may repeat a key, as OpenStack's do for a list.
+    parser = configparser.RawConfigParser(strict=False)
     with open(path, encoding="utf-8-sig") as file:
         try:
             parser.read_file(file)
