@@ -47,10 +47,10 @@ def test_by_default_a_field_is_a_tag_and_metlog_warns(start_metlog):
     assert warnings(metlog) == [False, False]
 
 
-def test_without_carbon_only_a_reload_warns(start_metlog):
+def test_without_carbon_only_a_reload_and_check_warn(start_metlog):
     metlog = start_metlog()
     assert ADVICE in reload(metlog, "", FIELDS)
-    assert warnings(metlog) == [False, False]
+    assert warnings(metlog) == [True, False]
 
 
 def test_a_field_waits_for_the_restart_that_omits_it(start_metlog):

@@ -39,6 +39,12 @@ pub fn run(
     let rules = check_rules(&config)?;
     print(&format!("{}: fine\n{}{rules}", options.config.display(), summary(&config)))?;
     config.warn_of_unused();
+    // Nothing shows whether `/render` is in use. A start and `status` then stay quiet about its paths, but a check is asked for.
+    if !config.sinks.graphite.is_in_use()
+        && let Some(warning) = config.sinks.graphite.fields_warning(&config.intake.rules)
+    {
+        tracing::warn!("{warning}");
+    }
     if let Some(warning) = config.query_token_warning(&config.query).filter(|_| program == Program::Metlog) {
         tracing::warn!("{warning}");
     }
