@@ -8,6 +8,7 @@ import socket
 import pytest
 import remote_write
 import requests
+from http_stub import Stub
 from metlog_process import Carbon, Receiver, all_stored, free_port, until
 from reloading import command
 
@@ -56,8 +57,11 @@ def signals(metlog):
     return [*fails, "nothing was lost" not in metlog.get("/").decode()]
 
 
-@pytest.mark.parametrize("lose", [lambda metlog: lose_datagrams(metlog, 1), overflow_the_socket, fill_the_series],
-                         ids=["lost", "dropped_by_kernel", "no_room"])
+@pytest.mark.parametrize(
+    "lose",
+    [lambda metlog: lose_datagrams(metlog, 1), overflow_the_socket, fill_the_series],
+    ids=["lost", "dropped_by_kernel", "no_room"],
+)
 def test_a_loss_shows_for_a_day_across_restarts(start_metlog, clock, lose):
     metlog = start_metlog(statsd="series_max = 20\n")
     assert signals(metlog) == [False] * 3
@@ -155,12 +159,16 @@ def test_the_limit_of_prometheus_series_names_the_prefix_that_fills_it(start_met
     assert_is_told(metlog, "`job_run_*` takes about 100%", "listener.remote_write_series_max")
 
 
-@pytest.mark.parametrize(("size", "words"), [(21 << 20, "1 request refused as too large"), (2, "1 request refused as unreadable")])
+@pytest.mark.parametrize(
+    ("size", "words"), [(21 << 20, "1 request refused as too large"), (2, "1 request refused as unreadable")]
+)
 def test_status_warns_of_a_request_that_cannot_be_repeated(start_metlog, clock, size, words):
     port = free_port()
     metlog = start_metlog(listener=f'otlp_http = "127.0.0.1:{port}"\n')
     headers = {"Content-Type": "application/x-protobuf", "Content-Encoding": "gzip"}
-    response = requests.post(f"http://127.0.0.1:{port}/v1/traces", gzip.compress(b"\xff" * size), headers=headers, timeout=60)
+    response = requests.post(
+        f"http://127.0.0.1:{port}/v1/traces", gzip.compress(b"\xff" * size), headers=headers, timeout=60
+    )
     assert response.status_code in (400, 413), response.text
     for done in status(metlog), status(metlog, "--fleet"):
         assert done.returncode == 0 and words in done.stdout and "nothing was lost" not in done.stdout, done.stdout
@@ -197,3 +205,15 @@ def test_an_outage_logs_its_start_and_its_end(start_metlog, sink):
     until("the end is logged", lambda: f"{sink} is available again, after " in whole_log(metlog), 60)
     all_stored(metlog)
     assert whole_log(metlog).count(f"{sink} is not available") == 1, whole_log(metlog)
+
+
+def test_a_receivers_outage_logs_its_start_and_its_end(start_metlog, tmp_path):
+    for name in ["one", "two"]:
+        rule = f'title = "{name}"\nsql = "select 1 as n"\n[alert]\nthreshold = "> 0"\n'
+        (tmp_path / f"{name}.toml").write_text(rule)
+    with Stub(lambda _: (503, {}, b"")) as hook:
+        metlog = start_metlog(extra=f'[web]\nreports = "{tmp_path}"\n[alert]\nwebhook = "http://{hook.address}/"\n')
+        until("several attempts have failed", lambda: len(hook.requests) >= 4, 60)
+        hook.respond = lambda _: (200, {}, b"")
+        until("the end is logged", lambda: "default takes notifications again, after " in whole_log(metlog), 60)
+    assert whole_log(metlog).count("was not delivered") == 1, whole_log(metlog)

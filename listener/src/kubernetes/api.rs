@@ -9,6 +9,7 @@ use super::pods::{Metadata, Pods};
 use crate::config::KubernetesConfig;
 use metlog_runtime::backoff::Backoff;
 use metlog_runtime::error::with_causes;
+use metlog_runtime::outage::Outage;
 use reqwest::{RequestBuilder, Response, header};
 use serde::Deserialize;
 use std::ops::ControlFlow;
@@ -72,11 +73,13 @@ async fn follow(config: &KubernetesConfig, pods: &Arc<Pods>) {
 
 /// Lists the pods again whenever logs wait for a pod that the watch has missed, and reports pods that stay unknown.
 async fn look_for_unknown(config: &KubernetesConfig, pods: &Arc<Pods>) {
+    let mut outage = Outage::default();
     loop {
         tokio::time::sleep(CHECK_EVERY).await;
         if pods.needs_list() {
-            if let Err(failure) = list_again(config, pods).await {
-                tracing::warn!("listener.kubernetes: {}", with_causes(&*failure));
+            match list_again(config, pods).await {
+                Ok(()) => outage.end("listener.kubernetes: the pods can be listed again"),
+                Err(failure) => outage.fail(format_args!("listener.kubernetes: {}", with_causes(&*failure))),
             }
             tokio::time::sleep(RETRY_MIN).await;
         }

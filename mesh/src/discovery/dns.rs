@@ -3,6 +3,7 @@
 //! Each successful lookup gives a *view*: the list of the mesh's nodes, with their states.
 use super::{Discovery, DiscoveryError, Identity, Roster, Sighting, host_and_port};
 use crate::node::View;
+use metlog_runtime::outage::Outage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
@@ -37,6 +38,7 @@ pub struct Dns<R> {
     roster: Roster,
     /// False until the first lookup, which is made without waiting for `interval`.
     is_begun: bool,
+    outage: Outage,
 }
 
 impl Dns<SystemResolver> {
@@ -61,7 +63,15 @@ impl<R: Resolve> Dns<R> {
         interval: Duration,
     ) -> Result<Dns<R>, DiscoveryError> {
         let names = names.iter().map(|name| host_and_port(name)).collect::<Result<_, _>>()?;
-        Ok(Dns { own: Sighting::from(own), names, resolver, interval, roster: Roster::default(), is_begun: false })
+        Ok(Dns {
+            own: Sighting::from(own),
+            names,
+            resolver,
+            interval,
+            roster: Roster::default(),
+            is_begun: false,
+            outage: Outage::default(),
+        })
     }
 
     /// The current view; `None` if a name cannot be resolved or has no address, since that more often means a DNS
@@ -72,15 +82,16 @@ impl<R: Resolve> Dns<R> {
             match self.resolver.resolve(host, *port).await {
                 Ok(found) if !found.is_empty() => addresses.extend(found),
                 Ok(_) => {
-                    tracing::warn!(%host, "the name has no address: the last view stays");
+                    self.outage.fail(format_args!("{host} has no address, so the last view stays"));
                     return None;
                 }
                 Err(error) => {
-                    tracing::warn!(%host, %error, "the name cannot be resolved: the last view stays");
+                    self.outage.fail(format_args!("{host} cannot be resolved, so the last view stays: {error}"));
                     return None;
                 }
             }
         }
+        self.outage.end("the mesh's names resolve again");
         let own = self.own.address;
         let others = addresses.into_iter().filter(|address| *address != own).map(|address| Sighting {
             name: address.to_string(),

@@ -14,6 +14,7 @@ pub use crate::node::{PROTOCOL_GRPC, PROTOCOL_LABEL};
 
 use super::{Discovery, Identity, Roster, Sighting};
 use crate::node::View;
+use metlog_runtime::outage::Outage;
 use record::Record;
 use session::Session;
 use std::collections::BTreeMap;
@@ -118,12 +119,17 @@ impl ZooKeeper {
 #[async_trait::async_trait]
 impl Discovery for ZooKeeper {
     async fn next(&mut self) -> View {
+        let mut outage = Outage::default();
         while let Err(error) = self.step().await {
-            tracing::warn!(%error, servers = %self.config.servers, "ZooKeeper: the last view stays, and the session is made anew");
+            let servers = &self.config.servers;
+            outage.fail(format_args!(
+                "ZooKeeper at {servers}: the last view stays, and the session is made anew: {error}"
+            ));
             self.session = None;
             tokio::time::sleep(self.backoff).await;
             self.backoff = (self.backoff * 2).min(BACKOFF.1);
         }
+        outage.end("ZooKeeper responds again");
         self.backoff = BACKOFF.0;
         let others = self.known.values().filter(|sighting| sighting.name != self.own.name);
         // A node that has opened a new session is registered twice until its old session expires, so deduplicate by

@@ -39,7 +39,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("reports", "model runtime document store read engine promql incidents"),
     ("web", "model read engine traces promql incidents reports"),
     ("server", "model runtime store listener engine graphite traces promql fleet http incidents reports web"),
-    ("mesh", "metlog"),
+    ("mesh", "metlog runtime"),
     ("daemon", "model runtime document formats metlog store compactor sink logs listener read fleet http mesh"),
     ("agent", "store listener http daemon"),
     ("benches", "metlog model formats schemas sink listener"),

@@ -207,7 +207,12 @@ async fn post(receiver: &Receiver, pacing: &mut Pacing, group: Group, to: Audien
             Ok(()) => accepted.alerts.extend(part.alerts),
             Err(error) => {
                 let outcome = receiver.outcome(&error);
-                tracing::warn!(why = %error, rule, receiver = receiver.name, "a notification {}", outcome.describe());
+                let problem = format!("a notification of {rule} to {} {}: {error}", receiver.name, outcome.describe());
+                if matches!(outcome, Outcome::Later) {
+                    pacing.outage.fail(problem);
+                } else {
+                    tracing::warn!("{problem}");
+                }
                 let concerns_all = error.concerns_all();
                 match outcome {
                     Outcome::Delivered => {
@@ -230,7 +235,12 @@ async fn post(receiver: &Receiver, pacing: &mut Pacing, group: Group, to: Audien
     }
     match failure {
         Some(error) => pacing.failed(&rule, &error),
-        None if !accepted.alerts.is_empty() => pacing.succeeded(&rule, shortfall),
+        None if !accepted.alerts.is_empty() => {
+            pacing.succeeded(&rule, shortfall);
+            if !pacing.has_failures() {
+                pacing.outage.end(format_args!("the receiver {} takes notifications again", receiver.name));
+            }
+        }
         None => (),
     }
     accepted

@@ -16,6 +16,7 @@ use super::urgency::Urgency;
 use crate::range::Micros;
 use metlog_model::time::MINUTE;
 use metlog_runtime::backoff::Backoff;
+use metlog_runtime::outage::Outage;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -51,6 +52,8 @@ pub(super) struct Pacing {
     rejected: BTreeMap<(String, String), Rejection>,
     /// Why the last notification reached only some of its recipients.
     shortfall: Option<String>,
+    /// Lasts while any notification waits for a retry.
+    pub(super) outage: Outage,
 }
 
 struct Rejection {
@@ -136,6 +139,10 @@ impl Pacing {
         self.shortfall = shortfall;
         self.of_receiver = None;
         self.of_rules.remove(rule);
+    }
+
+    pub(super) fn has_failures(&self) -> bool {
+        !self.of_rules.is_empty()
     }
 
     pub(super) fn failed(&mut self, rule: &str, error: &ReceiverError) {

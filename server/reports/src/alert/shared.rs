@@ -25,6 +25,7 @@ use super::state::{Audience, Group, Phase, State};
 use crate::range::Micros;
 use futures::TryStreamExt;
 use metlog_model::time::{HOUR, SECOND};
+use metlog_runtime::outage::Outage;
 use metlog_store::checksum::{decode_json, encode_json};
 use metlog_store::{Quirk, REWRITE_PAUSE};
 use object_store::path::Path;
@@ -74,6 +75,7 @@ struct Local {
     next_check: Micros,
     /// Why this server cannot keep records.
     error: Option<String>,
+    outage: Outage,
 }
 
 /// One version of the shared record for one rule and one receiver.
@@ -179,11 +181,14 @@ impl NotificationLog {
     pub(super) async fn begin(&self, due: &Notification<'_>, state: &Mutex<State>) -> Turn {
         if due.now >= self.local.lock().paused_until {
             let error = match bounded(self.claim(due, state)).await {
-                Ok(claim) => return claim.map_or(Turn::Skip, |claim| Turn::Notify(Some(claim))),
+                Ok(claim) => {
+                    self.local.lock().outage.end("servers agree again on which of them notifies");
+                    return claim.map_or(Turn::Skip, |claim| Turn::Notify(Some(claim)));
+                }
                 Err(error) => error,
             };
-            tracing::warn!(%error, rule = due.rule, "other servers may send this notification too");
             let mut local = self.local.lock();
+            local.outage.fail(format_args!("other servers may send this server's notifications too: {error}"));
             local.next_check = due.now;
             if error.kind() == io::ErrorKind::TimedOut {
                 local.paused_until = due.now + PAUSE;
