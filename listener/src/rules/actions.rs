@@ -63,15 +63,14 @@ impl Rules {
         let mut written = Vec::new();
         let service = if self.privacy.is_empty() { None } else { row.field(service::FIELD) };
         let former = Former { logger: row.logger, service, payload: row.payload };
-        // True once a rule has dropped the row's first lines, but kept an exception or crash that followed them (see
-        // `joined`).
-        let mut is_only_failure = false;
+        // True once a rule has dropped the row's first lines, but kept lines that were joined to them (see `joined`).
+        let mut is_cut_down = false;
         // Only lines from logs can have a failure joined to them; a client's own message is never split, whatever its
         // text. Lines that a shipper has joined are recognised by their type. A syslog socket's message is journaled
         // like a line, but is a client's own.
         let may_be_joined = (is_from_log && row.env_version != "syslog") || row.r#type == LINE_TYPE;
         for (filter, rule) in &self.message_rules {
-            let decide = |seen: &Row<'_>| rule.decide(filter, seen, is_only_failure, may_be_joined);
+            let decide = |seen: &Row<'_>| rule.decide(filter, seen, is_cut_down, may_be_joined);
             // Once privacy rules have rewritten the row, a filter must see the rewritten message.
             let decision = match &verdict {
                 Verdict::Covered(message) => decide(&Row {
@@ -88,10 +87,10 @@ impl Rules {
             if decision == Decision::Drop {
                 return Verdict::Dropped(rule);
             }
-            // The decision is to change the row. For a dropping rule, that means to keep only the failure.
+            // The decision is to change the row. For a dropping rule, that means to keep only what it spares.
             if rule.drops {
-                joined::keep_failure(row);
-                is_only_failure = true;
+                joined::keep_spared_part(row, filter);
+                is_cut_down = true;
             } else {
                 let is_changed = rule.apply(row, &mut |field| {
                     if self.privacy.may_cover(&field) {
@@ -137,22 +136,22 @@ impl Rules {
 }
 
 impl Rule {
-    /// Decides what this rule does with a row. A dropping rule spares a *failure*: an exception or crash in the row's
-    /// later lines. `is_only_failure` means that an earlier rule has already reduced the row to such a failure.
+    /// Decides what this rule does with a row. A dropping rule spares an exception, a crash or guessed lines among the
+    /// row's later lines. `is_cut_down` means that an earlier rule has already reduced the row to such lines.
     #[inline]
-    fn decide(&self, filter: &RowFilter, row: &Row<'_>, is_only_failure: bool, may_be_joined: bool) -> Decision {
+    fn decide(&self, filter: &RowFilter, row: &Row<'_>, is_cut_down: bool, may_be_joined: bool) -> Decision {
         if !filter.matches(row) {
             return Decision::Skip;
         }
         if !self.drops {
             return Decision::Change;
         }
-        if is_only_failure {
-            // The row's own fields came from the lines that were dropped, so they must not select the failure.
+        if is_cut_down {
+            // The row's own fields came from the lines that were dropped, so they must not select the rest.
             return if filter.matches(&joined::without_own_fields(row)) { Decision::Drop } else { Decision::Skip };
         }
-        let spares_failure = may_be_joined && joined::has_other_failure(row, filter);
-        if spares_failure { Decision::Change } else { Decision::Drop }
+        let spares_part = may_be_joined && joined::has_spared_part(row, filter);
+        if spares_part { Decision::Change } else { Decision::Drop }
     }
 
     /// Changes the row, and calls `on_write` with each field that is written. Returns false if the row is unchanged.

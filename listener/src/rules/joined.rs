@@ -8,9 +8,13 @@
 //! java.lang.NullPointerException       the *failure* from here on is kept, as an error
 //!     at shop.Cart.total(Cart.java:7)
 //! ```
+//!
+//! Lines that were only *guessed* to continue a message, such as the output of `print`, are kept too.
 use metlog_filter::row::{Row, RowFilter};
+use metlog_logs::parse::guessed_parts;
 use metlog_model::wire::Severity;
 use regex::Regex;
+use std::cmp::Reverse;
 use std::sync::LazyLock;
 
 /// Where OpenTelemetry keeps a stack trace, and queries look for one.
@@ -57,29 +61,54 @@ fn compile(pattern: &str) -> Regex {
     Regex::new(pattern).expect("a constant pattern is valid")
 }
 
-/// True if a failure was joined to the row, and the filter would not select the failure as a message of its own.
-pub(super) fn has_other_failure(row: &Row<'_>, filter: &RowFilter) -> bool {
-    if failure_in(row.payload).is_none() {
-        return false;
+/// True if the filter would not select some of the lines that were joined to the row, as a message of their own.
+pub(super) fn has_spared_part(row: &Row<'_>, filter: &RowFilter) -> bool {
+    spared_part(row, filter).is_some()
+}
+
+/// Cuts the row down to the joined lines that the filter spares, or else to any that may be a message of their own.
+pub(super) fn keep_spared_part(row: &mut Row<'_>, filter: &RowFilter) {
+    if let Some(part) = spared_part(row, filter).or_else(|| separable_parts(row.payload).first().copied()) {
+        cut_down(row, part);
     }
-    let mut alone = without_own_fields(row);
-    keep_failure(&mut alone);
-    !filter.matches(&alone)
+}
+
+fn spared_part<'a>(row: &Row<'a>, filter: &RowFilter) -> Option<&'a str> {
+    separable_parts(row.payload).into_iter().find(|part| {
+        let mut alone = without_own_fields(row);
+        cut_down(&mut alone, part);
+        !filter.matches(&alone)
+    })
+}
+
+/// The ends of a payload that may be messages of their own, longest first: from a failure on, and from guessed lines.
+fn separable_parts(payload: &str) -> Vec<&str> {
+    let guessed = guessed_parts(payload);
+    // Only the first and the last run are tried, since each try reads the rest of the payload.
+    let mut parts = Vec::from_iter(guessed.first().into_iter().chain(guessed.last()).copied());
+    parts.extend(failure_in(payload));
+    parts.sort_by_key(|part| Reverse(part.len()));
+    parts.dedup_by_key(|part| part.len());
+    parts
+}
+
+/// Makes `part`, an end of the payload, the whole payload. With a failure, the row is at least an error. Otherwise it
+/// has the severity of a line that states none.
+fn cut_down<'a>(row: &mut Row<'a>, part: &'a str) {
+    let has_failure = failure_in(row.payload).is_some_and(|failure| failure.len() <= part.len());
+    row.payload = part;
+    // As in syslog, a higher number is less severe.
+    if !has_failure {
+        row.severity = Severity::default();
+    } else if row.severity.number() > Severity::ERROR.number() {
+        row.severity = Severity::ERROR;
+    }
 }
 
 /// The row without its own fields, which were parsed from the first line. The shared fields, such as the file's name,
 /// stay, since they describe the failure too.
 pub(super) fn without_own_fields<'a>(row: &Row<'a>) -> Row<'a> {
     Row { own: Vec::new(), ..row.clone() }
-}
-
-/// Cuts the payload down to the failure that was joined to the row, and raises the severity to at least error.
-pub(super) fn keep_failure(row: &mut Row<'_>) {
-    row.payload = failure_in(row.payload).unwrap_or(row.payload);
-    // As in syslog, a higher number is less severe.
-    if row.severity.number() > Severity::ERROR.number() {
-        row.severity = Severity::ERROR;
-    }
 }
 
 /// Gives the row a new payload, without losing the lines that were joined to the old one. If `text` was taken from the

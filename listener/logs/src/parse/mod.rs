@@ -48,6 +48,8 @@ pub use shared::{SIMILAR_FIELD, SIMILAR_SEPARATOR};
 pub(crate) use survey::Planner;
 pub(crate) use time::{Calendar, Days};
 pub use time::{Time, TimeReader, UnknownZone, Zone, since_1970};
+#[doc(hidden)]
+pub use trace::guessed_parts;
 
 use crate::docker;
 use crate::framing::ListKey;

@@ -18,6 +18,7 @@
 //! - A line is joined *on a guess* if nothing in the line itself shows that it continues the record.
 use super::head::{Head, has_clock};
 use super::layout::Continuation;
+use super::time::{TimeReader, Zone};
 use metlog_model::wire::Severity;
 
 /// The starts of lines that always continue the previous message.
@@ -37,6 +38,8 @@ const CONTINUATIONS: [&str; 11] = [
 /// Lines of a Go stack trace that are neither indented nor calls.
 const GO: [&str; 5] = ["created by ", "[signal ", "exit status ", "runtime stack:", "...additional frames elided"];
 const TRACEBACK: &str = "Traceback (most recent call last)";
+/// Stands for a line with a placed head, where the file's plan is not at hand.
+const DATED_LINE: &str = "2025-03-04 05:06:07 text";
 /// The most lines that are joined on a guess, so that a wrong guess cannot swallow a log. The first limit applies after
 /// a line with a layout. The second applies between an exception and its frames, if no line has a layout.
 const GUESSES_MAX: u8 = 100;
@@ -67,6 +70,8 @@ pub struct Trace {
     guesses: u8,
     /// Whether the record's last line is blank.
     follows_blank: bool,
+    /// Whether the record's last line was joined although it may as well be a message of its own.
+    is_in_doubt: bool,
     /// Whether the record has more than one line.
     is_continued: bool,
 }
@@ -193,12 +198,13 @@ impl Trace {
         let layout_continues = first.continuation() == Continuation::Certain && guess != Guess::Never;
         if first.head.is_some() && (is_in_trace || is_function || layout_continues) {
             let is_dated = line.trim_start_matches('[').starts_with(|c: char| c.is_ascii_digit()) && has_clock(line);
-            return if is_dated { None } else { join_in(self.state) };
+            let is_in_doubt = !layout_continues && !self.is_before_frames();
+            return if is_dated { None } else { Some(Trace { is_in_doubt, ..self.joined_in(self.state) }) };
         }
 
         // Any other line can only be joined on a guess.
         let may_be_more_text = match guess {
-            _ if matches!(self.state, State::Thrown | State::Named) => true,
+            _ if self.is_before_frames() => true,
             _ if !first.has_time() || first.continuation() == Continuation::Never => false,
             Guess::Never => false,
             _ if first.is_at_least(Severity::ERROR) => true,
@@ -211,7 +217,12 @@ impl Trace {
     /// The trace after one more line has been joined, which leads to `state`.
     #[inline]
     fn joined_in(self, state: State) -> Trace {
-        Trace { state, follows_blank: false, is_continued: true, ..self }
+        Trace { state, follows_blank: false, is_in_doubt: false, is_continued: true, ..self }
+    }
+
+    /// Whether the record is in the text of an exception, which its frames would follow.
+    fn is_before_frames(self) -> bool {
+        matches!(self.state, State::Thrown | State::Named)
     }
 
     /// Whether the record ends with a line such as `Error: …` and some text, and no frames have confirmed the join yet.
@@ -222,7 +233,13 @@ impl Trace {
     /// Joins one more line on a guess, unless the limit of guesses has been reached.
     fn join_on_guess(self, first: Opening<'_>) -> Option<Trace> {
         let guesses_max = if first.head.is_some() { GUESSES_MAX } else { GUESSES_WITHOUT_LAYOUT_MAX };
-        (self.guesses < guesses_max).then(|| Trace { guesses: self.guesses + 1, follows_blank: false, ..self })
+        let is_in_doubt = !self.is_before_frames();
+        (self.guesses < guesses_max).then(|| Trace {
+            guesses: self.guesses + 1,
+            follows_blank: false,
+            is_in_doubt,
+            ..self
+        })
     }
 
     /// The state after an indented line, or `None` if the line starts a new record despite its indentation.
@@ -241,8 +258,7 @@ impl Trace {
             Some(_) => first.head.is_some() && next.word_end() == first.word_end() && !first.has_time(),
             None => self.state == State::None && is_indented(first.line) && first.head.is_none(),
         };
-        let is_frame = matches!(self.state, State::Thrown | State::Named)
-            && ["at ", "from ", "... "].iter().any(|start| text.starts_with(start));
+        let is_frame = self.is_before_frames() && ["at ", "from ", "... "].iter().any(|start| text.starts_with(start));
         if starts_message {
             return None;
         }
@@ -267,6 +283,31 @@ impl Trace {
         let is_foreign = next.head.is_some_and(Head::is_bare) && !first.head.is_some_and(Head::is_bare);
         is_in_exception_text && is_foreign && next.is_at_least(Severity::WARNING)
     }
+}
+
+/// For each run of lines that a joiner would only have guessed to belong to this message, the text from that run on.
+#[doc(hidden)]
+pub fn guessed_parts(message: &str) -> Vec<&str> {
+    let Some((first_line, mut rest)) = message.split_once('\n') else { return Vec::new() };
+    let times = TimeReader::new(None, Zone::default());
+    let has_place = Head::from_layouts(first_line, &times).is_none() && has_clock(first_line);
+    let first_line = if has_place { DATED_LINE } else { first_line };
+    let first_head = Head::from_layouts(first_line, &times);
+    let first = Opening { line: first_line, head: first_head.as_ref() };
+    let mut trace = Trace::after_first(first);
+    let mut parts = Vec::new();
+    while !rest.is_empty() {
+        let (line, after) = rest.split_once('\n').unwrap_or((rest, ""));
+        let head = Head::from_layouts(line, &times);
+        // Something else has put these lines together, such as a program that logged them in one call.
+        let Some(next) = trace.after(first, Opening { line, head: head.as_ref() }, Guess::Always) else { break };
+        if next.is_in_doubt && !trace.is_in_doubt {
+            parts.push(rest);
+        }
+        trace = next;
+        rest = after;
+    }
+    parts
 }
 
 /// Whether the line is the header of `java.util.logging`, such as `Mar 04, 2025 5:06:07 AM shop.Cart pay`.
