@@ -64,6 +64,19 @@ async fn a_replay_with_another_zone_and_host_name_gives_the_same_rows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_masks_make_many_times_longer_is_stored() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::default();
+    let target = Target::Payload(Regex::new("7").unwrap());
+    let privacy = vec![Rule { r#type: None, logger: None, target, action: Action::Mask("*".repeat(100)) }];
+    let listener = start(Config { privacy, ..config(&folder.path().join("data")) }, &store);
+    send(&address(&listener, "syslog"), [format!("<14>{}", "7 ".repeat(100))]);
+    until("the message is received", || listener.ledger().received == 1).await;
+    assert_eq!(stop(&listener).await, 0);
+    assert_eq!(store.payloads(), [format!("{} ", "*".repeat(100)).repeat(100)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn privacy_rules_keep_secrets_out_of_the_journal() {
     let folder = tempfile::tempdir().unwrap();
     let store = Store::default();

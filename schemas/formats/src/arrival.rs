@@ -1,5 +1,5 @@
-//! The facts about a message that only the listener knows: the time, the time zone and the sending host. For formats
-//! that need these facts, the listener journals them in front of each message.
+//! The facts about a message that only the listener knows: the time, the time zone and the sending host. A journal
+//! that holds unparsed syslog messages has these facts in front of each.
 //!
 //! The encoding is a marker byte, the time as a little-endian `i64`, then the zone and the host, each after a length
 //! byte.

@@ -107,8 +107,7 @@ pub trait Format {
     /// True if a datagram is a whole request of any length, with its structure already validated; false if it is a
     /// socket datagram.
     const IS_WHOLE: bool = false;
-    /// True if the listener must put an [`Arrival`] in front of each message when it receives the message. Stream
-    /// connections of such a format are split into single messages as in RFC 6587, by [`syslog::Framer`].
+    /// True if each datagram has an [`Arrival`] in front of its message.
     const NEEDS_ARRIVAL: bool = false;
     /// The sockets that the format arrives on. If formats share a code, only one of them lists the sockets.
     const SOCKETS: &'static [Socket];
@@ -210,7 +209,7 @@ macro_rules! formats {
             false
         }
 
-        /// True if the listener must put an [`Arrival`] in front of each message with this code.
+        /// True if each datagram with this code has an [`Arrival`] in front of its message.
         pub fn needs_arrival(code: u8) -> bool {
             $($(#[$attribute])* if code == $module::$format::CODE {
                 return $module::$format::NEEDS_ARRIVAL;

@@ -9,13 +9,26 @@ use metlog_wire::v1::{Datagram, Draft, Encoder, Frame, Header};
 /// The most bytes by which redaction may enlarge a datagram. The result only goes to the journal, so it need not fit a
 /// socket.
 const GROWTH_BYTES_MAX: usize = 4 << 20;
+/// The reason for refusing a frame that has outgrown that room.
+const TOO_LONG: &str = "too_long_after_privacy";
+/// Few datagrams grow by more than this factor.
+const USUAL_GROWTH_FACTOR: usize = 4;
 
 /// Applies the rules, and encodes the result with the same sender and sequence number. The signature has already been
 /// checked, and is left out. `bytes` is the datagram's size.
 pub(super) fn redact(datagram: &Datagram<'_>, bytes: usize, rules: &dyn Redactor) -> Redacted {
+    // An encoder clears its whole buffer, and clearing the largest takes longer than redacting a usual datagram.
+    let capacity_max = bytes + GROWTH_BYTES_MAX;
+    let redacted = redact_within(datagram, capacity_max.min(USUAL_GROWTH_FACTOR * bytes), rules);
+    let needs_more_room = redacted.rejected.iter().any(|(reason, _)| *reason == TOO_LONG);
+    if needs_more_room { redact_within(datagram, capacity_max, rules) } else { redacted }
+}
+
+/// Redacts into at most `capacity` bytes.
+fn redact_within(datagram: &Datagram<'_>, capacity: usize, rules: &dyn Redactor) -> Redacted {
     let Header { sender, sequence, opened_at, dropped, pid, hostname, logger, key_id: _ } = datagram.header;
     let mut redacted = Redacted::default();
-    let mut encoder = Encoder::new(bytes + GROWTH_BYTES_MAX, sender, pid, hostname, logger, None);
+    let mut encoder = Encoder::new(capacity, sender, pid, hostname, logger, None);
     for frame in datagram.frames() {
         let written = match frame {
             Ok(frame) => redact_frame(frame, opened_at, rules, &mut encoder),
@@ -53,7 +66,7 @@ fn redact_frame(
         Frame::Ping(ping) => encoder.push_ping(opened_at, &ping),
         Frame::Probe(probe) => encoder.push_probe(opened_at, &probe),
     };
-    pushed.map_err(|_| "too_long_after_privacy")
+    pushed.map_err(|_| TOO_LONG)
 }
 
 /// A draft of a message, without its tokens and fields. The draft states every value, and inherits none from the
