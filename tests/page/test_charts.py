@@ -594,7 +594,7 @@ def test_charts_take_the_variables_of_a_dashboard(start_metlog):
     others = report("Others", "type=log and plan!=${plan}", {})
     undeclared = report("Undeclared", "plan:$plan", {})
     assert [numbers(others), numbers(others, odd)] == [[15], [11]]
-    assert controls(metlog.get(f"{others}/edit").decode())["filter"] == "type=log and fields.plan!=${plan}"
+    assert controls(metlog.get(f"{others}/edit").decode())["filter"] == "type=log and plan!=${plan}"
 
     layout = [{"report": path.rpartition("/")[2]} for path in [chosen, others, undeclared]]
     dashboard = save(metlog, "/dashboards/-/new", {"title": "Plans", "layout": json.dumps(layout)})
