@@ -13,9 +13,9 @@ use arrow::array::RecordBatch;
 use metlog_filter::row::Row;
 use metlog_filter::service;
 use metlog_formats::Redacted;
-use metlog_formats::edit::{self, Fate};
+use metlog_formats::edit::{self, Fate, Kind};
 use metlog_formats::otlp::Signal;
-use metlog_formats::otlp::slices::{Joined, each_slice};
+use metlog_formats::otlp::slices::{self, Joined};
 use metlog_model::span::proto::{self, AnyValue, KeyValue, TracesData, any_value};
 use metlog_model::span::read::{Span, Spans};
 use metlog_model::span::{SpanRows, hex, otlp, redact};
@@ -39,35 +39,54 @@ impl<'r> Rewriter<'r> {
 
     /// Applies the rules to the spans of a datagram; `None` if the datagram stays as it is.
     pub(super) fn rewrite_spans(&mut self, code: u8, datagram: &[u8]) -> Option<Rewritten> {
-        if code == Signal::Traces.code() && !self.rules.span_rules.is_empty() {
+        if self.rules.span_rules.is_empty() {
+            None
+        } else if edit::kind(code, datagram) == Kind::Spans {
             self.rewrite_in_slices(code, datagram)
         } else {
             self.rewrite_at_once(code, datagram)
         }
     }
 
-    /// Rewrites an OTLP request a slice at a time, and lets the resulting spans share their resources again. The copies
-    /// of a resource would otherwise take many times the size of the request.
+    /// Rewrites a request a slice at a time, because rows and changed spans take many times the size of the request.
+    /// The resulting spans of OTLP share their resources again.
     fn rewrite_in_slices(&mut self, code: u8, request: &[u8]) -> Option<Rewritten> {
         // The pipeline rejects a malformed request whole, so no rule may count a part of it.
         if !edit::has_spans(code, request) {
             return None;
         }
-        let constant_bytes = self.constants.iter().map(|(key, value)| key.len() + value.len()).sum();
+        let is_otlp = code == Signal::Traces.code();
         let mut joined = Joined::default();
+        let mut listed = Vec::new();
+        let mut keep = |part: &[u8]| {
+            if is_otlp {
+                return joined.add(part);
+            }
+            listed.extend_from_slice(part);
+            Ok(())
+        };
+        let constant_bytes = self.constants.iter().map(|(key, value)| key.len() + value.len()).sum();
         let mut rejected = Vec::new();
         let mut is_changed = false;
-        let sliced = each_slice(request, constant_bytes, |slice| {
-            let Some(rewritten) = self.rewrite_at_once(code, slice) else { return joined.add(slice) };
+        let rewrite = |slice: &[u8]| {
+            let Some(rewritten) = self.rewrite_at_once(code, slice) else { return keep(slice) };
             is_changed = true;
             rejected.extend(rewritten.rejected);
-            rewritten.kept.iter().try_for_each(|kept| joined.add(kept))
-        });
-        match sliced {
-            Ok(()) if !is_changed => None,
-            Ok(()) => Some(Redacted { datagram: joined.finish(), moved: Vec::new(), rejected }.into()),
-            Err(malformed) => Some(Redacted::refused(malformed.into()).into()),
+            rewritten.kept.iter().try_for_each(|kept| keep(kept))
+        };
+        let sliced = if is_otlp {
+            slices::each_slice(request, constant_bytes, rewrite)
+        } else {
+            metlog_formats::spans::each_slice(request, constant_bytes, rewrite)
+        };
+        if let Err(malformed) = sliced {
+            return Some(Redacted::refused(malformed.into()).into());
         }
+        if !is_changed {
+            return None;
+        }
+        let datagram = if listed.is_empty() { joined.finish() } else { Some(listed) };
+        Some(Redacted { datagram, moved: Vec::new(), rejected }.into())
     }
 
     /// Like [`Rewriter::rewrite_spans`], with the rows of all spans in memory.

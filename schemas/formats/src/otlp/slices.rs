@@ -12,7 +12,7 @@ use crate::cost::SPAN_BYTES;
 use std::collections::HashMap;
 
 /// A slice ends once its spans, each with a copy of its resource and scope, have this size.
-const SLICE_BYTES: usize = 1 << 20;
+pub(crate) const SLICE_BYTES: usize = 1 << 20;
 
 /// Calls `visit` with requests that together have the spans of `request`, in order. `constant_bytes` is the size of the
 /// constant fields that each span's resource gets.

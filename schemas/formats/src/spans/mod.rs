@@ -13,15 +13,20 @@ mod tests;
 pub use format::Spans;
 pub(super) use redact::redact;
 
+use super::cost::SPAN_BYTES;
 use super::fate::{Fate, Judge};
 use super::otlp::each;
-use super::otlp::proto::Malformed;
+use super::otlp::proto::{Malformed, put_bytes};
+use super::otlp::slices::SLICE_BYTES;
 use super::{Decoded, Entry, Format, Redacted};
 use metlog_model::rows::MessageRows;
 use metlog_model::span::SpanRows;
 use metlog_model::span::proto::TracesData;
 use prost::Message as _;
 use serde_json::{Value, json};
+
+/// The number of the only field of [`Item`].
+const SPANS_FIELD: u32 = 1;
 
 /// This format needs no state from one datagram to the next.
 #[derive(Debug, Default)]
@@ -91,9 +96,34 @@ pub(crate) fn edit(datagram: &[u8], judge: Judge<'_>) -> Redacted {
     }
 }
 
+/// Like OTLP's [`each_slice`](super::otlp::slices::each_slice), for a datagram of this format. Concatenated slices are a
+/// datagram again.
+///
+/// # Errors
+/// If the datagram is not a list, or `visit` fails.
+#[doc(hidden)]
+pub fn each_slice(
+    datagram: &[u8],
+    constant_bytes: usize,
+    mut visit: impl FnMut(&[u8]) -> Result<(), Malformed>,
+) -> Result<(), Malformed> {
+    let mut slice = Vec::new();
+    let mut slice_bytes = 0;
+    each(datagram, SPANS_FIELD, |span| {
+        put_bytes(SPANS_FIELD, span, &mut slice);
+        slice_bytes += span.len() + SPAN_BYTES + constant_bytes;
+        if slice_bytes >= SLICE_BYTES {
+            visit(&slice)?;
+            slice.clear();
+            slice_bytes = 0;
+        }
+        Ok(())
+    })?;
+    if slice.is_empty() { Ok(()) } else { visit(&slice) }
+}
+
 /// Decodes the spans of an [`Item`] one at a time, because a span takes several times its size as a value.
 fn each_span(datagram: &[u8], mut visit: impl FnMut(Span)) -> Result<(), Malformed> {
-    const SPANS_FIELD: u32 = 1;
     each(datagram, SPANS_FIELD, |span| Span::decode(span).map(&mut visit).map_err(|_| Malformed))
 }
 
