@@ -198,15 +198,6 @@ impl Rules {
         })
     }
 
-    /// True if some rule for spans does more than drop them.
-    pub(crate) fn may_change_spans(&self) -> bool {
-        self.span_rules.iter().any(|(rule, _)| !rule.drops)
-    }
-
-    pub(crate) fn has_span_rules(&self) -> bool {
-        !self.span_rules.is_empty()
-    }
-
     /// The constant fields of an input, including the listener's. `extra_fields` holds the fields of an input that has
     /// no key in `[listener]`, such as a log file.
     pub(crate) fn constants(
