@@ -10,6 +10,7 @@ import clock
 import pyarrow
 import pyarrow.parquet
 import pytest
+import requests
 from metlog_process import all_stored
 from otlp_points import CUMULATIVE, DELTA, explicit, exponential, metric, send, with_otlp
 from web_pages import links
@@ -91,3 +92,9 @@ def test_rows_without_extremes_are_read_by_their_buckets(start_metlog):
     report = metlog.get("/reports/slowest-names").decode()
     [slowest] = json.loads(metlog.get(dict(links(report))["JSON"]))
     assert slowest["max"] == greatest
+    for since, (leaf, pick, expected) in itertools.product(
+        ["-1h", "-9d"], [("lower", min, least), ("upper", max, greatest)]
+    ):
+        target = {"target": f"seriesByTag('name=stats.timers.took.{leaf}')", "from": since, "format": "json"}
+        [line] = requests.get(f"http://127.0.0.1:{metlog.http}/render", target, timeout=60).json()
+        assert pick(value for value, _ in line["datapoints"] if value is not None) == expected

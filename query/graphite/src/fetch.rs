@@ -47,6 +47,11 @@ const NAMES_MAX: usize = 500;
 /// The SQL for the size of a set. It differs from a plain `count`, so that [`coarse`] can tell the two apart.
 const SET_SIZE: &str = "(count)";
 
+/// The SQL for the extremes of a histogram, whose older rows may have only a sketch. Rollups cannot give these, so
+/// statsd's timers, which are known by their percentiles, use the plain columns.
+const HISTOGRAM_MIN: &str = "coalesce(min, sketch_quantile(sketch, 0))";
+const HISTOGRAM_MAX: &str = "coalesce(max, sketch_quantile(sketch, 1))";
+
 /// The points of a [`Leaf`], which is one statistic of one series: the start time, the step in seconds, and the values.
 pub type Points = (i64, i64, Vec<Option<f64>>);
 
@@ -129,6 +134,8 @@ fn columns_of(leaf: &Leaf) -> Vec<String> {
             Number::Count | Number::PerSecond => plain(&["count"]),
             Number::Last => plain(&["value"]),
             Number::Std => plain(&["std", "sum_squares", "sum", "samples"]),
+            Number::Upper if leaf.series.percentiles.is_empty() => plain(&[HISTOGRAM_MAX]),
+            Number::Lower if leaf.series.percentiles.is_empty() => plain(&[HISTOGRAM_MIN]),
             Number::Upper => plain(&["max"]),
             Number::Lower => plain(&["min"]),
             Number::Sum => plain(&["sum"]),
@@ -154,8 +161,8 @@ fn coarse(column: &str) -> String {
     let name = column.strip_prefix("percentiles['").and_then(|rest| rest.strip_suffix("']")).unwrap_or(column);
     match name {
         "value" => format!("avg({column})"),
-        "min" => format!("min({column})"),
-        "max" | SET_SIZE => format!("max({column})"),
+        "min" | HISTOGRAM_MIN => format!("min({column})"),
+        "max" | HISTOGRAM_MAX | SET_SIZE => format!("max({column})"),
         "median" => "sum(median * samples) / sum(samples)".to_owned(),
         _ if name.starts_with("upper_") => format!("max({column})"),
         _ if name.starts_with("lower_") => format!("min({column})"),
