@@ -104,7 +104,7 @@ impl Bins {
     /// The quantile at the rank `share`, from 0 to 1: the smallest bin value that at least this share of all values do
     /// not exceed. NaN if there are no bins.
     pub fn quantile(&self, share: f64) -> f64 {
-        let mut remaining = (share * self.count() * (1.0 - RANK_TOLERANCE)).ceil();
+        let mut remaining = rank(share, self.count());
         for (value, count) in &self.bins {
             remaining -= count;
             if remaining <= 0.0 {
@@ -113,6 +113,11 @@ impl Bins {
         }
         f64::NAN
     }
+}
+
+/// Returns the rank of a quantile among `count` ascending values, counted from 1. `share` is from 0 to 1.
+pub fn rank(share: f64, count: f64) -> f64 {
+    (share * count * (1.0 - RANK_TOLERANCE)).ceil()
 }
 
 /// Estimates a timer's sum over all events, including those that the client's sampling left out. The arguments are the

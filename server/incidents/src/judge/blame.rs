@@ -17,6 +17,7 @@ use super::rules::Symptom;
 use super::sample::{Part, Placed, Role, Sample};
 use super::system::Node;
 use super::tally::FACTOR;
+use metlog_model::sent::sketch;
 use std::collections::BTreeMap;
 
 /// A cause must account for at least this share of the lost time or of the failures.
@@ -84,9 +85,10 @@ pub(crate) struct Comparison<'s> {
     slow_callers: Vec<(&'s String, &'s Node)>,
 }
 
-fn quantile(mut values: Vec<f64>, rank: f64) -> f64 {
+fn quantile(mut values: Vec<f64>, share: f64) -> f64 {
     values.sort_by(f64::total_cmp);
-    values.get((rank * values.len() as f64) as usize).copied().unwrap_or_default()
+    let rank = sketch::rank(share, values.len() as f64) as usize;
+    values.get(rank.saturating_sub(1)).copied().unwrap_or_default()
 }
 
 /// Sums the amounts by key, and returns the key with the largest sum and that key's share of the total.

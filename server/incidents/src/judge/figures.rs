@@ -1,4 +1,5 @@
 //! Counts and durations by minute, in a form that can be added up over any minutes.
+use metlog_model::sent::sketch;
 use metlog_model::time::minute_of;
 use std::collections::BTreeMap;
 
@@ -123,9 +124,9 @@ pub(crate) fn quantiles<const N: usize>(mut bins: Vec<Bin>, ranks: [f64; N]) -> 
     let longest = bins.last()?;
     let count: f64 = bins.iter().map(|bin| bin.count).sum();
     Some(ranks.map(|rank| {
-        // The sums have rounding errors. The small offset keeps these errors from deciding a rank that falls exactly
-        // between two bins.
-        let mut left = (rank - 1e-10) * count;
+        // The counts can be fractions, whose sums have rounding errors. The small offset keeps these errors from
+        // deciding a rank that falls exactly between two bins.
+        let mut left = sketch::rank(rank, count) - 1e-10 * count;
         let at_rank = bins.iter().find(|bin| {
             left -= bin.count;
             left <= 0.0
