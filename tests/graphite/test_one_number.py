@@ -43,6 +43,8 @@ TYPES = {"orders": "c", "queue": "g", "wait": "ms", "users": "s"}
 KINDS = {"orders": "counter", "queue": "gauge", "wait": "timer", "users": "set"}
 # Each worker sends between these days. The third replaces the first.
 WORKERS = {"a": (0, 50), "b": (0, DAYS), "c": (45, DAYS)}
+# A tag that OpenTelemetry's senders also set makes no difference.
+TAGS = {"a": ["worker=a"], "b": ["service.name=shop", "worker=b"], "c": ["worker=c"]}
 STATISTICS = {
     "orders": ["count"],
     "queue": ["sum", "last", "mean", "min", "max", "p90", "std"],
@@ -187,7 +189,8 @@ def send_months(metlog, clock, chance):
             for worker, (first, last) in WORKERS.items()
             if first <= day <= last and chance.random() < 0.6
         }
-        lines = [f"{name}:{it}|{TYPES[name]}|#worker:{worker}" for (name, worker), own in sent.items() for it in own]
+        tags = {worker: ",".join(own).replace("=", ":") for worker, own in TAGS.items()}
+        lines = [f"{name}:{it}|{TYPES[name]}|#{tags[worker]}" for (name, worker), own in sent.items() for it in own]
         # Both a stop and a running listener would wait for the window's whole length, wherever the clock is moved.
         metlog.kill()
         clock.set(at - WINDOW)
@@ -239,7 +242,7 @@ def check_render(metlog, model, start, end):
         for worker in WORKERS:
             points = model.points(path, worker, step, GAUGE_LIFE)
             expected = {at: value for at, value in points.items() if start < at <= end}
-            assert found.get(f"{path};worker={worker}", {}) == pytest.approx(expected), (path, worker, start, end)
+            assert found.get(";".join([path, *TAGS[worker]]), {}) == pytest.approx(expected), (path, worker, start, end)
 
 
 def near(expected, statistic):
@@ -398,7 +401,7 @@ def check_whisper(metlog, model, directory):
     for path, (_, _, combine) in PATHS.items():
         for worker in WORKERS:
             points = model.points(path, worker, WINDOW, IDLE_AFTER)  # Difference 3.
-            for (begin, end, step), values in fetched[f"{path};worker={worker}"] if points else []:
+            for (begin, end, step), values in fetched[";".join([path, *TAGS[worker]])] if points else []:
                 points = rolled_up(points, step, combine)
                 found = {at: it for at, it in zip(range(begin, end, step), values, strict=True) if it is not None}
                 assert found == pytest.approx({at: it for at, it in points.items() if at >= begin}), (

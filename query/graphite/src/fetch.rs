@@ -21,8 +21,9 @@
 //! The median and percentile statistics, such as `mean_90` and `upper_90`, cannot be merged exactly: see
 //! `docs/reference/graphite.md`.
 //!
-//! Different series can get the same Graphite path, as `a..b` and `a.b` do. Their rows merge in the same way, except
-//! that the values of different gauges or sets add up. The Graphite sink does the same.
+//! Different series can get the same Graphite path, as `a..b` and `a.b` do, or series that differ in omitted tags. Their
+//! rows merge in the same way, except that the values of different gauges or sets add up. The Graphite sink does the
+//! same.
 use super::names::key_of;
 use super::rows::{MetricSource, list_of, quoted, text_of};
 use super::tree::{Leaf, Wanted};
@@ -37,6 +38,7 @@ use metlog_model::window::MetricKind;
 use metlog_read::error::{Error, ErrorKind};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::Duration;
 
 /// The maximum number of points across all series of one fetch.
 pub const POINTS_MAX: i64 = 8_000_000;
@@ -44,6 +46,9 @@ pub const POINTS_MAX: i64 = 8_000_000;
 /// to the last.
 const NAMES_MAX: usize = 500;
 
+/// The SQL for whether a gauge ends in a bin, which a row without a value marks. The gauge's value has then moved to
+/// another series, and a sum would count it twice.
+const ENDS: &str = "count(*) - count(value)";
 /// The SQL for the size of a set. It differs from a plain `count`, so that [`coarse`] can tell the two apart.
 const SET_SIZE: &str = "(count)";
 
@@ -66,7 +71,7 @@ pub struct Lives {
 
 impl Lives {
     pub fn new(idle_after: i64) -> Lives {
-        Lives { idle_after, kept_gauge: idle_after.max(idle::GAUGE_LIFE / SECOND) }
+        Lives { idle_after, kept_gauge: idle::gauge_life(Duration::from_secs(idle_after as u64)).as_secs() as i64 }
     }
 
     fn of(self, leaf: &Leaf) -> i64 {
@@ -126,12 +131,13 @@ impl Span {
 }
 
 /// Returns the SQL expressions for the columns that a statistic is computed from. [`combined`] relies on their order.
-fn columns_of(leaf: &Leaf) -> Vec<String> {
+fn columns_of(leaf: &Leaf, span: Span) -> Vec<String> {
     let plain = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
     match &leaf.wanted {
         Wanted::Number(number) => match number {
             Number::Count if leaf.series.kind == MetricKind::Set => plain(&[SET_SIZE]),
             Number::Count | Number::PerSecond => plain(&["count"]),
+            Number::Last if leaf.series.is_kept && span.coarse_step().is_some() => plain(&["value", ENDS]),
             Number::Last => plain(&["value"]),
             Number::Std => plain(&["std", "sum_squares", "sum", "samples"]),
             Number::Upper if leaf.series.percentiles.is_empty() => plain(&[HISTOGRAM_MAX]),
@@ -160,6 +166,7 @@ fn columns_of(leaf: &Leaf) -> Vec<String> {
 fn coarse(column: &str) -> String {
     let name = column.strip_prefix("percentiles['").and_then(|rest| rest.strip_suffix("']")).unwrap_or(column);
     match name {
+        ENDS => ENDS.to_owned(),
         "value" => format!("avg({column})"),
         "min" | HISTOGRAM_MIN => format!("min({column})"),
         "max" | HISTOGRAM_MAX | SET_SIZE => format!("max({column})"),
@@ -198,7 +205,7 @@ impl Gathered {
     /// Returns the time and value of each row of a query with one column, ordered by time and host.
     fn reports(&self) -> Vec<(i64, Option<f64>)> {
         let mut rows = Vec::from_iter(self.at.iter().zip(&self.numbers));
-        // A null ends a gauge, but not if the gauge goes on at the same time with other omitted tags, or on another host.
+        // A null ends a gauge, but not if the gauge goes on at the same time on another host.
         rows.sort_by_key(|((at, _, host), value)| (*at, !value.is_nan(), self.hosts.get(*host)));
         rows.into_iter().map(|((at, ..), value)| (*at, Some(*value).filter(|value| !value.is_nan()))).collect()
     }
@@ -263,7 +270,7 @@ impl Plan {
         let first = bounds.iter().map(|((first, _), _)| *first).min();
         let end = bounds.iter().map(|((_, end), _)| *end).max();
         let (Some(first), Some(end)) = (first, end) else { return Ok(None) };
-        let mut columns: Vec<String> = leaves.iter().flat_map(columns_of).collect();
+        let mut columns: Vec<String> = leaves.iter().flat_map(|leaf| columns_of(leaf, span)).collect();
         columns.sort_unstable();
         columns.dedup();
         let names = leaves.iter().map(|leaf| leaf.series.name.clone()).collect();
@@ -446,7 +453,7 @@ impl Plan {
     /// Returns `None` if no point gets a value.
     fn points(&self, leaf: &Leaf, gathered: &Gathered, nulls: Points) -> Option<Points> {
         let (first, step, mut values) = nulls;
-        let places: Vec<usize> = columns_of(leaf)
+        let places: Vec<usize> = columns_of(leaf, self.span)
             .iter()
             .filter_map(|column| self.columns.iter().position(|other| other == column))
             .collect();
@@ -537,7 +544,10 @@ fn combined(
         Wanted::Number(Number::Count) if leaf.series.kind == MetricKind::Set => all(0).reduce(f64::max),
         Wanted::Number(Number::Count | Number::Sum | Number::SumSquares) => sum(0),
         Wanted::Number(Number::PerSecond) => Some(sum(0)? / seconds),
-        Wanted::Number(Number::Last) => all(0).last(),
+        Wanted::Number(Number::Last) => {
+            let lasting = rows.iter().filter(|row| number(**row, 1).is_none_or(|ends| ends == 0.0));
+            lasting.rev().find_map(|row| number(*row, 0))
+        }
         Wanted::Number(Number::Upper) => all(0).reduce(f64::max),
         Wanted::Number(Number::Lower) => all(0).reduce(f64::min),
         Wanted::Number(Number::Mean) => Some(sum(0)? / sum(1).filter(|samples| *samples > 0.0)?),

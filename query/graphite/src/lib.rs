@@ -33,7 +33,6 @@ mod find;
 mod functions;
 mod names;
 mod number;
-mod omit;
 mod pattern;
 mod render;
 mod request;
@@ -59,7 +58,6 @@ use metlog_model::omitted_tags::OmittedTags;
 use metlog_read::permissions::Permissions;
 use metlog_runtime::openapi::Description;
 use names::Names;
-use omit::Omitting;
 use request::BODY_BYTES_MAX;
 use rows::{MetricSource, OfPool};
 use std::sync::Arc;
@@ -81,13 +79,12 @@ pub(crate) struct Graphite {
     pool: Arc<Pool>,
     names: Arc<Names>,
     idle_after: i64,
-    omitted_tags: OmittedTags,
 }
 
 impl Graphite {
     /// Returns a source of the rows that a user with these permissions may see.
     fn rows(&self, permissions: Permissions) -> impl MetricSource + use<> {
-        Omitting::new(OfPool::new(Arc::clone(&self.pool), permissions), self.omitted_tags.clone())
+        OfPool::new(Arc::clone(&self.pool), permissions)
     }
 }
 
@@ -114,7 +111,7 @@ pub fn router(pool: Arc<Pool>, config: Config) -> Router {
 #[doc(hidden)]
 pub fn router_omitting(pool: Arc<Pool>, config: Config, omitted_tags: OmittedTags) -> Router {
     let idle_after = config.idle_after.as_secs() as i64;
-    let state = Graphite { pool, names: Arc::new(Names::new(config.naming)), idle_after, omitted_tags };
+    let state = Graphite { pool, names: Arc::new(Names::new(config.naming, omitted_tags)), idle_after };
     let routes = [
         ("/metrics/index.json", asked(find::index)),
         ("/functions/{name}", get(find::function)),

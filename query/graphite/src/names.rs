@@ -22,6 +22,7 @@ use arrow::array::AsArray;
 use arrow::datatypes::{Float64Type, TimestampMicrosecondType};
 use metlog_engine::SERIES;
 use metlog_model::carbon::{self, Naming};
+use metlog_model::omitted_tags::OmittedTags;
 use metlog_model::sent::idle;
 use metlog_model::time::{HOUR, Hour, SECOND};
 use metlog_model::window::MetricKind;
@@ -96,6 +97,7 @@ struct Read {
 #[derive(Debug)]
 pub struct Names {
     naming: Naming,
+    omitted_tags: OmittedTags,
     /// The SQL condition for the series that this index has.
     condition: String,
     /// See [`Names::of_kept_gauges`].
@@ -120,21 +122,38 @@ fn is_fresh(hour: i64, read_at: i64, now: i64) -> bool {
 
 impl Names {
     /// An empty index.
-    pub fn new(naming: Naming) -> Names {
+    pub fn new(naming: Naming, omitted_tags: OmittedTags) -> Names {
         let condition = "true".to_owned();
-        Names { naming, condition, kept_gauges: OnceLock::new(), known: Mutex::default(), turns: Mutex::default() }
+        Names {
+            naming,
+            omitted_tags,
+            condition,
+            kept_gauges: OnceLock::new(),
+            known: Mutex::default(),
+            turns: Mutex::default(),
+        }
     }
 
     /// Returns an index of only the [kept gauges](idle::is_kept). These must be looked up for days before a range, and
     /// there are usually far fewer of them than of all series.
     pub fn of_kept_gauges(&self) -> &Names {
-        let new = || Box::new(Names { condition: idle::is_kept_sql(), ..Names::new(self.naming.clone()) });
+        let new = || {
+            Box::new(Names {
+                condition: idle::is_kept_sql(),
+                ..Names::new(self.naming.clone(), self.omitted_tags.clone())
+            })
+        };
         self.kept_gauges.get_or_init(new)
     }
 
     /// Returns the rules by which the index builds Graphite paths.
     pub fn naming(&self) -> &Naming {
         &self.naming
+    }
+
+    /// Returns the tags that paths leave out. Series that differ only in these share a path.
+    pub fn omitted_tags(&self) -> &OmittedTags {
+        &self.omitted_tags
     }
 
     /// Returns the tree of the series that have values in a time range, loading any missing hours. Times are in seconds
@@ -257,7 +276,7 @@ impl Names {
     async fn may_share_paths(&self, rows: &dyn MetricSource, first: i64, last: i64, now: i64) -> Result<bool, Error> {
         // With `legacy_namespace`, the counter `gauges.a` can get the same path as the gauge `a`. With hosts in the
         // paths, the hosts `a.b` and `a_b` get the same path.
-        if self.naming.legacy_namespace || self.naming.names_hosts() {
+        if self.naming.legacy_namespace || self.naming.names_hosts() || !self.omitted_tags.is_empty() {
             return Ok(true);
         }
         // Otherwise only names with an empty part between dots can collide: `a..b` has the same path as `a.b`.
@@ -373,7 +392,7 @@ impl Names {
                     name: name.value(row).to_owned(),
                     kind,
                     is_kept,
-                    tags: sorted_tags(tags()),
+                    tags: sorted_tags(tags().filter(|(key, value)| !self.omitted_tags.has(key, value))),
                     key,
                     prefix: self.naming.prefix_of(host),
                     percentiles: Vec::new(),

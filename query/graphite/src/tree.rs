@@ -22,7 +22,7 @@ pub struct Identity {
     pub kind: MetricKind,
     /// True for a [kept gauge](metlog_model::sent::idle::is_kept).
     pub is_kept: bool,
-    /// The tags in Graphite's form: `;key=value` for each, sorted.
+    /// The tags of the series' paths: `;key=value` for each, sorted.
     pub tags: String,
     /// The key that identifies the series' rows.
     pub key: String,

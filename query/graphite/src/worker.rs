@@ -6,7 +6,6 @@ use super::Graphite;
 use super::evaluate::Evaluator;
 use super::fetch::Lives;
 use super::names::Names;
-use super::omit::Omitting;
 use super::render::RenderRequest;
 use super::request::{ApiError, Parameters, with_type};
 use super::rows::{OfEngine, deserves_run_alone};
@@ -59,7 +58,7 @@ pub(super) async fn render(
     let media_type = RenderRequest::read(&parameters, now)?.media_type();
     let Naming { prefix, legacy_namespace } = graphite.names.naming().clone();
     let allows_partial = is_partial_allowed();
-    let omitted_tags = graphite.omitted_tags.clone();
+    let omitted_tags = graphite.names.omitted_tags().clone();
     let request = Request {
         parameters,
         now,
@@ -102,8 +101,8 @@ pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
     let request =
         RenderRequest::read(&parameters, now).map_err(|ApiError(_, why)| Error::new(ErrorKind::Request, why))?;
     let rows_max = engine.config().rows_max;
-    let names = names(Naming { prefix, legacy_namespace });
-    let rows = Omitting::new(OfEngine::new(engine, task.permissions, task.deadline), omitted_tags);
+    let names = names(Naming { prefix, legacy_namespace }, omitted_tags);
+    let rows = OfEngine::new(engine, task.permissions, task.deadline);
     let evaluator = Evaluator::new(&rows, &names, Lives::new(idle_after), parameters.templates());
     // Why some of the data could not be read, if the result is partial.
     let mut gap = None;
@@ -123,10 +122,10 @@ pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
     Ok(MaybePartial::new(body, gap).into_marked())
 }
 
-fn names(naming: Naming) -> Arc<Names> {
+fn names(naming: Naming, omitted_tags: OmittedTags) -> Arc<Names> {
     let mut kept = NAMES.lock();
-    kept.take_if(|names| *names.naming() != naming);
-    Arc::clone(kept.get_or_insert_with(|| Arc::new(Names::new(naming))))
+    kept.take_if(|names| *names.naming() != naming || *names.omitted_tags() != omitted_tags);
+    Arc::clone(kept.get_or_insert_with(|| Arc::new(Names::new(naming, omitted_tags))))
 }
 
 fn internal(error: impl std::error::Error) -> Error {

@@ -66,7 +66,7 @@ impl Fixture {
         Fixture {
             engine,
             results: Mutex::default(),
-            names: Names::new(naming),
+            names: Names::new(naming, Default::default()),
             lives: Lives { idle_after, kept_gauge: idle_after },
             queries: AtomicUsize::default(),
             is_store_down: false.into(),

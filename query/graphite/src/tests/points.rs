@@ -2,6 +2,7 @@
 use super::*;
 use futures::StreamExt;
 use metlog_compactor::{Compactor, Mode};
+use metlog_model::omitted_tags::OmittedTags;
 use metlog_model::window::{Percentile, Timer};
 use metlog_sink::parquet::Parquet;
 use metlog_sink::store::Store;
@@ -376,7 +377,7 @@ async fn a_set_has_its_largest_size_over_windows_and_hosts() {
 async fn a_statsd_gauge_keeps_its_last_value_for_a_week() {
     let row = |at: i64, value| {
         let gauge = |name, tags| metric(name, tags, MetricData::Gauge { value });
-        window(HOUR + at, "h", vec![gauge("g", &[]), gauge("sent", &[("service.name", "shop")])])
+        window(HOUR + at, "h", vec![gauge("g", &[]), gauge("sent", &[("otel.scope.name", "shop")])])
     };
     let fixture = with_usual_lives(&[row(10, 1.0), row(20, 5.0)]);
     let end = HOUR + 20 + 7 * 86_400;
@@ -386,6 +387,20 @@ async fn a_statsd_gauge_keeps_its_last_value_for_a_week() {
     // The first minute has the mean, but the later ones repeat the last report.
     let coarse = values(&fixture, "stats.gauges.g", HOUR - 3 * 86_400, HOUR + 120).await;
     assert_eq!(coarse.as_array().unwrap().last_chunk(), Some(&[3.0, 5.0, 5.0].map(Value::from)));
+}
+
+#[tokio::test]
+async fn gauges_and_sets_that_differ_in_an_omitted_tag_add_up() {
+    let row = |dc, value| {
+        let tags = [("dc", dc)];
+        let rows =
+            vec![metric("g", &tags, MetricData::Gauge { value }), metric("s", &tags, MetricData::Set { count: 1 })];
+        window(HOUR + 10, "h", rows)
+    };
+    let names = Names::new(Naming::default(), OmittedTags::new(&["dc".to_owned()]));
+    let fixture = Fixture { names, ..with_usual_lives(&[row("a", 100.0), row("b", 50.0)]) };
+    assert_eq!(values(&fixture, "stats.gauges.g", HOUR, HOUR + 20).await, numbers(&[Some(150.0), Some(150.0)]));
+    assert_eq!(values(&fixture, "stats.sets.s.count", HOUR, HOUR + 20).await, numbers(&[Some(2.0), Some(0.0)]));
 }
 
 #[tokio::test]

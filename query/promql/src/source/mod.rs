@@ -18,7 +18,7 @@ use crate::storage::{Metadata, Selection, SeriesSamples, Storage, VisitSamples};
 use arrow::array::{AsArray, Int32DictionaryArray, RecordBatch, StringArray};
 use hashbrown::HashSet;
 use metlog_engine::output::MaybePartial;
-use metlog_engine::{Engine, Error, ErrorKind, Permissions, SeriesScan, Values};
+use metlog_engine::{Engine, Error, ErrorKind, Permissions, SeriesScan};
 use metlog_model::table::Table;
 use metlog_model::time::rfc3339;
 use metrics::warnings::MIXED_BUCKETS;
@@ -166,13 +166,6 @@ impl Source {
 
     /// Reads the selected series with their samples, including the gauges that keep a value from before the range.
     fn with_samples<'s>(&self, selection: &Selection<'s>) -> Result<(Samples<'s>, Metrics<'s>), Error> {
-        let (samples, metrics) = self.both(selection, Wanted::Samples)?;
-        // Most selectors name one metric, and its rows show that it is no statsd gauge. They need not look back.
-        let is_one_name = matches!(conditions::values(selection, NAME).as_deref(), Some([Values::Exactly(_)]));
-        let is_found = !samples.is_empty() || !metrics.is_empty();
-        if is_one_name && is_found && !metrics.has_kept_gauges() {
-            return Ok((samples, metrics));
-        }
         let reading = self.reading(selection, true);
         let before = reading.before();
         let listed = self.gather(
@@ -181,11 +174,7 @@ impl Source {
             |all, _, rows| all.add(rows).map(|()| all.memory_bytes()),
         )?;
         let further = reading.scans_of_last_reports(&listed);
-        if further.is_empty() {
-            return Ok((samples, metrics));
-        }
-        // A scan that restarts needs an empty collection, so all scans run together.
-        drop((samples, metrics));
+        drop(listed);
         self.both_with(selection, Wanted::Samples, further)
     }
 

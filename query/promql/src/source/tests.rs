@@ -180,6 +180,16 @@ fn counters_are_increments_for_increase_and_otherwise_totals_with_a_warning() {
 const WEEK_MILLISECONDS: i64 = 7 * 86_400_000;
 
 #[test]
+fn a_silent_gauge_is_kept_beside_another_senders_series_of_its_name() {
+    let gauge = |host, end| Row { value: Some(100.0), ..window("pool", "gauge", host, end) };
+    // A row without a host name is OpenTelemetry's.
+    with_metrics(&[gauge("a", 1_010), gauge("", 90_000)], |source| {
+        let found = select(source, &["__name__=pool"], (89_990_000, 90_000_000), None);
+        assert_eq!(Vec::from_iter(found.keys()), ["pool", r#"pool{instance="a"}"#]);
+    });
+}
+
+#[test]
 fn a_statsd_gauge_keeps_its_last_value_for_a_week() {
     let gauge = |host, end, value| Row { value: Some(value), ..window("pool", "gauge", host, end) };
     let rows = [gauge("a", 1_010, 4.0), gauge("a", 1_020, 5.0), gauge("b", 9_000, 1.0), gauge("b", 90_000, 2.0)];

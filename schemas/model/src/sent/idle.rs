@@ -12,13 +12,20 @@
 use crate::carbon::Number;
 use crate::time::DAY;
 use crate::window::{MetricData, MetricKind};
+use std::time::Duration;
 
 /// How long queries keep a gauge's value after its last report, in µs. A week outlasts a daily job and a long weekend,
 /// and bounds how far back a query must read.
 pub const GAUGE_LIFE: i64 = 7 * DAY;
 
-/// OpenTelemetry's senders set these tags. They report at even intervals, so their silence shows that a gauge is gone.
-const TAGS_OF_OPENTELEMETRY: [&str; 2] = ["service.name", "otel.scope.name"];
+/// Only OpenTelemetry's senders set these tags; statsd lines can have `service.name` too. Those senders report at even
+/// intervals, so their silence shows that a gauge is gone.
+const TAGS_OF_OPENTELEMETRY: [&str; 2] = ["otel.scope.name", "telemetry.sdk.name"];
+
+/// Returns how long a [kept gauge](is_kept) lasts in a reader that knows `statsd.idle_after`: never less than in carbon.
+pub fn gauge_life(idle_after: Duration) -> Duration {
+    idle_after.max(Duration::from_micros(GAUGE_LIFE as u64))
+}
 
 /// True for a series of the table `metrics` that is a *kept* gauge: one whose value lasts for [`GAUGE_LIFE`].
 ///

@@ -46,9 +46,3 @@ impl<'s> Reading<'s> {
         scans
     }
 }
-
-impl Metrics<'_> {
-    pub(in crate::source) fn has_kept_gauges(&self) -> bool {
-        self.output.gauges.list.iter().any(|gauge| gauge.kept_since.is_some())
-    }
-}

@@ -21,6 +21,7 @@ use hashbrown::HashMap;
 use metlog_engine::Error;
 use metlog_model::sent::{Link, idle};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// How late a statsd row can arrive, measured from the end of its *window*: the period that the row sums up.
 const CLOSING_MILLISECONDS: i64 = 2_000;
@@ -214,7 +215,7 @@ impl Output {
             if kind != Kind::Otlp {
                 let mut pace = visitor.pace(kind);
                 if gauge.kept_since.is_some() {
-                    pace.idle = pace.idle.max(idle::GAUGE_LIFE / 1_000);
+                    pace.idle = idle::gauge_life(Duration::from_millis(pace.idle as u64)).as_millis() as i64;
                 }
                 windows::hold(&mut times, &mut values, gauge.length, pace);
             }

@@ -271,10 +271,6 @@ impl<'s> Samples<'s> {
         Ok(())
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.samples.is_empty()
-    }
-
     pub(super) fn memory_bytes(&self) -> usize {
         self.bytes
     }
