@@ -59,6 +59,24 @@ def test_a_field_waits_for_the_restart_that_omits_it(start_metlog):
     assert "until a restart: listener.fields.env, sink.graphite.omit_tags" in reload(metlog, "", FIELDS)
 
 
+def test_an_expired_gauge_counts_once_after_a_field_is_added(start_metlog):
+    metlog = start_metlog(statsd='idle_after = "2s"\n', extra='[sink.graphite]\nomit_tags = ["env"]\n')
+    metlog.send(metlog.statsd, ["queue:100|g"])
+
+    def has_expired():
+        metlog.send(metlog.statsd, ["ticks:1|c"])
+        return metlog.one("select count(*) from metrics where name = 'ticks'") >= 5
+
+    until("the gauge has expired", has_expired)
+    reload(metlog, "", FIELDS)
+    metlog.send(metlog.statsd, ["queue:100|g"])
+    until("both are stored", lambda: metlog.one("select count(value) from metrics where name = 'queue'") == 2)
+    answer = json.loads(metlog.get("/prometheus/api/v1/query?query=sum(queue)"))
+    assert [series["value"][1] for series in answer["data"]["result"]] == ["100"]
+    for since in ["-5min", "-3d"]:
+        assert set(rendered(metlog, "stats.gauges.queue", since)) == {100}
+
+
 def test_omitted_tags_keep_the_paths_in_carbon_render_and_resend(start_metlog):
     carbon = Carbon()
     metlog = start(start_metlog, carbon, 'omit_tags = ["env=prod eu"]\n')

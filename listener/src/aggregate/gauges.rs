@@ -80,6 +80,10 @@ impl Gauges {
         self.saved.len() * SAVED_VALUE_BYTES
     }
 
+    pub(super) fn has_saved_values(&self) -> bool {
+        !self.saved.is_empty()
+    }
+
     /// Removes and returns the saved value of a gauge.
     fn take(&mut self, identity: &Identity) -> Option<f64> {
         if self.saved.is_empty() {
@@ -179,7 +183,7 @@ impl Aggregator {
                 let tags = with_constants(&sender_tags, constants).into_owned().into();
                 let former_identity = Identity { kind: MetricKind::Gauge, name: Arc::clone(&identity.name), tags };
                 // End every former series, but keep only the first value that is found.
-                let former_value = self.end_gauge(&former_identity);
+                let former_value = self.end_gauge(former_identity, revision);
                 if value.is_none() {
                     value = former_value;
                 }
@@ -188,9 +192,15 @@ impl Aggregator {
         self.index.at(at).gauge = value.unwrap_or_default();
     }
 
-    /// Removes and returns a gauge's value, and ends the gauge's series unless that has expired.
-    fn end_gauge(&mut self, identity: &Identity) -> Option<f64> {
-        let Some(at) = self.index.find_alive(identity) else { return self.gauges.take(identity) };
+    /// Removes and returns a gauge's value, and ends the gauge's series.
+    fn end_gauge(&mut self, identity: Identity, revision: Revision) -> Option<f64> {
+        let Some(at) = self.index.find_alive(&identity) else {
+            let value = self.gauges.take(&identity)?;
+            if revision >= Revision::Fifth {
+                self.end_expired_gauge(identity);
+            }
+            return Some(value);
+        };
         let value = self.index.at(at).gauge;
         if is_unset(value) {
             return None;
@@ -198,6 +208,19 @@ impl Aggregator {
         // A window in which a gauge is `UNSET` gets a row that marks the end of the series.
         self.put_gauge(at, UNSET);
         Some(value)
+    }
+
+    /// Marks the end of an expired series, whose last value queries would otherwise keep. The mark takes the room of a
+    /// series, so it is left out if new series may need that.
+    fn end_expired_gauge(&mut self, identity: Identity) {
+        if self.index.is_nearly_full() {
+            return;
+        }
+        let Ok(at) = self.index.find_or_create(identity) else { return };
+        let expired_until = self.expired_until();
+        if self.index.revive(at, self.open.end, expired_until) {
+            self.put_gauge(at, UNSET);
+        }
     }
 
     /// Writes a gauge value that no client has sent into the open window. The series must not have expired yet.

@@ -33,6 +33,8 @@ use crate::journal::state_file::{self, StateAt};
 use crate::journal::{self, Journal, Spare};
 use crate::ledger::{Receipts, Totals};
 use metlog_formats::Revision;
+use metlog_model::sent::idle::GAUGE_LIFE;
+use metlog_model::time::DAY;
 use metlog_runtime::atomic_file::{self, Readers};
 use std::collections::VecDeque;
 use std::fs::{self, File, TryLockError};
@@ -182,6 +184,16 @@ impl StartState {
     fn new(config: &Config, options: &Options, mut state: StateAt, totals: Totals, now: i64) -> StartState {
         state.aggregate.gauges.repeats = options.repeats_gauges;
         let context = Context::new(config);
+        if let Some(former) = state.aggregate.host_of_gauges()
+            && former != config.hostname
+        {
+            tracing::warn!(
+                "the host name has changed from {former:?} to {:?}, so sums count each statsd gauge under both names \
+                 for up to {} days; set `listener.hostname` to a name that stays, such as the former one",
+                config.hostname,
+                GAUGE_LIFE / DAY
+            );
+        }
         state.aggregate.rename_empty_window(&context.hostname);
         let (aggregator, closer) =
             Aggregator::new(context.windows.clone(), context.hostname.clone(), state.aggregate, now);

@@ -350,7 +350,8 @@ pub enum Revision {
     Second,
     /// The items of a request are rejected once their copies of resources and scopes exceed a limit.
     Third,
-    /// Any statsd counter or gauge may have several values, so `http.status:404:1|c` counts 405.
+    /// Any statsd counter or gauge may have several values, so `http.status:404:1|c` counts 405. An expired gauge gets no
+    /// row that ends it when the constant fields change.
     Fourth,
     /// The current rules, as each format's documentation describes them.
     #[default]

@@ -8,7 +8,9 @@ use crate::config::WindowConfig;
 use crate::journal::state_file::{self, StateAt};
 use arrow::array::AsArray;
 use arrow::datatypes::Float64Type;
+use metlog_formats::Revision;
 use metlog_formats::statsd::{MetricKind, Sample, Value};
+use metlog_model::sent::TimerTypes;
 use metlog_model::window::MetricData;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -25,6 +27,7 @@ const OTHER_INPUT: u16 = 2;
 struct Fixture {
     windows: Windows,
     config: WindowConfig,
+    revision: Revision,
 }
 
 impl Fixture {
@@ -40,7 +43,11 @@ impl Fixture {
         };
         let mut state = State::default();
         state.gauges.repeats = repeats;
-        Fixture { windows: Windows::new(config.clone(), "host".into(), state, 100 * WINDOW), config }
+        Fixture {
+            windows: Windows::new(config.clone(), "host".into(), state, 100 * WINDOW),
+            config,
+            revision: Revision::default(),
+        }
     }
 
     /// An aggregator in which idle gauges expire.
@@ -61,7 +68,7 @@ impl Fixture {
         aggregator.set_input(input);
         let name = name.as_bytes();
         let sample = Sample { name, tags: b"", kind: MetricKind::Gauge, value, rate: 1.0, is_dogstatsd: false };
-        aggregator.add(&sample).unwrap();
+        aggregator.add_in(self.revision, &sample, TimerTypes::UNKNOWN).unwrap();
     }
 
     /// Sends a relative change through an input without constant fields.
@@ -82,6 +89,14 @@ impl Fixture {
             (row.tags.iter().fold(row.name.to_string(), |name, (_, value)| format!("{name} {value}")), value)
         });
         rows.collect()
+    }
+
+    /// Closes the open window, and returns the values of its rows in the table `metrics`.
+    fn close_for_table(&mut self) -> Vec<Option<f64>> {
+        let Windows { aggregator, closer } = &mut self.windows;
+        let closing = aggregator.close(aggregator.window_end());
+        let rows = closer.close_with_ends(closing, &[]).unwrap().rows().unwrap();
+        Vec::from_iter(rows.column_by_name("value").unwrap().as_primitive::<Float64Type>())
     }
 
     /// Replaces the aggregator with one that is restored from its state file, within the open window.
@@ -150,13 +165,25 @@ fn a_gauge_moves_to_a_new_series_when_the_constant_fields_change() {
     fixture.send_as(INPUT, "r41", "queue", Value::Number(100.0));
     fixture.send_as(OTHER_INPUT, "other", "queue", Value::Delta(7.0));
     fixture.send_as(INPUT, "r42", "queue", Value::Delta(1.0));
-    let Windows { aggregator, closer } = &mut fixture.windows;
-    let closing = aggregator.close(aggregator.window_end());
-    let rows = closer.close_with_ends(closing, &[]).unwrap().rows().unwrap();
-    let values = rows.column_by_name("value").unwrap().as_primitive::<Float64Type>();
     // The rows are those of the releases `other`, `r42` and `r41`. A row without a value ends its series.
-    assert_eq!(Vec::from_iter(values), [Some(7.0), Some(101.0), None]);
+    assert_eq!(fixture.close_for_table(), [Some(7.0), Some(101.0), None]);
     assert_eq!(fixture.close(), [("queue other".to_owned(), 7.0), ("queue r42".to_owned(), 101.0)].into());
+}
+
+#[test]
+fn an_expired_gauge_ends_when_the_constant_fields_change_except_in_old_journals() {
+    for (revision, rows) in [(Revision::Fifth, vec![Some(101.0), None]), (Revision::Fourth, vec![Some(101.0)])] {
+        let mut fixture = Fixture { revision, ..Fixture::expiring(10) };
+        fixture.change("queue", 100.0);
+        for _ in 0..2 * IDLE_WINDOWS {
+            fixture.close();
+        }
+        assert_eq!(fixture.windows.aggregator.series(), 0, "the series has expired");
+        fixture.send_as(INPUT, "r42", "queue", Value::Delta(1.0));
+        fixture.restart();
+        assert_eq!(fixture.close_for_table(), rows, "{revision:?}");
+        assert_eq!(fixture.close(), [("queue r42".to_owned(), 101.0)].into());
+    }
 }
 
 proptest! {
