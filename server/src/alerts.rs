@@ -1,12 +1,10 @@
 //! `GET /api/alerts`: the state of a server's alerts.
 use axum::extract::State;
-use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use metlog_engine::Permissions;
-use metlog_http::error;
-use metlog_reports::alert::Alerts;
+use metlog_reports::alert::{Alerts, OUTAGE, Seen};
 use metlog_runtime::openapi::Description;
 use serde_json::json;
 use std::sync::Arc;
@@ -19,25 +17,26 @@ pub fn routes(rules: Option<Arc<Alerts>>) -> Router {
     OPENAPI.register(Router::new(), Router::route, [("/api/alerts", get(alerts))]).with_state(rules)
 }
 
-/// Lists the rules, alerts, receivers and silences. Restricted users are refused, since a rule may query anything.
+/// Lists the rules, alerts, receivers and silences. A restricted user gets what the Alerts page shows them.
 async fn alerts(State(alerts): State<Option<Arc<Alerts>>>, permissions: Permissions) -> Response {
-    if permissions.is_restricted() {
-        return error::response(StatusCode::FORBIDDEN, "request", "alerts require access to all loggers");
-    }
-    let webhook_error = alerts.as_ref().and_then(|alerts| alerts.webhook_error());
-    let sharing_error = alerts.as_ref().and_then(|alerts| alerts.sharing_error());
+    // Errors of delivery may name hosts, and other teams' rules.
+    let unrestricted = alerts.as_ref().filter(|_| !permissions.is_restricted());
+    let webhook_error = unrestricted.and_then(|alerts| alerts.webhook_error());
+    let sharing_error = unrestricted.and_then(|alerts| alerts.sharing_error());
     let mut rules = Vec::new();
     let mut receivers = Vec::new();
     let mut silences = Vec::new();
     if let Some(alerts) = alerts {
         let (saved, _) = alerts.silences_for(&permissions, chrono::Utc::now().timestamp_micros()).await;
         silences = saved.into_iter().map(|saved| saved.silence).collect::<Vec<_>>();
-        let states = alerts.snapshot();
-        for seen in alerts.seen() {
-            let mut rule = json!(seen);
-            if let Some((_, state, _)) = states.iter().find(|(name, ..)| *name == seen.rule) {
-                rule["partial"] = json!(state.gap);
-                rule["notes"] = json!(state.notes);
+        let mut states = alerts.snapshot_for(&permissions);
+        states.sort_by_key(|(name, ..)| name == OUTAGE);
+        for (name, state, _) in states {
+            let mut rule = json!(Seen::from_state(&name, &state, |_| true));
+            rule["partial"] = json!(state.gap);
+            rule["notes"] = json!(state.notes);
+            if let Some(owner) = alerts.owner_of(&name) {
+                rule["owner"] = json!(owner);
             }
             rules.push(rule);
         }

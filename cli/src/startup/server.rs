@@ -141,6 +141,7 @@ pub fn serve(
     // turned off, they cannot. Only a server with a listener evaluates alerts then, so that nobody is notified twice.
     let evaluates = listener.is_some() || config.fleet.is_some();
     let access = Arc::clone(server.ports().access());
+    let library = library.with_owners(access.clone());
     let saved = SavedRules::new(library.clone(), move |author| access.permissions_of(author));
     let alerts = pool.clone().filter(|_| evaluates).and_then(|pool| start_alerts(config, pool, saved, state, reloader));
     if let Some(alerts) = alerts.as_ref().filter(|_| config.fleet.is_some()) {

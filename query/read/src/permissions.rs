@@ -7,6 +7,8 @@
 //! is left out.
 //!
 //! [`Definition::owner`]: metlog_model::table::Definition::owner
+pub mod owner;
+
 use crate::error::{Error, ErrorKind};
 use crate::service::{self, Rules};
 use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, StringArray};
@@ -32,6 +34,9 @@ pub enum Role {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Permissions {
     user: Option<String>,
+    /// The configured groups that a proxy named, if the permissions come from those.
+    #[serde(skip)]
+    groups: BTreeSet<String>,
     role: Role,
     /// `None` means all loggers.
     loggers: Option<BTreeSet<String>>,
@@ -47,7 +52,14 @@ pub struct Permissions {
 impl Permissions {
     /// Full access without a user: for a command on a warehouse, or a server without authentication.
     pub const fn everything() -> Permissions {
-        Permissions { user: None, role: Role::Admin, loggers: None, can_edit: true, services: None }
+        Permissions {
+            user: None,
+            groups: BTreeSet::new(),
+            role: Role::Admin,
+            loggers: None,
+            can_edit: true,
+            services: None,
+        }
     }
 
     /// A user who may do everything.
@@ -58,12 +70,32 @@ impl Permissions {
     /// A user who reads what these loggers sent, or with `None`, what any logger sent.
     pub fn reader(user: impl Into<String>, loggers: Option<Vec<String>>) -> Permissions {
         let loggers = loggers.map(|loggers| loggers.into_iter().collect());
-        Permissions { user: Some(user.into()), role: Role::Reader, loggers, can_edit: false, services: None }
+        Permissions {
+            user: Some(user.into()),
+            groups: BTreeSet::new(),
+            role: Role::Reader,
+            loggers,
+            can_edit: false,
+            services: None,
+        }
     }
 
     /// A reader who may also save reports and dashboards.
     pub fn editor(user: impl Into<String>, loggers: Option<Vec<String>>) -> Permissions {
         Permissions { can_edit: true, ..Permissions::reader(user, loggers) }
+    }
+
+    /// The same user as a member of these groups.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_groups(self, groups: BTreeSet<String>) -> Permissions {
+        Permissions { groups, ..self }
+    }
+
+    /// The groups that the permissions come from.
+    #[doc(hidden)]
+    pub fn groups(&self) -> &BTreeSet<String> {
+        &self.groups
     }
 
     /// The same user without the permission to save.

@@ -72,8 +72,10 @@ fn saved_reports_and_alerts_follow_current_permissions() {
             [user.get(&edit), user.press("save", &edit, &rule("X")), user.press("delete", &edit, &rule("X"))];
         assert_eq!(statuses.map(|response| response.status), [403; 3], "{} {path}", user.1);
     }
-    // A report runs with its reader's permissions, whoever wrote it.
-    assert_shows(&root.get(&of_ann), 200, &["fine", SECRET]);
+    // A report runs with its reader's permissions, whoever wrote it. A rule also shows no more than its alert counts.
+    let plain = ann.save(NEW, &rule("Plain")[..3]);
+    assert_shows(&root.get(&plain), 200, &["fine", SECRET]);
+    assert!(root.get(&of_ann).body.contains("fine") && !root.get(&of_ann).body.contains(SECRET));
     assert!(jo.get(&of_eve).body.contains("fine") && !jo.get(&of_eve).body.contains(SECRET));
 
     // Returns, for each rule, the payloads that the rule fires for and the rule's error.
@@ -99,7 +101,7 @@ fn saved_reports_and_alerts_follow_current_permissions() {
 
     // Eve loses a logger, and Ann her account.
     metlog.kill_and_start(&config(&[("eve", "editor", Some("sync"))]));
-    let removed = "fine its author `ann` no longer has access; save it again to take it over";
+    let removed = "fine its owner (user ann) no longer has access; save it again to take it over";
     until("the rules follow", || firing(&metlog) == [removed, "fine"]);
     assert!(!User(&metlog, "eve").get("/alerts").body.contains(SECRET), "the rule's history has what she read before");
     User(&metlog, "root").save(&format!("{of_ann}/edit"), &rule("Ann"));

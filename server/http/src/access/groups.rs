@@ -23,24 +23,27 @@ impl Groups {
     /// is configured.
     pub(super) fn of_request(&self, user: &str, headers: &HeaderMap) -> Option<Permissions> {
         let names = headers.get_all(&self.header).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
-        let known = names.filter_map(|name| self.permissions.get(str::from_utf8(name.trim_ascii()).ok()?));
-        together(user, &known.collect::<Vec<_>>())
+        self.together(user, names.filter_map(|name| str::from_utf8(name.trim_ascii()).ok()))
     }
 
     /// Returns the combined permissions of all groups, which is the most that a user can get through groups.
     pub(super) fn of_all(&self, user: &str) -> Option<Permissions> {
-        together(user, &self.permissions.values().collect::<Vec<_>>())
+        self.together(user, self.permissions.keys().map(String::as_str))
     }
-}
 
-/// Combines the permissions of groups into the highest role and the union of the loggers.
-fn together(user: &str, groups: &[&Permissions]) -> Option<Permissions> {
-    let loggers: Option<Vec<&BTreeSet<String>>> = groups.iter().map(|group| group.loggers()).collect();
-    let loggers = loggers.map(|loggers| loggers.into_iter().flatten().cloned().collect());
-    match groups {
-        [] => None,
-        _ if groups.iter().any(|group| group.is_admin()) => Some(Permissions::admin(user)),
-        _ if groups.iter().any(|group| group.can_edit()) => Some(Permissions::editor(user, loggers)),
-        _ => Some(Permissions::reader(user, loggers)),
+    /// Combines the permissions of groups into the highest role and the union of the loggers. Returns `None` if none of
+    /// the groups is configured.
+    pub(super) fn together<'n>(&self, user: &str, names: impl Iterator<Item = &'n str>) -> Option<Permissions> {
+        let (names, groups): (Vec<&String>, Vec<&Permissions>) =
+            names.filter_map(|name| self.permissions.get_key_value(name)).unzip();
+        let loggers: Option<Vec<&BTreeSet<String>>> = groups.iter().map(|group| group.loggers()).collect();
+        let loggers = loggers.map(|loggers| loggers.into_iter().flatten().cloned().collect());
+        let permissions = match groups[..] {
+            [] => return None,
+            _ if groups.iter().any(|group| group.is_admin()) => Permissions::admin(user),
+            _ if groups.iter().any(|group| group.can_edit()) => Permissions::editor(user, loggers),
+            _ => Permissions::reader(user, loggers),
+        };
+        Some(permissions.in_groups(names.into_iter().cloned().collect()))
     }
 }

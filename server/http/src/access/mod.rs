@@ -13,6 +13,7 @@ mod groups;
 mod guard;
 mod login;
 mod origin;
+mod owners;
 pub mod password;
 mod policy;
 mod sessions;

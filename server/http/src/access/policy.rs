@@ -11,7 +11,7 @@ use subtle::ConstantTimeEq;
 #[derive(Debug)]
 pub(super) struct Policy {
     pub config: AccessConfig,
-    groups: Groups,
+    pub groups: Groups,
     /// Host names a browser may use to reach the server on loopback.
     pub hosts: Vec<String>,
 }
@@ -68,7 +68,7 @@ impl Policy {
         }
     }
 
-    /// Returns what the author of a saved alert rule is allowed to see, which limits the rule's query.
+    /// Returns what the author of a saved rule without an owner is allowed to see, which limits the rule's query.
     ///
     /// An author who is not a configured user or token was identified by a proxy, and got permissions from the groups
     /// that the proxy named in each request. A rule runs without a request, so the author's groups are unknown. The

@@ -76,6 +76,20 @@ pub struct Seen {
     pub alerts: Vec<Alert>,
 }
 
+impl Seen {
+    /// Summarises a rule's state, with the alerts that `is_listed` accepts.
+    #[doc(hidden)]
+    pub fn from_state(rule: &str, known: &RuleState, is_listed: fn(&Tracked) -> bool) -> Seen {
+        Seen {
+            rule: rule.to_owned(),
+            title: known.title.clone(),
+            evaluated: known.evaluated,
+            error: known.error.clone(),
+            alerts: known.without_copies().alerts.into_values().filter(is_listed).map(|it| it.alert).collect(),
+        }
+    }
+}
+
 /// This server's alerts, shared through an `Arc`.
 pub struct Alerts {
     pub(super) config: Config,
@@ -219,14 +233,8 @@ impl Alerts {
     }
 
     fn seen_where(&self, is_listed: fn(&Tracked) -> bool) -> Vec<Seen> {
-        let seen = |(name, known): (&String, &RuleState)| Seen {
-            rule: name.clone(),
-            title: known.title.clone(),
-            evaluated: known.evaluated,
-            error: known.error.clone(),
-            alerts: known.without_copies().alerts.into_values().filter(is_listed).map(|it| it.alert).collect(),
-        };
-        let mut all: Vec<Seen> = self.state.lock().rules.iter().map(seen).collect();
+        let state = self.state.lock();
+        let mut all = Vec::from_iter(state.rules.iter().map(|(name, known)| Seen::from_state(name, known, is_listed)));
         all.sort_by_key(|seen| seen.rule == OUTAGE);
         all
     }
@@ -241,11 +249,21 @@ impl Alerts {
 
     /// Like [`Alerts::snapshot`], but only for the rules whose data this user may read.
     pub fn snapshot_for(&self, user: &Permissions) -> Vec<(String, RuleState, Option<Rule>)> {
-        let mut rules = self.snapshot();
-        rules.retain(|(name, state, _)| {
-            !user.is_restricted() || (state.is_of_saved_rule && self.saved_rules.is_visible(name, user))
-        });
-        rules
+        if !user.is_restricted() {
+            return self.snapshot();
+        }
+        let visible = |(name, state, rule): (String, RuleState, Option<Rule>)| {
+            let present = self.saved_rules.scope(&name)?;
+            let is_visible = state.is_of_saved_rule && user.covers(present.scope.loggers.as_ref());
+            is_visible.then(|| (name, state.within(&present), rule))
+        };
+        self.snapshot().into_iter().filter_map(visible).collect()
+    }
+
+    /// Returns the owner of a saved rule in words, such as `group shop`.
+    #[doc(hidden)]
+    pub fn owner_of(&self, rule: &str) -> Option<String> {
+        Some(self.saved_rules.origin(rule)?.owner?.to_string())
     }
 
     /// Returns the number of valid rules that count towards `RULES_MAX` when a user saves another rule.

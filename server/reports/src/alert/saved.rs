@@ -1,14 +1,12 @@
 //! Loads the rules among saved reports, and decides whose permissions each rule runs with and who may see its alerts.
 //!
-//! A saved report is one that a user stored in the warehouse's [`Library`]. The report's *creator* saved it first, and
-//! its *author* saved it last. Permissions are granted by *logger*, the name under which a program sends its data. The
-//! report's rule may read only the loggers that the author may read now, and that the creator could read. For example,
-//! if ann, who reads only `web`, creates a rule, the rule stays limited to `web` even after an administrator edits it.
+//! A saved report is one that a user stored in the warehouse's [`Library`]. Its rule reads what its owner may read now.
 use super::definition::Definition;
 use super::rule::{Rule, RuleError};
 use super::rules::{RULES_MAX, Rules, count_of_reports};
+use super::state::{PresentScope, Scope};
 use crate::incidents;
-use crate::saved::{Item, Kind, Library};
+use crate::saved::{Item, Kind, Library, Origin};
 use metlog_engine::Permissions;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,9 +53,8 @@ impl Loaded {
 
 /// What one saved rule may read.
 struct Grant {
-    /// The loggers that the saved report's creator could read, which limit the rule whoever edits it later. `None`
-    /// means all loggers.
-    loggers: Option<BTreeSet<String>>,
+    /// Whose the rule is, or `None` if its file is damaged.
+    origin: Option<Origin>,
     /// The permissions that the rule runs with now, or `None` if the rule is invalid and does not run.
     permissions: Option<Permissions>,
 }
@@ -77,7 +74,7 @@ impl Default for SavedRules {
 
 impl SavedRules {
     /// Creates the rules of `library`. `users` returns a user's current permissions, or `None` if the user no longer
-    /// has access.
+    /// has access. It limits the rules that have no owner.
     pub fn new(library: Library, users: impl Fn(&str) -> Option<Permissions> + Send + Sync + 'static) -> SavedRules {
         SavedRules {
             library,
@@ -124,7 +121,8 @@ impl SavedRules {
         for item in items.filter(|item| !files.contains(&item.name)) {
             let Some(read) = self.read(item, rules.valid.len() - of_rule_files).transpose() else { continue };
             let permissions = read.as_ref().ok().map(|(_, permissions)| permissions.clone());
-            grants.insert(item.name.clone(), Grant { loggers: item.origin.loggers.clone(), permissions });
+            let origin = item.text.is_ok().then(|| item.origin.clone());
+            grants.insert(item.name.clone(), Grant { origin, permissions });
             match read {
                 Ok((definition, _)) => rules.add(definition),
                 Err(error) => rules.errors.push(error),
@@ -163,14 +161,8 @@ impl SavedRules {
         if count >= RULES_MAX {
             return Err(error(format!("there are more than {RULES_MAX} rules")));
         }
-        let author = match &item.origin.author {
-            // Whoever can save on a server without users can read everything.
-            None => Permissions::everything(),
-            Some(name) => (self.users)(name).ok_or_else(|| {
-                error(format!("its author `{name}` no longer has access; save it again to take it over"))
-            })?,
-        };
-        Ok(Some((definition, author.within(item.origin.loggers.as_ref()))))
+        let permissions = self.library.permissions_of_rule(&item.origin, &self.users).map_err(error)?;
+        Ok(Some((definition, permissions)))
     }
 
     /// True if the rule is a saved one.
@@ -184,9 +176,18 @@ impl SavedRules {
         self.loaded.lock().grants.get(rule).map_or(Some(Permissions::everything()), |grant| grant.permissions.clone())
     }
 
-    /// Returns true if the user may read all data that the rule's alerts can show.
-    pub(super) fn is_visible(&self, rule: &str, user: &Permissions) -> bool {
-        user.covers(self.loaded.lock().grants.get(rule).and_then(|grant| grant.loggers.as_ref()))
+    /// Returns `None` unless the rule is a saved one whose file can be read.
+    pub(super) fn origin(&self, rule: &str) -> Option<Origin> {
+        self.loaded.lock().grants.get(rule)?.origin.clone()
+    }
+
+    /// Returns the loggers that a user needs to see a saved rule. They follow a reload at once.
+    pub(super) fn scope(&self, rule: &str) -> Option<PresentScope> {
+        let origin = self.origin(rule)?;
+        Some(PresentScope {
+            scope: Scope { loggers: self.library.loggers(&origin) },
+            is_unowned: origin.owner.is_none(),
+        })
     }
 }
 

@@ -8,9 +8,9 @@
 use super::instances::{Labels, shortened};
 use super::runner::Alerts;
 use super::saved::REMOTE_INTERVAL;
-use super::state::{Audience, RuleState};
+use super::state::{Audience, RuleState, Scope};
 use crate::range::Micros;
-use crate::saved::{self, Item, Kind};
+use crate::saved::{self, Item, Kind, Origin};
 use metlog_engine::Permissions;
 use metlog_model::time::HOUR;
 use metlog_runtime::boxed;
@@ -27,6 +27,8 @@ pub const AUTHOR_MAX: usize = 100;
 const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The most expired silences that are deleted when a new one is created.
 const DELETES_MAX: usize = 4;
+/// Takes the place of a reason that may quote rows which the user may not read.
+const HIDDEN_REASON: &str = "(hidden, because the rule had other loggers then)";
 
 /// A request to hold back a rule's notifications until a given time.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -51,6 +53,8 @@ struct Record {
     silence: Silence,
     /// If an Alertmanager has a copy of the silence, the name of that receiver and the copy's ID.
     copy: Option<(String, String)>,
+    /// The loggers that a saved rule had when it was silenced. `None` for other rules, and in files from earlier releases.
+    scope: Option<Scope>,
 }
 
 /// A silence in the warehouse.
@@ -58,15 +62,16 @@ struct Record {
 pub struct SavedSilence {
     /// The rule, labels and time that the silence covers.
     pub silence: Silence,
-    /// The stored item, which has the silence's name and determines who may end the silence.
+    /// The stored item, which has the silence's name.
     pub item: Item,
     copy: Option<(String, String)>,
+    scope: Option<Scope>,
 }
 
 impl SavedSilence {
     fn from_item(item: Item) -> Option<SavedSilence> {
-        let Record { silence, copy } = toml::from_str(item.text.as_ref().ok()?).ok()?;
-        Some(SavedSilence { silence, item, copy })
+        let Record { silence, copy, scope } = toml::from_str(item.text.as_ref().ok()?).ok()?;
+        Some(SavedSilence { silence, item, copy, scope })
     }
 
     /// Returns true if the silence covers an alert.
@@ -177,10 +182,35 @@ impl Alerts {
             (known.all.clone(), known.error.clone())
         };
         let visible = self.snapshot_for(user);
-        let is_visible = |rule: &str| !user.is_restricted() || visible.iter().any(|(name, ..)| name == rule);
-        all.retain(|it| now < it.silence.until && is_visible(&it.silence.rule));
+        all.retain(|it| now < it.silence.until);
+        if user.is_restricted() {
+            all.retain_mut(|it| {
+                let rule = visible.iter().find(|(name, ..)| *name == it.silence.rule);
+                rule.is_some_and(|(_, state, _)| self.censor(it, state, user, now))
+            });
+        }
         all.sort_by_key(|it| it.silence.until);
         (all, error.map(|why| if user.is_restricted() { "The warehouse cannot be read.".to_owned() } else { why }))
+    }
+
+    /// Prepares a silence for a restricted user who sees its rule as `state`. Returns false if it must be left out.
+    ///
+    /// The labels and the reason may quote rows of loggers that the rule has since lost. Such a silence is shown, without
+    /// its reason, only if it covers the whole rule or an alert that the user sees.
+    fn censor(&self, saved: &mut SavedSilence, state: &RuleState, user: &Permissions, now: Micros) -> bool {
+        let rule = &saved.silence.rule;
+        let is_readable = match &saved.scope {
+            Some(scope) => user.covers(scope.loggers.as_ref()),
+            None if self.saved_rules.scope(rule).is_some_and(|present| present.is_unowned) => true,
+            None => user.covers(saved.item.origin.loggers.as_ref()),
+        };
+        if is_readable {
+            return true;
+        }
+        let has_effect = saved.silence.labels.is_empty()
+            || state.alerts.values().any(|tracked| saved.covers(rule, state, &tracked.alert.labels, now));
+        HIDDEN_REASON.clone_into(&mut saved.silence.reason);
+        has_effect
     }
 
     /// Creates a silence, and deletes a few expired ones. If the rule notifies Alertmanagers, the silence is copied to
@@ -228,16 +258,18 @@ impl Alerts {
                 }
             }
         }
-        let record = Record { silence, copy };
+        let scope = self.saved_rules.scope(&silence.rule).map(|present| present.scope);
+        let record = Record { silence, copy, scope };
         let text = toml::to_string(&record).map_err(|error| SilenceError::Invalid(error.to_string()))?;
-        if let Err(error) = library.create(Kind::Silence, "silence", &text, by).await {
+        let origin = Origin { author: by.user().map(str::to_owned), owner: None, loggers: by.loggers().cloned() };
+        if let Err(error) = library.create_from(Kind::Silence, "silence", &text, &origin, by).await {
             self.end_copy(record.copy.as_ref()).await;
             return Err(error.into());
         }
         Ok(warning)
     }
 
-    /// Ends a silence early. Returns a warning if the copy in an Alertmanager could not be ended.
+    /// Ends a silence early, which every editor who sees it may do. Returns a warning if the copy in an Alertmanager could not be ended.
     ///
     /// # Errors
     /// If the silence does not exist, the user may not end it, or the warehouse fails.
@@ -248,7 +280,7 @@ impl Alerts {
         }
         let found = self.silences_for(by, now).await.0.into_iter().find(|it| it.item.name == name);
         let SavedSilence { item, copy, .. } = found.ok_or(SilenceError::NotFound)?;
-        self.library().change(Kind::Silence, name, item.version, None, by).await?;
+        self.library().change(Kind::Silence, name, item.version, None, &Permissions::everything()).await?;
         Ok(self.end_copy(copy.as_ref()).await)
     }
 

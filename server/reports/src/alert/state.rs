@@ -18,9 +18,11 @@ mod findings;
 mod incidents;
 mod inherited;
 mod outage;
+mod scope;
 
 pub use findings::{Certainty, Finding};
 pub use inherited::Inherited;
+pub use scope::{PresentScope, Scope};
 
 use super::instances::{INSTANCES_MAX, Labels};
 use super::route::Route;
@@ -119,6 +121,9 @@ pub struct Tracked {
     /// alerts, and in files from earlier releases.
     #[serde(skip_serializing_if = "Option::is_none")]
     course: Option<incidents::Course>,
+    /// True if the alert may come from loggers that its rule no longer has. See `scope`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_stale: bool,
 }
 
 /// What a notification says besides an alert's value and labels.
@@ -175,10 +180,10 @@ impl Tracked {
         self.receiver.as_deref().unwrap_or(DEFAULT_RECEIVER)
     }
 
-    /// Returns true if the alert has never been posted, and either is silenced or has not been checked against the
+    /// Returns true if the alert has never been posted, and is stale, is silenced, or has not been checked against the
     /// silences yet.
     fn is_withheld(&self) -> bool {
-        self.is_silenced != Some(false) && !self.was_posted
+        (self.is_stale || self.is_silenced != Some(false)) && !self.was_posted
     }
 
     /// Returns the `severity` label from the alert's row, or else the rule's severity.
@@ -260,6 +265,9 @@ pub struct RuleState {
     /// Users who may read only some of the data see a state only if this is set. A rule from a file reads all data, so
     /// such users must not see what an earlier rule from a file, with the same name, has left here.
     pub is_of_saved_rule: bool,
+    /// The loggers of a saved rule, as of its last reading. `None` for other rules, and in files from earlier releases.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) scope: Option<Scope>,
     /// The receivers of new alerts. `alerts` has a copy of each alert for every receiver.
     #[serde(flatten)]
     pub route: Route,
@@ -358,6 +366,7 @@ impl State {
             let key = format!("{BROKEN}{}", receiver.as_deref().unwrap_or_default());
             let tracked = known.alerts.entry(key).or_insert(Tracked { receiver: receiver.clone(), ..new.clone() });
             tracked.alert.summary = format!("{} cannot be evaluated: {why}", known.title);
+            tracked.is_stale = false;
             // Like a breach, a failure fires only once it has lasted for the rule's `for`.
             if tracked.alert.phase != Phase::Pending || rule.is_none_or(|rule| now - tracked.alert.since >= rule.hold) {
                 tracked.fired.get_or_insert(now);
@@ -493,7 +502,9 @@ impl RuleState {
                 return true;
             }
             if tracked.alert.phase == Phase::Firing {
-                tracked.enter(Phase::Resolved, now, &mut self.history);
+                let mut discarded = VecDeque::new();
+                let history = if tracked.is_stale { &mut discarded } else { &mut self.history };
+                tracked.enter(Phase::Resolved, now, history);
             }
             tracked.was_posted
         });

@@ -3,12 +3,13 @@
 //! The file is TOML. The first line is a comment with the item's origin and a checksum:
 //!
 //! ```text
-//! # saved by {"author":"ann","loggers":["shop"],"checksum":"…"}
+//! # saved by {"author":"ann","owner":{"groups":["shop"]},"loggers":["shop"],"checksum":"…"}
 //! title = "Errors"
 //! ```
 use super::{Error, TEXT_BYTES_MAX};
 use crate::range::Micros;
 use metlog_engine::Permissions;
+use metlog_read::permissions::owner::Owner;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
@@ -42,13 +43,16 @@ impl Kind {
     }
 }
 
-/// The owner of an item. The server sets these fields, and never takes them from a form.
+/// Who saved an item, and whose it is.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Origin {
     /// The user who saved the item last, or `None` on a server without users.
     pub author: Option<String>,
-    /// The *loggers* that the item's creator could read. A logger is the name under which a program sends its data, and
-    /// access is granted by logger. `None` means all loggers.
+    /// `None` if the item was saved by an earlier release, or on a server without users.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<Owner>,
+    /// The item's loggers; `None` means all. The file has those of the time of saving. In an [`Item`] from the library,
+    /// they are the owner's present ones, if an owner has access.
     pub loggers: Option<BTreeSet<String>>,
 }
 
@@ -63,7 +67,11 @@ struct Header {
 
 impl Origin {
     fn checksum(&self, text: &str) -> String {
-        hex::encode(&Sha256::digest(serde_json::json!([self.author, self.loggers, text]).to_string())[..8])
+        let content = match &self.owner {
+            Some(owner) => serde_json::json!([self.author, self.loggers, text, owner]),
+            None => serde_json::json!([self.author, self.loggers, text]),
+        };
+        hex::encode(&Sha256::digest(content.to_string())[..8])
     }
 
     /// Returns the content of the file for `text`, with the header in front.
@@ -136,7 +144,8 @@ mod tests {
 
     #[test]
     fn a_flipped_bit_changes_neither_the_text_nor_the_origin() {
-        let origin = Origin { author: Some("ann".into()), loggers: Some(["shop".to_owned()].into()) };
+        let released = Origin { author: Some("ann".into()), owner: None, loggers: Some(["shop".to_owned()].into()) };
+        let origin = Origin { owner: Some(Owner::from_group("shop")), ..released.clone() };
         let item = (origin.clone(), "above = 10\n".to_owned());
         let mut file = origin.file(&item.1).unwrap().into_bytes();
         assert_eq!(Origin::split(&file).as_ref(), Ok(&item));
@@ -146,6 +155,6 @@ mod tests {
             file[bit / 8] ^= 1 << (bit % 8);
         }
         let unchecked = b"# saved by {\"author\":\"ann\",\"loggers\":[\"shop\"]}\nabove = 10\n";
-        assert_eq!(Origin::split(unchecked), Ok(item));
+        assert_eq!(Origin::split(unchecked), Ok((released, item.1)));
     }
 }

@@ -1,11 +1,8 @@
 //! The reports, dashboards and other items that users save. They are kept in the *warehouse*, the object store that all
 //! servers share.
 //!
-//! `item` defines the file format and who may change an item, and `versions` manages the objects in the store.
-//!
-//! Access is granted by *logger*, the name of a source of logs. Each item records the loggers that its creator could
-//! read. To change the item, a user must be an *editor*, who has the right to save, and must be able to read all those
-//! loggers.
+//! `item` defines the file format, `owner` decides whose an item is and which loggers it has, and `versions` manages the
+//! objects in the store. To change an item, a user must be an editor who may read all of its loggers.
 //!
 //! # Invariants
 //!
@@ -13,21 +10,22 @@
 //!   writer create that version.
 //! - An alert's history never reaches someone who may not read the data. The history is kept under the report's name,
 //!   and is shown to those who may read the report's loggers. So a new report never reuses a name, or it would inherit
-//!   another report's history. And an item's set of loggers never shrinks, or more users would see the history.
+//!   another report's history. `alert::state::scope` clears the history when a report loses a logger.
 mod item;
+mod owner;
 #[cfg(test)]
 mod tests;
 mod versions;
 
-pub use item::{Item, Kind};
+pub use item::{Item, Kind, Origin};
 pub use versions::damage_of;
 
 use crate::range::Micros;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use item::Origin;
 use metlog_engine::Permissions;
 use metlog_model::time::HOUR;
+use metlog_read::permissions::owner::Owners;
 use metlog_runtime::boxed;
 use object_store::ObjectStore;
 use object_store::path::Path;
@@ -58,8 +56,11 @@ pub enum Error {
     #[error("Saving requires the role `editor` or `admin`, or a server without users that listens on loopback.")]
     NotAnEditor,
     /// The item covers loggers that the user may not read.
-    #[error("Only editors with access to all of its author's loggers can change it. You can save a copy.")]
+    #[error("Only editors with access to all of its owner's loggers can change it. You can save a copy.")]
     OtherLoggers,
+    /// The user may not choose this owner, or there is no such owner.
+    #[error("The owner must be you or one of your groups. An administrator can choose any that has access.")]
+    OtherOwner,
     /// Someone else changed the item in the meantime. Holds the current version.
     #[error("Someone else changed it while you were editing.")]
     Changed(Box<Item>),
@@ -84,8 +85,17 @@ pub enum Error {
 ///
 /// The web UI's handlers find the library among a request's extensions. If there is none, they get an empty library
 /// that cannot save.
-#[derive(Debug, Clone, Default)]
-pub struct Library(Option<Arc<Versions>>);
+#[derive(Clone, Default)]
+pub struct Library {
+    versions: Option<Arc<Versions>>,
+    owners: Option<Arc<dyn Owners>>,
+}
+
+impl std::fmt::Debug for Library {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Library").field("versions", &self.versions).finish_non_exhaustive()
+    }
+}
 
 impl<S: Sync> FromRequestParts<S> for Library {
     type Rejection = Infallible;
@@ -98,24 +108,23 @@ impl<S: Sync> FromRequestParts<S> for Library {
 impl Library {
     /// Opens the library of the warehouse at `prefix`. If the store is a local directory, `directory` is its root.
     pub fn new(store: Arc<dyn ObjectStore>, prefix: Path, directory: Option<PathBuf>) -> Library {
-        Library(Some(Arc::new(Versions::new(store, prefix, directory))))
+        Library { versions: Some(Arc::new(Versions::new(store, prefix, directory))), owners: None }
     }
 
     /// Returns true if listing the library sends requests to another host.
     pub fn is_remote(&self) -> bool {
-        self.0.as_ref().is_some_and(|versions| versions.is_remote())
+        self.versions.as_ref().is_some_and(|versions| versions.is_remote())
     }
 
     /// Returns the number of changes that this server has made, by which callers notice that a listing is stale.
     pub fn changes(&self) -> u64 {
-        self.0.as_ref().map_or(0, |versions| versions.changes())
+        self.versions.as_ref().map_or(0, |versions| versions.changes())
     }
 
     /// Returns all items of a kind, sorted by name.
     #[boxed]
     pub async fn list(&self, kind: Kind) -> Result<Vec<Item>, Error> {
-        let Some(versions) = &self.0 else { return Ok(Vec::new()) };
-        versions.current(kind, None).await
+        self.current(kind, None).await
     }
 
     /// Returns the current version of an item, or `None` if the item does not exist or was deleted.
@@ -126,8 +135,13 @@ impl Library {
 
     /// Returns the current versions of the items with these names, except for deleted items. No other item is read.
     pub(crate) async fn select(&self, kind: Kind, names: &BTreeSet<String>) -> Result<Vec<Item>, Error> {
-        let Some(versions) = &self.0 else { return Ok(Vec::new()) };
-        versions.current(kind, Some(names)).await
+        self.current(kind, Some(names)).await
+    }
+
+    async fn current(&self, kind: Kind, names: Option<&BTreeSet<String>>) -> Result<Vec<Item>, Error> {
+        let Some(versions) = &self.versions else { return Ok(Vec::new()) };
+        let items = versions.current(kind, names).await?;
+        Ok(items.into_iter().map(|item| self.with_present_loggers(item)).collect())
     }
 
     /// Writes an item under a name that the caller chooses. The item belongs to one logger, and the last write wins. At
@@ -141,7 +155,8 @@ impl Library {
         by: &Permissions,
     ) -> Result<(), Error> {
         let versions = self.writable(by)?;
-        let origin = Origin { author: by.user().map(str::to_owned), loggers: Some([logger.to_owned()].into()) };
+        let origin =
+            Origin { author: by.user().map(str::to_owned), owner: None, loggers: Some([logger.to_owned()].into()) };
         let file = origin.file(text)?;
         for _ in 0..ATTEMPTS {
             let latest = versions.latest(kind).await?;
@@ -164,15 +179,15 @@ impl Library {
     /// Returns the number and time of each version of an item that is still kept, with the oldest first.
     #[boxed]
     pub async fn history(&self, kind: Kind, name: &str) -> Result<Vec<(u64, Micros)>, Error> {
-        let Some(versions) = &self.0 else { return Ok(Vec::new()) };
+        let Some(versions) = &self.versions else { return Ok(Vec::new()) };
         versions.history(kind, name).await
     }
 
     /// Returns one version of an item, or `None` if that version is no longer kept.
     #[boxed]
     pub async fn version(&self, kind: Kind, name: &str, version: u64) -> Result<Option<Item>, Error> {
-        let Some(versions) = &self.0 else { return Ok(None) };
-        versions.get(kind, name, version).await
+        let Some(versions) = &self.versions else { return Ok(None) };
+        Ok(versions.get(kind, name, version).await?.map(|item| self.with_present_loggers(item)))
     }
 
     /// Returns the last version of a deleted item, for as long as that version is kept.
@@ -196,19 +211,32 @@ impl Library {
         if self.list(kind).await?.len() >= ITEMS_MAX {
             return Err(Error::TooMany);
         }
-        let origin = Origin { author: by.user().map(str::to_owned), loggers: item.origin.loggers.clone() };
+        let origin = self.next_origin(Some(&item.origin), None, by)?;
         // Add 2, because the deletion itself took the next version.
         versions.create(kind, name, item.version.saturating_add(2), Some(origin.file(text)?)).await
     }
 
-    /// Saves a new item, and returns its name.
+    /// Saves a new item that belongs to the user or the user's groups, and returns its name.
     #[boxed]
     pub async fn create(&self, kind: Kind, title: &str, text: &str, by: &Permissions) -> Result<String, Error> {
+        self.create_from(kind, title, text, &self.next_origin(None, None, by)?, by).await
+    }
+
+    /// Like [`Library::create`], with an origin from [`Library::next_origin`].
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn create_from(
+        &self,
+        kind: Kind,
+        title: &str,
+        text: &str,
+        origin: &Origin,
+        by: &Permissions,
+    ) -> Result<String, Error> {
         let versions = self.writable(by)?;
         if self.list(kind).await?.len() >= ITEMS_MAX {
             return Err(Error::TooMany);
         }
-        let origin = Origin { author: by.user().map(str::to_owned), loggers: by.loggers().cloned() };
         let name = format!("{}-{:08x}", slug(title), rand::random::<u32>());
         match versions.create(kind, &name, 1, Some(origin.file(text)?)).await? {
             true => Ok(name),
@@ -227,6 +255,21 @@ impl Library {
         text: Option<&str>,
         by: &Permissions,
     ) -> Result<(), Error> {
+        self.change_with_owner(kind, name, base, text, None, by).await
+    }
+
+    /// Like [`Library::change`]. `owner` is the ID of the item's next owner, if the user has chosen one.
+    #[doc(hidden)]
+    #[boxed]
+    pub async fn change_with_owner(
+        &self,
+        kind: Kind,
+        name: &str,
+        base: u64,
+        text: Option<&str>,
+        owner: Option<&str>,
+        by: &Permissions,
+    ) -> Result<(), Error> {
         let versions = self.writable(by)?;
         let mut current = self.get(kind, name).await?;
         // The item's loggers are unknown while the file cannot be read, and a new version would lose them.
@@ -237,18 +280,19 @@ impl Library {
             return Err(Error::OtherLoggers);
         }
         if let Some(item) = current.as_ref().filter(|item| item.version == base) {
-            let origin = Origin { author: by.user().map(str::to_owned), loggers: item.origin.loggers.clone() };
+            let origin = self.next_origin(Some(&item.origin), owner, by)?;
             let file = text.map(|text| origin.file(text)).transpose()?;
             if versions.create(kind, name, base.saturating_add(1), file).await? {
                 return Ok(());
             }
             current = self.get(kind, name).await?;
         }
+        let has_owner = |item: &Item| owner.is_none_or(|id| item.origin.owner.as_ref().is_some_and(|it| it.id() == id));
         match (current, text) {
             // The item already is as requested, which counts as success. The form was submitted twice, or the store's
             // client repeated a request that had succeeded.
             (None, None) => Ok(()),
-            (Some(item), Some(text)) if item.text.as_deref() == Ok(text) => Ok(()),
+            (Some(item), Some(text)) if item.text.as_deref() == Ok(text) && has_owner(&item) => Ok(()),
             (None, Some(_)) => Err(Error::Deleted),
             (Some(item), _) => Err(Error::Changed(Box::new(item))),
         }
@@ -258,7 +302,7 @@ impl Library {
         if !by.can_edit() {
             return Err(Error::NotAnEditor);
         }
-        self.0.as_deref().ok_or_else(|| Error::Write("this server has none".to_owned()))
+        self.versions.as_deref().ok_or_else(|| Error::Write("this server has none".to_owned()))
     }
 }
 

@@ -15,7 +15,7 @@ use super::rule::{Rule, RuleError};
 use super::rules::{Rules, read_folder};
 use super::runner::Alerts;
 use super::schedule::Schedule;
-use super::state::{OUTAGE, RuleState, State};
+use super::state::{OUTAGE, PresentScope, RuleState, Scope, State};
 use crate::range::Micros;
 use examine::{Examination, Occasion, Outcome};
 use futures::future::join_all;
@@ -78,8 +78,9 @@ impl Alerts {
         self.saved_rules.add_incident_rule(&mut found);
         // A file or the built-in rule overrides a saved rule with the same name, and takes over that rule's state.
         for name in found.names() {
-            if let Some(overridden) = self.state.lock().rules.get_mut(name) {
+            if let Some(overridden) = self.state.lock().rules.get_mut(name).filter(|it| it.is_of_saved_rule) {
                 overridden.is_of_saved_rule = false;
+                overridden.scope = Some(Scope::default());
             }
         }
         self.saved_rules.add_to(&mut found, known).await;
@@ -101,6 +102,11 @@ impl Alerts {
         let mut state = self.state.lock();
         state.backlogs_since.get_or_insert(now);
         state.keep_rules(&names, now);
+        for (name, own) in &mut state.rules {
+            if self.saved_rules.scope(name).is_some_and(|present| own.follow(&present)) {
+                self.schedule.request(name);
+            }
+        }
         for (name, file) in suspended {
             if let Some(own) = state.rules.get_mut(name) {
                 own.error = Some(format!("{}: {}", file.name, file.message));
@@ -188,11 +194,15 @@ impl Alerts {
         }
     }
 
-    fn record(&self, Job { rule, details, route, .. }: &Job, outcome: Result<Outcome, Error>, now: Micros) {
+    fn record(&self, Job { rule, details, route, user }: &Job, outcome: Result<Outcome, Error>, now: Micros) {
         let mut state = self.state.lock();
         let is_new = !state.rules.contains_key(&rule.name);
         let own = state.rules.entry(rule.name.clone()).or_default();
         own.route = route.clone();
+        // An owner's loggers can change at any moment, so the state must name those that this result was read with.
+        if self.saved_rules.origin(&rule.name).is_some_and(|origin| origin.owner.is_some()) {
+            own.follow(&PresentScope { scope: Scope { loggers: user.loggers().cloned() }, is_unowned: false });
+        }
         match outcome {
             Ok(Outcome { findings, gap, examined, skipped, exceptions }) => {
                 own.gap = gap;
@@ -220,6 +230,9 @@ impl Alerts {
     fn claim(&self, state: &mut State, rule: &str, is_new: bool) {
         if let Some(own) = state.rules.get_mut(rule).filter(|_| self.saved_rules.contains(rule)) {
             own.claim_for_saved_rule(is_new);
+            if own.scope.is_none() && is_new {
+                own.scope = self.saved_rules.scope(rule).map(|present| present.scope);
+            }
         }
     }
 }

@@ -99,6 +99,8 @@ impl RuleState {
             }
             tracked.seen_until = end;
             tracked.absent_since = None;
+            // An incident's alert may keep the labels of an earlier result.
+            tracked.is_stale &= tracked.alert.labels != *labels;
             let mut annotations = annotations.clone();
             annotations.retain(|_, text| !text.is_empty());
             let summary = annotations.remove(SUMMARY);

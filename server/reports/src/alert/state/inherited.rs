@@ -56,7 +56,8 @@ impl State {
                 // the alert comes from a rule in a file, which reads all data, clear the flag, even if this server's
                 // rule of that name was saved by a user.
                 known.is_of_saved_rule &= is_of_saved_rule;
-                known.alerts.insert(key, tracked);
+                // The other server may have run a saved rule with other loggers.
+                known.alerts.insert(key, Tracked { is_stale: is_of_saved_rule, ..tracked });
             }
         }
     }

@@ -206,8 +206,8 @@ async fn restricted_users_reach_only_the_silences_of_their_rules() {
     let (visible, _) = alerts.silences_for(&ann, 0).await;
     assert_eq!(visible.iter().map(|it| it.silence.author.as_str()).collect::<Vec<_>>(), ["someone", "ann"]);
     assert!(alerts.silences_for(&bob, 0).await.0.is_empty());
-    let of_admin = alerts.end_silence(&visible[0].item.name, &ann, 0).await;
-    assert!(matches!(of_admin, Err(SilenceError::Library(saved::Error::OtherLoggers))));
+    alerts.end_silence(&visible[0].item.name, &ann, 0).await.unwrap();
+    assert_eq!(alerts.silences_for(&ann, 0).await.0.len(), 1, "she may end an administrator's silence of her rule");
     assert!(matches!(alerts.end_silence(&visible[1].item.name, &bob, 0).await, Err(SilenceError::NotFound)));
 
     assert_eq!(server.step(10, &["sync"]).await, NOTHING);

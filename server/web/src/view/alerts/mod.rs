@@ -111,6 +111,7 @@ fn rules(request: &RequestContext, alerts: &Alerts, rows: &[Row], silenced: &[Sa
                 td.t { (state_badge(state, rule.is_some() || name == OUTAGE)) @if is_silenced(name) { " " span.badge { "silenced" } } }
                 td.wide {
                     a href=(report_link(request, name)) { (visible(&state.title)) }
+                    @if let Some(owner) = alerts.owner_of(name) { " " span.note { "of " (visible(&owner)) } }
                     @for remark in state.error.iter().chain(&state.gap).chain(&state.notes) {
                         br; span.note { (visible(remark)) }
                     }

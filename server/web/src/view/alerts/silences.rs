@@ -48,11 +48,11 @@ pub(super) fn card(request: &RequestContext, rules: &[Row], silences: &[SavedSil
                 td.t { (to_the_second(silence.until)) }
                 td.t { (visible(&silence.author)) }
                 td.wide { (visible(&silence.reason)) }
-                @if request.rights.can_edit() { td.t.action { @if item.can_be_changed_by(&request.rights) {
+                @if request.rights.can_edit() { td.t.action {
                     form method="post" action=(request.link(END, &[])) {
                         button.button.save type="submit" name="name" value=(item.name) { "End now" }
                     }
-                } } }
+                } }
             } } }))
         }
     } }

@@ -44,7 +44,7 @@ pub(super) async fn open(name: Option<Path<String>>, library: Library, request: 
     };
     let mut dashboard = dashboard_of(&draft.fields);
     dashboard.panels.extend(added(&request));
-    draft.read_history(&library).await;
+    draft.read_choices(&request, &library).await;
     show(&request, &catalog, &draft, &dashboard, None)
 }
 
@@ -106,7 +106,11 @@ pub(super) async fn submit(
         }
         _ => None,
     };
-    next.map_or_else(|| show(&request, &catalog, &draft, &dashboard, focus.as_deref()), IntoResponse::into_response)
+    if let Some(next) = next {
+        return next.into_response();
+    }
+    draft.read_choices(&request, &library).await;
+    show(&request, &catalog, &draft, &dashboard, focus.as_deref())
 }
 
 /// Applies a button's action to the panels: `up 2` moves the panel at index 2 up by one. Returns the control that gets

@@ -61,7 +61,7 @@ impl Panels<'_> {
 
     async fn prepare(&self, panel: &Panel) -> Option<Prepared> {
         let report = self.catalog.find(&panel.report)?.clone();
-        let mut request = self.request.clone();
+        let mut request = reports::owner::for_chart(self.request, self.library, &report);
         if report.keeps_range {
             request.parameters.retain(|(key, _)| key != "from" && key != "to");
             request.range_error = None;
@@ -100,6 +100,9 @@ impl Panels<'_> {
         };
         let beside = html! {
             @if report.keeps_range { span.badge.own-range { (range_title(&request)) } }
+            @if request.rights.loggers() != self.request.rights.loggers() {
+                span.badge title="The panel shows what its alert counts." { "owner's loggers" }
+            }
             (beside)
         };
         page.card(&title, beside, async move {

@@ -3,6 +3,7 @@
 //!
 //! Saved items have numbered versions. A form remembers the version that it was opened with, so saving fails if someone
 //! else has saved in the meantime. The user then sees the other version, and may replace it.
+use super::owner::{self, OWNER};
 use crate::cell::to_the_second;
 use crate::part::block;
 use crate::request::{RequestContext, pairs, segment};
@@ -12,7 +13,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 use metlog_reports::range::{Micros, Range};
-use metlog_reports::saved::{Error, Item, Kind, Library};
+use metlog_reports::saved::{Error, Item, Kind, Library, Origin};
 
 /// The most characters in a title.
 const TITLE_MAX: usize = 200;
@@ -45,6 +46,11 @@ impl Fields {
     /// Returns a field's trimmed value, or `None` if the field is blank.
     pub(in crate::view) fn text(&self, name: &str) -> Option<String> {
         Some(self.get(name).trim().to_owned()).filter(|text| !text.is_empty())
+    }
+
+    /// Returns the ID of the chosen owner.
+    pub(super) fn owner(&self) -> Option<&str> {
+        self.find(OWNER).filter(|id| !id.is_empty())
     }
 
     pub(in crate::view) fn set(&mut self, name: &str, value: impl Into<String>) {
@@ -112,6 +118,8 @@ pub(in crate::view) struct Draft {
     failure: Option<Failure>,
     /// The version number and time of each earlier version.
     history: Vec<(u64, Micros)>,
+    /// The menu of owners.
+    owners: Markup,
     /// A warning to show beside the delete button.
     pub(super) before_deleting: Markup,
 }
@@ -125,7 +133,7 @@ impl Draft {
             fields.set("version", replaced);
             fields.set("action", "save");
         }
-        Draft { kind, name, fields, failure: None, history: Vec::new(), before_deleting: html! {} }
+        Draft { kind, name, fields, failure: None, history: Vec::new(), owners: html! {}, before_deleting: html! {} }
     }
 
     /// Opens a saved item for editing. `read` converts the item's text into fields, or lists the problems.
@@ -167,11 +175,27 @@ impl Draft {
         Ok(draft)
     }
 
-    /// Loads the list of earlier versions. Errors are ignored, because the form works without the list.
-    pub(in crate::view) async fn read_history(&mut self, library: &Library) {
+    /// Loads the possible owners and the list of earlier versions. Errors are ignored, because the form works without
+    /// them.
+    pub(in crate::view) async fn read_choices(&mut self, request: &RequestContext, library: &Library) {
+        if let Ok(before) = self.saved_origin(library).await {
+            self.owners = owner::menu(request, library, before.as_ref(), &self.fields);
+        }
         let Some((name, current)) = self.base() else { return };
         let all = library.history(self.kind, name).await.unwrap_or_default();
         self.history = all.into_iter().rev().filter(|(version, _)| *version < current).collect();
+    }
+
+    /// Returns the origin of the saved item that the draft replaces.
+    async fn saved_origin(&self, library: &Library) -> Result<Option<Origin>, Error> {
+        let Some((name, _)) = self.base() else { return Ok(None) };
+        Ok(library.get(self.kind, name).await?.map(|item| item.origin))
+    }
+
+    /// Returns the origin that the item would have if the draft were saved.
+    pub(super) async fn next_origin(&self, request: &RequestContext, library: &Library) -> Result<Origin, Error> {
+        let before = self.saved_origin(library).await?;
+        library.next_origin(before.as_ref(), self.fields.owner(), &request.rights)
     }
 
     /// Returns the name and version of the saved item that the draft replaces.
@@ -202,9 +226,15 @@ impl Draft {
         };
         let saved = match self.base() {
             Some((name, base)) => {
-                library.change(self.kind, name, base, Some(&text), &request.rights).await.map(|()| name.to_owned())
+                let owner = self.fields.owner();
+                let changed =
+                    library.change_with_owner(self.kind, name, base, Some(&text), owner, &request.rights).await;
+                changed.map(|()| name.to_owned())
             }
-            None => library.create(self.kind, title, &text, &request.rights).await,
+            None => match self.next_origin(request, library).await {
+                Ok(origin) => library.create_from(self.kind, title, &text, &origin, &request.rights).await,
+                Err(error) => Err(error),
+            },
         };
         let target = saved.map(|name| path(self.kind, self.name.insert(name)));
         self.finish(request, target)
@@ -258,6 +288,7 @@ impl Draft {
                 }
                 (self.fields.title(!is_posted && self.failure.is_none()))
                 (body)
+                (self.owners)
                 @if !self.history.is_empty() {
                     details.history { summary { "Earlier versions" } ul { @for (version, at) in &self.history { li {
                         a href=(request.link(&request.path, &[(EARLIER, &version.to_string())])) { "Version " (version) }
@@ -314,7 +345,7 @@ impl Failure {
 
 pub(in crate::view) fn status(error: &Error) -> StatusCode {
     match error {
-        Error::NotAnEditor | Error::OtherLoggers => StatusCode::FORBIDDEN,
+        Error::NotAnEditor | Error::OtherLoggers | Error::OtherOwner => StatusCode::FORBIDDEN,
         Error::Changed(_) | Error::Deleted => StatusCode::CONFLICT,
         Error::TooLarge(_) | Error::TooMany => StatusCode::UNPROCESSABLE_ENTITY,
         Error::Read(_) | Error::Write(_) => StatusCode::SERVICE_UNAVAILABLE,
@@ -375,5 +406,6 @@ pub(in crate::view) fn saved_by(item: &Item) -> Markup {
     html! {
         "Saved " @if let Some(author) = &item.origin.author { "by " (visible_plain(author)) ", " }
         (to_the_second(item.saved_at))
+        @if let Some(owner) = &item.origin.owner { " · Owner: " (visible_plain(&owner.to_string())) }
     }
 }

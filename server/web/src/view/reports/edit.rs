@@ -8,7 +8,7 @@ use super::draft::{self, Draft, Fields, KEEP_RANGE, not_found, refusal};
 use super::form::Purpose;
 use super::import::receivers;
 use super::threshold::{self, SUGGEST};
-use super::{alert, choices, dashboard, fields, form, pasted};
+use super::{alert, choices, dashboard, fields, form, owner, pasted};
 use crate::part::block;
 use crate::part::chart_kinds::controls;
 use crate::part::marks::in_unit;
@@ -290,16 +290,13 @@ async fn checked_text(request: &RequestContext, library: &Library, draft: &Draft
     }
 }
 
-/// Returns the request with the permissions that the draft's rule will run with. A saved rule stays limited to the
-/// loggers that it was saved with, even if the user who edits it may read more.
+/// Returns the request, limited to the loggers that the draft's rule will read.
 async fn as_rule(request: &RequestContext, library: &Library, draft: &Draft) -> RequestContext {
-    let mut request = request.clone();
-    if let Some((name, _)) = draft.base()
-        && let Ok(Some(item)) = library.get(Kind::Report, name).await
-    {
-        request.rights = request.rights.within(item.origin.loggers.as_ref());
+    match draft.next_origin(request, library).await {
+        Ok(origin) => owner::within_rule(request, library, &origin),
+        // Saving reports the error.
+        Err(_) => request.clone(),
     }
-    request
 }
 
 async fn evaluate(request: &RequestContext, rule: &Rule) -> Result<Evaluation, ViewError> {
@@ -349,7 +346,7 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
         }
         button type="submit" name="action" value="preview" formnovalidate autofocus[draft.action() == "preview"] { "Preview" }
     };
-    draft.read_history(&library).await;
+    draft.read_choices(&request, &library).await;
     if let Some((name, _)) = draft.base() {
         draft.before_deleting = dashboard::showing(&request, &library, name).await;
     }
@@ -372,7 +369,8 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
             let has_chart = rule.as_ref().is_some_and(compared::has_past);
             if let Some(rule) = rule {
                 let value = values.compared(rule.column.as_deref());
-                let preview = alert_preview(as_rule(&request, &library, &draft).await, rule, value);
+                request = as_rule(&request, &library, &draft).await;
+                let preview = alert_preview(request.clone(), rule, value);
                 page.card("Alert preview", block::extras("the alert"), preview);
             }
             choices::fill(&request, &mut report.parameters).await;

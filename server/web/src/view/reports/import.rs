@@ -1,6 +1,6 @@
 //! The page that imports a Prometheus rule file. Each alerting rule is saved as a *report*, a query with an alert.
-use super::alert;
 use super::draft::{Fields, path, refusal};
+use super::{alert, owner};
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
@@ -8,13 +8,13 @@ use axum::http::StatusCode;
 use maud::{Markup, html};
 use metlog_reports::alert::{DEFAULT_RECEIVER, Definition, RULES_MAX};
 use metlog_reports::report::{FILE_BYTES_MAX, Problem, Report, RuleFile, TranslatedRule};
-use metlog_reports::saved::{Error, Kind, Library};
+use metlog_reports::saved::{Error, Kind, Library, Origin};
 use toml::{Table, Value};
 
 pub(in crate::view) const IMPORT: &str = "/alerts/import";
 
-pub(in crate::view) async fn show(request: RequestContext) -> Page {
-    form(&request, &Fields::default(), None)
+pub(in crate::view) async fn show(library: Library, request: RequestContext) -> Page {
+    form(&request, &library, &Fields::default(), None)
 }
 
 pub(in crate::view) async fn submit(library: Library, request: RequestContext, body: String) -> Page {
@@ -24,19 +24,22 @@ pub(in crate::view) async fn submit(library: Library, request: RequestContext, b
     let fields = Fields::posted(&body);
     let file = match read(&request, &fields) {
         Ok(file) => file,
-        Err(why) => return form(&request, &fields, Some(&why)),
+        Err(why) => return form(&request, &library, &fields, Some(&why)),
     };
     let items = match library.list(Kind::Report).await {
         Ok(items) => items,
-        Err(error) => return form(&request, &fields, Some(&error.to_string())),
+        Err(error) => return form(&request, &library, &fields, Some(&error.to_string())),
     };
-    // A saved rule reads only the loggers that its author could read. The same rule over other loggers is a different
-    // alert, so look for duplicates only among the reports that were saved with this user's loggers.
-    let own = items.iter().filter(|item| item.origin.loggers.as_ref() == request.rights.loggers());
+    let origin = match library.next_origin(None, fields.owner(), &request.rights) {
+        Ok(origin) => origin,
+        Err(error) => return form(&request, &library, &fields, Some(&error.to_string())),
+    };
+    // The same rule over other loggers is a different alert, so look for duplicates only among those with the owner's.
+    let own = items.iter().filter(|item| item.origin.loggers == origin.loggers);
     let earlier = own.filter_map(|item| Report::read(&item.name, item.text.as_ref().ok()?).ok()).collect();
     let in_use = request.site.alerts.as_ref().map_or(0, |alerts| alerts.rule_count());
     let room = RULES_MAX.saturating_sub(in_use);
-    let mut import = Import { request: &request, library, receiver: fields.text("receiver"), earlier, room };
+    let mut import = Import { request: &request, library, origin, receiver: fields.text("receiver"), earlier, room };
     let mut outcomes = Vec::new();
     for rule in &file.alerts {
         outcomes.push((&rule.title, import.save(rule).await));
@@ -77,6 +80,7 @@ fn read(request: &RequestContext, fields: &Fields) -> Result<RuleFile, String> {
 struct Import<'r> {
     request: &'r RequestContext,
     library: Library,
+    origin: Origin,
     receiver: Option<String>,
     /// The reports that were saved before this upload.
     earlier: Vec<Report>,
@@ -107,7 +111,7 @@ impl Import<'_> {
         {
             return Err(error.message);
         }
-        let saved = self.library.create(Kind::Report, title, &text, &self.request.rights).await;
+        let saved = self.library.create_from(Kind::Report, title, &text, &self.origin, &self.request.rights).await;
         let name = saved.map_err(|error| error.to_string())?;
         self.room -= 1;
         Ok(html! {
@@ -127,7 +131,7 @@ pub(super) fn receivers(request: &RequestContext) -> Vec<String> {
     names
 }
 
-fn form(request: &RequestContext, fields: &Fields, problem: Option<&str>) -> Page {
+fn form(request: &RequestContext, library: &Library, fields: &Fields, problem: Option<&str>) -> Page {
     if !request.rights.can_edit() {
         return refusal(request, &Error::NotAnEditor);
     }
@@ -143,6 +147,7 @@ fn form(request: &RequestContext, fields: &Fields, problem: Option<&str>) -> Pag
         label { "Rule files of Prometheus" input #rule-files type="file" accept=".yml,.yaml,.rules" multiple; }
         div.code { (fields.area("Or paste their text", "rules", 16)) }
         @if !choices.is_empty() { div.row { (fields.select("Notify", "receiver", &choices)) } }
+        (owner::menu(request, library, None, fields))
         div.actions {
             button.primary type="submit" { "Import" }
             a.button href=(request.link("/alerts", &[])) { "Cancel" }

@@ -6,7 +6,7 @@
 //! | `fields`, `choices` | turn parameters into a form, and input into values |
 //! | `draw`, `number` | show the result as a chart or as big numbers |
 //! | `edit`, `form`, `pasted` | the report form, which also takes a pasted Prometheus rule |
-//! | `draft`, `dashboard` | the code that is shared with dashboards |
+//! | `draft`, `dashboard`, `owner` | the code that is shared with dashboards |
 //! | `alert`, `compared`, `threshold` | show a report's rule and its value, and suggest a threshold |
 mod alert;
 mod annotations;
@@ -21,6 +21,7 @@ pub(super) mod fields;
 pub(super) mod form;
 pub(super) mod import;
 mod number;
+pub(super) mod owner;
 mod pasted;
 pub(super) mod threshold;
 
@@ -125,8 +126,9 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
     };
     request.open_saved(report.from.as_deref(), report.to.as_deref());
     let mut page = request.page(report.title.clone());
+    let for_chart = owner::for_chart(&request, &library, report);
     let mut parameters = report.parameters.clone();
-    choices::fill(&request, &mut parameters).await;
+    choices::fill(&for_chart, &mut parameters).await;
     let typed = fields::read(&parameters, &request.parameters);
     // The report's alert rule, if any, and the value that the rule compares with its threshold.
     let mut watched = None;
@@ -137,7 +139,10 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
     page.now(html! {
         p.lead { (visible(&Details::in_general(&report.answers))) (alert::runbook(report)) }
         (origin(&request, report, watched.as_ref()))
-        (block::restricted(&request))
+        @match report.saved.as_ref().filter(|_| alert::is_rule(report)) {
+            Some(item) => (owner::counted(&request, &library, &item.origin)),
+            None => (block::restricted(&request)),
+        }
     });
     if alert::is_rule(report) {
         page.when_ready(alert::status(request.clone(), report.name.clone(), report.answers.clone()));
@@ -156,7 +161,7 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
                 summary { (language.title()) }
                 pre { (visible_lines(text)) }
             } } };
-            add_result(&mut page, "Result", report, &request, query, watched);
+            add_result(&mut page, "Result", report, &for_chart, query, watched);
             if report.description.is_none() {
                 page.now(shown);
             }

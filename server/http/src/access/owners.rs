@@ -1,0 +1,34 @@
+//! Tells the library of saved items who can own an item, and what each owner may read now.
+use super::Access;
+use metlog_read::Permissions;
+use metlog_read::permissions::owner::{Owner, Owners};
+use std::collections::BTreeSet;
+
+impl Owners for Access {
+    fn has_any(&self) -> bool {
+        self.is_required()
+    }
+
+    fn all(&self) -> Vec<Owner> {
+        let policy = self.policy();
+        let tokens = policy.config.tokens.iter().filter(|token| token.is_valid());
+        let mut names = BTreeSet::from_iter(tokens.filter_map(|token| token.permissions.user()));
+        names.extend(policy.config.users.iter().map(|user| user.name.as_str()));
+        let groups = policy.groups.permissions.keys().map(|name| Owner::from_group(name));
+        groups.chain(names.into_iter().map(|name| Owner::User(name.to_owned()))).collect()
+    }
+
+    fn of_owner(&self, owner: &Owner) -> Option<Permissions> {
+        let policy = self.policy();
+        match owner {
+            // Without users and tokens, `permissions_of` would give everything to any name.
+            Owner::User(_) if !policy.config.is_required() => None,
+            Owner::User(name) => policy.config.permissions_of(name),
+            Owner::Groups(names) => policy.groups.together(&owner.to_string(), names.iter().map(String::as_str)),
+        }
+    }
+
+    fn of_author(&self, name: &str) -> Option<Permissions> {
+        self.permissions_of(name)
+    }
+}
