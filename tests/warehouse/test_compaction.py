@@ -191,7 +191,7 @@ def test_delete_shows_some_rows_unless_it_is_told_not_to_ask(warehouse):
     delete = ["delete", "--table", "messages", "--where", "logger = 'app1'"]
     shown, question = warehouse.run(*delete, answer="n\n", code=1).split("Erase them?")
     assert [shown.count(it) for it in ("logger=", "logger=app1", "payload=template")] == [5, 5, 5]
-    assert "nothing was erased" in question
+    assert "history of all alerts" in question and "nothing was erased" in question
     assert warehouse.run(*delete, "--dry-run") == shown
     assert "template" not in warehouse.run(*delete, "--yes")
 

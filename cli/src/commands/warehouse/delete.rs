@@ -130,7 +130,10 @@ pub fn run(options: &DeleteOptions) -> Result<(), Failure> {
 }
 
 fn is_confirmed() -> Result<bool, Failure> {
-    print("Erase them? This cannot be undone. [y/N] ")?;
+    print(
+        "Erase them? That also clears the labels and summaries in the earlier history of all alerts, of every rule.\n\
+         This cannot be undone. [y/N] ",
+    )?;
     let mut answer = String::new();
     std::io::stdin().read_line(&mut answer).map_err(Failure::failed)?;
     Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
