@@ -9,6 +9,7 @@ import socket
 import struct
 import subprocess
 from dataclasses import dataclass
+from pathlib import Path
 
 import clock
 import pyarrow.parquet
@@ -21,6 +22,8 @@ from wire import wire_datagram
 EVENTS = 24
 KEY = "key-of-the-test"
 PATTERNS = {"card": "[0-9]{13,16}", "mail": r"[a-z]+@example\.org"}
+# Each level's severity in metlog, and in OTLP.
+LEVELS = {"error": (3, 17), "warning": (4, 13), "info": (6, 9)}
 # The messages of this service are dropped whole.
 NOISE = "noise"
 # The payload of these routes is the whole line, at least if a rule changes that.
@@ -54,6 +57,8 @@ class Event:
     def __init__(self, chance, number):
         self.chance, self.planted = chance, {}
         self.number, self.service = number, chance.choice(["shop", "shop", "blog", NOISE])
+        self.level = chance.choice([*LEVELS])
+        self.severity, self.otlp_severity = LEVELS[self.level]
         self.text = f"event {number} {self.value()}"
         self.tree = {"d": self.node(chance.randint(1, 5))}
 
@@ -65,10 +70,14 @@ class Event:
         return secret
 
     def value(self):
-        kind = self.chance.choice(["plain", "card", "mail"])
+        kind = self.chance.choice(["plain", "card", "mail", "card as number", "number"])
+        if kind == "number":
+            return self.chance.randrange(100)
         if kind == "plain":
             return f"bystander {self.word()}"
-        secret = str(self.chance.randrange(4 * 10**15, 6 * 10**15)) if kind == "card" else f"{self.word()}@example.org"
+        secret = f"{self.word()}@example.org" if kind == "mail" else str(self.chance.randrange(4 * 10**15, 6 * 10**15))
+        if kind == "card as number":
+            return int(self.plant("card", secret))
         return self.chance.choice(["{}", "for {} failed"]).format(self.plant(kind, secret))
 
     def node(self, depth):
@@ -102,14 +111,16 @@ class Event:
 
 
 def flattened(node, path):
-    if isinstance(node, str):
-        yield path, node
+    if isinstance(node, str | int):
+        yield path, str(node)
     else:
         for key, child in node.items() if isinstance(node, dict) else enumerate(node):
             yield from flattened(child, f"{path}.{key}" if isinstance(node, dict) else f"{path}[{key}]")
 
 
 def any_value(node):
+    if isinstance(node, int):
+        return {"intValue": str(node)}
     if isinstance(node, dict):
         return {"kvlistValue": {"values": attributes(node)}}
     return {"stringValue": node} if isinstance(node, str) else {"arrayValue": {"values": [*map(any_value, node)]}}
@@ -157,17 +168,18 @@ class Routes:
 
     def send_messages(self, event):
         """The message's service comes from a field, a file's setting, `[[services]]` or the logger."""
-        metlog, now, service = self.metlog, clock.now_ns(), event.service
+        metlog, now, service, severity = self.metlog, clock.now_ns(), event.service, event.severity
 
         def line(route):
-            return json.dumps({"msg": event.text, "route": route, **event.tree})
+            return json.dumps({"level": event.level, "msg": event.text, "route": route, **event.tree})
 
         def message(route):
             fields = {"route": route, "service.name": service, **event.tree}
-            return {"type": "log", "logger": "views", "payload": event.text, "fields": fields}
+            return {"type": "log", "logger": "views", "severity": severity, "payload": event.text, "fields": fields}
 
         frame = ("log", [], event.text, {"route": "wire", "service.name": service, **event.fields()})
-        metlog.send(metlog.metlog, [wire_datagram(1, event.number, now // 1000, 1, "host", "views", [frame])])
+        datagram = wire_datagram(1, event.number, now // 1000, 1, "host", "views", [frame], severity=severity)
+        metlog.send(metlog.metlog, [datagram])
         metlog.send(metlog.metlog, [json.dumps(message("udp"))])
         self.post("http", "/api/messages", message("http"))
         self.post("http", f"/api/messages?format=json&logger={service}_web", line("lines"))
@@ -175,6 +187,7 @@ class Routes:
         self.post("http", "/loki/api/v1/push", {"streams": [stream]})
         self.post("http", f"/elasticsearch/{service}/_bulk", '{"create":{}}\n' + line("bulk") + "\n")
         record = {"body": any_value(event.text), "attributes": attributes({"route": "otlp", **event.tree})}
+        record["severityNumber"] = event.otlp_severity
         resource = {"attributes": attributes({"service.name": service})}
         self.post(
             "otlp_http", "/v1/logs", {"resourceLogs": [{"resource": resource, "scopeLogs": [{"logRecords": [record]}]}]}
@@ -183,7 +196,7 @@ class Routes:
         logfmt = " ".join(f'{key}="{value}"' for key, value in {"msg": event.text, **event.fields()}.items())
         for route, text in [
             ("json-file", line("json-file")),
-            ("logfmt-file", f"level=info route=logfmt-file {logfmt}"),
+            ("logfmt-file", f"level={event.level} route=logfmt-file {logfmt}"),
             ("syslog-file", f"{clock.utc().isoformat()} host web[1]: {line('syslog-file')}"),
         ]:
             with open(self.directory / f"{service}-{route}.log", "a") as log:
@@ -228,9 +241,8 @@ class Routes:
     def send_dogstatsd(self, event):
         """DogStatsD's events have no service."""
         tags = ",".join(f"{key}:{value}" for key, value in {"route": "dogstatsd", **event.fields()}.items())
-        self.metlog.send(
-            self.metlog.statsd, [f"_e{{{len(event.text)},{len(event.text)}}}:{event.text}|{event.text}|#{tags}"]
-        )
+        line = f"_e{{{len(event.text)},{len(event.text)}}}:{event.text}|{event.text}|t:{event.level}|#{tags}"
+        self.metlog.send(self.metlog.statsd, [line])
 
     def send_broken(self, event):
         """Sends requests that are refused whole, with the event's secrets in them. Returns their number."""
@@ -287,9 +299,10 @@ def test_random_events_give_the_same_rows_by_every_route_and_leave_no_secret(sta
 
     def check_rows():
         found = {}
-        for row in metlog.sql("select payload, fields from messages"):
+        for row in metlog.sql("select severity, payload, fields from messages"):
             fields, number = row["fields"], int(re.search(r"event (\d+)", row["payload"])[1])
             route = fields.get("route") or fields["tag.route"]
+            assert row["severity"] == events[number].severity, (route, row)
             text = expected["messages", route, number][0]
             payload = text if route in WRAPPED and text in row["payload"] else row["payload"]
             found["messages", route, number] = payload, leaves(fields, "tag." if route == "dogstatsd" else "")
@@ -312,3 +325,20 @@ def test_random_events_give_the_same_rows_by_every_route_and_leave_no_secret(sta
     all_stored(metlog)
     check_rows()
     check_files()
+
+
+def test_the_manuals_rule_for_cards_spares_times_and_warns_where_it_merges_series(start_metlog):
+    manual = (Path(__file__).parents[2] / "docs/reference/security.md").read_text()
+    rule = re.search(r"\[\[privacy\.rules]]\npayload = .*\n.*\n", manual)[0]
+    metlog = start_metlog(extra=rule)
+    spared = {"ms": "1767225600123", "us": "1767225600123456", "ratio": "0.30000000000000004"}
+    fields = {"visa": "4111111111111111", "mastercard": "卡号2221000000000009", **spared}
+    metlog.send(metlog.metlog, [json.dumps({"type": "log", "payload": "paid", "fields": fields})])
+    metlog.send(metlog.statsd, ["depth:5|g|#shard:1767225600001", "spent:7|g|#card:4111111111111111"])
+    until("all three are received", lambda: metlog.ledger()["received"] == 3)
+    all_stored(metlog)
+    assert metlog.sql("select fields from messages") == [{"fields": {"visa": "***", "mastercard": "卡号***", **spared}}]
+    status = command(metlog, "status", "--server", f"127.0.0.1:{metlog.http}")
+    log = (metlog.folder / "metlog.log").read_text()
+    for text in [" ".join(metlog.health()["warnings"]), status.stdout + status.stderr, log]:
+        assert re.search(r'the tag "card" of statsd.*"hash".*exact key', " ".join(text.split())), text

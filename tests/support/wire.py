@@ -35,13 +35,13 @@ def span_frame(opened_at, trace_id, span_id, parent, name, start_nanos, duration
     return frame + bytes(4)
 
 
-def wire_datagram(sender, sequence, opened_at, pid, hostname, logger, messages, spans=()):
+def wire_datagram(sender, sequence, opened_at, pid, hostname, logger, messages, spans=(), severity=6):
     """By schemas/wire.v1.md, not signed; `messages` are (type, tokens, payload, fields), made when it was opened; `spans` are
     what `span_frame` takes behind the time."""
     header = struct.pack("<QQqQI", sender, sequence, opened_at, 0, pid) + name(hostname) + name(logger)
     out = b"\xf5ML\x01\x00" + struct.pack("<H", len(header)) + header
     for kind, tokens, payload, fields in messages:
-        frame = bytes([6]) + varint(0) + name(kind) + varint(len(tokens)) + b"".join(map(text, tokens)) + text(payload)
+        frame = bytes([severity]) + varint(0) + name(kind) + varint(len(tokens)) + b"".join(map(text, tokens)) + text(payload)
         frame += varint(len(fields)) + b"".join(text(key) + text(value) for key, value in fields.items())
         out += struct.pack("<H", len(frame)) + frame
     for span in spans:

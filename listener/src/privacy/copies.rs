@@ -112,14 +112,17 @@ impl CopySearch<'_> {
     /// program's own text. The operator can give lines any type, so for types other than [`LINE_TYPE`] the payload's
     /// content decides.
     fn is_payload_a_line(&self) -> Result<bool, Unreadable> {
-        let Message { r#type, payload, .. } = self.message;
+        let Message { r#type, payload, fields, .. } = self.message;
         Ok(match self.found.within {
             _ if r#type == LINE_TYPE => true,
             // The payload has a JSON member with a covered key.
             Within::Fields(key) if !members::covered("", payload, key)?.is_empty() => true,
+            // The payload has a pair with a covered key, and the fields have that key too, if only within a URL.
+            Within::Fields(key) if !pairs_in(payload, key).is_empty() => {
+                !self.found.values.is_empty() || fields.iter().any(|(_, value)| !pairs_in(value, key).is_empty())
+            }
             // The rule has found no value that the payload could be the source of.
             _ if self.found.values.is_empty() => false,
-            Within::Fields(key) if !pairs_in(payload, key).is_empty() => true,
             // The payload begins like JSON, or repeats another part of the message.
             _ => nested::may_nest(payload) || self.is_copy(payload, 0),
         })
@@ -221,30 +224,33 @@ impl CopySearch<'_> {
         // Compare only with shorter parts, because the text is itself one of the message's parts and would match
         // itself. `is_payload` handles a text that is a second, equally long copy of the payload.
         let is_other = |part: &&String| !part.is_empty() && part.len() < text.len();
-        let occurs_as_word =
-            |form: Cow<'_, str>| text.match_indices(&*form).any(|(at, _)| is_word(text, &(at..at + form.len())));
         let is_payload = text == payload && depth > 0;
-        is_payload || parts.filter(is_other).flat_map(|part| forms(part)).any(occurs_as_word)
+        is_payload || parts.filter(is_other).any(|part| count_as_word(part, text) > 0)
     }
 }
 
-/// Finds the values of the text's `key=value` pairs whose key matches `key`. A value may be quoted.
+/// Finds the values of the text's `key=value` pairs whose key matches `key`. A value may be quoted. A pair may be
+/// part of a query string or of a list with `;`.
 pub(super) fn pairs_in<'t>(text: &'t str, key: &Key) -> Vec<Place<'t>> {
     let mut places = Vec::new();
     let mut from = 0;
     while let Some((before, after)) = text[from..].split_once('=') {
         from += before.len() + 1;
-        let name = before.rsplit([' ', '\t', '\n', '"']).next().unwrap_or_default();
-        if name.is_empty() || !key.matches(name) {
+        let word = before.rsplit([' ', '\t', '\n', '"']).next().unwrap_or_default();
+        let (lead, name) = word.split_at(word.rfind(['?', '&', ';']).map_or(0, |at| at + 1));
+        let is_covered = |name: &str| !name.is_empty() && key.matches(name);
+        if !(is_covered(name) || (!lead.is_empty() && is_covered(word))) {
             continue;
         }
+        // Outside a query string, `&` may be part of a password.
+        let is_end = |c: char| matches!(c, ' ' | '\t' | '\r' | '\n') || (c == '&' && lead.ends_with(['?', '&']));
         // An escaped quote opens a value that is inside another quoted value, as in `raw="password=\"x\""`.
         let quote = ["\"", "\\\"", "'"].into_iter().find(|quote| after.starts_with(quote));
         let start = from + quote.map_or(0, str::len);
         let rest = &text[start..];
         let value = match quote {
             Some(quote) => &rest[..quoted_length(rest, quote)],
-            None => rest.split([' ', '\t', '\r', '\n']).next().unwrap_or_default().trim_end_matches('"'),
+            None => rest.split(is_end).next().unwrap_or_default().trim_end_matches('"'),
         };
         from = start + value.len();
         if !value.is_empty() {
@@ -252,6 +258,22 @@ pub(super) fn pairs_in<'t>(text: &'t str, key: &Key) -> Vec<Place<'t>> {
         }
     }
     places
+}
+
+/// Finds the numbers of a valid JSON text that are not inside its strings.
+pub(super) fn numbers_in(json: &str) -> Vec<Range<usize>> {
+    let mut numbers = Vec::new();
+    let mut end = 0;
+    while let Some(start) = json[end..].find(|c: char| matches!(c, '"' | '-' | '0'..='9')).map(|at| end + at) {
+        let rest = &json[start..];
+        if let Some(content) = rest.strip_prefix('"') {
+            end = (start + quoted_length(content, "\"") + 2).min(json.len());
+        } else {
+            end = start + rest.find([',', ']', '}', ' ', '\t', '\r', '\n']).unwrap_or(rest.len());
+            numbers.push(start..end);
+        }
+    }
+    numbers
 }
 
 /// The length of `text` before the closing `quote`, or its whole length if the quote is never closed.
@@ -278,6 +300,12 @@ pub(super) fn forms(value: &str) -> impl Iterator<Item = Cow<'_, str>> {
         Cow::Owned(quoted[1..quoted.len() - 1].to_owned())
     });
     [Cow::Borrowed(value)].into_iter().chain(escaped)
+}
+
+/// How often a value occurs in a text as a whole word, in any of its forms.
+pub(super) fn count_as_word(value: &str, text: &str) -> usize {
+    let count = |form: &str| text.match_indices(form).filter(|(at, _)| is_word(text, &(*at..at + form.len()))).count();
+    forms(value).map(|form| count(&form)).sum()
 }
 
 /// True if the range is a whole word: it neither begins nor ends within a run of letters and digits. The letter in an

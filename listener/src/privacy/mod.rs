@@ -50,6 +50,14 @@ const HASH_BYTES: usize = 16;
 const HASH_DIGITS: usize = 2 * HASH_BYTES;
 /// The labels that hold a metric's name, a bucket's bound or a host's address, and so deserve no warning.
 const PLAIN_LABELS: [&str; 4] = ["__name__", "le", "quantile", "instance"];
+/// What a warning says of a label that a rule would cover in a message.
+const LABEL_IN_CLEAR: &str = "of OTLP's or Prometheus's series is stored in clear, since a mask could merge series: \
+    remove it at the sender. A rule without `service` and `logger` whose `fields` names it in full also covers it, but \
+    then OTLP's data points with it are rejected, and Prometheus's series stay apart only with `action = \"hash\"`";
+/// What a warning says of a tag that a rule masks or drops without naming it.
+const MERGING_TAG: &str = "of statsd's series is changed by a pattern or a shorter key, so series that differ only in \
+    it are merged, and their gauges are wrong: give that rule `action = \"hash\"`, which keeps them apart, or spare \
+    the tag with a narrower pattern or an exact key (`^user` leaves `db.user` alone)";
 
 /// One privacy rule, for the messages whose type and logger match. `None` matches all.
 #[derive(Debug, Clone)]
@@ -105,8 +113,11 @@ impl std::fmt::Debug for Action {
 #[derive(Debug)]
 pub struct Rules {
     rules: Vec<CompiledRule>,
-    /// The first key that was given to [`Redactor::note_label`] with something that a rule would cover elsewhere.
+    /// The warning about the first label that was given to [`Redactor::note_label`] with something that a rule would
+    /// cover elsewhere.
     label_in_clear: OnceLock<String>,
+    /// The warning about the first tag of a series that a rule has masked or dropped without naming it.
+    merging_tag: OnceLock<String>,
 }
 
 /// A rule together with the matcher that was built for its target.
@@ -129,7 +140,7 @@ enum Matcher {
 impl Rules {
     /// Compiles the rules, which are applied in the given order.
     pub fn new(rules: Vec<Rule>) -> Rules {
-        Rules { rules: selection::compile(&rules), label_in_clear: OnceLock::new() }
+        Rules { rules: selection::compile(&rules), label_in_clear: OnceLock::new(), merging_tag: OnceLock::new() }
     }
 
     /// True if there are no rules.
@@ -153,13 +164,40 @@ impl Rules {
         self.rules.iter().filter(|compiled| compiled.rule.r#type.is_none() && compiled.rule.logger.is_none())
     }
 
-    /// A warning if a series was stored with a label that the rules would have covered in a message.
-    pub(crate) fn warning(&self) -> Option<String> {
-        let key = self.label_in_clear.get()?;
-        Some(format!(
-            "privacy.rules: the label {key:?} of OTLP's or Prometheus's series is stored in clear, since a mask could \
-             merge series: remove it at the sender, or name it in full and in its case in a rule's `fields`"
-        ))
+    /// The warnings about series that the rules have left in clear, or may have merged.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
+        [&self.label_in_clear, &self.merging_tag].into_iter().filter_map(OnceLock::get).cloned()
+    }
+
+    /// Applies the rules to tags or constant fields. `on_unnamed` is told of each key whose value is masked or dropped
+    /// by a pattern, or by a key that matches only loosely.
+    pub(crate) fn apply_to_tags(&self, tags: &mut Vec<(String, String)>, on_unnamed: impl Fn(&str)) {
+        let is_named = |name: &str| {
+            self.tag_rules().any(|it| matches!(&it.matcher, Matcher::Fields(key) if key.matches_tag(name)))
+        };
+        for CompiledRule { rule, matcher, .. } in self.tag_rules() {
+            let merges = !matches!(rule.action, Action::Hash(_));
+            match matcher {
+                Matcher::Fields(key) => {
+                    let is_covered = |name: &str| {
+                        let is_covered = key.matches_tag(name);
+                        if is_covered && merges && !key.names_tag(name) {
+                            on_unnamed(name);
+                        }
+                        is_covered
+                    };
+                    rewrite(tags, is_covered, &rule.action);
+                }
+                Matcher::Payload(pattern) => {
+                    for (key, value) in tags.iter_mut() {
+                        if values::redact_field(key, value, pattern, &rule.action, &is_named) && merges {
+                            on_unnamed(key);
+                        }
+                    }
+                }
+                Matcher::Tokens(_) | Matcher::Message => (),
+            }
+        }
     }
 
     /// The rules for an input whose constant fields give this service to the messages that name none.
@@ -175,20 +213,7 @@ impl Redactor for Rules {
     }
 
     fn tags(&self, tags: &mut Vec<(String, String)>) {
-        let is_named = |name: &str| {
-            self.tag_rules().any(|it| matches!(&it.matcher, Matcher::Fields(key) if key.matches_tag(name)))
-        };
-        for CompiledRule { rule, matcher, .. } in self.tag_rules() {
-            match matcher {
-                Matcher::Fields(key) => drop(rewrite(tags, |name| key.matches_tag(name), &rule.action)),
-                Matcher::Payload(pattern) => {
-                    for (key, value) in tags.iter_mut() {
-                        values::redact_field(key, value, pattern, &rule.action, &is_named);
-                    }
-                }
-                Matcher::Tokens(_) | Matcher::Message => (),
-            }
-        }
+        self.apply_to_tags(tags, |name| warn_once(&self.merging_tag, name, MERGING_TAG));
     }
 
     fn covers_tag(&self, name: &str) -> bool {
@@ -198,11 +223,13 @@ impl Redactor for Rules {
     fn note_label(&self, name: &str, value: &str) {
         let would_cover = |compiled: &CompiledRule| match &compiled.matcher {
             Matcher::Fields(key) => key.matches(name),
-            Matcher::Payload(pattern) => values::is_searched(name) && pattern.is_match(value),
+            Matcher::Payload(pattern) => values::is_searched(name, value) && pattern.is_match(value),
             Matcher::Tokens(_) | Matcher::Message => false,
         };
-        if self.label_in_clear.get().is_none() && !PLAIN_LABELS.contains(&name) && self.tag_rules().any(would_cover) {
-            self.label_in_clear.get_or_init(|| name.chars().take(NAME_BYTES_MAX).collect());
+        // A series has no type, but it may be of the service that a rule is limited to.
+        let mut rules = self.rules.iter().filter(|compiled| compiled.rule.r#type.is_none());
+        if self.label_in_clear.get().is_none() && !PLAIN_LABELS.contains(&name) && rules.any(would_cover) {
+            warn_once(&self.label_in_clear, name, LABEL_IN_CLEAR);
         }
     }
 
@@ -218,6 +245,16 @@ impl Redactor for Rules {
         let mut owners = self.rules.iter().filter_map(|compiled| compiled.rule.owner());
         owners.any(|owner| service == Some(owner) || file.is_some_and(|file| file.matters_to(owner)))
     }
+}
+
+/// Logs a warning about the tag with this key and keeps it in `slot`, unless that has one already.
+fn warn_once(slot: &OnceLock<String>, key: &str, text: &str) {
+    slot.get_or_init(|| {
+        let key: String = key.chars().take(NAME_BYTES_MAX).collect();
+        let warning = format!("privacy.rules: the tag {key:?} {text}");
+        tracing::warn!("{warning}");
+        warning
+    });
 }
 
 /// See [`Rules::for_input`].

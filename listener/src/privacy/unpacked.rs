@@ -125,13 +125,17 @@ impl Selected<'_> {
             }
         }
         // Give each of those fields its value in the new payload, or remove the field if the payload no longer has its
-        // key.
+        // key. A value that the rules have changed just as they have in the payload needs no key there.
+        let received_fields: HashSet<_> = received.fields.iter().collect();
         let new_values: HashMap<_, _> = new_pairs.iter().map(|(key, value)| (key, value)).collect();
         message.fields.retain_mut(|field| {
             if !changed_keys.contains(&field.0) || new_pairs.contains(&*field) {
                 return true;
             }
-            let Some(value) = new_values.get(&field.0) else { return false };
+            let Some(value) = new_values.get(&field.0) else {
+                return !received_fields.contains(&*field)
+                    && copies::forms(&field.1).any(|form| message.payload.contains(&*form));
+            };
             field.1.clone_from(value);
             true
         });
@@ -143,9 +147,9 @@ impl Selected<'_> {
     }
 }
 
-/// Whether `value` occurs in the payload `after` the rules, and at least as often as `before` them.
+/// Whether `value` is a word of the payload `after` the rules, and at least as often as `before` them.
 fn is_intact(value: &str, before: &str, after: &str) -> bool {
-    value.is_empty() || after.matches(value).count() >= before.matches(value).count().max(1)
+    value.is_empty() || copies::count_as_word(value, after) >= copies::count_as_word(value, before).max(1)
 }
 
 /// Removes the number from a repeated key: `user#2` becomes `user`.

@@ -1,15 +1,16 @@
 //! Applies a rule's pattern to the values of a message: its payload, its tokens and its fields.
 use super::copies::{self, CoveredValues, Within};
 use super::pattern::NAMES;
-use super::{Action, HASH_DIGITS, KeepAll, unescape};
+use super::{Action, HASH_DIGITS, KeepAll, is_json, unescape};
 use metlog_formats::UNREADABLE;
 use metlog_formats::metlog_json::nested;
-use metlog_logs::parse::unpacked::LIST_FIELD;
+use metlog_logs::parse::unpacked::{LIST_FIELD, List};
 use metlog_model::wire::Message;
 use regex::{Match, Regex};
+use std::ops::Range;
 
-/// The fields that metlog needs whole, besides [`NAMES`]. A pattern for card numbers would match some random IDs.
-const LINKS: [&str; 3] = ["trace_id", "span_id", LIST_FIELD];
+/// The numbers of hex digits that the ID of a span or a trace may have.
+const ID_DIGITS: [usize; 2] = [16, 32];
 /// The fields of a counter or timer that are not tags.
 const OF_STATISTIC: [&str; 2] = ["name", "rate"];
 
@@ -43,21 +44,30 @@ pub(super) fn redact(
     Ok(())
 }
 
-/// Whether patterns apply to the value of a field or tag with this key.
-pub(super) fn is_searched(key: &str) -> bool {
-    !NAMES.contains(&key) && !LINKS.contains(&key)
-}
-
-/// Replaces each match in the value of a field or tag.
-pub(super) fn redact_field(key: &str, value: &mut String, pattern: &Regex, action: &Action, is_named: IsNamed<'_>) {
-    if is_searched(key) && !is_named(key) {
-        redact_text(value, pattern, action);
+/// Whether patterns apply to a field or tag. They spare the values that metlog needs whole: a pattern for card numbers
+/// would match some random IDs.
+pub(super) fn is_searched(key: &str, value: &str) -> bool {
+    match key {
+        "trace_id" | "span_id" => !(ID_DIGITS.contains(&value.len()) && value.bytes().all(|it| it.is_ascii_hexdigit())),
+        LIST_FIELD => List::from_field(value).is_none(),
+        _ => !NAMES.contains(&key),
     }
 }
 
+/// Replaces each match in the value of a field or tag. Returns whether there was one.
+pub(super) fn redact_field(
+    key: &str,
+    value: &mut String,
+    pattern: &Regex,
+    action: &Action,
+    is_named: IsNamed<'_>,
+) -> bool {
+    is_searched(key, value) && !is_named(key) && redact_text(value, pattern, action)
+}
+
 /// Replaces each match in a text. An escape sequence in JSON could hide a match, so JSON is searched without those
-/// first. A text without a match keeps its form.
-fn redact_text(text: &mut String, pattern: &Regex, action: &Action) {
+/// first. A text without a match keeps its form. Returns whether there was a match.
+fn redact_text(text: &mut String, pattern: &Regex, action: &Action) -> bool {
     if nested::may_nest(text)
         && text.contains('\\')
         && let Ok(Some(unescaped)) = nested::rewritten("", text, &KeepAll)
@@ -65,9 +75,28 @@ fn redact_text(text: &mut String, pattern: &Regex, action: &Action) {
     {
         *text = unescaped.text;
     }
-    if let Some(redacted) = replaced(text, pattern, action) {
-        *text = redacted;
+    let Some(mut redacted) = replaced(text, pattern, action) else { return false };
+    // A list or map of OTLP becomes fields only while it is valid JSON, which a mask in place of a number is not.
+    if is_json(text) && !is_json(&redacted) {
+        redacted = with_numbers_as_strings(text, pattern, action).unwrap_or(redacted);
     }
+    *text = redacted;
+    true
+}
+
+/// Like [`replaced`] for valid JSON, but a number with a match inside it becomes a string.
+fn with_numbers_as_strings(json: &str, pattern: &Regex, action: &Action) -> Option<String> {
+    let mut changes = Vec::from_iter(replacements(json, pattern, action));
+    let mut quotes = Vec::new();
+    for number in copies::numbers_in(json) {
+        let first = changes.partition_point(|(range, _)| range.start < number.start);
+        if changes.get(first).is_some_and(|(range, _)| range.end <= number.end) {
+            quotes.extend([number.start, number.end].map(|at| (at..at, "\"".to_owned())));
+        }
+    }
+    changes.append(&mut quotes);
+    changes.sort_by_key(|(range, _)| (range.start, range.end));
+    copies::replaced(json, changes.into_iter())
 }
 
 /// The text with each match replaced; `None` if there is no match.
@@ -76,8 +105,12 @@ pub(super) fn replaced(text: &str, pattern: &Regex, action: &Action) -> Option<S
     if !pattern.is_match(text) {
         return None;
     }
-    let replace = |found: Match<'_>| (found.range(), action.replacement(found.as_str()).unwrap_or_default());
-    copies::replaced(text, matches(text, pattern).map(replace))
+    copies::replaced(text, replacements(text, pattern, action))
+}
+
+/// The place of each match, with the text to put there.
+fn replacements(text: &str, pattern: &Regex, action: &Action) -> impl Iterator<Item = (Range<usize>, String)> {
+    matches(text, pattern).map(|found| (found.range(), action.replacement(found.as_str()).unwrap_or_default()))
 }
 
 fn matches<'t>(text: &'t str, pattern: &Regex) -> impl Iterator<Item = Match<'t>> {

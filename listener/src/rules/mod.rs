@@ -216,7 +216,7 @@ impl Rules {
     /// Applies the privacy rules to constant `fields`, and appends the listener's constant fields that have other keys.
     fn with_listener_fields(&self, fields: &[(String, String)]) -> Fields {
         let mut all = fields.to_vec();
-        self.privacy.tags(&mut all);
+        self.privacy.apply_to_tags(&mut all, |_| ());
         all.extend(self.fields.iter().filter(|(key, _)| fields.iter().all(|(known, _)| known != key)).cloned());
         all
     }

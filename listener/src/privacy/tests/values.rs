@@ -1,6 +1,9 @@
 //! Tests what a pattern covers and what it spares, and what happens where two rules cover the same value.
 use super::*;
 use metlog_formats::otlp::{self, Signal, json::to_protobuf};
+use metlog_model::span::proto::{Link, Span};
+use metlog_model::span::redact::SpanRules;
+use metlog_model::wire::v1::{Encoded, SpanDraft};
 use serde_json::json;
 
 const CARD: &str = "4111111111111111";
@@ -90,11 +93,113 @@ fn a_data_point_that_only_a_loose_match_would_refuse_is_kept_with_a_warning() {
     for (rule, is_kept, warns) in [
         (by_key("token"), true, true),
         (card(mask()), true, true),
+        (Rule { logger: Some("shop".into()), ..card(mask()) }, true, true),
+        (by_key(r"gen_ai\.token\.type").for_service("shop"), true, true),
+        (Rule { r#type: Some("login".into()), ..card(mask()) }, true, false),
         (by_key("password"), true, false),
         (by_key(r"gen_ai\.token\.type"), false, false),
     ] {
         let rules = Rules::new(vec![rule]);
         assert_eq!(otlp::redact(Signal::Metrics, &request, &rules).datagram, is_kept.then(|| request.clone()));
-        assert_eq!(rules.warning().is_some_and(|warning| warning.contains("gen_ai.token.type")), warns);
+        assert_eq!(rules.warnings().any(|warning| warning.contains("gen_ai.token.type")), warns);
     }
+}
+
+#[test]
+fn a_statsd_tag_that_is_masked_or_dropped_without_being_named_gets_a_warning() {
+    let hash = || Action::Hash(b"k".to_vec());
+    let by_key = |key, action| rule(Target::Fields(pattern(key)), action);
+    for (rule, tag) in [
+        (card(mask()), Some("shard")),
+        (card(Action::Drop), Some("shard")),
+        (by_key("user", mask()), Some("db.user")),
+        (by_key("user", Action::Drop), Some("db.user")),
+        (card(hash()), None),
+        (by_key("user", hash()), None),
+        (by_key("^user", mask()), None),
+        (by_key(r"db\.user", mask()), None),
+    ] {
+        let rules = Rules::new(vec![rule]);
+        metlog_formats::redact(STATSD, b"depth:5|g|#shard:1767225600001,db.user:a", &rules);
+        let warnings = Vec::from_iter(rules.warnings());
+        assert_eq!(warnings.len(), usize::from(tag.is_some()), "{rules:?}");
+        assert!(tag.is_none_or(|tag| warnings[0].contains(&format!("the tag {tag:?}"))), "{warnings:?}");
+    }
+}
+
+#[test]
+fn a_pattern_covers_what_is_no_id_under_the_key_of_one() {
+    let sent = |card: &str| {
+        let text = format!("card {card}");
+        with_fields("log", "", &[("trace_id", &text), ("span_id", &text), ("log.list", &text)])
+    };
+    assert_eq!(redacted(vec![card(mask())], sent(CARD)), sent("*"));
+    let item = with_fields("log", "", &[("log.list", "1767225600001.json#events[].msg")]);
+    assert_eq!(redacted(vec![card(mask())], item.clone()), item);
+}
+
+#[test]
+fn a_field_of_json_stays_valid_if_a_pattern_covers_a_number() {
+    let sent = with_fields("log", "", &[("order", &format!(r#"{{"a":[7,{CARD},-{CARD}.5],"b":"\" {CARD}"}}"#))]);
+    assert_eq!(redacted(vec![card(mask())], sent).fields[0].1, r#"{"a":[7,"*","-*.5"],"b":"\" *"}"#);
+}
+
+#[test]
+fn a_field_rule_covers_its_key_in_a_query_string() {
+    for (sent, stored) in [
+        ("/x?a=1&password=hunter2", "/x?a=1&password=*"),
+        ("GET /x?Password=hunter2&a=1 HTTP/1.1", "GET /x?Password=*&a=1 HTTP/1.1"),
+        ("/x?user[password]=a&password=b&c=d", "/x?user[password]=*&password=*&c=d"),
+        ("host=db;password=hunter&2", "host=db;password=*"),
+        ("password=hunter&2 a=1", "password=* a=1"),
+        ("/x?no_password=1&password=&a=1", "/x?no_password=1&password=&a=1"),
+    ] {
+        let message = |url: &str| with_fields("log", &json!({"url": url}).to_string(), &[("url", url)]);
+        let by_key = rule(Target::Fields(pattern("password")), mask());
+        assert_eq!(redacted(vec![by_key], message(sent)), message(stored));
+    }
+}
+
+#[test]
+fn fields_outlast_a_mask_that_breaks_the_json_of_their_payload() {
+    let sent = |time: &str| {
+        let payload = format!(r#"{{"msg":"ts","n":7,"note":"a \"b\"","ts_ms":{time}}}"#);
+        with_fields("log", &payload, &[("n", "7"), ("note", "a \"b\""), ("ts_ms", time)])
+    };
+    assert_eq!(redacted(vec![card(mask())], sent("1767225600123")), sent("*"));
+}
+
+#[test]
+fn a_field_is_not_kept_if_the_rules_have_hidden_more_of_it_in_the_payload() {
+    let note = format!("hunter2 {CARD}");
+    let sent = with_fields("log", &format!(r#"{{"msg":"a","note":"{note}"}}"#), &[("note", &note)]);
+    let by_context = rule(Target::Payload(pattern(r#""note":"\w+"#)), mask());
+    assert!(!format!("{:?}", redacted(vec![card(mask()), by_context], sent)).contains("hunter2"));
+}
+
+#[test]
+fn a_pattern_covers_trace_states_but_for_the_sampling_threshold() {
+    let state = |card: &str| format!("ot=th:33333333333333,k={card}");
+    let span = json!({"name": "pay", "traceState": state(CARD), "links": [{"traceState": state(CARD)}]});
+    let request = json!({"resourceSpans": [{"scopeSpans": [{"spans": [span]}]}]});
+    let request = to_protobuf(Signal::Traces.request(), request.to_string().as_bytes()).unwrap();
+    let rules = Rules::new(vec![card(mask())]);
+    let of_otlp = otlp::redact(Signal::Traces, &request, &rules).datagram.unwrap();
+
+    let mut links = Encoded::default();
+    links.link([3; 16], [4; 8], &state(CARD), 0, [].into_iter());
+    let trace_state = &state(CARD);
+    let draft =
+        SpanDraft { trace_id: [1; 16], span_id: [2; 8], trace_state, links: Some(&links), ..SpanDraft::default() };
+    let mut encoder = new_encoder("l");
+    encoder.push_span(OPENED_AT, &draft).unwrap();
+    let of_wire = metlog_formats::redact(METLOG, encoder.finish(0, 0), &rules).datagram.unwrap();
+    for bytes in [of_otlp, of_wire] {
+        assert_eq!(String::from_utf8_lossy(&bytes).matches(&state("*")).count(), 2);
+    }
+
+    let links = vec![Link { trace_state: state(CARD), ..Link::default() }];
+    let mut span = Span { trace_state: state(CARD), links, ..Span::default() };
+    SpanRules::new(&rules, "shop").span(&mut span).unwrap();
+    assert_eq!([&span.trace_state, &span.links[0].trace_state], [&state("*"); 2]);
 }

@@ -11,7 +11,8 @@
 //! ```
 //!
 //! - The rules apply to log bodies, and to the attributes of spans, events, links, log records, scopes and resources. A
-//!   resource's `service.name` and `host.name` are exempt. Span names, event names and status messages are payloads.
+//!   resource's `service.name` and `host.name` are exempt. Span names, event names, status messages and the members
+//!   of trace states are payloads.
 //! - In a request with metrics, only the attributes that a field rule names are changed.
 //! - A rule may be limited to one message type, which here is a span's name or a log record's event name. Such a rule
 //!   does not reach the resource or the scope, because spans or records of other types share those.
@@ -39,7 +40,7 @@ use jiter::JsonValue;
 use metlog_model::privacy::{Redacted, Redactor, with_stored_type};
 use metlog_model::span::copies::Copies;
 use metlog_model::span::proto::{AnyValue, ArrayValue, KeyValue, KeyValueList, any_value};
-use metlog_model::span::redact::{TYPE as SPAN_TYPE, redact_fields};
+use metlog_model::span::redact::{TYPE as SPAN_TYPE, redact_fields, redact_trace_state};
 use metlog_wire::Message;
 use prost::Message as _;
 use std::borrow::Cow;
@@ -51,6 +52,8 @@ use std::rc::Rc;
 const LOG: &str = "log";
 /// The name under which field rules see a log record's body.
 const BODY: &str = "body";
+/// The name of the protobuf field with a span's or a link's trace state.
+const TRACE_STATE: &str = "traceState";
 
 /// The limit on the bytes of types and loggers that the rules see for one request. Each temporary `Message` has a copy
 /// of both, so a huge service name with very many attributes could otherwise keep the listener busy for minutes.
@@ -132,7 +135,9 @@ impl Writer<'_> {
                 }
                 (ProtoType::Text, Value::Bytes(text)) if is_free_text(schema, known) => {
                     let text = std::str::from_utf8(text).map_err(|_| UNREADABLE)?;
-                    put_bytes(number, self.redact_payload(&context.copies.replace(text), context)?.as_bytes(), to);
+                    let redact = |text: &str| self.redact_payload(&context.copies.replace(text), context);
+                    let text = if known.name == TRACE_STATE { redact_trace_state(text, redact) } else { redact(text) };
+                    put_bytes(number, text?.as_bytes(), to);
                 }
                 (_, field) => copy(number, field, to),
             }
@@ -377,10 +382,10 @@ fn any_value_of(json: &JsonValue<'_>) -> AnyValue {
     AnyValue { value }
 }
 
-/// True if the field holds free-form text: a span's name, an event's name or a status message.
+/// True if the field holds free-form text: a span's name, an event's name, a status message or a trace state.
 fn is_free_text(schema: &'static Schema, field: &Field) -> bool {
     let named = (is(schema, &SPAN) || is(schema, &EVENT)) && field.name == "name";
-    named || (is(schema, &STATUS) && field.name == "message")
+    named || field.name == TRACE_STATE || (is(schema, &STATUS) && field.name == "message")
 }
 
 /// Derives the context inside a nested message from the `outer` context. A span's name or a log record's event name

@@ -8,7 +8,7 @@
 //! Two kinds of rule change spans. Privacy rules are applied to the view directly, by `Rewritten::new`. The listener's
 //! rules work on OTLP, OpenTelemetry's form of a span, and `Rewritten::from_otlp` takes their result.
 use metlog_model::span::proto::{KeyValue, TracesData, any_value};
-use metlog_model::span::redact::{Change, SpanRules};
+use metlog_model::span::redact::{Change, SpanRules, redact_trace_state};
 use metlog_model::span::{Refusal, SpanRows, Value, hex};
 use metlog_wire::v1::{Attributes, Encoded, SpanDraft, SpanView};
 use prost::Message as _;
@@ -106,6 +106,8 @@ pub(super) struct Rewritten {
     service: Option<String>,
     name: String,
     status_message: String,
+    /// The trace state after the privacy rules; `None` keeps the view's.
+    trace_state: Option<String>,
     resource: Encoded,
     attributes: Encoded,
     events: Encoded,
@@ -126,6 +128,7 @@ impl Rewritten {
         let mut rewritten = Rewritten {
             name: rules.text(view.name)?,
             status_message: rules.text(view.status_message)?,
+            trace_state: Some(redact_trace_state(view.trace_state, |member| rules.text(member))?),
             resource: redact_and_encode(view.resource, rules)?,
             attributes: redact_and_encode(view.attributes, rules)?,
             ..Rewritten::default()
@@ -139,7 +142,8 @@ impl Rewritten {
         for link in view.links {
             let pairs = redact_attributes(link.attributes, rules)?;
             let pairs = pairs.iter().map(Kept::pair);
-            rewritten.links.link(link.trace_id, link.span_id, link.trace_state, link.flags, pairs);
+            let trace_state = redact_trace_state(link.trace_state, |member| rules.text(member))?;
+            rewritten.links.link(link.trace_id, link.span_id, &trace_state, link.flags, pairs);
             rewritten.links.dropped_attributes(link.dropped_attributes);
         }
         Ok(rewritten)
@@ -210,7 +214,7 @@ impl Rewritten {
             status: view.status,
             status_message: &self.status_message,
             name: &self.name,
-            trace_state: view.trace_state,
+            trace_state: self.trace_state.as_deref().unwrap_or(view.trace_state),
             sampling_probability: view.sampling_probability,
             service: Some(self.service.as_deref().unwrap_or(view.service)),
             origin: Some((view.hostname, view.pid)),

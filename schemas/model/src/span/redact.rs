@@ -5,15 +5,15 @@
 //! that SQL shows, and an attribute that a rule changes becomes a string. The attributes of a span, its events and its
 //! links are checked together, because one attribute may hold the log line that the others were parsed from.
 //!
-//! Free-form text means the span name, the status message and event names. [Copies](super::copies) of redacted
-//! attribute values are replaced in that text too.
+//! Free-form text means the span name, the status message, event names and trace states. [Copies](super::copies) of
+//! redacted attribute values are replaced in that text too.
 //!
 //! A span is redacted in two passes. `SpanRules::begin` shows all of the span's attributes to the rules, and remembers
 //! the results. The caller then walks the span, and calls `value` or `field` for each attribute and `text` for each
 //! free-form text. `SpanRules::span` does both passes for a span in OTLP, OpenTelemetry's protobuf form.
 use super::copies::Copies;
 use super::proto::{AnyValue, KeyValue, Resource, TracesData, any_value};
-use super::{Value, text};
+use super::{Value, probability_of_trace_state, text};
 use crate::privacy::{Redactor, UNREADABLE, with_stored_type};
 use crate::wire::Message;
 use prost::Message as _;
@@ -61,6 +61,24 @@ pub fn redact_fields(
         let value = redacted.next_if(|(key, _)| key == original_key).map(|(_, value)| value);
         (field, value)
     }))
+}
+
+/// Applies `redact` to each member of a trace state. The member with the sampling probability is spared, because counts
+/// of spans depend on it, and its threshold may look like a card's number.
+///
+/// # Errors
+/// The first error of `redact`.
+#[doc(hidden)]
+pub fn redact_trace_state(
+    state: &str,
+    mut redact: impl FnMut(&str) -> Result<String, &'static str>,
+) -> Result<String, &'static str> {
+    let mut members = Vec::new();
+    for member in state.split(',') {
+        let is_spared = member.is_empty() || probability_of_trace_state(member).is_some();
+        members.push(if is_spared { member.to_owned() } else { redact(member)? });
+    }
+    Ok(members.join(","))
 }
 
 /// Applies privacy rules to the spans of one service.
@@ -259,12 +277,14 @@ impl SpanRules<'_> {
         let fields = all_attributes.map(|pair| Ok((pair.key.clone(), text_of_pair(pair)?)));
         self.begin_with(&span.name, fields.collect::<Result<_, &'static str>>()?)?;
         span.name = self.text(&span.name)?;
+        span.trace_state = redact_trace_state(&span.trace_state, |member| self.text(member))?;
         self.attributes(&mut span.attributes)?;
         for event in &mut span.events {
             event.name = self.text(&event.name)?;
             self.attributes(&mut event.attributes)?;
         }
         for link in &mut span.links {
+            link.trace_state = redact_trace_state(&link.trace_state, |member| self.text(member))?;
             self.attributes(&mut link.attributes)?;
         }
         if let Some(status) = &mut span.status {
