@@ -10,7 +10,7 @@
 //!
 //! Privacy rules have run before these rules, and *cover* the data that they hide. A field that a rule writes may have
 //! a covered key, so the privacy rules are applied to such fields again.
-use super::{Rule, Rules, TimeField, joined};
+use super::{Rule, Rules, TimeField, headers, joined};
 use crate::privacy::{Former, LINE_TYPE, Scope, Written};
 use metlog_filter::row::{Row, RowFilter};
 use metlog_filter::service;
@@ -56,6 +56,25 @@ impl Rules {
         &'r self,
         row: &mut Row<'a>,
         is_from_log: bool,
+        selected: impl FnMut(&Rule),
+    ) -> Verdict<'r> {
+        let by_header = if self.needs_headers { headers::take_mark(row) } else { None };
+        let Some(mut by_header) = by_header else { return self.apply_all(row, is_from_log, false, selected) };
+        let is_spared = !matches!(self.apply_all(&mut by_header, is_from_log, false, |_| ()), Verdict::Dropped(_));
+        match self.apply_all(row, is_from_log, is_spared, selected) {
+            // The row has lost its mark.
+            Verdict::Unchanged => Verdict::Changed,
+            verdict => verdict,
+        }
+    }
+
+    /// Does the work of [`Rules::judge`]. If the row `is_spared`, only rules that see syslog's text may drop it.
+    #[inline]
+    fn apply_all<'r: 'a, 'a>(
+        &'r self,
+        row: &mut Row<'a>,
+        is_from_log: bool,
+        is_spared: bool,
         mut selected: impl FnMut(&Rule),
     ) -> Verdict<'r> {
         let mut verdict = Verdict::Unchanged;
@@ -70,6 +89,9 @@ impl Rules {
         // like a line, but is a client's own.
         let may_be_joined = (is_from_log && row.env_version != "syslog") || row.r#type == LINE_TYPE;
         for (filter, rule) in &self.message_rules {
+            if is_spared && rule.drops && !rule.sees_syslog_text {
+                continue;
+            }
             let decide = |seen: &Row<'_>| rule.decide(filter, seen, is_cut_down, may_be_joined);
             // Once privacy rules have rewritten the row, a filter must see the rewritten message.
             let decision = match &verdict {

@@ -10,6 +10,7 @@
 //! The result is a `Rewritten`: `kept` has the datagrams to journal, `rejected` counts the refused messages by reason,
 //! and `is_taken` says that the input counts as accepted even if rules have dropped all of it.
 use super::actions::Verdict;
+use super::headers;
 use super::rewriter::{Rewriter, Rewritten};
 use arrow::array::{Array, AsArray, MapArray, RecordBatch};
 use arrow::datatypes::{Int32Type, Int64Type, TimestampMicrosecondType};
@@ -84,7 +85,8 @@ impl<'r> Rewriter<'r> {
         let first_match = reader.messages().position(|message| {
             message.is_ok_and(|(view, stream)| {
                 fill(&mut row, &view, &reader.streams[stream]);
-                self.rules.message_rules.iter().any(|(filter, _)| filter.matches(&row))
+                (self.rules.needs_headers && headers::has_mark(&row))
+                    || self.rules.message_rules.iter().any(|(filter, _)| filter.matches(&row))
             })
         })?;
         let mut output = Output::new(datagram.len(), reader.wire.header.hostname, reader.streams.len());

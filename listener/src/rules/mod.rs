@@ -7,7 +7,9 @@
 //!
 //! `actions` changes a single row. `rewriter` takes a batch of datagrams through all rules, using `messages` and
 //! `spans` for the two tables. `joined` keeps exceptions when a rule drops the line that they were joined to.
+//! `headers` keeps the messages of syslog that only their text would get dropped.
 mod actions;
+mod headers;
 mod joined;
 mod messages;
 mod rewriter;
@@ -15,6 +17,8 @@ mod spans;
 #[cfg(test)]
 mod tests;
 
+#[doc(hidden)]
+pub use headers::blind_to_syslog_text;
 pub(crate) use rewriter::{Buffers, Rewriter, Rewritten};
 
 use crate::privacy;
@@ -54,6 +58,8 @@ pub struct Rule {
     pub filter: Filter,
     /// True if the selected rows are dropped and counted as filtered. No other action is then applied.
     pub drops: bool,
+    /// True if the rule also drops a message of syslog or journald that only a level or a field in its text selects.
+    pub sees_syslog_text: bool,
     /// A pattern whose named groups become fields. In a message, a group `severity` that holds a valid severity sets
     /// the severity instead.
     pub extract: Option<Regex>,
@@ -100,6 +106,7 @@ impl Rule {
             name,
             filter,
             drops: false,
+            sees_syslog_text: false,
             extract: None,
             extract_from: None,
             rename: Vec::new(),
@@ -120,6 +127,8 @@ impl Rule {
 pub struct Rules {
     pub(crate) privacy: Arc<privacy::Rules>,
     message_rules: Vec<(RowFilter, Rule)>,
+    /// True if parsers must mark what the header of a syslog message has given: see `headers`.
+    pub(crate) needs_headers: bool,
     /// The rules for spans, each with the privacy rules for the service that the rule sets.
     span_rules: Vec<(Rule, privacy::Rules)>,
     fields: Fields,
@@ -145,6 +154,7 @@ impl Rules {
         let mut rules = Rules {
             privacy: Arc::new(privacy::Rules::new(privacy.to_vec())),
             message_rules: Vec::new(),
+            needs_headers: !blind_to_syslog_text(&settings.rules).is_empty(),
             span_rules: Vec::new(),
             fields: Fields::new(),
             input_fields: BTreeMap::new(),

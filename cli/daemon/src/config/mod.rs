@@ -85,7 +85,7 @@ pub struct Config {
     unused: Vec<&'static str>,
     /// Warnings about the defaults that environment variables have given.
     pub default_warnings: Vec<String>,
-    /// Warnings about the rows that a privacy rule or a retention does not reach, although its author may expect it to.
+    /// Warnings about the rows that a rule or a retention does not reach, although its author may expect it to.
     pub reach_warnings: Vec<String>,
     /// The file, if there is one.
     pub source: Option<Source>,
@@ -343,6 +343,7 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     intake.rules.rules = rules::read(&mut root);
     let (privacy, mut reach_warnings) = privacy::read(&mut root, !intake.gateway_tokens.is_empty());
     listener.privacy = privacy;
+    reach_warnings.extend(rules::syslog_text_warnings(&listener, &intake));
     let services = services::read(&mut root);
     let warehouse = warehouse::read(&mut root, sinks.parquet.merged_compression_level, &services, &mut reach_warnings);
     let (mut access, groups) = access::read(&mut root, defaults.insecure);

@@ -40,9 +40,10 @@ pub use keys::Keys;
 pub use metlog_model::rotation::PATH_FIELD;
 pub use options::{Format, Multiline, Options, UnknownFormat, UnknownMultiline};
 pub(crate) use plan::{Plan, Progress};
-#[doc(hidden)]
-pub use read::SyslogParser;
+pub(crate) use read::mark_header;
 pub use read::unpacked;
+#[doc(hidden)]
+pub use read::{SyslogParser, marked_priority};
 pub use severity::{Scale, UnknownScale};
 pub use shared::{SIMILAR_FIELD, SIMILAR_SEPARATOR};
 pub(crate) use survey::Planner;
