@@ -149,7 +149,9 @@ def test_a_search_gives_the_same_rows_everywhere(metlog):
 
     def values():
         rules = json.loads(metlog.get("/api/alerts"))["rules"]
-        return {rule["title"]: [alert["value"] for alert in rule["alerts"]] for rule in rules if rule["title"] in counts}
+        return {
+            rule["title"]: [alert["value"] for alert in rule["alerts"]] for rule in rules if rule["title"] in counts
+        }
 
     until("each alert has the count of its search", lambda: values() == counts)
 
@@ -219,3 +221,59 @@ def test_live_rows_refuse_what_is_no_message(metlog):
     for body in ["{", '{"payload": "only"}', "[1]"]:
         response = requests.post(f"http://127.0.0.1:{metlog.http}/live", body, timeout=60)
         assert (response.status_code, "not lines of /api/tail" in response.text) == (400, True), body
+
+
+def test_a_selected_part_is_a_column_a_filter_a_measure_and_a_group(metlog):
+    chance = random.Random(3)
+    events = generate(60)
+    for it in events:
+        it.took = chance.choice([None, *[chance.randrange(10**digits) for digits in range(1, 5)]])
+        it.route = chance.choice(["/cart", "/pay"])
+        it.word = "started" if it.took is None else f"for {it.route} took {it.took} ms"
+    timed = [it for it in reversed(events) if it.took is not None]
+    slow = [it for it in timed if it.took > 100]
+
+    def named(path, **selection):
+        return json.loads(metlog.get(f"/messages/extract?{path.partition('?')[2]}&{urllib.parse.urlencode(selection)}"))
+
+    def search(path):
+        return urllib.parse.parse_qs(path.partition("?")[2])["filter"][0]
+
+    path = named("/messages", name="took_ms", before="job1 for /pay took", part=" 12", after=" ms")
+    path = named(path, name="route", before="job1 for ", part="/pay", after=" took 12 ms")
+    filtered = address("/messages", filter=f"{search(path)} took_ms>0.1s", typed="messages")
+    live = dict(links(metlog.get(filtered).decode()))["Live"]
+    tail = follow_live(metlog, live)
+    send(metlog, events)
+
+    by_time = dict(links(card(metlog, path, "rows")))["took_ms"]
+    slowest = [(it.name, str(it.took), it.route) for it in sorted(timed, key=lambda it: -it.took)]
+    rows = listed(card(metlog, by_time, "rows"))
+    shown = [(names([row])[0], *re.findall(r'<td class="value">([^<]*)</td>', row)[-2:]) for row in rows]
+    assert shown[: len(timed)] == slowest
+    page = metlog.get(by_time).decode()
+    assert in_a_panel(metlog, page, "slowest") == rows
+    file = [(row["payload"].split()[0], row["fields.took_ms"], row["fields.route"]) for row in downloaded(metlog, page)]
+    assert file[: len(timed)] == slowest
+    assert f"/cart {sum(it.route == '/cart' for it in timed)} " in text(card(metlog, path, "fields"))
+    assert names(listed(card(metlog, filtered, "rows"))) == [it.name for it in slow]
+    assert names(shown_live(metlog, live, tail, len(events))) == [it.name for it in slow]
+
+    sums = {route: sum(it.took for it in slow if it.route == route) for route in ["/cart", "/pay"]}
+    keys = {"filter": search(path), "measure": "sum", "field": "took_ms", "only": "took_ms>100", "by": "route"}
+    chart = metlog.get(address("/messages/chart", **keys, show="top", typed="messages")).decode()
+    assert "has the field" not in chart and "extract" not in re.search(r'chart-title">(.*?)</h3>', chart)[1]
+    found = {row["route"]: float(list(row.values())[-1]) for row in downloaded(metlog, chart) if row["route"]}
+    assert found == sums
+    saved(metlog, dict(links(chart))["Alert on this"], title="slow", **{"alert.window": "30m", "alert.threshold": "0"})
+
+    def firing():
+        [rule] = [rule for rule in json.loads(metlog.get("/api/alerts"))["rules"] if rule["title"] == "slow"]
+        return {alert["labels"]["route"]: alert["value"] for alert in rule["alerts"]}
+
+    until("the alert has the sums", lambda: firing() == sums)
+
+    patterns = re.findall(r'data-pattern="([^"]*)"', card(metlog, "/messages/patterns", "patterns"))
+    [pattern] = [html.unescape(it) for it in patterns if "took" in it]
+    of_mask = named("/messages", name="ms2", pattern=pattern, mask=pattern.count("<*>") - 1)
+    assert search(of_mask) == 'extract="took <ms2:number> ms"'

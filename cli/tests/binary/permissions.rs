@@ -215,6 +215,7 @@ pub const VIEWS: &[Line] = &[
     ("GET /traces/{id}", NotTheirs, "/traces/22"),
     ("GET /traces/{id}/export", Rows, "/traces/11/export?format=jaeger"),
     ("GET /alerts", Nothing, "/alerts"),
+    ("GET /messages/extract", Nothing, "/messages/extract?name=x&before=took+&part=1"),
     ("GET /live", Nothing, "/live"),
     // These two render only what the request itself contains.
     ("POST /live", Nothing, "/live "),

@@ -3,9 +3,9 @@
 use crate::permissions::VIEWS;
 use crate::running::Running;
 
-/// Returns the GET addresses in `VIEWS`, except for exports and for Explore's result and schema.
+/// Returns the GET addresses in `VIEWS`, except for exports and for what only scripts read.
 fn pages() -> impl Iterator<Item = String> {
-    let others = ["/export", "/explore/result", "/explore/schema"];
+    let others = ["/export", "/explore/result", "/explore/schema", "/messages/extract"];
     let addresses = VIEWS
         .iter()
         .filter(|(of, ..)| of.starts_with("GET "))

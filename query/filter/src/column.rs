@@ -1,4 +1,5 @@
 //! The columns that a filter can name, derived from the table's definition.
+use crate::extraction::Extraction;
 use crate::nearest;
 use arrow::datatypes::{DataType, Field};
 use metlog_model::table::Table;
@@ -27,6 +28,8 @@ pub(super) struct Column {
     /// True for [`EXCEPTION`] and [`SERVICE`] in the tables that compute them from other columns. Both are text for a
     /// message, while a metric series has a list of services.
     pub(super) is_derived: bool,
+    /// Where a field is looked for in the payload, before the stored field is used.
+    pub(super) extractions: Vec<Extraction>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,7 +84,14 @@ pub(super) fn find(table: Table, name: &str) -> Option<Column> {
     }
     if matches!((table, name), (Table::Messages, SERVICE | EXCEPTION) | (Table::Metrics, SERVICE)) {
         let kind = if table == Table::Messages { ColumnType::Text } else { ColumnType::List };
-        return Some(Column { name: name.to_owned(), key: None, kind, is_nullable: false, is_derived: true });
+        return Some(Column {
+            name: name.to_owned(),
+            key: None,
+            kind,
+            is_nullable: false,
+            is_derived: true,
+            extractions: Vec::new(),
+        });
     }
     let schema = table.schema();
     let plural = format!("{name}s");
@@ -91,7 +101,14 @@ pub(super) fn find(table: Table, name: &str) -> Option<Column> {
     })?;
     let kind = ColumnType::from_data_type(field.data_type())?;
     let is_nullable = field.is_nullable() || kind == ColumnType::Map;
-    Some(Column { name: field.name().clone(), key: None, kind, is_nullable, is_derived: false })
+    Some(Column {
+        name: field.name().clone(),
+        key: None,
+        kind,
+        is_nullable,
+        is_derived: false,
+        extractions: Vec::new(),
+    })
 }
 
 /// Returns the names of the table's columns that map strings to strings.

@@ -2,7 +2,7 @@
 use super::column::{Column, ColumnType, EXCEPTION, EXCEPTION_ID, PATTERN};
 use super::expression::{Expression, Literal, Order, Test};
 use crate::service::{self, Rules};
-use crate::{exception, long_integer};
+use crate::{exception, extraction, long_integer};
 use arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, Datum, Float64Array, Int64Array, RecordBatch, Scalar, StringArray,
     TimestampMicrosecondArray,
@@ -31,6 +31,7 @@ pub(super) fn select(
         Expression::And(parts) => all(parts, and),
         Expression::Or(parts) => all(parts, or),
         Expression::Not(inner) => not(&select(inner, batch, services)?),
+        Expression::Extract(_) => Ok(vec![true; batch.num_rows()].into()),
         Expression::Anywhere(search) => search.select(batch),
         Expression::Rotation { meaning, .. } => select(meaning, batch, services),
         Expression::Is(column, test) => {
@@ -47,6 +48,7 @@ fn passes(column: &Column, test: &Test, batch: &RecordBatch, services: &Rules) -
         return any(column, test, array);
     }
     let values = match &column.key {
+        Some(key) if !column.extractions.is_empty() => extracted(column, batch, &of_key(column, array, key)?)?,
         Some(key) => of_key(column, array, key)?,
         None if column.name == PATTERN => Arc::new(patterns(texts(column, array)?)),
         None => Arc::clone(array),
@@ -126,6 +128,14 @@ fn of_key(column: &Column, array: &ArrayRef, key: &str) -> Result<ArrayRef, Arro
         (!maps.is_null(row) && !values.is_null(at)).then(|| values.value(at))
     });
     Ok(Arc::new(found.collect::<StringArray>()))
+}
+
+/// Returns the value that the column's extractions find in each payload, or else the value of the stored `field`.
+fn extracted(column: &Column, batch: &RecordBatch, field: &ArrayRef) -> Result<ArrayRef, ArrowError> {
+    let both = texts(column, stored(batch, "payload")?)?.iter().zip(texts(column, field)?);
+    let values =
+        both.map(|(payload, field)| extraction::value(&column.extractions, payload.unwrap_or_default()).or(field));
+    Ok(Arc::new(values.collect::<StringArray>()))
 }
 
 fn texts<'a>(column: &Column, array: &'a ArrayRef) -> Result<&'a StringArray, ArrowError> {

@@ -1,6 +1,7 @@
 //! The syntax tree of a filter, such as `severity<=3 payload~timeout`.
 use super::anywhere::Anywhere;
 use super::column::Column;
+use super::extraction::Extraction;
 use regex::Regex;
 use std::cmp::Ordering;
 
@@ -16,6 +17,8 @@ pub(super) enum Expression {
     Is(Column, Test),
     /// A `text`, `anywhere` or `any_field` term, which searches several columns.
     Anywhere(Anywhere),
+    /// An `extract` term, which matches every row.
+    Extract(Extraction),
     /// `logger=name`, where `name` could be the name of a rotated log file, such as `app.log.1`. `meaning` is the
     /// condition that the `rotation` module expands the term to.
     Rotation {
@@ -32,7 +35,7 @@ impl Expression {
                 parts.iter().for_each(|part| part.searches(column, visit))
             }
             // Negated terms and comparisons of the logger have nothing to highlight.
-            Expression::Not(_) | Expression::Rotation { .. } => (),
+            Expression::Not(_) | Expression::Extract(_) | Expression::Rotation { .. } => (),
             Expression::Anywhere(search) => {
                 if let Some(pattern) = search.pattern(column) {
                     visit(&Test::Matches(pattern.clone()));

@@ -61,7 +61,7 @@ fn replaced(filter: &Filter, replace: &dyn Fn(&Anywhere) -> Option<Anywhere>) ->
                     is_changed = true;
                 }
             }
-            Expression::Is(..) | Expression::Rotation { .. } => (),
+            Expression::Is(..) | Expression::Extract(_) | Expression::Rotation { .. } => (),
         }
     }
     is_changed.then(|| Filter::new(filter.table, Some(wanted)))

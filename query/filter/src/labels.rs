@@ -71,6 +71,7 @@ pub fn is_of_names(filter: &Filter) -> bool {
         match expression {
             Expression::And(parts) | Expression::Or(parts) => parts.iter().all(tests_names),
             Expression::Not(inner) | Expression::Rotation { meaning: inner, .. } => tests_names(inner),
+            Expression::Extract(_) => false,
             Expression::Is(column, _) => ["name", "kind"].contains(&column.name.as_str()),
             Expression::Anywhere(search) => search.pattern("name").is_some(),
         }
@@ -141,7 +142,7 @@ fn stated(expression: &Expression) -> Option<Condition> {
                 _ => is(label, operator, &value),
             }))
         }
-        Expression::Anywhere(_) | Expression::Rotation { .. } => return None,
+        Expression::Anywhere(_) | Expression::Extract(_) | Expression::Rotation { .. } => return None,
     })
 }
 

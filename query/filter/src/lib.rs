@@ -11,6 +11,7 @@
 //! term    = column operator value | text        text is searched in the payload (or in the name, without payloads)
 //! column  = name | map "." key | list           `fields.user.id`, `tags.host`; a list matches if any item does
 //!         | "anywhere" | "text" | "any_field"   several columns at once
+//!         | "extract"                           makes a part of the text a field
 //! operator = "=" "!=" "~" "!~" "<" "<=" ">" ">="
 //! ```
 //!
@@ -32,6 +33,8 @@ mod error;
 mod evaluate;
 pub mod exception;
 mod expression;
+pub mod extract;
+mod extraction;
 mod field_values;
 pub mod fields;
 pub mod labels;
@@ -103,7 +106,9 @@ impl Filter {
     /// # Errors
     /// If the text is invalid. The error has the position of the mistake and, if possible, a suggestion.
     pub fn parse(table: Table, text: &str) -> Result<Filter, FilterError> {
-        Ok(Filter::new(table, parse::parse(table, text)?))
+        let filter = Filter::new(table, parse::parse(table, text)?);
+        let extractions = extract::all(&filter);
+        Ok(extract::applied(filter, &extractions))
     }
 
     /// Returns a filter for the rows whose column (`type`, `token`, `fields.user`) has this value, taken literally.

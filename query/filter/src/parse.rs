@@ -7,6 +7,7 @@ use super::column::{self, Column, ColumnType};
 use super::error::FilterError;
 use super::exception::Group;
 use super::expression::{Expression, Literal, Order, Test};
+use super::extraction::{EXTRACT, Extraction};
 use super::long_integer;
 use super::rotation;
 use super::words::{Letter, Piece, Word, cut};
@@ -146,6 +147,18 @@ impl<'p> Parser<'p> {
             && NAMES.contains(&left.as_str())
         {
             return Term { word, position }.anywhere(self.table, &left, operator, &right);
+        }
+        if let Some((left, "=", template)) = compared(word)
+            && !word.is_quoted
+            && left == EXTRACT
+            && self.table == Table::Messages
+        {
+            let extraction = Extraction::from_template(&template).map_err(|why| Term { word, position }.wrong(why))?;
+            if column::find(self.table, &extraction.name).is_some() {
+                let message = format!("`{}` is a column: choose another name", extraction.name);
+                return Err(FilterError::new(position, message));
+            }
+            return Ok(Expression::Extract(extraction));
         }
         if let Some((left, operator, right)) = compared(word)
             && let Some(column) = named(self.table, &left, word, position)?

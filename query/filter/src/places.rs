@@ -13,6 +13,7 @@
 //! looked at any rows.
 use crate::anywhere::NAMES;
 use crate::column;
+use crate::extraction::EXTRACT;
 use crate::nearest::{called_elsewhere, nearest};
 use crate::parse::resolved;
 use metlog_model::table::Table;
@@ -110,6 +111,7 @@ pub fn of(table: Table, name: &str, known: &[String]) -> Vec<String> {
 /// Returns true if a place is a column, or one of the `known` fields.
 pub fn exists(table: Table, place: &str, known: &[String]) -> bool {
     NAMES.contains(&place)
+        || (place == EXTRACT && table == Table::Messages)
         || known.iter().any(|field| field == place)
         || resolved(table, place).is_some_and(|column| column.key.is_none())
 }

@@ -3,6 +3,7 @@
 use crate::anywhere::Kind;
 use crate::column::{Column, ColumnType, EXCEPTION, EXCEPTION_ID, PATTERN, SERVICE};
 use crate::expression::{Expression, Literal, Test};
+use crate::extraction::{self, Extraction};
 use crate::{Filter, exception, field_values, long_integer, service};
 use arrow::compute::kernels::cast_utils::Parser;
 use arrow::datatypes::Float64Type;
@@ -119,6 +120,8 @@ enum Node {
     Field(String, Test),
     /// A test of a repeated field, by a key such as `tag#2`.
     NumberedField(String, Test),
+    /// A test of a field that the filter extracts from the payload.
+    Extracted(Vec<Extraction>, Test),
     Token(Test),
     /// A test of the payload's *pattern*: the payload with its variable parts masked.
     Pattern(Test),
@@ -158,6 +161,7 @@ impl Node {
             Expression::Or(parts) => Node::Or(sorted(parts)?),
             Expression::Not(inner) => Node::Not(Box::new(Node::compile(inner)?)),
             Expression::Is(column, test) => Node::of_column(column, test.clone())?,
+            Expression::Extract(_) => Node::And(Vec::new()),
             Expression::Rotation { meaning, .. } => Node::compile(meaning)?,
             Expression::Anywhere(search) => match &search.kind {
                 Kind::Contains(pattern) | Kind::Matches(pattern) if search.has_fields() => {
@@ -171,6 +175,7 @@ impl Node {
 
     fn of_column(column: &Column, test: Test) -> Option<Node> {
         Some(match (column.name.as_str(), &column.key) {
+            _ if !column.extractions.is_empty() => Node::Extracted(column.extractions.clone(), test),
             (_, Some(key)) if key.contains('#') => Node::NumberedField(key.clone(), test),
             (_, Some(key)) => Node::Field(key.clone(), test),
             _ if column.kind == ColumnType::List => Node::Token(test),
@@ -200,6 +205,7 @@ impl Node {
             Node::Number(_, test) | Node::Text(_, test) => of_test(test),
             Node::Field(_, test) | Node::Token(test) => 1 + of_test(test),
             Node::AnyField(_) | Node::AnyText(_) => 10,
+            Node::Extracted(..) => 20,
             Node::Anywhere(_) => 30,
             Node::NumberedField(..) | Node::Pattern(_) | Node::Exception(_) | Node::ExceptionId(_) => 50,
         }
@@ -214,6 +220,10 @@ impl Node {
             Node::Text(column, test) => test.passes(column(row)),
             Node::Field(key, test) => row.field(key).is_some_and(|value| test.passes(value)),
             Node::NumberedField(key, test) => row.numbered_field(key).is_some_and(|value| test.passes(value)),
+            Node::Extracted(extractions, test) => {
+                let value = extraction::value(extractions, row.payload).or_else(|| row.field(&extractions[0].name));
+                value.is_some_and(|value| test.passes(value))
+            }
             Node::Token(test) => row.tokens.iter().any(|token| test.passes(token)),
             Node::Pattern(test) => {
                 let mut found = String::with_capacity(row.payload.len());

@@ -9,7 +9,7 @@
 //! ```
 use super::column::{Column, ColumnType, EXCEPTION, EXCEPTION_ID, PATTERN, SERVICE};
 use super::expression::{Expression, Literal, Order, Test};
-use super::long_integer;
+use super::{extraction, long_integer};
 use metlog_model::sql;
 use metlog_model::time::rfc3339;
 
@@ -32,6 +32,7 @@ fn stated(expression: &Expression, is_wanted: bool) -> String {
         }
         Expression::Is(column, test) if is_wanted => term(column, test),
         Expression::Is(column, test) => negated(column, test),
+        Expression::Extract(_) => is_wanted.to_string(),
         Expression::Anywhere(search) => search.sql(is_wanted),
         Expression::Rotation { meaning, .. } => stated(meaning, is_wanted),
         Expression::And(parts) => joined(parts, is_wanted, if is_wanted { " and " } else { " or " }),
@@ -110,7 +111,7 @@ fn ordered(column: &Column, order: Order, bound: &Literal) -> String {
 
 fn value(column: &Column) -> String {
     match &column.key {
-        Some(key) => format!("{}[{}]", column.name, sql::string(key)),
+        Some(key) => extraction::sql(&column.extractions, format!("{}[{}]", column.name, sql::string(key))),
         None if column.name == EXCEPTION => "exception_of(payload, fields)".to_owned(),
         None if column.name == EXCEPTION_ID => {
             "coalesce(json_get_str(exception_group(payload, fields), 'id'), '')".to_owned()

@@ -2,6 +2,7 @@
 use super::anywhere::{ANY_FIELD, ANYWHERE, Kind, TEXT};
 use super::column::{Column, EXCEPTION, EXCEPTION_ID};
 use super::expression::{Expression, Literal, Test};
+use super::extraction::EXTRACT;
 use super::long_integer;
 use super::rotation::LOGGER;
 use metlog_model::time::rfc3339;
@@ -56,6 +57,7 @@ pub(super) fn written(expression: &Expression) -> String {
             inner => format!("not {}", part(inner)),
         },
         Expression::Rotation { name, .. } => term(LOGGER, "=", name),
+        Expression::Extract(extraction) => term(EXTRACT, "=", &extraction.template),
         Expression::Anywhere(search) => match search.kind {
             Kind::Contains(_) if search.has_fields() => term(ANYWHERE, "=", &search.value),
             Kind::Matches(_) if search.has_fields() => term(ANYWHERE, "~", &search.value),

@@ -59,6 +59,7 @@ assets! {
     "chart.js",
     "live.js",
     "messages.js",
+    "extract.js",
     "explore.js",
     "promql.js",
     "draft.js",

@@ -82,6 +82,34 @@ export default async function messages(browser, server) {
   await page.locator("#rows th[aria-sort=descending]", { hasText: "cents" }).waitFor();
   await browser.judge(page, "messages-sorted");
 
+  // A selected part of a line becomes a field, and so does a mask of a pattern.
+  await page.goto(`${server.base}/messages?from=-15m&filter=type%3Dcheckout%20items`);
+  const line = page.locator("#rows td.payload", { hasText: "items for" }).first();
+  const price = await line.evaluate((cell) => {
+    const text = cell.lastChild;
+    const at = text.data.lastIndexOf(" ") + 1;
+    window.getSelection().setBaseAndExtent(text, at, text, text.length);
+    return text.data.slice(at);
+  });
+  const name = page.getByLabel("a field named");
+  await name.fill("type");
+  await name.press("Enter");
+  await page.locator("form.extract", { hasText: "is a column" }).waitFor();
+  await browser.judge(page, "messages-naming");
+  await name.fill("price");
+  await page.getByRole("button", { name: "Add", exact: true }).click();
+  await page.locator("#rows th", { hasText: "price" }).waitFor();
+  await page.locator("#rows td.value").getByText(price, { exact: true }).first().waitFor();
+  await browser.judge(page, "messages-extracted");
+  await page.getByRole("link", { name: "patterns" }).click();
+  await page.locator("#patterns td.pattern", { hasText: "items for" }).locator(".mask").first().click();
+  await name.fill("things");
+  await name.press("Enter");
+  await page.locator("#rows th", { hasText: "things" }).waitFor();
+  await page.locator(".facet", { hasText: "price" }).getByRole("link", { name: "chart" }).click();
+  await page.locator(".chart-title", { hasText: /mean of price/i }).waitFor();
+  await browser.judge(page, "messages-extracted-chart");
+
   // What is wrong is said where it is, and what was probably meant is a link.
   await page.goto(`${server.base}/messages?filter=logger%3Da%20tipe%3Dlogin`);
   check((await page.locator("mark.wrong").textContent()) === "tipe=login", "the wrong word is marked");

@@ -29,6 +29,7 @@ pub fn missing_names(table: Table, typed: &str, known: &[String]) -> Vec<String>
     let Some(Ok(spelled)) = (typed.len() <= FILTER_BYTES_MAX).then(|| groups::spell_out(table, typed)) else {
         return Vec::new();
     };
+    let known = &[known, &crate::extraction::fields_in(typed)].concat();
     let are_missing = |names: &[String]| !names.iter().any(|name| exists(table, name, known));
     let mut missing = Vec::new();
     // First check the names without a prefix, each against all the columns and fields that it can stand for.

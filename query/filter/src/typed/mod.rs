@@ -26,7 +26,7 @@ use super::parse::resolved;
 use super::text::term;
 use crate::nearest::called_elsewhere;
 use crate::places::{self, LONGER_NAMES_MAX};
-use crate::{FILTER_BYTES_MAX, Filter, has_case};
+use crate::{FILTER_BYTES_MAX, Filter, extraction, has_case};
 use metlog_model::table::Table;
 use metlog_model::wire::Severity;
 use metlog_search::fields::is_id;
@@ -52,6 +52,7 @@ pub fn write_out(table: Table, typed: &str) -> String {
 /// Like [`write_out`], but also accepts the end of a `known` field's name, such as `version` for
 /// `fields.resource.service.version`.
 pub fn write_out_among(table: Table, typed: &str, known: &[String]) -> String {
+    let known = &[known, &extraction::fields_in(typed)].concat();
     translate(table, typed, |comparison| compare(table, comparison, known))
 }
 
@@ -163,6 +164,9 @@ fn words(name: &str, value: &Value) -> String {
 /// Writes out a comparison. Returns `None` to leave the comparison as typed.
 fn compare(table: Table, comparison: &Comparison, known: &[String]) -> Option<String> {
     let Comparison { name, operator, value, is_respelled } = comparison;
+    if name == extraction::EXTRACT && extraction::is_template(&value.text()) {
+        return Some(term(name, operator, &value.text()));
+    }
     if let Some(term) = as_elsewhere(table, comparison).or_else(|| status::of_class(table, comparison, known)) {
         return Some(term);
     }

@@ -10,8 +10,8 @@ use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_model::time::SECOND;
 use metlog_model::wire::Severity;
-use metlog_read::as_typed;
 use metlog_read::filter::{Filter, term};
+use metlog_read::{as_typed, extract};
 use regex::{Captures, Regex};
 use std::sync::LazyLock;
 
@@ -127,7 +127,8 @@ impl Events {
 
     /// Appends the search, in words, to a title.
     pub(super) fn titled(&self, title: &str) -> String {
-        if self.filter.is_all() { title.to_owned() } else { format!("{title}: {}", in_words(&self.filter)) }
+        let search = extract::left_out(&self.filter);
+        if search.is_all() { title.to_owned() } else { format!("{title}: {}", in_words(&search)) }
     }
 }
 

@@ -3,7 +3,8 @@ use super::events::all_of;
 use arrow::datatypes::DataType;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
-use metlog_read::filter::{self, term};
+use metlog_read::extract::{self, Extraction};
+use metlog_read::filter::{self, Filter, term};
 use metlog_read::places;
 use metlog_read::service::OF_MESSAGE;
 
@@ -15,6 +16,8 @@ pub struct Field {
     place: Place,
     /// True for a column of times, whose [number](Field::number) is in µs.
     pub(super) is_time: bool,
+    /// Where the search looks for the field in a message's text.
+    extractions: Vec<Extraction>,
 }
 
 /// Where in a row the value is found.
@@ -54,7 +57,20 @@ impl Field {
             _ => Place::Text(name.to_owned()),
         };
         let is_time = matches!((&place, kind), (Place::Number, Some(DataType::Timestamp(..))));
-        Field { name: name.to_owned(), place, is_time }
+        Field { name: name.to_owned(), place, is_time, extractions: Vec::new() }
+    }
+
+    /// Like [`Field::new`], for the rows of a search, which may [`extract`] the field from their text.
+    pub fn from_search(filter: &Filter, name: &str) -> Field {
+        let field = Field::new(filter.table(), name);
+        let key = field.entries().first().and_then(|entry| entry.strip_prefix("fields."));
+        let extractions = key.map(|key| extract::of_key(filter, key)).unwrap_or_default();
+        Field { extractions, ..field }
+    }
+
+    /// Returns the value that the search extracts from a message's text.
+    pub fn extracted<'p>(&self, payload: &'p str) -> Option<&'p str> {
+        extract::value(&self.extractions, payload)
     }
 
     /// True if a row can have several values.
@@ -107,7 +123,7 @@ impl Field {
                     None => entry.clone(),
                 };
                 let each = Vec::from_iter(entries.iter().map(read)).join(", ");
-                if entries.len() == 1 { each } else { format!("coalesce({each})") }
+                extract::sql(&self.extractions, if entries.len() == 1 { each } else { format!("coalesce({each})") })
             }
         }
     }

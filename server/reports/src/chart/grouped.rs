@@ -133,7 +133,7 @@ impl Grouped {
         } else if keys.get("part").or(keys.get("whole")).is_some() {
             return Err(InvalidChart::new("kind", "must be ratio for a chart with a part or a whole"));
         }
-        let mut by = Vec::from_iter(keys.at_most("by", 2)?.iter().map(|name| Field::new(table, name)));
+        let mut by = Vec::from_iter(keys.at_most("by", 2)?.iter().map(|name| Field::from_search(&events.filter, name)));
         by.dedup_by(|one, two| one.name == two.name);
         let show = keys.one_of("show", &[("time", Show::Time), ("top", Show::Top), ("number", Show::Number)])?;
         // A chart over time shows fewer groups by default, since more than 8 lines would have to share colours.

@@ -3,8 +3,8 @@
 use crate::number::{MONTH, MONTH_SECONDS};
 use metlog_model::duration::millis;
 use metlog_model::table::Table;
-use metlog_read::as_typed;
 use metlog_read::filter::{Filter, FilterError};
+use metlog_read::{as_typed, extract};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use toml::Value;
@@ -232,8 +232,15 @@ impl Keys {
         self.parse(table, self.get(key).unwrap_or_default()).map_err(|error| InvalidChart::new(key, error))
     }
 
-    /// Parses one of the searches, so that titles show it as it was typed.
+    /// Parses one of the searches, so that titles show it as it was typed. It has the fields that the chart's `filter`
+    /// extracts from the text.
     pub(super) fn parse(&self, table: Table, search: &str) -> Result<Filter, FilterError> {
-        Ok(as_typed::remembered(Filter::parse(table, search)?, self.typed()))
+        let mut filter = Filter::parse(table, search)?;
+        if let Some(main) = self.get("filter").filter(|main| *main != search)
+            && let Ok(main) = Filter::parse(table, main)
+        {
+            filter = extract::applied(filter, &extract::all(&main));
+        }
+        Ok(as_typed::remembered(filter, self.typed()))
     }
 }

@@ -5,6 +5,7 @@ use super::field::Field;
 use super::keys::{InvalidChart, Keys};
 use metlog_model::sql::identifier;
 use metlog_model::table::Table;
+use metlog_read::filter::Filter;
 
 pub(super) const KEYS: &[&str] = &["filter", "columns", "sort"];
 /// The number of rows that a report or a panel shows.
@@ -42,12 +43,12 @@ impl Order {
 
     /// Returns the SQL that follows `order by`. Messages that lack the value come last in both directions. Ties are
     /// broken, so that a page, a panel and a download agree.
-    pub fn sql(&self) -> String {
+    pub fn sql(&self, filter: &Filter) -> String {
         let direction = if self.is_descending { "desc" } else { "asc" };
         if self.column == TIME {
             return format!("timestamp {direction}, received_at {direction}, payload");
         }
-        let keys = Field::new(Table::Messages, &self.column).sort_keys();
+        let keys = Field::from_search(filter, &self.column).sort_keys();
         let keys = String::from_iter(keys.iter().map(|key| format!("{key} {direction} nulls last, ")));
         format!("{keys}timestamp desc, received_at desc, payload")
     }
@@ -97,11 +98,11 @@ impl List {
     pub fn sql(&self, more: &str, limit: u64) -> String {
         let column = |name: &String| match Table::Messages.schema().index_of(name) {
             Ok(_) => name.clone(),
-            Err(_) => format!("{} as {}", Field::new(Table::Messages, name).value(), identifier(name)),
+            Err(_) => format!("{} as {}", Field::from_search(&self.events.filter, name).value(), identifier(name)),
         };
         let columns = Vec::from_iter(self.columns.iter().map(column)).join(", ");
         let from = self.events.since(":from");
-        format!("select {columns}\nfrom {from}{more}\norder by {}\nlimit {limit}", self.order.sql())
+        format!("select {columns}\nfrom {from}{more}\norder by {}\nlimit {limit}", self.order.sql(&self.events.filter))
     }
 
     pub(super) fn alert_sql(&self) -> String {

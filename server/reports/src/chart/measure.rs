@@ -48,7 +48,8 @@ pub enum Measure {
 
 impl Measure {
     fn from_keys(keys: &Keys, key: &str, field_key: &str, table: Table) -> Result<Measure, InvalidChart> {
-        let field = || keys.required(field_key, "the field to measure").map(|name| Field::new(table, name));
+        let filter = keys.filter("filter", table)?;
+        let field = || keys.required(field_key, "the field to measure").map(|name| Field::from_search(&filter, name));
         Ok(match keys.get(key).unwrap_or("count") {
             "count" => Measure::Count,
             "rate" => Measure::Rate,

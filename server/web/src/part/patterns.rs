@@ -39,7 +39,7 @@ pub(crate) async fn table(request: &RequestContext, filter: &Filter) -> Result<M
             @let links = periods.each_ref().map(|range| measure::link(request, range, "/messages", &[("filter", &narrowed)]));
             @let trend: Vec<f64> = starts.iter().map(|at| pattern.trend.get(at).copied().unwrap_or_default()).collect();
             tr {
-                td.pattern { a href=(links[0]) { (masked(text)) } }
+                td.pattern data-pattern=(text) { a href=(links[0]) { (masked(text)) } }
                 (Measure { unit: Unit::Count, values: pattern.counts.map(Some), links }.cell())
                 td.course { (spark(&trend, &trend_title)) }
                 @for at in [pattern.first, pattern.last] { td.t { (to_the_second(at)) } }

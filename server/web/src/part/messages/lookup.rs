@@ -4,7 +4,6 @@ use super::message::{self, LISTED_CHARACTERS_MAX, Message, TRACE_KEYS};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use metlog_engine::trace::Trace;
-use metlog_reports::chart::Order;
 use metlog_reports::range::{Micros, Range, timestamp};
 
 /// The select list for one message.
@@ -21,18 +20,22 @@ fn listed_columns() -> String {
     WHOLE.replace("payload", &format!("{shortened} as payload"))
 }
 
-/// Reads one page of the messages that meet an SQL condition.
+/// Reads one page of the messages that meet an SQL condition. `order` is SQL too.
 pub(super) async fn page(
     request: &RequestContext,
     condition: &str,
-    order: &Order,
+    order: &str,
     limit: usize,
     skip: usize,
 ) -> Result<Vec<Message>, ViewError> {
     let selected = listed_columns();
-    let order = order.sql();
     let sql = format!("select {selected} from messages where {condition} order by {order} limit {limit} offset {skip}");
     message::from_rows(&request.query(&sql).await?.batches)
+}
+
+/// Reads the text of the newest message that meets an SQL condition.
+pub(crate) async fn newest_payload(request: &RequestContext, condition: &str) -> Result<Option<String>, ViewError> {
+    Ok(page(request, condition, "timestamp desc", 1, 0).await?.pop().map(|message| message.text("payload")))
 }
 
 /// Finds the message that a permalink names by time and ID.

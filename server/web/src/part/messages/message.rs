@@ -7,7 +7,6 @@ use crate::text::{block, cell, has_lines, headline, key_lines, line_break, visib
 use arrow::array::{AsArray, RecordBatch};
 use maud::{Markup, html};
 use metlog_engine::trace::SpanId;
-use metlog_model::table::Table;
 use metlog_model::wire::Severity;
 use metlog_read::filter::Filter;
 use metlog_read::{exception, pattern, service};
@@ -191,13 +190,16 @@ impl Message {
             "fields" => {
                 html! { @for (key, value) in &self.fields { span.pair { (visible(key)) "=" b { (headline(value)) } } " " } }
             }
-            _ => self.column(column).map_or_else(|| self.show_field(column), Cell::show),
+            _ => self.column(column).map_or_else(|| self.show_field(&Field::from_search(filter, column)), Cell::show),
         }
     }
 
     /// Renders the value that a name such as `fields.user` or `host` stands for.
-    fn show_field(&self, name: &str) -> Markup {
-        let value = Field::new(Table::Messages, name).entries().iter().find_map(|entry| match entry.split_once('.') {
+    fn show_field(&self, field: &Field) -> Markup {
+        if let Some(value) = field.extracted(&self.text("payload")) {
+            return cell(value);
+        }
+        let value = field.entries().iter().find_map(|entry| match entry.split_once('.') {
             Some((_, key)) => self.field(key).map(cell),
             None => self.column(entry).map(Cell::show),
         });
@@ -267,6 +269,7 @@ pub(crate) fn found(text: &str, filter: &Filter) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use metlog_model::table::Table;
 
     fn marked(text: &str, filter: &str) -> String {
         found(text, &Filter::parse(Table::Messages, filter).unwrap()).into_string()

@@ -7,6 +7,7 @@ mod prefix;
 use crate::cell::time;
 use crate::part::block;
 use crate::part::scroll::ScrollTable;
+pub(crate) use crate::part::search::PATH;
 use crate::part::search::Search;
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -18,8 +19,6 @@ use metlog_read::as_typed;
 use metlog_reports::chart::{Keys, List, Order};
 use metlog_reports::number::iso;
 
-/// The path of the Logs page.
-pub(crate) const PATH: &str = "/messages";
 /// The path of the page of one message.
 pub(crate) const ROW: &str = "/messages/row";
 /// The number of messages on one page.
@@ -53,7 +52,8 @@ fn order(request: &RequestContext) -> Order {
 pub(crate) async fn page(request: RequestContext, search: Search) -> Result<Markup, ViewError> {
     let skip: usize = request.get("skip").and_then(|skip| skip.parse().ok()).unwrap_or(0).min(SKIP_MAX);
     let order = order(&request);
-    let mut messages = lookup::page(&request, &search.condition(&request), &order, ROWS + 1, skip).await?;
+    let mut messages =
+        lookup::page(&request, &search.condition(&request), &order.sql(&search.filter), ROWS + 1, skip).await?;
     let has_more = messages.len() > ROWS;
     messages.truncate(ROWS);
     if messages.is_empty() {

@@ -108,6 +108,7 @@ impl Searched {
             return;
         }
         let Ok(known) = complete::fields(&self.request, self.table, None).await else { return };
+        let known = [known, metlog_read::extract::fields_in(self.text())].concat();
         let (longer, mut missing) = typed::with_longer_names(self.table, self.text(), &known);
         // A short name such as `version` expands to several fields that might hold it. If no row has any of them,
         // report only the first.

@@ -21,10 +21,12 @@ use metlog_reports::chart::{Description, Keys, List};
 use metlog_reports::number::grouped;
 use metlog_reports::parameter::{fill, of_range, time_zone};
 
+/// The Logs page.
+pub(crate) const PATH: &str = "/messages";
 /// The page that applies the same filter to live messages.
 pub(crate) const LIVE: &str = "/live";
 /// The URL parameters that stay when the filter changes.
-const KEPT: [&str; 4] = ["by", "columns", "sort", "where"];
+pub(crate) const KEPT: [&str; 4] = ["by", "columns", "sort", "where"];
 
 /// The most messages in a download, limited because the rows are sorted in memory.
 const DOWNLOAD_MAX: u64 = 100_000;
@@ -51,7 +53,7 @@ pub(crate) struct Search {
 impl Search {
     pub(crate) fn new(request: &RequestContext, path: &'static str) -> Search {
         let text = request.get("filter").unwrap_or_default().to_owned();
-        let selection = request.get("where").filter(|_| path == super::messages::PATH).map(str::to_owned);
+        let selection = request.get("where").filter(|_| path == PATH).map(str::to_owned);
         match Filter::parse(Table::Messages, &text) {
             Ok(filter) => Search { path, text, filter, error: None, selection, narrowed: None },
             Err(error) => Search {
@@ -184,7 +186,7 @@ impl Search {
             @if let Some(selection) = &self.selection {
                 (chip(&format!("where {selection}"), &self.link(request, self.path, &[("where", "")])))
             } @else {
-                @let other = self.link(request, if is_live { super::messages::PATH } else { LIVE }, &[]);
+                @let other = self.link(request, if is_live { PATH } else { LIVE }, &[]);
                 a.watch href=(other) aria-current=[is_live.then_some("true")] { "Live" }
                 (self.save_links(request))
             }
@@ -207,7 +209,7 @@ fn chip(text: &str, without: &str) -> Markup {
 }
 
 fn help() -> Markup {
-    const TERMS: [(&str, &str); 16] = [
+    const TERMS: [(&str, &str); 17] = [
         ("refused \"not found\"", "words and phrases, in any case, in the text or in any field"),
         ("text:refused", "in the text or the exception only, which is faster"),
         ("-health pool*", "without a word; a word that starts so"),
@@ -222,6 +224,7 @@ fn help() -> Markup {
         ("severity<=warning", "numbers, and severities by name: 0 is the most severe; also < > >="),
         ("fields.ms>500", "field values compared as numbers"),
         ("pattern=\"took <*>\"", "the payload, with numbers, IDs and addresses masked"),
+        ("extract=\"took <ms:number> ms\"", "makes a part of the text a field; or select that part in a line"),
         ("token=login logger=web", "both must match, the same as and"),
         ("not (type=page or token=health)", "not, or, and parentheses"),
     ];

@@ -122,7 +122,10 @@ async fn resolve_for(request: &RequestContext, keys: &Keys, source: &Keys) -> Re
     // A result is final if no name is missing, and no measured or grouping field had to be renamed.
     let is_settled = |it: &Resolved| it.missing.is_empty() && without_searches(&it.keys) == without_searches(keys);
     let needs_fields = keys.pairs().any(is_short) || !is_settled(&among(keys, &[], true));
-    let newest = if needs_fields { fields(request, source, Some(SAMPLE)).await } else { None };
+    let searches = [keys, source].map(|keys| keys.get("filter").unwrap_or_default());
+    let extracted = searches.map(metlog_read::extract::fields_in).concat();
+    let with_extracted = |stored: Vec<String>| [stored, extracted.clone()].concat();
+    let newest = if needs_fields { fields(request, source, Some(SAMPLE)).await.map(with_extracted) } else { None };
     let Some(newest) = newest else { return among(keys, &[], false) };
     let resolved = among(keys, &newest, newest.len() < FIELDS_MAX);
     if is_settled(&resolved) {
@@ -130,7 +133,7 @@ async fn resolve_for(request: &RequestContext, keys: &Keys, source: &Keys) -> Re
     }
     // A name is missing from the newest rows, or was replaced with a longer one. An older row may still have the name
     // exactly as typed, so check the whole range.
-    let all = tokio::time::timeout(TIME_MAX, fields(request, source, None)).await.ok().flatten();
+    let all = tokio::time::timeout(TIME_MAX, fields(request, source, None)).await.ok().flatten().map(with_extracted);
     all.map_or(resolved, |all| among(keys, &all, all.len() < FIELDS_MAX))
 }
 

@@ -18,6 +18,15 @@ const OFFERED: [&str; 11] = [
     "received_at",
 ];
 
+/// Adds a column if it is missing. It comes before the payload, which fills the remaining width.
+pub(super) fn with<'c>(mut columns: Vec<&'c str>, column: &'c str) -> Vec<&'c str> {
+    if !columns.contains(&column) {
+        let at = columns.iter().position(|other| *other == "payload").unwrap_or(columns.len());
+        columns.insert(at, column);
+    }
+    columns
+}
+
 /// Returns this page's URL with one column added or removed. A removed column no longer sorts the list.
 pub(super) fn toggled(request: &RequestContext, column: &str) -> String {
     let mut columns = columns(request);
@@ -29,11 +38,7 @@ pub(super) fn toggled(request: &RequestContext, column: &str) -> String {
                 sort = "";
             }
         }
-        None => {
-            // Insert before the payload, which fills the remaining width.
-            let at = columns.iter().position(|other| *other == "payload").unwrap_or(columns.len());
-            columns.insert(at, column);
-        }
+        None => columns = with(columns, column),
     }
     let columns = if columns.is_empty() { "payload".to_owned() } else { columns.join(",") };
     request.here_with(&[("columns", &columns), ("sort", sort), ("skip", "")])
@@ -51,7 +56,7 @@ pub(super) fn menu(request: &RequestContext) -> Markup {
                     @if is_chosen { "✓ " } @else { "+ " } (title(column))
                 } }
             } }
-            p.note { "To add a field, use its “column” link in the field list." }
+            p.note { "To add a field, use its “column” link in the field list, or select a part of a line." }
         }
     }
 }

@@ -7,8 +7,6 @@ use crate::part::search::Search;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use maud::{Markup, html};
-use metlog_model::table::Table;
-use metlog_read::filter::Filter;
 use metlog_reports::number::grouped;
 
 /// The number of messages that each side shows at first.
@@ -96,11 +94,10 @@ pub(super) async fn show(request: &RequestContext, search: &Search, message: &Me
     let newer = messages.iter().filter(|other| other.timestamp > at).count();
     let older = messages.iter().filter(|other| other.timestamp < at).count();
     let shown = &messages[newer.saturating_sub(after.count)..messages.len() - older.saturating_sub(before.count)];
-    let plain = Search { filter: Filter::all(Table::Messages), ..search.clone() };
     Ok(html! {
         @if has_no_process { p.note { "This message has no process ID, so these are from its logger on the same host." } }
         (after.more(request, newer, "newer"))
-        (table(request, &plain, shown, Purpose::Context(&message.id())))
+        (table(request, search, shown, Purpose::Context(&message.id())))
         (before.more(request, older, "older"))
     })
 }

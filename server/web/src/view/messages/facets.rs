@@ -8,6 +8,7 @@ use crate::request::RequestContext;
 use arrow::array::{Array, AsArray};
 use futures::future::try_join_all;
 use metlog_read::service::OF_MESSAGE;
+use metlog_reports::chart::Field;
 use serde::Deserialize;
 use std::collections::HashMap;
 
@@ -89,6 +90,14 @@ pub(super) async fn columns(request: &RequestContext, condition: &str) -> Result
 
 pub(super) async fn tokens(request: &RequestContext, condition: &str) -> Result<Facet, ViewError> {
     count(request, "token", "token", &format!("(select unnest(tokens) as token from messages where {condition})")).await
+}
+
+/// Counts the values of a field that the search extracts from the text, in the newest messages.
+pub(super) async fn extracted(request: &RequestContext, condition: &str, field: Field) -> Result<Facet, ViewError> {
+    let newest =
+        format!("select payload, fields from messages where {condition} order by timestamp desc limit {SAMPLE}");
+    let from = format!("(select {} as v from ({newest})) where v is not null", field.text());
+    Ok(Facet { column: field.name, ..count(request, "v", "v", &from).await? })
 }
 
 /// Counts the values of the `limit` most frequent fields of the newest messages. Also returns the number of distinct

@@ -11,10 +11,13 @@ use crate::part::search::Search;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain, without_colours};
+use futures::future::try_join_all;
 use futures::join;
 use maud::{Markup, html};
-use metlog_reports::chart::Keys;
+use metlog_read::extract;
+use metlog_reports::chart::{Field, Keys};
 use metlog_reports::number::grouped;
+use std::collections::BTreeSet;
 
 /// The most fields that the sidebar lists.
 const FIELDS_MAX: usize = 60;
@@ -25,7 +28,10 @@ pub(super) const RESOURCE: &str = "resource.";
 
 pub(super) async fn lists(request: RequestContext, search: Search) -> Result<Markup, ViewError> {
     let condition = search.condition(&request);
-    let (services, columns, tokens, fields) = join!(
+    let names = BTreeSet::from_iter(extract::all(&search.filter).into_iter().map(|it| format!("fields.{}", it.name)));
+    let count = |name: &String| facets::extracted(&request, &condition, Field::from_search(&search.filter, name));
+    let (extracted, services, columns, tokens, fields) = join!(
+        try_join_all(Vec::from_iter(names.iter().map(count))),
         facets::services(&request, &condition),
         facets::columns(&request, &condition),
         facets::tokens(&request, &condition),
@@ -41,13 +47,16 @@ pub(super) async fn lists(request: RequestContext, search: Search) -> Result<Mar
         |facet: &Facet, rows: u64| request.site.watch.has_only_logs() && facet.distinct == 1 && facet.total == rows;
     let mut of_sender = Vec::new();
     let fields = fields.map(|(mut fields, count)| {
-        let constant = fields.extract_if(.., |field| is_constant(field, total.min(SAMPLE))).count();
+        let hidden = fields
+            .extract_if(.., |field| is_constant(field, total.min(SAMPLE)) || names.contains(&field.column))
+            .count();
         fields.sort_by_key(|field| is_added_by_library(&field.column));
         of_sender.extend(fields.extract_if(.., |field| title(&field.column).starts_with(RESOURCE)));
-        (fields, count - (constant + of_sender.len()) as u64)
+        (fields, count - (hidden + of_sender.len()) as u64)
     });
     let exact = |facet: &Facet| html! { @if !is_constant(facet, total) { (list_of(&request, &search, facet, false)) } };
     let parts = [
+        extracted.map(|fields| html! { @for field in &fields { (list_of(&request, &search, field, is_sample)) } }),
         services.map(|services| exact(&services)),
         fields.map(|(fields, count)| html! {
             @if count > 0 && is_sample { p.note.apart { "Fields in a sample, the newest " (grouped(SAMPLE)) " messages:" } }
@@ -85,8 +94,10 @@ fn list_of(request: &RequestContext, search: &Search, facet: &Facet, is_sample: 
     let most = values.first().map_or(1, |(_, n)| *n).max(1) as f64;
     let shown = title(column);
     let listed = if column == "token" { "tokens" } else { column };
+    let extractions = column.strip_prefix("fields.").map(|key| extract::of_key(&search.filter, key));
+    let is_number = extractions.iter().flatten().any(|extraction| extraction.is_number);
     html! {
-        details.facet open[!column.starts_with("fields.")] {
+        details.facet open[extractions.is_none_or(|all| !all.is_empty())] {
             summary {
                 span.name title=(visible_plain(shown)) { (visible(shown.strip_prefix(RESOURCE).unwrap_or(shown))) }
                 span.note { (at_least(facet.distinct, may_have_more)) }
@@ -101,6 +112,10 @@ fn list_of(request: &RequestContext, search: &Search, facet: &Facet, is_sample: 
             @if unlisted > 0 { p.note { (at_least(unlisted, may_have_more)) " more" } }
             @let top = Keys::new([("filter", search.text.as_str()), ("by", column), ("show", "top")]);
             @if search.selection.is_none() { a.top-list href=(described::address(request, &top)) { "top list" } }
+            @if is_number && search.selection.is_none() {
+                @let mean = Keys::new([("filter", search.text.as_str()), ("measure", "mean"), ("field", shown)]);
+                " · " a.top-list href=(described::address(request, &mean)) { "chart" }
+            }
         }
     }
 }

@@ -5,11 +5,13 @@
 //! | `histogram` | the chart of counts over time |
 //! | `fields`, `facets` | the sidebar of frequent values, and its queries |
 //! | `columns` | the choice of columns for the list, which is in [`crate::part::messages`] |
+//! | `extract` | makes a field of a part of the text |
 //! | `live`, `patterns` | the messages as they arrive, or grouped by similar text |
 //! | `row`, `context` | the page of one message, and the messages around it |
 //! | `of_trace` | the messages of a trace |
 mod columns;
 mod context;
+mod extract;
 mod facets;
 mod fields;
 mod histogram;
@@ -41,6 +43,7 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get(ROW, row::show),
         Route::get(FIELDS, row::alone),
         Route::post(FIELDS, row::of_line),
+        Route::get(extract::ADDRESS, extract::address),
         Route::get(LIVE, show),
         Route::post(LIVE, live::rows),
     ]
@@ -66,6 +69,8 @@ async fn show(request: RequestContext) -> Page {
     if search.error.is_some() {
         return page;
     }
+    page.script("extract.js");
+    page.now(extract::form(&request, &search));
     if path == LIVE {
         if request.site.sees_listeners() {
             page.script("live.js");

@@ -9,7 +9,7 @@ use maud::{Markup, html};
 
 pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
     let beside = html! {
-        span.note { "Numbers, IDs and addresses are masked. Changes are from the previous period." }
+        span.note { "Numbers, IDs and addresses are masked: click one to make it a field. Changes are from the previous period." }
         (switch(request, search))
     };
     let request = request.clone();

@@ -1,0 +1,91 @@
+//! Tests the templates that selections give, and what filters find with them.
+use super::*;
+use crate::row::{Row, RowFilter};
+use metlog_model::rows::MessageRows;
+use metlog_model::table::Table;
+use metlog_model::wire::Message;
+use proptest::prelude::*;
+
+/// Makes the field `x` of the part between « and ».
+fn selected(marked: &str) -> Result<Extraction, String> {
+    let start = marked.find('«').unwrap();
+    let end = marked.find('»').unwrap() - '«'.len_utf8();
+    Extraction::from_example("x", &marked.replace(['«', '»'], ""), start..end)
+}
+
+#[test]
+fn a_selection_gives_a_template_that_fits_similar_lines() {
+    for (marked, template, other, expected) in [
+        ("job 7 took «123» ms", "took <x:number> ms", "the export took  0.5 ms, ok", Some("0.5")),
+        ("job 7 took «123» ms", "took <x:number> ms", "job 8 took 2 s", None),
+        ("GET /items 200 «12»ms", "<*> <x:number>ms", "PUT /forms/7 500 340ms", Some("340")),
+        ("paid id=7,cents=«-250»,ok", "id=<*>,cents=<x:number>,ok", "id=a,cents=3,ok", Some("3")),
+        ("user «ann» logged in", "user <x>", "user bo@x.org left", Some("bo@x.org")),
+        ("user «ann» logged in", "user <x>", "superuser bo left", None),
+        ("«ann» logged in", "<x> logged", "then bo logged out", Some("bo")),
+        ("from [«10.0.0.7»]: refused", "from [<x>]:", "from [::1]: fine", Some("::1")),
+        ("failed: «no space left»", "failed: <x:text>", "failed: gone\n  at f", Some("gone")),
+        ("size 1 then size «2»", "then size <x:number>", "size 5 then size 6.", Some("6")),
+        ("sent «12»", "sent <x:number>", "sent 1,234", None),
+        ("«12» items", "<x:number> items", "1,234 items", None),
+        ("<b> says «hi»", "says <x>", "it says é", Some("é")),
+        ("耗时«12»毫秒", "耗时<x:number>毫秒", "查询耗时7毫秒", Some("7")),
+    ] {
+        let extraction = selected(marked).unwrap();
+        assert_eq!(extraction.template, template, "{marked}");
+        assert_eq!(value(&[extraction], other), expected, "{marked} in {other}");
+    }
+}
+
+#[test]
+fn what_cannot_be_a_field_is_refused_with_the_reason() {
+    assert!(selected("12 «34»").unwrap_err().contains("no words around"));
+    assert!(selected("a «b\nc» d").unwrap_err().contains("one line"));
+    for (name, reason) in [("a b", "a name has"), ("a:text", "a name has"), ("", "a name has")] {
+        assert!(Extraction::from_example(name, "took 1", 5..6).unwrap_err().contains(reason), "{name}");
+    }
+    for text in ["extract=took", "extract=\"a <type>\"", "extract=\"<a> <b>\"", "extract~\"a <b>\""] {
+        assert!(Filter::parse(Table::Messages, text).is_err(), "{text}");
+    }
+    assert!(Filter::parse(Table::Spans, "extract=\"took <ms>\"").is_err());
+}
+
+#[test]
+fn comparisons_see_the_extracted_value_or_else_the_stored_one() {
+    let message = |payload: &str, stored: &[&str]| Message {
+        payload: payload.to_owned(),
+        fields: stored.iter().map(|ms| ("ms".to_owned(), (*ms).to_owned())).collect(),
+        ..Message::default()
+    };
+    let sent = [message("took 9 ms", &["500"]), message("after 120", &[]), message("", &["500"]), message("", &[])];
+    let mut rows = MessageRows::default();
+    sent.iter().for_each(|message| rows.push_message(message, 0));
+    let rows = rows.finish().unwrap();
+    for (typed, expected) in [
+        ("", [true; 4]),
+        ("ms>100", [false, true, true, false]),
+        ("-ms>100", [true, false, false, true]),
+        ("ms:9", [true, false, false, false]),
+    ] {
+        let typed = format!("{typed} extract=\"took <ms:number> ms\" extract=\"after <ms>\"");
+        let written = crate::typed::write_out_among(Table::Messages, &typed, &["fields.db.ms".to_owned()]);
+        assert!(!written.contains("db.ms"), "{written}");
+        let printed = Filter::parse(Table::Messages, &written).unwrap().to_string();
+        let filter = Filter::parse(Table::Messages, &printed).unwrap();
+        assert_eq!(filter.select(&rows).unwrap(), expected.to_vec().into(), "{typed}");
+        let single = RowFilter::new(&filter).unwrap();
+        assert_eq!(sent.each_ref().map(|message| single.matches(&Row::from_message(message))), expected, "{typed}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn a_random_selection_is_found_again_or_refused(pieces in [r#"([ a1é."\\<>*=(\n]|<b>|ms ){0,6}"#; 3]) {
+        let line = pieces.concat();
+        let part = pieces[0].len()..pieces[0].len() + pieces[1].len();
+        if let Ok(extraction) = Extraction::from_example("x", &line, part) {
+            let filter = Filter::parse(Table::Messages, &crate::term(EXTRACT, "=", &extraction.template)).unwrap();
+            prop_assert_eq!(value(&all(&filter), &line), Some(pieces[1].as_str()));
+        }
+    }
+}
