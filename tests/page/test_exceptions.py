@@ -295,5 +295,5 @@ def test_nested_attributes_are_fields_and_stay_json(start_metlog):
     assert fields.items() >= (expected | {"a.b": "own", "a.b#2": "in"}).items()
     assert len(json.loads(fields["k" * 120])) == 500 and len(fields) < 100
     [row] = rows(card(metlog, "/messages?filter=res.statusCode:500&typed=messages", "rows"))
-    assert "res.statusCode= 500" in row
+    assert "status= 500" in row
     assert rows(inbox(metlog))[0].startswith("TypeError at index.js:2")
