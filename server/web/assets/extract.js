@@ -26,8 +26,9 @@ function offer(place, { before, part, after }) {
   box.value = (unit ? `${word}_${unit}` : word).toLowerCase();
   problem.textContent = "";
   form.hidden = false;
-  const left = Math.min(place.left, document.documentElement.clientWidth - form.offsetWidth - GAP_PIXELS);
-  form.style.left = `${window.scrollX + Math.max(left, GAP_PIXELS)}px`;
+  // The form stays on the page, also if the window shrinks.
+  const rightmost = `100% - ${form.offsetWidth + GAP_PIXELS}px`;
+  form.style.left = `clamp(${GAP_PIXELS}px, ${window.scrollX + place.left}px, ${rightmost})`;
   form.style.top = `${window.scrollY + place.bottom + GAP_PIXELS}px`;
 }
 

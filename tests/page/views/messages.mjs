@@ -55,7 +55,7 @@ export default async function messages(browser, server) {
   await page.waitForURL(/trace_id/);
   check(filter(page).endsWith(`and fields.trace_id=${trace}`), `the filter grew: ${filter(page)}`);
   await page.locator(".chip a").first().click();
-  await page.waitForURL((url) => !url.search.includes("needle%5C"));
+  await page.waitForURL((url) => !url.searchParams.get("filter").includes("needle"));
   check(filter(page).startsWith("severity<=4 and fields.trace_id="), `a part is taken out: ${filter(page)}`);
 
   // Its own address, with the messages around it.
@@ -102,6 +102,7 @@ export default async function messages(browser, server) {
   await page.locator("#rows td.value").getByText(price, { exact: true }).first().waitFor();
   await browser.judge(page, "messages-extracted");
   await page.getByRole("link", { name: "patterns" }).click();
+  await page.waitForURL(/patterns/);
   await page.locator("#patterns td.pattern", { hasText: "items for" }).locator(".mask").first().click();
   await name.fill("things");
   await name.press("Enter");
