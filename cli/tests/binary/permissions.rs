@@ -74,7 +74,7 @@ const OWN: &[Line] = &[
     ("GET /api/warehouse", Refused, "/api/warehouse"),
     ("POST /api/reload", Refused, "/api/reload "),
     ("GET /api/incidents", Nothing, "/api/incidents"),
-    ("GET /api/alerts", Refused, "/api/alerts"),
+    ("GET /api/alerts", Nothing, "/api/alerts"),
     // The response of `/api/tail` never ends, so another path stands in here. `tail_shows_the_rows_of_ones_loggers`
     // tests the tail.
     ("GET /api/tail", Nothing, "/api/filter"),
