@@ -168,7 +168,8 @@ class History:
 
     def give_away(self):
         title = self.chance.choice(list(self.rules))
-        owner = self.chance.choice([*(f"group:{name}" for name in GROUPS), "user:ann", "user:root"])
+        owners = [*(f"group:{name}" for name in GROUPS), "user:ann", "user:root"]
+        owner = self.chance.choice([other for other in owners if other != self.rules[title][0]])
         assert self.server.edit(ROOT, f"/reports/{self.server.name(title)}", owner=owner) == 303
         self.rules[title] = owner, self.rules[title][1]
 
