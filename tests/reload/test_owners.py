@@ -68,6 +68,25 @@ def test_the_rule_of_a_removed_group_stops_until_a_team_takes_it_over(server):
     fires(server, pink, rule=["zebra", "lemur"])
 
 
+def test_the_rule_of_two_groups_stops_if_one_is_removed(server):
+    server.create(BOTH, "rule")
+    fires(server, BOTH, rule=["zebra", "otter"])
+    server.grant({"pink": ["zebra"], "blue": ["otter"]}, {})
+    assert "no longer has access" in until("it stops", lambda: server.rules(ROOT)["rule"]["error"], 60)
+    assert ("rule", "zebra", "resolved") not in server.notifications()
+
+
+def test_silencing_a_former_owners_alert_shows_the_new_owner_nothing(server):
+    server.create(RED, "rule", **{"alert.keep_firing_for": "1h"})
+    fires(server, RED, rule=["zebra"])
+    name = server.name("rule")
+    assert server.edit(ROOT, f"/reports/{name}", owner="group:blue") == 303
+    fires(server, BLUE, rule=["otter"])
+    server.post(ROOT, f"/alerts/silence?rule={name}&label.logger=zebra", {"until": "1h", "reason": "zebra is ill"})
+    assert "zebra is ill" in server.get(ROOT, "/api/alerts").text
+    assert "zebra" not in server.get(BLUE, "/alerts").text + server.get(BLUE, "/api/alerts").text
+
+
 def test_an_item_without_an_owner_keeps_its_loggers_and_says_which_it_lacks(server):
     folder = server.metlog.folder / "warehouse/saved/reports"
     folder.mkdir(parents=True)

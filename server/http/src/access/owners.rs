@@ -24,6 +24,8 @@ impl Owners for Access {
             // Without users and tokens, `permissions_of` would give everything to any name.
             Owner::User(_) if !policy.config.is_required() => None,
             Owner::User(name) => policy.config.permissions_of(name),
+            // With only the remaining groups' loggers, the rule would resolve the others' alerts as if all were well.
+            Owner::Groups(names) if !names.iter().all(|name| policy.groups.permissions.contains_key(name)) => None,
             Owner::Groups(names) => policy.groups.together(&owner.to_string(), names.iter().map(String::as_str)),
         }
     }

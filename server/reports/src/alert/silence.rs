@@ -258,7 +258,11 @@ impl Alerts {
                 }
             }
         }
-        let scope = self.saved_rules.scope(&silence.rule).map(|present| present.scope);
+        let scope = self.saved_rules.scope(&silence.rule).map(|present| {
+            // The labels may be those of an alert from the rule's former loggers, which its present team must not see.
+            let has_stale_alerts = state.clone().within(&present).alerts.len() < state.alerts.len();
+            if has_stale_alerts && !silence.labels.is_empty() { Scope::default() } else { present.scope }
+        });
         let record = Record { silence, copy, scope };
         let text = toml::to_string(&record).map_err(|error| SilenceError::Invalid(error.to_string()))?;
         let origin = Origin { author: by.user().map(str::to_owned), owner: None, loggers: by.loggers().cloned() };

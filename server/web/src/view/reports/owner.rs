@@ -25,7 +25,7 @@ pub(super) fn menu(request: &RequestContext, library: &Library, before: Option<&
                 option value=(owner.id()) selected[fields.get(OWNER) == owner.id()] { (visible_plain(&owner.to_string())) }
             }
         } } }
-        p.note { "An alert counts only its owner's loggers. Editors who may read all of those can make changes." }
+        p.note { "An alert counts only its owner's loggers. Only those who may read all of them see it and can change it, so choose a single group to share it with that team." }
     }
 }
 
