@@ -421,8 +421,8 @@ def test_time_from_sql_is_shown_as_a_time_and_makes_no_line(start_metlog):
 def test_titles_name_severities_and_shares_in_words(start_metlog):
     metlog = start_metlog()
     page = get(metlog, "/messages/chart", measure2="count", only2="severity<=error", divide="2/1", by="service")
-    assert "Share of messages with severity error or worse by service" in text(page)
-    assert "Messages: severity=warning" in text(get(metlog, "/messages/chart", filter="severity=warning"))
+    assert "Share of logs with severity error or worse by service" in text(page)
+    assert "Logs: severity=warning" in text(get(metlog, "/messages/chart", filter="severity=warning"))
 
 
 def test_funnel_of_today_meets_yesterday_at_the_same_hour(start_metlog):

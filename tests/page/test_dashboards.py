@@ -149,7 +149,7 @@ def test_a_search_leads_to_an_alert_and_to_a_dashboard(start_metlog):
 
     until(
         "one fires",
-        lambda: values() == {"Messages: severity=error": [2], "Spans: status=error or error=true": []},
+        lambda: values() == {"Logs: severity=error": [2], "Spans: status=error or error=true": []},
         120,
     )
     navigation = metlog.get("/reports").decode().split('aria-label="Views"')[1].split("</nav>")[0]

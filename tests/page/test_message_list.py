@@ -277,3 +277,5 @@ def test_a_selected_part_is_a_column_a_filter_a_measure_and_a_group(metlog):
     [pattern] = [html.unescape(it) for it in patterns if "took" in it]
     of_mask = named("/messages", name="ms2", pattern=pattern, mask=pattern.count("<*>") - 1)
     assert search(of_mask) == 'extract="took <ms2:number> ms"'
+    for part, template in [("123 ms", "took <ms:number> ms"), ("35ms", "took <ms:number>ms")]:
+        assert search(named("/messages", name="ms", before="job took ", part=part)) == f'extract="{template}"'

@@ -1,6 +1,7 @@
 """A word that is typed into a search box finds the lines that `grep -i` finds, and stays as it was typed."""
 
 import html
+import itertools
 import json
 import os
 import random
@@ -16,6 +17,9 @@ from web_pages import PostedForm, links, resource, rows, send_otlp, text
 
 LINES = 60
 AGENTS = ["Mozilla/5.0 (iPhone15; Mobile)", "Googlebot/2.1", "curl/8.4", "Zoë's Reader 100%", "python3-requests"]
+# An ID is found only as a whole value, so no random word is cut from it.
+ORDER = "ORD-ABC123456"
+AGENTS += ["Gecko/20100101", ORDER]
 NOUNS = ["Products", "cart_items", "Google", "checkout", "Größe", "mobile"]
 
 
@@ -61,7 +65,7 @@ def events(chance):
             "at": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(clock.now() - 600 + number)),
             "text": f"{chance.choice(NOUNS)} was {chance.choice(['loaded', 'refused', 'saved'])}",
             "agent": chance.choice(AGENTS),
-            "path": f"/{chance.choice(NOUNS)}/{chance.choice(['new', 'all'])}",
+            "path": f"/{chance.choice(NOUNS)}/{chance.choice(['new', 'all', '123456789'])}",
         }
 
 
@@ -127,10 +131,16 @@ def test_random_words_and_exclusions_count_the_lines_that_grep_finds(start_metlo
     until("all lines", lambda: metlog.one("select count(*) from messages") == LINES * len(FORMATS))
 
     def random_word():
-        value = chance.choice(values(chance.choice(written["lines"])))
+        value = chance.choice([it for it in values(chance.choice(written["lines"])) if it != ORDER])
         start = chance.randrange(len(value) - 3)
         word = value[start : start + chance.randrange(4, 12)].strip()
         return "".join(chance.choice([it, it.upper()]) if it != "ß" else it for it in word)
+
+    plain_words = itertools.count()
+
+    def as_typed(word):
+        """Leaves out the quotes of every second word that needs none."""
+        return word if re.fullmatch(r"[\w/.][\w/.-]*", word) and next(plain_words) % 2 else f'"{word}"'
 
     def check(wanted, excluded, names):
         def has(event, word):
@@ -138,7 +148,7 @@ def test_random_words_and_exclusions_count_the_lines_that_grep_finds(start_metlo
 
         lines = [event for name in names for event in written[name]]
         expected = sum(all(has(it, w) for w in wanted) and not any(has(it, w) for w in excluded) for it in lines)
-        typed = " ".join([*(f'"{word}"' for word in wanted), *(f'-"{word}"' for word in excluded)])
+        typed = " ".join([*map(as_typed, wanted), *(f"-{as_typed(word)}" for word in excluded)])
         typed += f" logger:{names[0]}" if len(names) == 1 else ""
         assert count(search(metlog, typed)) == expected, typed
 
@@ -148,6 +158,9 @@ def test_random_words_and_exclusions_count_the_lines_that_grep_finds(start_metlo
     metlog.start()
     for wanted, excluded in [(["IPHONE15"], []), ([], ["product"]), (["google"], ["googlebot"])]:
         check(wanted, excluded, list(FORMATS))
+    for word in ["20100101", "123456789", ORDER.lower()]:
+        check([word], [], list(FORMATS))
+        check([], [word], list(FORMATS))
     for name in FORMATS:
         check([random_word()], [], [name])
         check([random_word() for _ in range(chance.randrange(2))], [random_word()], [name])
@@ -178,7 +191,7 @@ def test_panels_alerts_and_files_keep_a_word_and_its_meaning(start_metlog, tmp_p
     form = page(metlog, link(search(metlog, "googlebot agent:Google*"), "Alert on this"))
     assert box(form, "query.filter") == "googlebot agent:Google*"
     saved = save(metlog, NEW, dict(PostedForm(form).fields))
-    assert "<h1>Messages: googlebot agent:Google*" in page(metlog, saved)
+    assert "<h1>Logs: googlebot agent:Google*" in page(metlog, saved)
     assert box(page(metlog, link(page(metlog, saved), "Edit")), "query.filter") == "googlebot agent:Google*"
 
     path = dashboard(metlog, save(metlog, NEW, {"title": "All", "query.kind": "measure", "query.show": "number"}))

@@ -20,6 +20,8 @@ use std::sync::LazyLock;
 pub const EXTRACT: &str = "extract";
 const ANY_WORD: &str = "<*>";
 const NUMBER: &str = r"-?[0-9]+(?:\.[0-9]+)?";
+/// An ANSI colour code. The web UI hides these, so a template that is made from a selection lacks them.
+const COLOUR: &str = r"(?:\x1b\[[0-9;:]*[mK])";
 /// A number means something else with another of these after it, so a template includes the unit.
 const UNITS: [&str; 17] = [
     "ns",
@@ -80,24 +82,24 @@ impl Extraction {
         let is_number = kind == ":number";
         let value = match kind {
             ":number" => NUMBER,
-            ":text" if after.is_empty() => r"[^\r\n]+",
             ":text" => r"[^\r\n]+?",
-            _ if after.is_empty() => r"\S+",
-            _ => r"\S+?",
+            _ if after.is_empty() => r"[^\s\x1b]+",
+            _ => r"[^\s\x1b]+?",
         };
         // A template does not begin or end within a word or a number: `<n:number>` finds neither half of `1,234`.
         let is_in_word = |letter: char| letter.is_ascii_alphanumeric();
         let start = match before.chars().next() {
             None if is_number => "(?:^|[^0-9,.]|[^0-9][,.])",
-            Some(first) if is_in_word(first) => r"(?-u:\b)",
+            Some(first) if is_in_word(first) => &format!(r"(?:(?-u:\b)|{COLOUR})"),
             _ => "",
         };
         let end = match after.chars().next_back() {
             None if is_number => "(?:$|[^0-9,.]|[,.](?:$|[^0-9]))",
+            None if kind == ":text" => r"(?:$|[\r\n])",
             Some(last) if is_in_word(last) => r"(?-u:\b)",
             _ => "",
         };
-        let pattern = format!("{start}{}({value}){}{end}", surrounding(before), surrounding(after));
+        let pattern = format!("{start}{}{COLOUR}*({value}){COLOUR}*{}{end}", surrounding(before), surrounding(after));
         let pattern = RegexBuilder::new(&pattern).size_limit(PATTERN_MEMORY_BYTES_MAX).build();
         match pattern {
             Ok(pattern) if template.len() <= PATTERN_BYTES_MAX => {
@@ -155,9 +157,13 @@ impl Extraction {
 
 /// Returns the regular expression for the text on one side of a template's field.
 fn surrounding(text: &str) -> String {
-    static SPACES: LazyLock<Regex> = LazyLock::new(|| constant(r"\s+"));
-    let literal = |text: &str| Vec::from_iter(SPACES.split(text).map(regex::escape)).join(r"\s+");
-    Vec::from_iter(text.split(ANY_WORD).map(literal)).join(r"\S+?")
+    static PIECE: LazyLock<Regex> = LazyLock::new(|| constant(r"<\*>|\s+|\w+|."));
+    let pieces = PIECE.find_iter(text).map(|piece| match piece.as_str() {
+        ANY_WORD => r"\S+?".to_owned(),
+        space if space.trim().is_empty() => format!(r"\s(?:\s|{COLOUR})*"),
+        other => regex::escape(other),
+    });
+    Vec::from_iter(pieces).join(&format!("{COLOUR}*"))
 }
 
 /// Returns true if a text looks like a template.

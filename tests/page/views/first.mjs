@@ -24,7 +24,7 @@ export default async function first(browser, server) {
     await server.datagrams(port, ["{broken"]);
     await page.getByRole("link", { name: "See why" }).waitFor();
     await server.datagrams(port, [JSON.stringify({ type: "hello", payload: "first message" })]);
-    await page.locator("#first .arrived").getByRole("link", { name: "Messages" }).click();
+    await page.locator("#first .arrived").getByRole("link", { name: "Logs" }).click();
     await page.getByText("first message").first().waitFor();
   } finally {
     empty.kill("SIGTERM");

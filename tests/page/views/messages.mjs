@@ -61,7 +61,7 @@ export default async function messages(browser, server) {
   // Its own address, with the messages around it.
   await page.locator("#rows a.row").first().click();
   await page.locator("#context tr.this").waitFor();
-  await page.getByRole("link", { name: "all messages", exact: true }).click();
+  await page.getByRole("link", { name: "all logs", exact: true }).click();
   await page.waitForURL(/context=all/);
   check(await page.locator("#context tbody tr").count() > 5, "there is context");
   await browser.judge(page, "message");

@@ -28,6 +28,9 @@ fn a_selection_gives_a_template_that_fits_similar_lines() {
         ("size 1 then size «2»", "then size <x:number>", "size 5 then size 6.", Some("6")),
         ("sent «12»", "sent <x:number>", "sent 1,234", None),
         ("«12» items", "<x:number> items", "1,234 items", None),
+        ("took «55» sec", "took <x:number> sec", "\x1b[32mtook\x1b[0m \x1b[1m7\x1b[0m sec", Some("7")),
+        ("user=«ann»", "user=<x>", "\x1b[3muser\x1b[0m\x1b[2m=\x1b[0mbo\x1b[0m left", Some("bo")),
+        ("failed: «no space»", "failed: <x:text>", "failed: \x1b[31mit is gone\x1b[0m\r\n", Some("it is gone")),
         ("<b> says «hi»", "says <x>", "it says é", Some("é")),
         ("耗时«12»毫秒", "耗时<x:number>毫秒", "查询耗时7毫秒", Some("7")),
     ] {

@@ -125,10 +125,16 @@ fn search(table: Table, value: &Value) -> String {
         return words();
     }
     let id = without_parent(&text);
-    // metlog and most other programs store hexadecimal digits in lower case.
-    let stored = if is_hexadecimal(id) { id.to_ascii_lowercase() } else { id.to_owned() };
-    let mut terms = vec![term(TEXT, "=", id), term(ANY_FIELD, "=", id), term(ANY_FIELD, "=", &stored)];
+    let other_cases = [id.to_ascii_lowercase(), id.to_ascii_uppercase()].into_iter().filter(|other| other != id);
+    let mut terms = vec![term(TEXT, "=", id), term(ANY_FIELD, "=", id)];
+    terms.extend(other_cases.map(|other| term(ANY_FIELD, "=", &other)));
+    // A short number, such as a date or an order's number, is often only a part of a value.
+    if id.len() < SPAN_DIGITS && id.bytes().all(|byte| byte.is_ascii_digit()) {
+        terms = vec![words()];
+    }
     if table == Table::Spans && is_hexadecimal(id) {
+        // metlog stores the IDs of traces and spans in lower case.
+        let stored = id.to_ascii_lowercase();
         match (id.len(), id.contains('-')) {
             // A full trace ID. Search for `trace_id` alone, because an `or` with other terms would prevent the use of
             // the trace index.
@@ -167,19 +173,13 @@ fn compare(table: Table, comparison: &Comparison, known: &[String]) -> Option<St
     if name == extraction::EXTRACT && extraction::is_template(&value.text()) {
         return Some(term(name, operator, &value.text()));
     }
-    if let Some(term) = as_elsewhere(table, comparison).or_else(|| status::of_class(table, comparison, known)) {
+    if let Some(term) = as_elsewhere(table, comparison).or_else(|| status::write_out(table, comparison, known)) {
         return Some(term);
     }
     // A *plain* comparison is already in the filter language's syntax. `ours` is metlog's column for a name from
     // another system, such as `payload` for `message`.
     let is_plain = !is_respelled && !comparison.has_wildcard();
     let ours = called_elsewhere(name).filter(|ours| resolved(table, ours).is_some());
-    let is_code = value.text().len() == 3 && value.text().parse::<u16>().is_ok();
-    // `status:500` means the HTTP status code, not the span's own `status` column.
-    if table == Table::Spans && name == "status" && is_code && *operator != "!=" {
-        let keys = ["attributes.http.response.status_code", "attributes.http.status_code"];
-        return Some(either(keys.map(|key| comparison.of(key)).into()));
-    }
     // These names all become a `text` search: `text` itself, `message` and the like, `payload:…`, and `exception` for
     // spans. Spans have no such column, but `text` searches their exceptions.
     let is_message = (table == Table::Spans && name == column::EXCEPTION)

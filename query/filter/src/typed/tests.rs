@@ -171,6 +171,24 @@ fn a_short_name_stands_for_the_known_fields_that_end_with_it() {
 }
 
 #[test]
+fn a_status_code_is_searched_under_each_of_its_keys() {
+    let known = ["fields.status", "fields.res.statusCode"].map(str::to_owned);
+    for (typed, expected) in [
+        ("status:503 pid=1", "(fields.status=503 or fields.res.statusCode=503) pid=1"),
+        ("status>=500 pid=1", "(fields.status>=500 or fields.res.statusCode>=500) pid=1"),
+        ("-status:503", "not (fields.status=503 or fields.res.statusCode=503)"),
+        ("status!=503", "not (fields.status=503 or fields.res.statusCode=503)"),
+        ("fields.status=503 status:ok status:1", "fields.status=503 fields.status=ok fields.status=1"),
+    ] {
+        assert_eq!(write_out_among(Table::Messages, typed, &known), expected, "{typed}");
+    }
+    assert_eq!(write_out_among(Table::Messages, "status:503", &["fields.a.status".to_owned()]), "fields.a.status=503");
+    let of_spans = write_out(Table::Spans, "status:500");
+    assert!(of_spans.contains("attributes.http.response.status_code=500 or attributes.http.status_code=500"));
+    assert_eq!(write_out_saved(Table::Spans, "status!=500"), "status!=500");
+}
+
+#[test]
 fn a_class_of_status_codes_is_searched_where_the_rows_have_them() {
     let class = |key: &str, digit: u8| term(key, "~", &format!("^{digit}[0-9x][0-9x]$"));
     for (table, typed, known, expected) in [
@@ -211,12 +229,21 @@ fn ids_are_searched_in_fields_too() {
     check(
         Table::Messages,
         &[
-            ("#", "text=# or any_field=#"),
-            ("00-#-00f067aa0ba902b7-01 type=x", "(text=# or any_field=#) type=x"),
+            ("#", &format!("text=# or any_field=# or any_field={upper}")),
+            ("00-#-00f067aa0ba902b7-01 type=x", &format!("(text=# or any_field=# or any_field={upper}) type=x")),
             (&upper, &format!("text={upper} or any_field={upper} or any_field=#")),
             ("iPhone15 customer42 python3-requests", "anywhere=iPhone15 anywhere=customer42 anywhere=python3-requests"),
-            ("ch_3NkQzWLx9vTqYpRm2sHu", "text=ch_3NkQzWLx9vTqYpRm2sHu or any_field=ch_3NkQzWLx9vTqYpRm2sHu"),
-            ("-req-7F3a9c", "not (text=req-7F3a9c or any_field=req-7F3a9c)"),
+            (
+                "ch_3NkQzWLx9vTqYpRm2sHu",
+                "text=ch_3NkQzWLx9vTqYpRm2sHu or any_field=ch_3NkQzWLx9vTqYpRm2sHu \
+                 or any_field=ch_3nkqzwlx9vtqyprm2shu or any_field=CH_3NKQZWLX9VTQYPRM2SHU",
+            ),
+            ("20100101 -123456789012345", "anywhere=20100101 not anywhere=123456789012345"),
+            ("1234567890123456", "text=1234567890123456 or any_field=1234567890123456"),
+            (
+                "-req-7F3a9c",
+                "not (text=req-7F3a9c or any_field=req-7F3a9c or any_field=req-7f3a9c or any_field=REQ-7F3A9C)",
+            ),
         ],
     );
     let span = "00f067aa0ba902b7";
@@ -225,9 +252,16 @@ fn ids_are_searched_in_fields_too() {
         Table::Spans,
         &[
             (&upper, "trace_id=#"),
-            (span, &format!("text={span} or any_field={span} or span_id={span} or trace_id=0000000000000000{span}")),
-            (uuid, &format!("any_field={uuid}")),
-            ("4bf92f35", "text=4bf92f35 or any_field=4bf92f35 or trace_id~\"^(0{16})?4bf92f35\""),
+            (
+                span,
+                &format!(
+                    "text={span} or any_field={span} or any_field=00F067AA0BA902B7 \
+                     or span_id={span} or trace_id=0000000000000000{span}"
+                ),
+            ),
+            (uuid, &format!("any_field={uuid} or any_field={}", uuid.to_uppercase())),
+            ("4bf92f35", "text=4bf92f35 or any_field=4bf92f35 or any_field=4BF92F35 or trace_id~\"^(0{16})?4bf92f35\""),
+            ("12345678", "anywhere=12345678 or trace_id~\"^(0{16})?12345678\""),
         ],
     );
     assert_eq!(pasted_id(Table::Spans, &format!("status=error trace_id={TRACE}")).as_deref(), Some(TRACE));
@@ -284,7 +318,6 @@ fn text_that_is_copied_from_the_screen_is_searched_as_it_stands() {
             r#"anywhere=File anywhere="\"/app/cart.py\"," anywhere=line"#,
         ),
         (Table::Spans, "exception:KeyError", "text=KeyError"),
-        (Table::Spans, "status:500", "attributes.http.response.status_code=500 or attributes.http.status_code=500"),
     ] {
         let sql = |filter: &str| Filter::parse(table, filter).unwrap().to_sql();
         assert_eq!(sql(&write_out(table, typed)), sql(expected), "{typed}");

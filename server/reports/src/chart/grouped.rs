@@ -212,7 +212,7 @@ impl Grouped {
     /// Returns a title that describes the measures, the grouping and the search.
     pub fn title(&self) -> String {
         let rows = match self.events.source {
-            Source::Logs => "Messages",
+            Source::Logs => "Logs",
             Source::Spans => "Spans",
             Source::Counters => "Counts",
         };

@@ -89,8 +89,8 @@ impl List {
     pub(super) fn title(&self) -> String {
         let column = &self.order.column;
         match self.order.is_newest_first() {
-            true => self.events.titled("Newest messages"),
-            false => self.events.titled(&format!("Messages by {}", column.strip_prefix("fields.").unwrap_or(column))),
+            true => self.events.titled("Newest logs"),
+            false => self.events.titled(&format!("Logs by {}", column.strip_prefix("fields.").unwrap_or(column))),
         }
     }
 

@@ -200,7 +200,7 @@ mod tests {
     fn failures_are_red() {
         assert_eq!(of_series(&["paid", "shop.payments_failed", "terror"], true), ["s0", "v3", "s2"]);
         for caption in
-            ["Error rate", "Messages: severity<=3", "severity critical or worse", "status>=500", "http_errors_total"]
+            ["Error rate", "Logs: severity<=3", "severity critical or worse", "status>=500", "http_errors_total"]
         {
             assert_eq!(of_chart(caption, &["count"], true), ["v3"], "{caption}");
         }

@@ -30,7 +30,7 @@ pub(crate) async fn table(request: &RequestContext, filter: &Filter) -> Result<M
         return Ok(block::empty("No messages match.", "Change the filter, or choose a longer range."));
     }
     let starts = request.bucket_starts(bucket);
-    let trend_title = format!("Messages per {}", span(bucket as f64));
+    let trend_title = format!("Logs per {}", span(bucket as f64));
     Ok(html! {
         @let table = ScrollTable::new("Patterns", "data patterns").texts(["pattern"]).numbers(["messages"])
             .cells(html! { th.course scope="col" { "trend" } }).texts(["first seen", "last seen"]);

@@ -18,7 +18,7 @@ const MOST: usize = 1_000;
 const HOUR: i64 = 3_600 * 1_000_000;
 
 /// The choices of which messages count as context: the value of the URL parameter `context`, and a label.
-const SCOPES: [(&str, &str); 3] = [("process", "same process"), ("logger", "same logger"), ("all", "all messages")];
+const SCOPES: [(&str, &str); 3] = [("process", "same process"), ("logger", "same logger"), ("all", "all logs")];
 
 fn scope(request: &RequestContext) -> &'static str {
     SCOPES.iter().map(|(name, _)| *name).find(|name| request.get("context") == Some(name)).unwrap_or(SCOPES[0].0)

@@ -16,7 +16,7 @@ use std::sync::LazyLock;
 
 pub(super) const ADDRESS: &str = "/messages/extract";
 
-/// Matches a number with a unit, which a pattern hides behind one mask.
+/// Matches a number with a unit, of which only the number can be charted.
 static MEASUREMENT: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"^(-?[0-9]+(?:\.[0-9]+)?) ?[\p{L}%]{1,12}$").expect("a constant pattern is valid"));
 
@@ -43,6 +43,8 @@ pub(super) async fn address(request: RequestContext) -> Result<Json<String>, Vie
             (["before", "part", "after"].map(text).concat(), start..start + text("part").trim().len())
         }
     };
+    let length = MEASUREMENT.captures(&line[part.clone()]).map_or(part.len(), |number| number[1].len());
+    let part = part.start..part.start + length;
     let extraction = Extraction::from_example(text("name").trim(), &line, part).map_err(ViewError::new)?;
     let search = Search::new(&request, PATH);
     let parse = |filter: &str| Filter::parse(Table::Messages, filter).map_err(|error| ViewError::new(error.message));
@@ -64,7 +66,6 @@ async fn example(request: &RequestContext, pattern: &str, mask: usize) -> Result
     let fixed = Vec::from_iter(pattern.split("<*>").map(|text| regex::escape(text).replace(' ', r"\s+")));
     let whole = Regex::new(&format!(r"(?s)^\s*{}\s*$", fixed.join("(.+?)"))).map_err(|_| unfit())?;
     let masked = whole.captures(&line).and_then(|masks| masks.get(mask.saturating_add(1))).ok_or_else(unfit)?;
-    let length = MEASUREMENT.captures(masked.as_str()).map_or(masked.len(), |number| number[1].len());
-    let part = masked.start()..masked.start() + length;
+    let part = masked.range();
     Ok((line, part))
 }

@@ -50,7 +50,7 @@ async fn over_time(request: RequestContext, search: Search, by: &'static str) ->
         links.series.truncate(SERIES_MAX);
     }
     chart.series = summed_up(std::mem::take(&mut chart.series));
-    chart.caption = format!("Messages by {by} per {}", metlog_reports::number::span(bucket as f64));
+    chart.caption = format!("Logs by {by} per {}", metlog_reports::number::span(bucket as f64));
     chart.shape = Shape::Stack;
     Ok(html! {
         @if total > 0 {

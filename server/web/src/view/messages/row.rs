@@ -16,10 +16,10 @@ use axum::response::Html;
 use maud::{Markup, html};
 
 pub(super) async fn show(request: RequestContext) -> Page {
-    let mut page = request.page("Message");
+    let mut page = request.page("Log");
     let search = Search::new(&request, PATH);
     page.now(html! { p { a href=(search.link(&request, PATH, &[])) { "← All logs" } } });
-    page.later("Message", whole(request.clone()));
+    page.card_with_id("message", "Log", html! {}, whole(request.clone()));
     page.card("Context", context::switch(&request), async move {
         let message = find(&request).await?;
         context::show(&request, &search, &message).await

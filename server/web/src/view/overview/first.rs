@@ -33,7 +33,7 @@ pub(super) fn card(request: &RequestContext, headers: &HeaderMap, status: &Snaps
                 p.banner data-state="waiting" hidden[is_rejected] { "Nothing has arrived yet. This page notices when it does." }
                 p.banner.warn data-state="rejected" hidden[!is_rejected] { "Something arrived, but was rejected. " (link(super::REJECTED, "See why")) "." }
                 p.banner.arrived data-state="arrived" hidden {
-                    strong { "Your first data has arrived. " } "See it in " (link("/messages", "Messages")) ", or reload the "
+                    strong { "Your first data has arrived. " } "See it in " (link("/messages", "Logs")) ", or reload the "
                     (link("/", "overview")) ". A counter appears in " (link("/series", "Metrics")) " when its window closes."
                 }
             }

@@ -110,7 +110,7 @@ async fn words_are_found_without_reading_a_page() {
             "-text:error -text:password",
             "text:pass*",
             "-text:pass* text:line",
-            "status:500",
+            "fields.status:500",
         ] {
             let filter = filter(Table::Messages, typed);
             let found = scan(&engine, &format!("select 1 from messages where {}", filter.to_sql())).await.0;
