@@ -94,7 +94,9 @@ def count(markup):
 
 
 def box(markup, name="filter"):
-    return html.unescape(re.findall(f'<input [^>]*name="{name}"[^>]* value="([^"]*)"', markup.split("<main")[1])[-1])
+    # The form that names a part of the text has a hidden copy of the filter.
+    main = re.sub(r'(?s)<form class="extract".*?</form>', "", markup.split("<main")[1])
+    return html.unescape(re.findall(f'<input [^>]*name="{name}"[^>]* value="([^"]*)"', main)[-1])
 
 
 def link(markup, label):
