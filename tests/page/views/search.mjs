@@ -29,7 +29,7 @@ async function sendIncident(server) {
 }
 
 /** Types into a box, and returns what the box shows afterwards. */
-async function type(page, text, box = "main input[name=filter]") {
+async function type(page, text, box = "main input[name=filter]:not([type=hidden])") {
   await page.locator(box).fill(text);
   await Promise.all([page.waitForEvent("load"), page.locator(box).press("Enter")]);
   return page.locator(box).inputValue();
