@@ -77,7 +77,7 @@ fn forked(child: impl FnOnce() -> bool) -> (u32, i32) {
         std::thread::sleep(Duration::from_millis(1));
     }
     assert!(libc::WIFEXITED(status), "the child hung or died: {status:#x}");
-    (pid.cast_unsigned(), libc::WEXITSTATUS(status))
+    (pid.unsigned_abs(), libc::WEXITSTATUS(status))
 }
 
 /// True if a message was queued and flushed.

@@ -12,10 +12,7 @@ use proptest::prelude::*;
 
 /// A hostname, logger, type or key ID, cut to the length that the format allows.
 fn name() -> impl Strategy<Value = String> {
-    "\\PC{0,60}".prop_map(|mut name| {
-        name.truncate(name.floor_char_boundary(NAME_BYTES_MAX));
-        name
-    })
+    "\\PC{0,60}".prop_map(|name| metlog_wire::short::truncated(&name, NAME_BYTES_MAX).to_owned())
 }
 
 prop_compose! {

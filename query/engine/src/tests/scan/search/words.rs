@@ -14,7 +14,9 @@ fn with_labels(row: usize) -> Message {
         message.fields.insert(0, ("resource.env".into(), "production".into()));
         message.fields.push(("agent".into(), AGENTS[row / 3 % 5].into()));
         message.fields.push(("pod".into(), format!("googlebot-{}", row % 7)));
-        message.fields.push(("path".into(), format!("/{}/{row}", if row % 97 == 0 { "Products" } else { "cart" })));
+        message
+            .fields
+            .push(("path".into(), format!("/{}/{row}", if row.is_multiple_of(97) { "Products" } else { "cart" })));
     }
     message
 }
@@ -65,7 +67,8 @@ async fn random_words_find_the_rows_that_have_them() {
             words.push(word.to_ascii_uppercase());
         }
     }
-    let others: [(&str, fn(usize) -> bool); 3] = [
+    type IsKept = fn(usize) -> bool;
+    let others: [(&str, IsKept); 3] = [
         ("logger = 'sync'", |row| row % 3 == 1),
         ("timestamp >= '2026-03-04T05:20:00Z'", |row| row >= 2_400),
         ("true", |_| true),
