@@ -167,7 +167,7 @@ fn people_log_in_by_a_form() {
     assert_eq!(right.status, 303);
     assert!(right.head.contains("location: /\r\n"), "{}", right.head);
     let cookie = right.head.lines().find_map(|line| line.strip_prefix("set-cookie: ")).unwrap();
-    assert!(cookie.contains("; httponly; samesite=strict"), "{cookie}");
+    assert!(cookie.contains("; httponly; samesite=lax"), "{cookie}");
     let cookie = cookie.split(';').next().unwrap();
     let user = |headers: &[(&str, &str)]| server.ask("GET", "/api/user", headers, "");
     let expected = json!({"user": "ann", "role": "reader", "loggers": ["sync"]});

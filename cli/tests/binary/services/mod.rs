@@ -340,10 +340,10 @@ fn every_report_can_be_narrowed_to_a_service() {
 }
 
 #[test]
-fn messages_say_what_was_read_except_to_restricted_readers() {
+fn only_explore_says_what_was_read_and_not_to_restricted_readers() {
     let shop = Shop::start("");
     for path in ["/messages", "/messages?filter=nowhere", "/explore?sql=select+*+from+messages"] {
-        assert!(shop.open(path).contains("read from"), "{path}");
+        assert_eq!(shop.open(path).contains("read from"), path.starts_with("/explore"), "{path}");
         assert!(!shop.open_as(path, &shop.server.ann).contains("read from"), "{path}");
     }
 }

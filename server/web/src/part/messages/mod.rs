@@ -139,7 +139,9 @@ pub(crate) fn table(request: &RequestContext, search: &Search, messages: &[Messa
     ScrollTable::new("Logs", "data list").cells(headings).show(html! { @for message in messages {
         @let id = message.id();
         @let is_this = matches!(purpose, Purpose::Context(this) if this == id);
-        tr.this[is_this].server-error[message.is_server_error()] {
+        @let classes = [(is_this, "this"), (message.is_server_error(), "server-error")];
+        @let classes = Vec::from_iter(classes.into_iter().filter_map(|(applies, class)| applies.then_some(class)));
+        tr class=[(!classes.is_empty()).then(|| classes.join(" "))] {
             td.t {
                 button.open type="button" aria-label="Show details" aria-expanded="false" {}
                 a.row href=(address(request, search, message, &id)) title="Show context" {
