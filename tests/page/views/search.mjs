@@ -58,8 +58,8 @@ export default async function search(browser, server) {
   for (const [typed, written, count] of [
     ["RuntimeError logger=notes.app", "anywhere=RuntimeError logger=notes.app", 1],
     ["\"database timeout\" type:incident", "anywhere=\"database timeout\" type=incident", 1],
-    [TRACE, `text=${TRACE} or any_field=${TRACE} or any_field=${TRACE.toUpperCase()}`, 3],
-    [REQUEST, `text=${REQUEST} or any_field=${REQUEST} or any_field=${REQUEST.toUpperCase()}`, 2],
+    [TRACE, `text=${TRACE} or any_field=${TRACE}`, 3],
+    [REQUEST, `text=${REQUEST} or any_field=${REQUEST}`, 2],
     ["logger=notes.main -pool", "logger=notes.main not anywhere=pool", 2],
     ["logger=notes.main !pool", "logger=notes.main not anywhere=pool", 2],
     ["user:u3 type=incident", "fields.user=u3 type=incident", 1],

@@ -125,9 +125,14 @@ fn search(table: Table, value: &Value) -> String {
         return words();
     }
     let id = without_parent(&text);
-    let other_cases = [id.to_ascii_lowercase(), id.to_ascii_uppercase()].into_iter().filter(|other| other != id);
+    let mut other_cases = vec![id.to_ascii_lowercase()];
+    // Each spelling is one more lookup, which reads some blocks in vain. Hexadecimal IDs are the common ones, and are
+    // pasted rather than typed, so nobody turns one into lower case.
+    if !is_hexadecimal(id) {
+        other_cases.push(id.to_ascii_uppercase());
+    }
     let mut terms = vec![term(TEXT, "=", id), term(ANY_FIELD, "=", id)];
-    terms.extend(other_cases.map(|other| term(ANY_FIELD, "=", &other)));
+    terms.extend(other_cases.iter().filter(|other| *other != id).map(|other| term(ANY_FIELD, "=", other)));
     // A short number, such as a date or an order's number, is often only a part of a value.
     if id.len() < SPAN_DIGITS && id.bytes().all(|byte| byte.is_ascii_digit()) {
         terms = vec![words()];

@@ -229,8 +229,8 @@ fn ids_are_searched_in_fields_too() {
     check(
         Table::Messages,
         &[
-            ("#", &format!("text=# or any_field=# or any_field={upper}")),
-            ("00-#-00f067aa0ba902b7-01 type=x", &format!("(text=# or any_field=# or any_field={upper}) type=x")),
+            ("#", "text=# or any_field=#"),
+            ("00-#-00f067aa0ba902b7-01 type=x", "(text=# or any_field=#) type=x"),
             (&upper, &format!("text={upper} or any_field={upper} or any_field=#")),
             ("iPhone15 customer42 python3-requests", "anywhere=iPhone15 anywhere=customer42 anywhere=python3-requests"),
             (
@@ -252,15 +252,9 @@ fn ids_are_searched_in_fields_too() {
         Table::Spans,
         &[
             (&upper, "trace_id=#"),
-            (
-                span,
-                &format!(
-                    "text={span} or any_field={span} or any_field=00F067AA0BA902B7 \
-                     or span_id={span} or trace_id=0000000000000000{span}"
-                ),
-            ),
-            (uuid, &format!("any_field={uuid} or any_field={}", uuid.to_uppercase())),
-            ("4bf92f35", "text=4bf92f35 or any_field=4bf92f35 or any_field=4BF92F35 or trace_id~\"^(0{16})?4bf92f35\""),
+            (span, &format!("text={span} or any_field={span} or span_id={span} or trace_id=0000000000000000{span}")),
+            (uuid, &format!("any_field={uuid}")),
+            ("4bf92f35", "text=4bf92f35 or any_field=4bf92f35 or trace_id~\"^(0{16})?4bf92f35\""),
             ("12345678", "anywhere=12345678 or trace_id~\"^(0{16})?12345678\""),
         ],
     );

@@ -154,7 +154,7 @@ async fn indexes_tallies_and_the_cache_of_aggregates_serve_a_team() {
     assert_eq!(scanned(&reader(&["mail"]), count).await.objects_cached, 0);
     let whole = scanned(&Permissions::everything(), "select * from messages").await;
     assert!(first.bytes < whole.bytes / 10, "{first:?} against {whole:?}");
-    for search in [id(ROWS + 3_003), "password".into(), "status:500 severity<=error".into(), "took>600".into()] {
+    for search in [id(ROWS + 3_003), "password".into(), "fields.status:500 severity<=error".into(), "took>600".into()] {
         let condition =
             |typed: &str| Filter::parse(Table::Messages, &typed::write_out(Table::Messages, typed)).unwrap().to_sql();
         for form in [
