@@ -294,6 +294,7 @@ def test_nested_attributes_are_fields_and_stay_json(start_metlog):
     expected = {"res": '{"statusCode":500}', "res.statusCode": "500", "items[0].sku": "a", "items[1]": "2"}
     assert fields.items() >= (expected | {"a.b": "own", "a.b#2": "in"}).items()
     assert len(json.loads(fields["k" * 120])) == 500 and len(fields) < 100
-    [row] = rows(card(metlog, "/messages?filter=res.statusCode:500&typed=messages", "rows"))
-    assert "status= 500" in row
+    found = card(metlog, "/messages?filter=res.statusCode:500&typed=messages", "rows")
+    [row] = found.split('<tr class="server-error">')[1:]
+    assert "status= 500" in text(row)
     assert rows(inbox(metlog))[0].startswith("TypeError at index.js:2")
