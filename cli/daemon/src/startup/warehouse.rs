@@ -58,6 +58,10 @@ pub fn follow(
                 }
             }
             let status = WarehouseStatus { error: own_error.clone().or(stored.error.clone()), ..stored.clone() };
+            // Another obstacle is news, unlike the same one with other sizes or times.
+            if status.error.is_some() && without_digits(&status.error) != without_digits(&sender.borrow().error) {
+                outage = Outage::default();
+            }
             match &status.error {
                 Some(error) => outage.fail(format_args!("compaction failed: {error}")),
                 None => outage.end("compaction works again"),
@@ -70,4 +74,8 @@ pub fn follow(
         }
     });
     (receiver, merging_receiver)
+}
+
+fn without_digits(error: &Option<String>) -> String {
+    error.as_deref().unwrap_or_default().replace(|character: char| character.is_ascii_digit(), "")
 }
