@@ -34,7 +34,7 @@ def metlog_command(binary: str, directory: Path, statsd: int) -> list[str]:
         f'statsd = "127.0.0.1:{statsd}"\nfiles = [{{paths = ["{directory}/app.log"]}}]\n'
         f'[query]\nlisten = "127.0.0.1:{free_port()}"\n'
     )
-    return command_line(binary, "listen", directory / "metlog.toml")
+    return list(command_line(binary, "listen", directory / "metlog.toml"))
 
 
 def fluent_bit_command(binary: str, directory: Path, port: int) -> list[str]:

@@ -102,7 +102,7 @@ def main() -> None:
         for suffix, rules in [("", ""), (", one rule", PRIVACY_RULE)]
         for route in ["socket", "file"]
     }
-    programs["rsyslog"] = run_rsyslog
+    programs["rsyslog"] = functools.partial(run_rsyslog)
     print("| input | program | messages per CPU second, median | against rsyslog | peak MiB | bytes per message |")
     print("|---|---|---|---|---|---|")
     for protocol in PROTOCOLS:

@@ -2,7 +2,7 @@
 //!
 //! Routes, pages and redirects name their paths from the root. Only this layer knows better: it takes the sub-path off
 //! a request, if the proxy has left it there, and puts it before the paths in the response. Scripts learn the sub-path
-//! from their own address.
+//! from the address of the page's icon.
 use crate::access::{COOKIE, COOKIE_TLS};
 use axum::Router;
 use axum::body::{Body, Bytes};

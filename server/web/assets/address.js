@@ -1,7 +1,10 @@
 // Where the server's paths are, if a proxy shows it under a sub-path. The server moves the links of its pages itself.
 
-/** The sub-path, or "". This file is at /assets/HASH/address.js below it. */
-const SUB_PATH = new URL("../..", import.meta.url).pathname.slice(0, -1);
+/** Every page has its icon at /assets/HASH/icon.svg below the sub-path. */
+const ICON = new URL(document.querySelector("link[rel=icon]")?.getAttribute("href") ?? "/", location.href);
+
+/** The sub-path, or "". */
+const SUB_PATH = new URL("../..", ICON).pathname.slice(0, -1);
 
 /** The URL of one of the server's paths, such as `/api/tail`. Any other address is resolved as a link would be.
  * @param {string} path */

@@ -103,6 +103,6 @@ form.addEventListener("submit", async (event) => {
     if (!response.ok) throw new Error(await response.text());
     location.assign(onServer(await response.json()));
   } catch (error) {
-    problem.textContent = `No field was added: ${error.message}.`;
+    problem.textContent = `No field was added: ${error instanceof Error ? error.message : error}.`;
   }
 });
