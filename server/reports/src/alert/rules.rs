@@ -5,23 +5,17 @@
 use super::definition::Definition;
 use super::details::Details;
 use super::rule::{Rule, RuleError};
-use crate::report::{Problem, ReportFile, files_in, is_from_rule_file, is_rule_file, name_of};
+use crate::report::{FILE_BYTES_MAX, ReportFile, files_in, is_rule_file, name_of};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::io::Read;
+use std::path::{Path, PathBuf};
 
-/// The most rules that may come from reports, whether in the folder or saved by users.
-///
-/// Rule files may together have as many again. Their rules are counted separately, so that adding such a file never
-/// displaces a saved rule.
+/// The most rules that users may save. Files have no limit, because the administrator owns them.
 pub const RULES_MAX: usize = 200;
 
-/// Counts the rules that do not come from rule files.
-pub(super) fn count_of_reports(rules: &[Rule]) -> usize {
-    rules.iter().filter(|rule| !is_from_rule_file(&rule.name)).count()
-}
-
 /// The rules that were found in one reading of the files and the saved reports.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Rules {
     /// The rules that can be evaluated.
     pub valid: Vec<Rule>,
@@ -49,29 +43,32 @@ impl Rules {
         of_files.find(|file| name.strip_prefix(&file.name).is_some_and(|rest| rest.starts_with(':')))
     }
 
-    /// Adds the rules of a file. If they would exceed [`RULES_MAX`], none is added. Each error raises an alert, so the
-    /// file gets one error instead of one for each surplus rule.
-    fn add_file(&mut self, path: &Path) -> Result<(), Problem> {
-        let ReportFile { reports, skipped } = ReportFile::read(path)?;
-        let read = |(name, text): (String, Result<String, Problem>)| match text {
-            Ok(text) if is_rule_file(path) => Some(Definition::from_translated(&name, &text)),
-            Ok(text) => Definition::read(&name, &text).map_err(|all| RuleError::from_problems(&name, &all)).transpose(),
-            Err(problem) => Some(Err(RuleError::from_problems(&name, &[problem]))),
-        };
-        let found = Vec::from_iter(reports.into_iter().filter_map(read).take(RULES_MAX + 1));
-        let of_reports = count_of_reports(&self.valid);
-        let count = if is_rule_file(path) { self.valid.len() - of_reports } else { of_reports };
-        if count + found.len() > RULES_MAX {
-            return Err(Problem::from_message(format!("there are more than {RULES_MAX} rules")));
-        }
-        for rule in found {
-            match rule {
-                Ok(definition) => self.add(definition),
-                Err(error) => self.errors.push(error),
+    fn from_file(path: &Path) -> Rules {
+        let mut rules = Rules::default();
+        let ReportFile { reports, skipped } = ReportFile::read(path)
+            .unwrap_or_else(|problem| ReportFile { reports: vec![(name_of(path), Err(problem))], skipped: Vec::new() });
+        for (name, text) in reports {
+            let read = match text {
+                Ok(text) if is_rule_file(path) => Definition::from_translated(&name, &text).map(Some),
+                Ok(text) => Definition::read(&name, &text).map_err(|all| RuleError::from_problems(&name, &all)),
+                Err(problem) => Err(RuleError::from_problems(&name, &[problem])),
+            };
+            match read {
+                Ok(Some(definition)) => rules.add(definition),
+                Ok(None) => (),
+                Err(error) => rules.errors.push(error),
             }
         }
-        self.skipped.extend(skipped.iter().map(|name| format!("{name} in {}", name_of(path))));
-        Ok(())
+        rules.skipped.extend(skipped.iter().map(|name| format!("{name} in {}", name_of(path))));
+        rules
+    }
+
+    fn append(&mut self, Rules { valid, errors, receivers, details, skipped }: Rules) {
+        self.valid.extend(valid);
+        self.errors.extend(errors);
+        self.receivers.extend(receivers);
+        self.details.extend(details);
+        self.skipped.extend(skipped);
     }
 
     /// Returns the names of all rules, valid or not.
@@ -80,20 +77,82 @@ impl Rules {
     }
 }
 
+/// The rules of each file in a folder, kept so that a file is parsed only when it changes.
+#[derive(Default)]
+pub(super) struct ParsedFiles(Mutex<BTreeMap<PathBuf, ParsedFile>>);
+
+struct ParsedFile {
+    /// Compared instead of the time of the last change, which is coarse, and which deployment tools often fix.
+    bytes: Option<Vec<u8>>,
+    rules: Rules,
+}
+
+impl ParsedFiles {
+    /// Does what [`read_folder`] does.
+    pub(super) fn read(&self, folder: &Path) -> std::io::Result<Rules> {
+        let mut rules = Rules::default();
+        let paths = match files_in(folder) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
+            paths => paths?,
+        };
+        let mut files = self.0.lock();
+        let mut before = std::mem::take(&mut *files);
+        for path in paths {
+            let bytes = first_bytes(&path);
+            let unchanged = before.remove(&path).filter(|file| bytes.is_some() && file.bytes == bytes);
+            let file = unchanged.unwrap_or_else(|| {
+                let rules = Rules::from_file(&path);
+                // A file that changed while it was parsed is parsed again next time.
+                ParsedFile { bytes: bytes.filter(|bytes| first_bytes(&path).as_ref() == Some(bytes)), rules }
+            });
+            rules.append(file.rules.clone());
+            files.insert(path, file);
+        }
+        Ok(rules)
+    }
+}
+
+/// Returns as much of a regular file as decides its rules, or that it is too large.
+fn first_bytes(path: &Path) -> Option<Vec<u8>> {
+    if !path.is_file() {
+        return None;
+    }
+    let mut bytes = Vec::new();
+    std::fs::File::open(path).ok()?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).ok()?;
+    Some(bytes)
+}
+
 /// Reads the rules in a folder. A missing folder has no rules.
 ///
 /// # Errors
 /// If the folder exists but cannot be listed. The rules may then still exist, so their alerts must not resolve.
 pub fn read_folder(folder: &Path) -> std::io::Result<Rules> {
-    let mut rules = Rules::default();
-    let files = match files_in(folder) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(rules),
-        files => files?,
-    };
-    for path in files {
-        if let Err(problem) = rules.add_file(&path) {
-            rules.errors.push(RuleError::from_problems(&name_of(&path), &[problem]));
-        }
+    ParsedFiles::default().read(folder)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_parsed_again_only_when_its_bytes_change() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("a.yml");
+        let files = ParsedFiles::default();
+        let names = || Vec::from_iter(files.read(folder.path()).unwrap().names().map(str::to_owned));
+        std::fs::write(&path, "- {alert: A, expr: up}").unwrap();
+        assert_eq!(names(), ["a.yml:A"]);
+
+        files.0.lock().get_mut(&path).unwrap().rules.valid[0].name = "kept".to_owned();
+        std::fs::write(&path, "- {alert: A, expr: up}").unwrap();
+        assert_eq!(names(), ["kept"]);
+
+        let modified = path.metadata().unwrap().modified().unwrap();
+        std::fs::write(&path, "- {alert: B, expr: up}").unwrap();
+        std::fs::File::options().write(true).open(&path).unwrap().set_modified(modified).unwrap();
+        assert_eq!(names(), ["a.yml:B"]);
+
+        std::fs::remove_file(&path).unwrap();
+        assert!(names().is_empty() && files.0.lock().is_empty());
     }
-    Ok(rules)
 }

@@ -6,7 +6,7 @@
 use super::pacing::Pacing;
 use super::receiver::{ReceiverConfig, Receivers, UnusableReceiver};
 use super::rule::Rule;
-use super::rules::{count_of_reports, read_folder};
+use super::rules::ParsedFiles;
 use super::saved::SavedRules;
 use super::schedule::Schedule;
 use super::shared::NotificationLog;
@@ -107,6 +107,7 @@ pub struct Alerts {
     /// The rules that users saved in the warehouse, as opposed to the files in `config.rules`.
     pub(super) saved_rules: SavedRules,
     pub(super) state: Mutex<State>,
+    pub(super) files: Arc<ParsedFiles>,
     /// The rules that were valid when they were last read.
     pub(super) rules: Mutex<Vec<Rule>>,
     /// The recording rules in Prometheus's rule files, as last read. Such rules compute new metrics instead of alerts,
@@ -145,7 +146,8 @@ impl Alerts {
     ) -> Result<Alerts, UnusableReceiver> {
         let receivers = Receivers::new(&config, receivers)?;
         let saved = state_file::read(&config.state).unwrap_or_else(State::new);
-        let rules = read_folder(&config.rules).unwrap_or_default().valid;
+        let files = Arc::new(ParsedFiles::default());
+        let rules = files.read(&config.rules).unwrap_or_default().valid;
         let mut state = saved.clone();
         state.upgrade(&rules);
         Ok(Alerts {
@@ -159,6 +161,7 @@ impl Alerts {
             notifying: Mutex::default(),
             saved_rules,
             state: Mutex::new(state),
+            files,
             rules: Mutex::new(rules),
             skipped: Mutex::default(),
             silences: Mutex::default(),
@@ -268,7 +271,7 @@ impl Alerts {
 
     /// Returns the number of valid rules that count towards `RULES_MAX` when a user saves another rule.
     pub fn rule_count(&self) -> usize {
-        count_of_reports(&self.rules.lock())
+        self.saved_rules.count()
     }
 
     /// Returns the recording rules in the rule files, which are not run. A user who may read only some of the data gets

@@ -3,7 +3,7 @@
 //! A saved report is one that a user stored in the warehouse's [`Library`]. Its rule reads what its owner may read now.
 use super::definition::Definition;
 use super::rule::{Rule, RuleError};
-use super::rules::{RULES_MAX, Rules, count_of_reports};
+use super::rules::{RULES_MAX, Rules};
 use super::state::{PresentScope, Scope};
 use crate::incidents;
 use crate::saved::{Item, Kind, Library, Origin};
@@ -114,12 +114,12 @@ impl SavedRules {
             return rules.errors.extend(unknown.map(|name| RuleError { name: name.clone(), message: error.clone() }));
         };
         grants.clear();
-        let of_rule_files = rules.valid.len() - count_of_reports(&rules.valid);
+        let of_files = rules.valid.len();
         // A rule that cannot be read raises an alert about that. But a damaged report's text cannot show whether the
         // report is a rule, so skip the report unless it is known to have been one.
         let items = items.iter().filter(|item| item.text.is_ok() || known.contains(&item.name));
         for item in items.filter(|item| !files.contains(&item.name)) {
-            let Some(read) = self.read(item, rules.valid.len() - of_rule_files).transpose() else { continue };
+            let Some(read) = self.read(item, rules.valid.len() - of_files).transpose() else { continue };
             let permissions = read.as_ref().ok().map(|(_, permissions)| permissions.clone());
             let origin = item.text.is_ok().then(|| item.origin.clone());
             grants.insert(item.name.clone(), Grant { origin, permissions });
@@ -163,6 +163,11 @@ impl SavedRules {
         }
         let permissions = self.library.permissions_of_rule(&item.origin, &self.users).map_err(error)?;
         Ok(Some((definition, permissions)))
+    }
+
+    /// Counts the valid rules.
+    pub(super) fn count(&self) -> usize {
+        self.loaded.lock().grants.values().filter(|grant| grant.permissions.is_some()).count()
     }
 
     /// True if the rule is a saved one.

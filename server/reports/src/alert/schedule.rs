@@ -13,7 +13,7 @@
 use crate::range::Micros;
 use metlog_runtime::exposition::Exposition;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -61,7 +61,8 @@ impl Schedule {
 
     /// Forgets the idle rules that are not in `names`.
     pub fn keep(&self, names: &[&str]) {
-        self.rules.lock().retain(|name, timing| timing.due.is_some() || names.contains(&name.as_str()));
+        let names = BTreeSet::from_iter(names.iter().copied());
+        self.rules.lock().retain(|name, timing| timing.due.is_some() || names.contains(name.as_str()));
     }
 
     /// Makes a rule due. If the rule is being evaluated, the new evaluation follows the current one.

@@ -12,7 +12,7 @@ use super::details::Details;
 use super::receiver::DEFAULT_RECEIVER;
 use super::route::Route;
 use super::rule::{Rule, RuleError};
-use super::rules::{Rules, read_folder};
+use super::rules::Rules;
 use super::runner::Alerts;
 use super::schedule::Schedule;
 use super::state::{OUTAGE, PresentScope, RuleState, Scope, State};
@@ -64,7 +64,8 @@ impl Alerts {
     /// have a state.
     async fn read_rules(&self, known: &[String]) -> Option<Rules> {
         let folder = self.config.rules.clone();
-        let read = tokio::task::spawn_blocking(move || read_folder(&folder)).await.ok()?;
+        let files = Arc::clone(&self.files);
+        let read = tokio::task::spawn_blocking(move || files.read(&folder)).await.ok()?;
         let mut found = read.unwrap_or_else(|error| {
             let message = format!("{} cannot be listed: {error}", self.config.rules.display());
             let unreadable = |name: &String| RuleError { name: name.clone(), message: message.clone() };

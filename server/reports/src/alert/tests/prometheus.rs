@@ -111,7 +111,7 @@ fn a_label_with_the_prefix_exported_keeps_it_if_the_rule_names_that_label() {
 }
 
 #[test]
-fn a_file_with_too_many_rules_is_one_error_and_displaces_no_report() {
+fn files_may_have_more_rules_than_users_may_save() {
     let folder = tempfile::tempdir().unwrap();
     for (name, text) in [
         ("a.yml", "- {alert: A, expr: up, labels: {severity: page}}\n".repeat(RULES_MAX)),
@@ -124,6 +124,6 @@ fn a_file_with_too_many_rules_is_one_error_and_displaces_no_report() {
     let rules = read_folder(folder.path()).unwrap();
     let names = Vec::from_iter(rules.names());
     assert_eq!(names[..2], ["a.yml:A:page", "a.yml:A:page:2"]);
-    assert_eq!(names[RULES_MAX..], ["z", "b.yaml"]);
-    assert_eq!(rules.errors[0].message, format!("there are more than {RULES_MAX} rules"));
+    assert_eq!(names[RULES_MAX..], ["b.yaml:B", "b.yaml:B:2", "z"]);
+    assert_eq!(rules.errors, []);
 }
