@@ -179,7 +179,7 @@ GOOD = """groups:
 """
 BAD = """  - alert: Asks
     expr: vector(1)
-    annotations: {summary: '{{ query "up" }}'}
+    labels: {team: '{{ query "up" }}'}
   - alert: Typo
     expr: rate(up)
 """

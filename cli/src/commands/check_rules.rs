@@ -19,10 +19,13 @@ pub fn run(config: &Config) -> Result<String, Failure> {
         return Ok(String::new());
     };
     warn_of_ignored(folder);
-    let has_default =
-        config.alert.webhook.is_some() || config.alert.receivers.iter().any(|it| it.name == DEFAULT_RECEIVER);
-    if !has_default && rules.names().any(is_from_rule_file) {
+    if !config.alert.has_default_receiver() && rules.names().any(is_from_rule_file) {
         tracing::warn!("web.reports: the rule files notify nobody, because no receiver is named `{DEFAULT_RECEIVER}`");
+    }
+    for (name, details) in &rules.details {
+        for note in details.template_notes() {
+            tracing::warn!("web.reports: {}: {}", harmless(name), harmless(&note));
+        }
     }
     let mut valid = rules.valid.len();
     for rule in rules.valid.iter().filter(|rule| rule.statement().language == Language::Promql) {

@@ -8,6 +8,18 @@ use std::fmt;
 /// The name of the receiver for rules that name none. `alert.webhook` also configures this receiver.
 pub const DEFAULT_RECEIVER: &str = "default";
 
+/// Returns the names that the default receivers get, in the order of the configuration: `default`, `default (2)` and
+/// so on. There are several for a cluster of Alertmanagers. No other receiver's name can have brackets.
+pub fn default_names() -> impl Iterator<Item = String> {
+    let further = (2..usize::MAX).map(|number| format!("{DEFAULT_RECEIVER} ({number})"));
+    std::iter::once(DEFAULT_RECEIVER.to_owned()).chain(further)
+}
+
+/// Returns true for any of the [`default_names`].
+pub fn is_default(name: &str) -> bool {
+    name.split(" (").next() == Some(DEFAULT_RECEIVER)
+}
+
 /// The format in which a receiver expects alerts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]

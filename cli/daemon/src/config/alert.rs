@@ -2,7 +2,9 @@
 //! with a threshold.
 use super::document::{Section, ValueError};
 use super::values;
-use metlog_read::receiver::{DEFAULT_RECEIVER, MailConfig, MailTls, ReceiverConfig, ReceiverKind};
+use metlog_read::receiver::{DEFAULT_RECEIVER, MailConfig, MailTls, ReceiverConfig, ReceiverKind, default_names};
+use metlog_runtime::exposition::underscored;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use toml::de::DeValue;
 
@@ -11,29 +13,22 @@ const PAGERDUTY_URL: &str = "https://events.pagerduty.com/v2/enqueue";
 const IMPLICIT_TLS_PORT: u16 = 465;
 
 /// Where alert notifications go.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AlertConfig {
-    /// The URL of the default receiver: a webhook, or the route `/api/v2/alerts` of Prometheus's Alertmanager.
-    pub webhook: Option<String>,
-    /// The HTTP headers that are sent with each request to `webhook`.
-    pub headers: Vec<(String, String)>,
-    /// The receivers that rules can name.
+    /// The receivers that rules can name, beginning with those of `alert.webhook`.
     pub receivers: Vec<ReceiverConfig>,
+    /// The labels that every alert is sent with, unless it has its own of the same name.
+    pub labels: BTreeMap<String, String>,
     /// This server's URL, for links; no trailing slash.
     pub url: String,
     /// Whether the default receiver is also notified of *incidents*: faults that metlog detects without a rule.
     pub incidents: bool,
 }
 
-/// Omits the webhook's URL and its headers, which are secrets.
-impl std::fmt::Debug for AlertConfig {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let mut fields = f.debug_struct("AlertConfig");
-        fields
-            .field("has_webhook", &self.webhook.is_some())
-            .field("receivers", &self.receivers)
-            .field("url", &self.url)
-            .finish_non_exhaustive()
+impl AlertConfig {
+    /// Returns true if anybody is notified for rules that name no receiver.
+    pub fn has_default_receiver(&self) -> bool {
+        self.receivers.iter().any(|receiver| receiver.name == DEFAULT_RECEIVER)
     }
 }
 
@@ -50,24 +45,40 @@ pub fn own_url(listen: &[SocketAddr], hostname: &str, is_tls: bool) -> String {
 /// Reads `[alert]`. Links in notifications lead to `own_url`, unless the section sets `url`.
 pub fn read(root: &mut Section<'_>, own_url: String) -> AlertConfig {
     let mut section = root.section("alert");
-    let webhook = section.read("webhook", http_url);
-    let headers = headers(&mut section);
-    let mut receivers = Vec::new();
+    let urls = section.read("webhook", |value| one_or_more(value, http_url)).unwrap_or_default();
+    let webhook =
+        ReceiverConfig { name: DEFAULT_RECEIVER.to_owned(), headers: headers(&mut section), ..Default::default() };
+    let mut receivers = Vec::from_iter(urls.into_iter().map(|url| ReceiverConfig { url, ..webhook.clone() }));
     for mut entry in section.sections("receivers") {
         if let Some(receiver) = receiver(&mut entry) {
-            if receivers.iter().any(|other: &ReceiverConfig| other.name == receiver.name) {
-                entry.problem("name", "is already in use: names must be unique");
-            } else if receiver.name == DEFAULT_RECEIVER && webhook.is_some() {
-                entry.problem("name", "is already in use: `alert.webhook` is the default receiver");
+            if receiver.name != DEFAULT_RECEIVER && receivers.iter().any(|other| other.name == receiver.name) {
+                entry.problem("name", "is already in use: names other than \"default\" must be unique");
             }
             receivers.push(receiver);
         }
         entry.finish();
     }
+    for (receiver, name) in receivers.iter_mut().filter(|it| it.name == DEFAULT_RECEIVER).zip(default_names()) {
+        receiver.name = name;
+    }
+    let labels = BTreeMap::from_iter(section.texts("labels", label));
     let url = section.read("url", http_url).unwrap_or(own_url);
     let incidents = section.read("incidents", values::boolean).unwrap_or(false);
     section.finish();
-    AlertConfig { incidents, webhook, headers, receivers, url: url.trim_end_matches('/').to_owned() }
+    AlertConfig { incidents, receivers, labels, url: url.trim_end_matches('/').to_owned() }
+}
+
+/// Parses a label for all alerts. An Alertmanager would refuse every alert if the name were invalid.
+fn label(name: &str, value: &str) -> Result<(String, String), ValueError> {
+    let rule = match name {
+        "alertname" | "rule" | "severity" => "would have no effect, since every alert has this label",
+        _ if underscored(name) != name || !name.starts_with(|c: char| !c.is_ascii_digit()) => {
+            "must be named with letters, digits and `_`, and not begin with a digit"
+        }
+        _ if value.is_empty() => return Err(ValueError::Empty),
+        _ => return Ok((name.to_owned(), value.to_owned())),
+    };
+    Err(ValueError::Constraint { rule })
 }
 
 fn receiver(section: &mut Section<'_>) -> Option<ReceiverConfig> {
@@ -112,7 +123,7 @@ fn mail(section: &mut Section<'_>) -> Option<MailConfig> {
     let username = section.read("username", values::text);
     let password = section.read("password", password);
     let from = section.read("from", mailbox);
-    let to = section.read("to", mailboxes);
+    let to = section.read("to", |value| one_or_more(value, mailbox));
     if section.has("username") || section.has("password") {
         require(section, &["username", "password"]);
         if tls == Some(MailTls::None) {
@@ -148,11 +159,11 @@ fn mailbox(value: &DeValue<'_>) -> Result<String, ValueError> {
     Ok(text)
 }
 
-fn mailboxes(value: &DeValue<'_>) -> Result<Vec<String>, ValueError> {
+fn one_or_more<T>(value: &DeValue<'_>, read: fn(&DeValue<'_>) -> Result<T, ValueError>) -> Result<Vec<T>, ValueError> {
     match value {
         DeValue::Array(list) if list.is_empty() => Err(ValueError::Empty),
-        DeValue::Array(list) => list.iter().map(|item| mailbox(item.get_ref())).collect(),
-        one => Ok(vec![mailbox(one)?]),
+        DeValue::Array(list) => list.iter().map(|item| read(item.get_ref())).collect(),
+        one => Ok(vec![read(one)?]),
     }
 }
 
@@ -184,7 +195,19 @@ fn http_url(value: &DeValue<'_>) -> Result<String, ValueError> {
 
 #[cfg(test)]
 mod tests {
-    use crate::config::tests::problems;
+    use crate::config::tests::{config, problems};
+
+    #[test]
+    fn default_receivers_are_numbered() {
+        let text = "[alert]\nwebhook = ['http://a', 'http://b']\nheaders.x-key = 'k'\n\
+            receivers = [{ name = 'team', url = 'http://c' }, { name = 'default', url = 'http://d' }]";
+        let receivers = config(text).alert.receivers;
+        let found = Vec::from_iter(receivers.iter().map(|it| format!("{} {} {}", it.name, it.url, it.headers.len())));
+        assert_eq!(
+            found,
+            ["default http://a 1", "default (2) http://b 1", "team http://c 0", "default (3) http://d 0"]
+        );
+    }
 
     #[test]
     fn links_name_the_host_in_place_of_all_addresses() {
@@ -208,7 +231,13 @@ mod tests {
             ("receivers = [{ name = 'a', url = 'h/hunter2' }]", "url: must be http://"),
             ("receivers = [{ name = 'a', url = 'http://h', type = 'slak' }]", "did you mean `slack`"),
             ("receivers = [{ name = 'a', url = 'http://h' }, { name = 'a', url = 'http://i' }]", "must be unique"),
-            ("webhook = 'http://h'\nreceivers = [{ name = 'default', url = 'http://i' }]", "is the default receiver"),
+            ("receivers = [{ name = 'default (2)', url = 'http://i' }]", "name: must be letters"),
+            ("webhook = ['http://h', 'i/hunter2']", "webhook: must be http://"),
+            ("webhook = []", "webhook: must not be empty"),
+            ("labels.severity = 'page'", "labels.severity: would have no effect"),
+            ("labels.'k8s.cluster' = 'a'", "must be named with letters"),
+            ("labels.1st = 'a'", "must be named with letters"),
+            ("labels.env = ''", "labels.env: must not be empty"),
         ] {
             let found = problems(&format!("[alert]\n{text}"));
             assert!(found.contains(expected) && !found.contains("hunter2"), "{found}");

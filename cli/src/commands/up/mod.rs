@@ -13,7 +13,6 @@ use demo::Demo;
 use metlog_daemon::commands::listen::{self, Serving, Started};
 use metlog_listener::Listener;
 use metlog_model::wire::limits::PORT_METLOG;
-use metlog_reports::alert::DEFAULT_RECEIVER;
 use metlog_reports::saved::Library;
 use metlog_server::Server;
 use metlog_store::Store;
@@ -84,8 +83,7 @@ async fn add_history(config: &Config, listener: &Listener, library: &Library) ->
     demo::history::submit(listener).await?;
     // The demo also saves example reports, one of them an alert rule. Omit the alert if it would notify real people of
     // a made-up incident. Omit it too if users must log in, since an alert rule then needs a real user as its author.
-    let has_default = config.alert.receivers.iter().any(|receiver| receiver.name == DEFAULT_RECEIVER);
-    let has_alert = config.alert.webhook.is_none() && !has_default && !config.requires_authentication();
+    let has_alert = !config.alert.has_default_receiver() && !config.requires_authentication();
     demo::saved::create(library, has_alert).await.map_err(Failure::failed)
 }
 

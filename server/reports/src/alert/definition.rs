@@ -137,11 +137,10 @@ fn details(report: &Report, alert: &mut Section<'_>) -> Details {
     if is_from_prometheus && let Some(severity) = alert.read("severity", any_text) {
         labels.entry("severity".to_owned()).or_insert(severity);
     }
-    for (table, texts) in [("labels", &labels), ("annotations", &annotations)] {
-        for (name, text) in texts.iter().filter(|(_, text)| is_from_prometheus && text.contains("{{")) {
-            if let Err(why) = Template::check(text) {
-                alert.problem_in(table, name, why.to_string());
-            }
+    // A label decides where an alert is routed. An annotation only adorns it, so an invalid one just costs a note.
+    for (name, text) in labels.iter().filter(|(_, text)| is_from_prometheus && text.contains("{{")) {
+        if let Err(why) = Template::check(text) {
+            alert.problem_in("labels", name, why.to_string());
         }
     }
     let words = || report.text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
@@ -153,6 +152,7 @@ fn details(report: &Report, alert: &mut Section<'_>) -> Details {
         is_from_prometheus,
         written_with_prefix: PREFIXED.into_iter().filter(has_prefix).collect(),
         is_chart: report.description.as_ref().is_some_and(|chart| chart.keys.kind() != "incidents"),
+        ..Details::default()
     }
 }
 

@@ -9,9 +9,9 @@
 //! | `__name__` and empty labels | dropped | kept |
 //! | `$labels` in an annotation | the labels of the series | the labels of the alert |
 //! | `{{ $value }}` | all digits | rounded |
-//! | an invalid template | makes the rule invalid | stays as written, and the rule has a note |
+//! | an invalid template in a label | makes the rule invalid | stays as written, and the rule has a note |
 use super::instances::{Labels, label_name};
-use super::template::{Error, OUTPUT_BYTES_MAX, Style, Template};
+use super::template::{Error, OUTPUT_BYTES_MAX, Server, Style, Template};
 use crate::range::Micros;
 use regex::{Captures, Regex};
 use std::collections::BTreeMap;
@@ -29,7 +29,8 @@ const ACTIONS_MAX: usize = 50;
 /// Matches one `{{ … }}` of a template, and captures a keyword at the start, or else the first label or value.
 static ACTION: LazyLock<Regex> = LazyLock::new(|| {
     let keyword = r"[-\s]*(?<keyword>if|else|end|with|range)\b";
-    let subject = r"[^{}]*?(?:(?:\$labels|\.Labels)\.(?<label>\w+)|(?<other>\$labels|\$value|\.Value))";
+    let subject =
+        r"[^{}]*?(?:(?:\$labels|(?:\.|\$external|\.External)Labels)\.(?<label>\w+)|(?<other>\$labels|\$value|\.Value))";
     Regex::new(&format!(r"\{{\{{(?:{keyword}|{subject})[^{{}}]*\}}\}}")).expect("a constant pattern is valid")
 });
 
@@ -50,6 +51,8 @@ pub struct Details {
     /// grouped by, so a column `severity` is not meant to set the alert's severity, and is renamed. False for a chart
     /// of incidents, which has no groups.
     pub(super) is_chart: bool,
+    /// The server that evaluates the rule.
+    pub(super) server: Server,
 }
 
 /// The value and the filled-in annotations of one alert.
@@ -80,6 +83,14 @@ impl Details {
         ACTION.replace_all(template, name).replace('\n', " ")
     }
 
+    /// Returns a note for each template that cannot work for any alert.
+    #[doc(hidden)]
+    pub fn template_notes(&self) -> Vec<String> {
+        let mut notes = Vec::new();
+        self.describe(BTreeMap::new(), &mut notes);
+        notes
+    }
+
     /// Makes an alert of each row that breaches the threshold, and returns the alerts by their labels. The rule's
     /// labels override the labels of the row. Problems with templates are added to `notes`.
     pub(super) fn describe(
@@ -87,9 +98,8 @@ impl Details {
         breaches: BTreeMap<Labels, f64>,
         notes: &mut Vec<String>,
     ) -> BTreeMap<Labels, Described> {
-        let style = if self.is_from_prometheus { Style::Prometheus } else { Style::Rounded };
-        let mut own_labels = Vec::from_iter(self.labels.iter().map(|entry| Text::new(entry, style)));
-        let mut annotations = Vec::from_iter(self.annotations.iter().map(|entry| Text::new(entry, style)));
+        let mut own_labels = Vec::from_iter(self.labels.iter().map(|entry| Text::new(entry, self)));
+        let mut annotations = Vec::from_iter(self.annotations.iter().map(|entry| Text::new(entry, self)));
         let rows = breaches.len();
         let mut alerts = BTreeMap::new();
         for (row, value) in breaches {
@@ -135,23 +145,26 @@ struct Text<'t> {
     name: &'t str,
     written: &'t str,
     style: Style,
+    server: &'t Server,
     /// `None` for plain text and for an invalid template.
     template: Option<Template>,
     problem: Option<Error>,
 }
 
 impl<'t> Text<'t> {
-    fn new((name, written): (&'t String, &'t String), style: Style) -> Text<'t> {
+    fn new((name, written): (&'t String, &'t String), details: &'t Details) -> Text<'t> {
+        let style = if details.is_from_prometheus { Style::Prometheus } else { Style::Rounded };
+        let server = &details.server;
         match written.contains("{{").then(|| Template::new(written, style)).transpose() {
-            Ok(template) => Text { name, written, style, template, problem: None },
-            Err(problem) => Text { name, written, style, template: None, problem: Some(problem) },
+            Ok(template) => Text { name, written, style, server, template, problem: None },
+            Err(problem) => Text { name, written, style, server, template: None, problem: Some(problem) },
         }
     }
 
     /// Returns the name and the text for one alert. If the template fails, the result is a fallback text, so that the
     /// alert is still sent.
     fn fill(&mut self, labels: &Labels, value: f64) -> (String, String) {
-        let mut text = match self.template.as_ref().map(|template| template.run(labels, value)) {
+        let mut text = match self.template.as_ref().map(|template| template.run(labels, value, self.server)) {
             Some(Ok(text)) => text,
             Some(Err(problem)) if self.style == Style::Prometheus => {
                 format!("<error expanding template: {}>", self.problem.insert(problem))
@@ -172,8 +185,9 @@ impl<'t> Text<'t> {
     /// Fills in each `{{ … }}` that works by itself, and leaves the rest as written.
     fn fill_each_action(&self, labels: &Labels, value: f64) -> String {
         let fill = |found: &Captures<'_>| {
-            let filled = Template::new(&found[0], self.style).and_then(|template| template.run(labels, value));
-            filled.unwrap_or_else(|_| found[0].to_owned())
+            let filled = Template::new(&found[0], self.style).and_then(|it| it.run(labels, value, self.server));
+            // `{{ end }}` runs by itself, but belongs to the action before it.
+            filled.ok().filter(|_| found.name("keyword").is_none()).unwrap_or_else(|| found[0].to_owned())
         };
         ACTION.replacen(self.written, ACTIONS_MAX, fill).into_owned()
     }

@@ -17,7 +17,7 @@ use crate::range::Micros;
 use metlog_model::time::MINUTE;
 use metlog_runtime::backoff::Backoff;
 use metlog_runtime::outage::Outage;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -187,8 +187,9 @@ impl Pacing {
     /// Schedules a repeat of the resolved alerts in `group`. Cancels any earlier repeat of the group's alerts, since
     /// these may be firing again.
     pub(super) fn repeat_resolutions(&mut self, mut group: Group, now: Micros) {
+        let identities = BTreeSet::from_iter(group.alerts.iter().map(|(key, tracked)| tracked.identity(key)));
         for (_, earlier) in self.resolutions.iter_mut().filter(|(_, earlier)| earlier.rule == group.rule) {
-            earlier.alerts.retain(|key, _| !group.alerts.contains_key(key));
+            earlier.alerts.retain(|key, tracked| !identities.contains(&tracked.identity(key)));
         }
         group.alerts.retain(|_, tracked| {
             tracked.alert.phase == Phase::Resolved && tracked.alert.until > Some(now + MINUTE - RESOLUTION_TIME)

@@ -31,8 +31,7 @@ const SUBJECT_CHARACTERS_MAX: usize = 160;
 const SUMMARY_BYTES_MAX: usize = 1_024;
 
 fn labels(group: &Group, tracked: &Tracked) -> Map<String, Value> {
-    let mut labels: Map<String, Value> =
-        tracked.alert.labels.iter().map(|(name, value)| (name.clone(), Value::from(value.as_str()))).collect();
+    let mut labels = Map::from_iter(tracked.labels().into_iter().map(|(name, value)| (name, Value::from(value))));
     labels.insert("alertname".to_owned(), tracked.title.clone().into());
     if !group.rule.is_empty() {
         labels.insert("rule".to_owned(), group.rule.clone().into());
@@ -161,8 +160,9 @@ fn is_unprintable(c: char) -> bool {
 
 /// Returns one line with an alert's summary, threshold and labels.
 fn headline(tracked: &Tracked) -> String {
-    let Alert { labels, summary, .. } = &tracked.alert;
-    let labels: Vec<String> = labels.iter().map(|(name, value)| format!("{name}={}", shortened(value))).collect();
+    let Alert { summary, .. } = &tracked.alert;
+    let labels: Vec<String> =
+        tracked.labels().iter().map(|(name, value)| format!("{name}={}", shortened(value))).collect();
     let labels = if labels.is_empty() { String::new() } else { format!(" ({})", labels.join(", ")) };
     let threshold = tracked.context.as_ref().and_then(|it| it.threshold.as_ref());
     let threshold = threshold.map(|threshold| format!(", threshold {threshold}")).unwrap_or_default();

@@ -1,5 +1,5 @@
 //! Which receivers get a rule's alerts.
-use metlog_read::receiver::DEFAULT_RECEIVER;
+use metlog_read::receiver::{DEFAULT_RECEIVER, default_names};
 use serde::{Deserialize, Serialize};
 
 /// Where a rule's new alerts go. `None` stands for the default receiver.
@@ -31,7 +31,23 @@ impl Route {
         }
         let mut receivers = receivers.into_iter();
         let unknown_receiver = (!unknown.is_empty()).then(|| unknown.join(", "));
-        Route { receiver: receivers.next().flatten(), more_receivers: receivers.collect(), unknown_receiver }
+        let mut route =
+            Route { receiver: receivers.next().flatten(), more_receivers: receivers.collect(), unknown_receiver };
+        route.add_further_defaults(exists);
+        route
+    }
+
+    /// Lets a route to the default receiver reach all default receivers. Returns true if the route lacked any.
+    pub(super) fn add_further_defaults(&mut self, exists: impl Fn(&str) -> bool) -> bool {
+        let count = self.more_receivers.len();
+        if self.receivers().any(Option::is_none) {
+            for name in default_names().skip(1).take_while(|name| exists(name)) {
+                if !self.names().any(|known| known == name) {
+                    self.more_receivers.push(Some(name));
+                }
+            }
+        }
+        self.more_receivers.len() > count
     }
 
     /// Returns the receivers. There is always at least one.

@@ -3,6 +3,7 @@
 //! One task starts the evaluations that are due, and each receiver has a task that sends its notifications. A further
 //! task coordinates with the other servers that use the same *warehouse*, the store of all data, so that no
 //! notification is sent twice.
+use super::instances::Labels;
 use super::pacing::Pacing;
 use super::receiver::{ReceiverConfig, Receivers, UnusableReceiver};
 use super::rule::Rule;
@@ -102,6 +103,8 @@ pub struct Alerts {
     /// evaluate and the tasks that notify both write the file.
     saved: Mutex<State>,
     pub(super) receivers: watch::Sender<Receivers>,
+    /// The server's labels, which Prometheus calls external labels.
+    pub(super) labels: Mutex<Labels>,
     /// The names of the receivers that have a task.
     notifying: Mutex<BTreeSet<String>>,
     /// The rules that users saved in the warehouse, as opposed to the files in `config.rules`.
@@ -158,6 +161,7 @@ impl Alerts {
             can_rewind: false,
             saved: Mutex::new(saved),
             receivers: watch::Sender::new(receivers),
+            labels: Mutex::default(),
             notifying: Mutex::default(),
             saved_rules,
             state: Mutex::new(state),
@@ -196,11 +200,23 @@ impl Alerts {
         saved_rules: SavedRules,
         receivers: &[ReceiverConfig],
     ) -> Result<Arc<Alerts>, String> {
+        Alerts::start_with_labels(config, pool, saved_rules, receivers, Labels::new())
+    }
+
+    /// Like [`Alerts::start_with_receivers`], with labels for all alerts.
+    #[doc(hidden)]
+    pub fn start_with_labels(
+        config: Config,
+        pool: Arc<Pool>,
+        saved_rules: SavedRules,
+        receivers: &[ReceiverConfig],
+        labels: Labels,
+    ) -> Result<Arc<Alerts>, String> {
         let schedule = Schedule::new(rules_at_once(pool.config()));
         let peers = pool.peers().cloned();
         let run_query: RunQueryAs = Box::new(move |query, user| Box::pin(rows_at_hand(Arc::clone(&pool), query, user)));
         let alerts = Alerts::resume(config, run_query, saved_rules, receivers).map_err(|error| error.to_string())?;
-        let alerts = Arc::new(Alerts { schedule, can_rewind: true, ..alerts });
+        let alerts = Arc::new(Alerts { schedule, can_rewind: true, labels: Mutex::new(labels), ..alerts });
         tokio::spawn(evaluate_periodically(Arc::downgrade(&alerts), peers));
         alerts.start_notifying();
         tokio::spawn(check_sharing_periodically(Arc::downgrade(&alerts)));
@@ -212,6 +228,12 @@ impl Alerts {
     pub fn replace_receivers(self: &Arc<Alerts>, receivers: Receivers) {
         self.receivers.send_replace(receivers);
         self.start_notifying();
+    }
+
+    /// Replaces the labels for all alerts.
+    #[doc(hidden)]
+    pub fn set_labels(&self, labels: Labels) {
+        *self.labels.lock() = labels;
     }
 
     /// Turns the built-in rule for incidents on or off.

@@ -84,7 +84,7 @@ struct Local {
 struct Record {
     /// The only server that may notify, and the time at which that lease ends.
     lease: (String, Micros),
-    /// The phase that the receiver last accepted for each alert, and when. The keys are digests of the alerts' keys.
+    /// The phase that the receiver last accepted for each alert, and when. The keys are digests of the alerts' identities.
     told: BTreeMap<String, (Phase, Micros)>,
 }
 
@@ -215,8 +215,8 @@ impl NotificationLog {
         }
         // These alerts have changed their phase, for example from firing to resolved. Until the receiver's response
         // arrives, it may know either phase, so the record must claim neither.
-        for (key, _) in group.alerts.iter().filter(|(_, tracked)| tracked.alert.told.is_none()) {
-            record.told.remove(&digest(key));
+        for (key, tracked) in group.alerts.iter().filter(|(_, tracked)| tracked.alert.told.is_none()) {
+            record.told.remove(&digest(&tracked.identity(key)));
         }
         let lease = (self.server.clone(), due.now + due.every + LEASE_MARGIN);
         let previous_lease = std::mem::replace(&mut record.lease, lease);
@@ -238,9 +238,9 @@ impl NotificationLog {
     pub(super) async fn end(&self, claim: Claim, accepted: Option<&Group>, now: Micros) {
         let Claim { directory, version, mut record, previous_lease } = claim;
         match accepted {
-            Some(group) => {
-                record.told.extend(group.alerts.iter().map(|(key, it)| (digest(key), (it.alert.phase, now))))
-            }
+            Some(group) => record
+                .told
+                .extend(group.alerts.iter().map(|(key, it)| (digest(&it.identity(key)), (it.alert.phase, now)))),
             None => record.lease = previous_lease,
         }
         let write = async {
@@ -274,7 +274,7 @@ fn adopt(state: &mut State, record: &Record, due: &Notification<'_>) -> Option<G
     let group = state.prepare(due.rule, due.to.receiver)?;
     for (key, tracked) in group.alerts {
         let alert = &tracked.alert;
-        let Some((phase, at)) = record.told.get(&digest(&key)).copied() else { continue };
+        let Some((phase, at)) = record.told.get(&digest(&tracked.identity(&key))).copied() else { continue };
         // This server has found only now that the threshold was crossed in the past, but another server has already
         // reported and resolved that alert. Do not fire it again.
         if phase == Phase::Resolved && tracked.is_old_news(at) {

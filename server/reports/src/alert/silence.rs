@@ -13,6 +13,7 @@ use crate::range::Micros;
 use crate::saved::{self, Item, Kind, Origin};
 use metlog_engine::Permissions;
 use metlog_model::time::HOUR;
+use metlog_read::receiver::is_default;
 use metlog_runtime::boxed;
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
@@ -156,7 +157,10 @@ impl Alerts {
             }
         }
         let known = self.silences.lock();
-        self.state.lock().silence(|rule, state, labels| known.all.iter().any(|it| it.covers(rule, state, labels, now)));
+        let mut state = self.state.lock();
+        // No alert is posted before its silences are checked, so none is posted without the server's labels.
+        state.apply_server_labels(&self.labels.lock(), now);
+        state.silence(|rule, state, labels| known.all.iter().any(|it| it.covers(rule, state, labels, now)));
     }
 
     /// Marks the silenced alerts. The silences are read only while the receiver has firing alerts. They are read afresh
@@ -208,7 +212,7 @@ impl Alerts {
             return true;
         }
         let has_effect = saved.silence.labels.is_empty()
-            || state.alerts.values().any(|tracked| saved.covers(rule, state, &tracked.alert.labels, now));
+            || state.alerts.values().any(|tracked| saved.covers(rule, state, &tracked.labels(), now));
         HIDDEN_REASON.clone_into(&mut saved.silence.reason);
         has_effect
     }
@@ -244,11 +248,19 @@ impl Alerts {
         // An Alertmanager needs a copy, or it would keep sending reminders for the alerts that it already has.
         let receivers = state.route.names().filter_map(|name| self.receiver(name));
         let alertmanagers = Vec::from_iter(receivers.filter(|receiver| receiver.is_alertmanager()));
-        let mut warning = (alertmanagers.len() > 1)
-            .then(|| "Only the rule's first Alertmanager gets the silence: create it in the others too.".to_owned());
-        if let Some(alertmanager) = alertmanagers.first() {
+        // Several default receivers are taken for a cluster, whose members share a silence that any of them accepts.
+        let is_cluster = alertmanagers.iter().all(|it| is_default(&it.name));
+        let candidates = if is_cluster { &alertmanagers[..] } else { &alertmanagers[..1] };
+        let mut warning = None;
+        for alertmanager in candidates {
             match alertmanager.create_silence(&silence, now).await {
-                Ok(id) => copy = Some((alertmanager.name.clone(), id)),
+                Ok(id) => {
+                    copy = Some((alertmanager.name.clone(), id));
+                    warning = (candidates.len() < alertmanagers.len()).then(|| {
+                        "Only the rule's first Alertmanager gets the silence: create it in the others too.".to_owned()
+                    });
+                    break;
+                }
                 Err(error) => {
                     tracing::warn!(why = %error, receiver = alertmanager.name, "a silence was not passed on");
                     warning = Some(format!(

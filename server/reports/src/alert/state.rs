@@ -19,6 +19,7 @@ mod incidents;
 mod inherited;
 mod outage;
 mod scope;
+mod server_labels;
 
 pub use findings::{Certainty, Finding};
 pub use inherited::Inherited;
@@ -87,6 +88,9 @@ pub struct Tracked {
     /// The labels, value and phase that users see.
     #[serde(flatten)]
     pub alert: Alert,
+    /// Those of the server's labels that the alert is sent with. See `server_labels`.
+    #[serde(skip_serializing_if = "Labels::is_empty")]
+    server_labels: Labels,
     /// The rule's title when the alert began.
     pub title: String,
     /// The rule's severity when the alert began. `None` in files from releases that did not record the severity, until
@@ -391,7 +395,7 @@ impl State {
     /// Marks the alerts that a silence covers. `covers` gets the rule's name, the rule's state and the alert's labels.
     pub fn silence(&mut self, covers: impl Fn(&str, &RuleState, &Labels) -> bool) {
         for (name, known) in &mut self.rules {
-            let covered: Vec<bool> = known.alerts.values().map(|it| covers(name, known, &it.alert.labels)).collect();
+            let covered: Vec<bool> = known.alerts.values().map(|it| covers(name, known, &it.labels())).collect();
             for (tracked, is_covered) in known.alerts.values_mut().zip(covered) {
                 tracked.is_silenced = Some(is_covered);
             }
@@ -438,7 +442,8 @@ impl State {
     pub fn accepted(&mut self, group: &Group, now: Micros) {
         let Some(known) = self.rules.get_mut(&group.rule) else { return };
         known.alerts.retain(|key, tracked| {
-            let Some(sent) = group.alerts.get(key) else { return true };
+            let sent = group.alerts.get(key).filter(|sent| sent.server_labels == tracked.server_labels);
+            let Some(sent) = sent else { return true };
             tracked.alert.told = Some((sent.alert.phase, now));
             (sent.alert.phase, tracked.alert.phase) != (Phase::Resolved, Phase::Resolved)
         });

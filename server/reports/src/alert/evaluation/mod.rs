@@ -16,6 +16,7 @@ use super::rules::Rules;
 use super::runner::Alerts;
 use super::schedule::Schedule;
 use super::state::{OUTAGE, PresentScope, RuleState, Scope, State};
+use super::template::Server;
 use crate::range::Micros;
 use examine::{Examination, Occasion, Outcome};
 use futures::future::join_all;
@@ -115,8 +116,10 @@ impl Alerts {
             }
         }
         for RuleError { name, message } in &found.errors {
-            let is_known = state.rules.get(name).is_some_and(|known| known.error.as_ref() == Some(message));
-            if !is_known {
+            let untitled = || RuleState { title: name.clone(), ..RuleState::default() };
+            let own = state.rules.entry(name.clone()).or_insert_with(untitled);
+            let has_new_receivers = own.route.add_further_defaults(|name| self.receiver(name).is_some());
+            if has_new_receivers || own.error.as_ref() != Some(message) {
                 state.failed(name, None, message, now);
                 self.claim(&mut state, name, !known.contains(name));
             }
@@ -143,7 +146,8 @@ impl Alerts {
             let own = state.rules.get(&rule.name);
             let is_due = own.is_none_or(|own| is_due(interval, own, now) || own.route != route);
             if self.schedule.begin(&rule.name, is_due) {
-                let details = found.details.get(&rule.name).cloned().unwrap_or_default();
+                let mut details = found.details.get(&rule.name).cloned().unwrap_or_default();
+                details.server = Server { labels: self.labels.lock().clone(), url: self.config.url.clone() };
                 jobs.push(Job { rule: rule.clone(), details, user, route });
             }
         }
@@ -173,9 +177,9 @@ impl Alerts {
         let evaluations: Vec<_> =
             jobs.iter().zip(served).map(|(job, served)| self.evaluate_one(job, &occasion, served)).collect();
         join_all(evaluations).await;
-        let has_default = self.receiver(DEFAULT_RECEIVER).is_some();
+        let default = self.receiver(DEFAULT_RECEIVER).map(|_| Route::new(&[], |name| self.receiver(name).is_some()));
         let names: Vec<String> = self.rules.lock().iter().map(|rule| rule.name.clone()).collect();
-        self.state.lock().report_outage(&names, has_default, now);
+        self.state.lock().report_outage(&names, default.as_ref(), now);
         self.save();
     }
 

@@ -50,7 +50,11 @@ impl State {
         let new = || RuleState { title: tracked.title.clone(), is_of_saved_rule, ..RuleState::default() };
         let known = self.rules.entry(rule).or_insert_with(new);
         match known.alerts.get_mut(&key).filter(|own| own.alert.phase != Phase::Pending) {
-            Some(own) => own.was_posted = true,
+            Some(own) => {
+                own.was_posted = true;
+                // If this server has other labels, it must retire those that the receiver knows.
+                own.server_labels = tracked.server_labels;
+            }
             None => {
                 // Users who may read only some of the data see a rule's state only while `is_of_saved_rule` is set. If
                 // the alert comes from a rule in a file, which reads all data, clear the flag, even if this server's

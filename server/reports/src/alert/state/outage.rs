@@ -4,6 +4,7 @@
 //! reason.
 use super::{OUTAGE, Phase, RuleState, State, Tracked};
 use crate::alert::instances::Labels;
+use crate::alert::route::Route;
 use crate::alert::rule::DEFAULT_SEVERITY;
 use crate::range::Micros;
 use std::collections::BTreeSet;
@@ -11,9 +12,9 @@ use std::collections::BTreeSet;
 const TITLE: &str = "Alert rules lack rows";
 
 impl State {
-    /// Raises or resolves the alert about partial results. `rules` names the valid rules. Without a default receiver,
+    /// Raises or resolves the alert about partial results. `rules` names the valid rules. Without a `default` route,
     /// the alert goes to the receivers of the affected rules.
-    pub fn report_outage(&mut self, rules: &[String], has_default_receiver: bool, now: Micros) {
+    pub fn report_outage(&mut self, rules: &[String], default: Option<&Route>, now: Micros) {
         let affected: Vec<&RuleState> = self.rules.values().filter(|known| known.gap.is_some()).collect();
         let Some(why) = affected.iter().max_by_key(|known| known.evaluated).and_then(|known| known.gap.clone()) else {
             // No rule reports a gap. But a server that has just started, and has taken this alert over from its
@@ -24,11 +25,8 @@ impl State {
             }
             return;
         };
-        let receivers: BTreeSet<Option<String>> = affected
-            .iter()
-            .flat_map(|known| known.route.receivers())
-            .map(|name| name.clone().filter(|_| !has_default_receiver))
-            .collect();
+        let routes = affected.iter().map(|known| default.unwrap_or(&known.route));
+        let receivers: BTreeSet<Option<String>> = routes.flat_map(Route::receivers).cloned().collect();
         let outage = self.rules.entry(OUTAGE.to_owned()).or_default();
         TITLE.clone_into(&mut outage.title);
         for receiver in receivers {

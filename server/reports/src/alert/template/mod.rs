@@ -22,7 +22,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The variables that every template has.
-const PREAMBLE: &str = "{{$labels := .Labels}}{{$value := .Value}}";
+const PREAMBLE: &str =
+    "{{$labels := .Labels}}{{$value := .Value}}{{$externalLabels := .ExternalLabels}}{{$externalURL := .ExternalURL}}";
 const CHECKED: &str = "checked";
 const PRINTED: &str = "printed";
 /// The longest text that a template may produce.
@@ -43,6 +44,13 @@ pub(super) enum Style {
     Rounded,
     /// `0.3333333333333333` and `map[job:node]`.
     Prometheus,
+}
+
+/// What templates know about the server, as `$externalLabels` and `$externalURL`.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(super) struct Server {
+    pub labels: Labels,
+    pub url: String,
 }
 
 /// Why a template cannot be parsed or run.
@@ -93,10 +101,13 @@ impl Template {
         Ok(Template { program, work })
     }
 
-    pub(super) fn run(&self, labels: &Labels, value: f64) -> Result<String, Error> {
+    pub(super) fn run(&self, labels: &Labels, value: f64, server: &Server) -> Result<String, Error> {
         self.work.store(0, Ordering::Relaxed);
         let mut output = std::io::Cursor::new([0; OUTPUT_BYTES_MAX]);
-        self.program.execute_template(&mut output, "alert", &tmap! { "Labels" => labels, "Value" => value })?;
+        let alert = tmap! {
+            "Labels" => labels, "Value" => value, "ExternalLabels" => &server.labels, "ExternalURL" => server.url.clone()
+        };
+        self.program.execute_template(&mut output, "alert", &alert)?;
         Ok(String::from_utf8_lossy(&output.get_ref()[..output.position() as usize]).into_owned())
     }
 }
@@ -199,7 +210,7 @@ impl Rewriter {
     }
 
     fn expression(&mut self, expression: &mut Expr, is_dot_the_alert: bool) -> Result<(), Error> {
-        let is_field_of_alert = |name: &str| matches!(name, "Labels" | "Value");
+        let is_field_of_alert = |name: &str| matches!(name, "Labels" | "Value" | "ExternalLabels" | "ExternalURL");
         let unknown = match expression {
             Expr::Pipe(_, pipe) => return self.pipe(pipe, is_dot_the_alert),
             Expr::Chain(_, inner, _) => return self.expression(inner, is_dot_the_alert),

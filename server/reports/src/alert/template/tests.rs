@@ -4,7 +4,8 @@ use super::*;
 
 fn run(text: &str, style: Style) -> Result<String, String> {
     let labels = Labels::from([("job".to_owned(), "{{ $value }}".to_owned()), ("zone".to_owned(), "b".to_owned())]);
-    Template::new(text, style).and_then(|it| it.run(&labels, 1.0 / 3.0)).map_err(|error| error.to_string())
+    let server = Server { labels: Labels::from([("env".to_owned(), "prod".to_owned())]), url: "http://m".to_owned() };
+    Template::new(text, style).and_then(|it| it.run(&labels, 1.0 / 3.0, &server)).map_err(|error| error.to_string())
 }
 
 #[test]
@@ -19,6 +20,10 @@ fn the_style_decides_how_values_are_written_and_labels_stay_text() {
 fn labels_as_fields_and_stray_percent_signs_run_as_in_go() {
     for (text, expected) in [
         ("{{ with .Labels }}{{ if true }}{{ end }}{{ .zone }}{{ $.Labels.zone }}{{ end }}", "bb"),
+        (
+            "{{ $externalLabels.env }}|{{ .ExternalLabels.none }}|{{ $externalURL }}|{{ $labels.env }}",
+            "prod||http://m|",
+        ),
         ("{{ $value | printf `%.1f% busy` }}", "0.3%!b(MISSING)usy"),
         ("{{ printf `%s %.2v` $labels `abc` }}", "map[job:{{ $value }} zone:b] ab"),
     ] {
@@ -33,8 +38,6 @@ fn what_metlog_lacks_is_named_even_in_a_branch_that_does_not_run() {
         ("query `up` | first", "query"),
         ("print (graphLink `up`)", "graphLink"),
         ("(args 1).arg0", "args"),
-        ("$externalLabels.cluster", "$externalLabels"),
-        ("$.ExternalURL", "ExternalURL"),
         ("$label.job", "$label"),
         ("template `other`", "template"),
         ("printf `%[1]f` $value", "[n]"),

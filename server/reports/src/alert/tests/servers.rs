@@ -57,6 +57,47 @@ async fn each_change_is_sent_once() {
     assert_eq!(servers.step(&[0, 1, 2], later + 110, &["a"]).await, ["firing: a firing"]);
 }
 
+/// The webhook's view is kept as a set of labels, which must come to equal the breaches with the present setting.
+#[tokio::test]
+async fn the_receiver_follows_random_changes_of_the_servers_labels() {
+    use rand::{RngExt, SeedableRng};
+    for seed in 0..10 {
+        let mut random = rand::rngs::StdRng::seed_from_u64(seed);
+        let servers = Servers::new(2, Arc::new(InMemory::new())).await;
+        let mut known = std::collections::BTreeSet::new();
+        for second in (0..20).map(|step| step * 100) {
+            let env = [None, Some("a"), Some("b")][random.random_range(0..3)];
+            let loggers = Vec::from_iter(["x", "y"].into_iter().filter(|_| random.random_bool(0.7)));
+            let is_down = random.random_bool(0.3);
+            servers.receiver.status.store(if is_down { 503 } else { 200 }, Ordering::SeqCst);
+            *servers.outcome.lock() = Ok(vec![rows(&Vec::from_iter(loggers.iter().map(|logger| (*logger, 9.0))))]);
+            for (alerts, _) in &servers.all {
+                let labels = env.into_iter().flat_map(|env| [("env", env), ("logger", "not its own")]);
+                alerts.set_labels(labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect());
+                alerts.evaluate_due(second * SECOND).await;
+                alerts.tell(second * SECOND).await;
+            }
+            let bodies = servers.receiver.taken();
+            assert!(bodies.len() <= 1, "seed {seed}: the servers notified twice");
+            for alert in bodies.iter().flat_map(|body| body["alerts"].as_array().unwrap()) {
+                let labels = ["logger", "env"].map(|name| alert["labels"][name].as_str().map(str::to_owned));
+                known.remove(&labels);
+                known.extend((alert["status"] == "firing").then_some(labels));
+            }
+            let expected = loggers.iter().map(|logger| [Some(*logger), env].map(|it| it.map(str::to_owned)));
+            assert!(is_down || known.iter().cloned().eq(expected), "seed {seed} at {second}: {known:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_successor_with_other_labels_resolves_those_of_its_predecessor() {
+    let servers = Servers::after_a_death().await;
+    servers.all[1].0.set_labels([("env".to_owned(), "prod".to_owned())].into());
+    servers.start(1, 50).await;
+    assert_eq!(servers.step(&[1], 61, &["a"]).await, ["firing: a firing, a resolved"]);
+}
+
 #[tokio::test]
 async fn older_result_does_not_fire_an_alert_again() {
     let servers = Servers::new(2, Arc::new(InMemory::new())).await;

@@ -127,6 +127,8 @@ impl Import<'_> {
 pub(super) fn receivers(request: &RequestContext) -> Vec<String> {
     let all = request.site.alerts.iter().flat_map(|alerts| alerts.receivers_for(&request.rights));
     let mut names = Vec::from_iter(all.map(|receiver| receiver.name));
+    // The first default receiver stands for them all.
+    names.retain(|name| name == DEFAULT_RECEIVER || !metlog_read::receiver::is_default(name));
     names.sort_by_key(|name| name != DEFAULT_RECEIVER);
     names
 }
