@@ -55,6 +55,8 @@ pub fn pool(
     fleet: Option<Fleet>,
     relay: Option<&Relay>,
 ) -> Result<Arc<Pool>, Failure> {
+    // Alert rules need to know the replica label too.
+    promql_settings(config).install();
     let mut options = StoreOptions::default();
     options.spill = Some(spill(config));
     options.cluster = relay.map(|relay| Arc::new(relay.clone()) as _);

@@ -27,7 +27,8 @@ impl Settings {
         let _ = INSTALLED.set(self);
     }
 
-    pub(crate) fn installed() -> Settings {
+    /// Returns the settings of this process.
+    pub fn installed() -> Settings {
         INSTALLED.get().cloned().unwrap_or_default()
     }
 }

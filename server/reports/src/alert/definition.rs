@@ -149,6 +149,7 @@ fn details(report: &Report, alert: &mut Section<'_>) -> Details {
         labels,
         annotations,
         keep_firing_for: alert.read("keep_firing_for", duration).unwrap_or(0),
+        query_offset: alert.read("query_offset", duration).unwrap_or(0),
         is_from_prometheus,
         written_with_prefix: PREFIXED.into_iter().filter(has_prefix).collect(),
         is_chart: report.description.as_ref().is_some_and(|chart| chart.keys.kind() != "incidents"),

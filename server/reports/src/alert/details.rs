@@ -43,6 +43,8 @@ pub struct Details {
     pub(super) annotations: Labels,
     /// How long an alert keeps firing after its breach has ended.
     pub(super) keep_firing_for: Micros,
+    /// How far before the present the rule is evaluated, to allow for late data.
+    pub(super) query_offset: Micros,
     /// True if the rule has `prometheus = true`.
     pub(super) is_from_prometheus: bool,
     /// Those of [`PREFIXED`] that the rule itself writes with the prefix, as in `$labels.exported_value`.

@@ -10,6 +10,7 @@
 //! b      5 s      100 ms, when a has ended
 //! c      100 ms   350 ms, when b's turn has timed out; b keeps running
 //! ```
+use super::evaluation::arrival::Watch;
 use crate::range::Micros;
 use metlog_runtime::exposition::Exposition;
 use parking_lot::Mutex;
@@ -33,6 +34,9 @@ const PATIENCE_MAX: Duration = Duration::from_secs(3);
 pub(super) struct Schedule {
     /// When the rules were first read.
     pub started: OnceLock<Micros>,
+    /// When rules were last evaluated before `started`, and `started`. `None` at the very first start.
+    pub downtime: OnceLock<Option<(Micros, Micros)>>,
+    pub watch: tokio::sync::Mutex<Watch>,
     /// Held by the rule that started last, until that rule ends or its turn times out.
     turn: tokio::sync::Mutex<()>,
     /// One permit for each evaluation that may run at a time. A slow rule keeps its permit after its turn is over.
@@ -55,8 +59,14 @@ struct Timing {
 impl Schedule {
     /// Creates a schedule that evaluates at most `slots` rules at a time.
     pub fn new(slots: usize) -> Schedule {
-        let slots = Semaphore::new(slots);
-        Schedule { started: OnceLock::new(), turn: tokio::sync::Mutex::default(), slots, rules: Mutex::default() }
+        Schedule {
+            started: OnceLock::new(),
+            downtime: OnceLock::new(),
+            watch: tokio::sync::Mutex::default(),
+            turn: tokio::sync::Mutex::default(),
+            slots: Semaphore::new(slots),
+            rules: Mutex::default(),
+        }
     }
 
     /// Forgets the idle rules that are not in `names`.

@@ -111,7 +111,8 @@ pub struct Tracked {
     pub context: Option<Context>,
     /// The end of the latest window with a breach. An earlier window cannot resolve the alert.
     seen_until: Micros,
-    /// The end of the first window without a breach, while `keep_firing_for` keeps the alert firing.
+    /// The end of the first window without a breach, while `keep_firing_for` keeps the alert firing. For a pending
+    /// alert, the end of the first window that lacked its data.
     #[serde(skip_serializing_if = "Option::is_none")]
     absent_since: Option<Micros>,
     /// After a gap such as a restart, a rule also reads the past windows that it missed. If the breach was found only
@@ -304,6 +305,9 @@ pub struct State {
     /// whose rows arrived late. That applies only to rows that arrive after this time. A state file from an earlier
     /// release gets the time of the upgrade, so that the upgrade itself raises no alert.
     pub backlogs_since: Option<Micros>,
+    /// The last sample of the sender that is furthest behind, so that a restart does not forget a silent sender.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub samples_awaited_since: Option<Micros>,
 }
 
 /// One notification: all of a rule's firing alerts, and the resolved ones that the receiver has not accepted.
@@ -332,7 +336,7 @@ impl Group {
 impl State {
     /// Creates an empty state.
     pub fn new() -> State {
-        State { version: VERSION, rules: BTreeMap::new(), backlogs_since: Some(0) }
+        State { version: VERSION, backlogs_since: Some(0), ..State::default() }
     }
 
     /// Completes the alerts in a file from an earlier release. Such releases did not store an alert's title and

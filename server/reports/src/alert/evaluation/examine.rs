@@ -7,9 +7,10 @@
 //! | kind | ends | purpose |
 //! |---|---|---|
 //! | missed | between the last evaluation and the present window | finds breaches that are already over |
-//! | present | now, or earlier if forwarded rows are behind | decides which alerts fire and resolve |
+//! | present | at the time up to which the rule's data has arrived | decides which alerts fire and resolve |
 //! | early | after the present window | fires sooner, although some rows are still on their way |
-use super::reach::Reach;
+use super::arrival::{Arrivals, is_heartbeat};
+use super::reach::{Reach, longest_range};
 use crate::alert::instances::{compared_column, instances};
 use crate::alert::rule::{Comparison, Rule};
 use crate::alert::runner::Alerts;
@@ -52,21 +53,24 @@ pub(super) struct Occasion {
     pub now: Micros,
     /// The same moment as `now`, by the monotonic clock.
     pub began: Instant,
-    /// Rows from after this time may still be on their way.
-    pub stored_until: Micros,
+    pub arrivals: Arrivals,
     pub round: Arc<Round>,
 }
 
 /// One evaluation of one rule.
 pub(super) struct Examination<'e> {
-    pub alerts: &'e Alerts,
-    pub rule: &'e Rule,
+    alerts: &'e Alerts,
+    rule: &'e Rule,
+    /// The rule's expression, or the empty string for SQL.
+    promql: String,
     /// Which time range the rule's query reads, and so whether past windows can be evaluated.
-    pub reach: Reach,
-    pub user: &'e Permissions,
-    pub occasion: &'e Occasion,
-    /// When this process began to evaluate rules.
-    pub started: Micros,
+    reach: Reach,
+    user: &'e Permissions,
+    occasion: &'e Occasion,
+    /// The present, less the rule's `query_offset`.
+    latest: Micros,
+    /// How far the rule's own data has arrived.
+    arrivals: Arrivals,
 }
 
 /// What an [`Examination`] found.
@@ -83,13 +87,25 @@ pub(super) struct Outcome {
     pub exceptions: Vec<Exception>,
 }
 
-impl Examination<'_> {
+impl<'e> Examination<'e> {
+    pub(super) fn new(
+        alerts: &'e Alerts,
+        rule: &'e Rule,
+        user: &'e Permissions,
+        occasion: &'e Occasion,
+        latest: Micros,
+    ) -> Examination<'e> {
+        let promql = if rule.statement().language == Language::Promql { rule.sql_at(latest) } else { String::new() };
+        let arrivals = occasion.arrivals.for_query(&promql, user, latest);
+        Examination { alerts, rule, promql, reach: Reach::from_rule(rule), user, occasion, latest, arrivals }
+    }
+
     /// Evaluates the missed, present and early windows. `before` says how far the previous evaluation got.
     ///
     /// # Errors
     /// If the present window cannot be evaluated.
     pub(super) async fn run(&self, before: Option<Examined>) -> Result<Outcome, Error> {
-        let Occasion { now, stored_until, .. } = *self.occasion;
+        let now = self.occasion.now;
         let rule = self.rule;
         let window = self.window();
         let can_look_back = match self.reach {
@@ -99,14 +115,15 @@ impl Examination<'_> {
         };
         // If the clock was set back, the rule forgets its progress and starts again from the present.
         let before = before.filter(|before| before.partly <= now && can_look_back);
-        // The present window ends where the stored rows end, but never before `before.partly`, the end of the last
-        // window that was read.
-        let end = if can_look_back { stored_until } else { now };
+        // The present window ends where the data ends, but never before `before.partly`, the end of the last window
+        // that was read.
+        let end = if can_look_back { self.arrivals.until() } else { now };
         let end = before.map_or(end, |before| end.max(before.partly));
-        // Nothing was received while this process was down, so just after a restart every service would seem to have
-        // fallen silent. A rule about incidents therefore treats its first result as partial.
-        let has_restarted = reads_incidents(rule) && before.is_some_and(|before| before.partly < self.started);
-        let present = self.read(end, !has_restarted).await?;
+        let mut present = self.read(end, true).await?;
+        // Whoever watches for a heartbeat must learn that the rules see nothing any more.
+        if is_heartbeat(&self.promql) && self.arrivals.stands_still() {
+            present = Finding { end: now, ..Finding::default() };
+        }
         let gap = present.gap.clone();
         let before = before.unwrap_or(Examined { wholly: end, partly: end });
         let examined = Examined { wholly: if gap.is_none() { end } else { before.wholly }, partly: end };
@@ -123,7 +140,7 @@ impl Examination<'_> {
         // windows.
         let looks_ahead = rule.hold == 0 && present.withstands_gaps && !reads_incidents(rule);
         findings.push(present);
-        let early = (0..EARLY_WINDOWS_MAX).rev().map(|back| now.saturating_sub(window.saturating_mul(back)));
+        let early = (0..EARLY_WINDOWS_MAX).rev().map(|back| self.latest.saturating_sub(window.saturating_mul(back)));
         let early: Vec<Micros> = early.filter(|early| looks_ahead && *early > end).collect();
         for end in early {
             // An error is ignored here. It will recur when this window becomes the present one, and be reported then.
@@ -134,7 +151,7 @@ impl Examination<'_> {
             Some(end) if reads_exceptions(rule) => self.new_exceptions(end - window).await,
             _ => Vec::new(),
         };
-        Ok(Outcome { findings, gap, examined, skipped, exceptions })
+        Ok(Outcome { findings, gap: gap.or_else(|| self.arrivals.silence()), examined, skipped, exceptions })
     }
 
     /// Evaluates the missed windows that end between `after` and `before`. Also returns how much of that time could not
@@ -155,10 +172,7 @@ impl Examination<'_> {
         let mut findings = Vec::new();
         let mut skipped = (first + step - window - after).clamp(0, first - after);
         for end in (first + step..=last).step_by(step as usize) {
-            // This process received nothing while it was down. A window that begins before its start may therefore lack
-            // rows, which must not be mistaken for silent senders.
-            let is_settled = end - window >= self.started;
-            let found = if Instant::now() < deadline { self.read(end, is_settled).await.ok() } else { None };
+            let found = if Instant::now() < deadline { self.read(end, true).await.ok() } else { None };
             if found.as_ref().is_none_or(|found| found.gap.is_some()) {
                 skipped += step;
             }
@@ -174,7 +188,10 @@ impl Examination<'_> {
         let gap = Arc::default();
         let incidents = Mutex::default();
         let as_of = self.moment(end);
-        let run = |query| self.rows_with_tables(Prepared { as_of, ..query }, &gap, is_settled, &incidents);
+        let range = if self.promql.is_empty() { self.window() } else { longest_range(&self.promql) };
+        let lacking = self.arrivals.lacking(end, range, rule.every);
+        let is_whole = is_settled && lacking.is_empty();
+        let run = |query| self.rows_with_tables(Prepared { as_of, ..query }, &gap, is_whole, &incidents);
         let rows = rule.rows(end, run).await?;
         let incidents = std::mem::take(&mut *incidents.lock());
         let gap: Option<String> = gap.get().cloned();
@@ -193,7 +210,8 @@ impl Examination<'_> {
         let measure = rule.measure(&rows);
         let notes = rows.last().into_iter().flat_map(|batch| metlog_engine::notes(batch.schema_ref()));
         let notes = notes.map(str::to_owned).collect();
-        Ok(Finding { end, evaluation, certainty, withstands_gaps, was_missed: false, gap, measure, notes, incidents })
+        let was_missed = false;
+        Ok(Finding { end, evaluation, certainty, lacking, withstands_gaps, was_missed, gap, measure, notes, incidents })
     }
 
     /// Returns the length of the time that one query reads.

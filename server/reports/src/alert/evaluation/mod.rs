@@ -4,9 +4,11 @@
 //! A rule comes from a file in the reports folder, or is a *saved rule*: a report with an `[alert]` that a user saved
 //! in the warehouse. The rules that are due together form a *round*, and their queries share one listing of the
 //! warehouse's files.
+pub(super) mod arrival;
 mod examine;
 mod reach;
 mod rounds;
+mod senders;
 
 use super::details::Details;
 use super::receiver::DEFAULT_RECEIVER;
@@ -18,12 +20,12 @@ use super::schedule::Schedule;
 use super::state::{OUTAGE, PresentScope, RuleState, Scope, State};
 use super::template::Server;
 use crate::range::Micros;
+use crate::statement::Language;
 use examine::{Examination, Occasion, Outcome};
 use futures::future::join_all;
 use metlog_engine::{Error, Permissions};
 use metlog_model::time::{MINUTE, SECOND};
 use metlog_runtime::boxed;
-use reach::Reach;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -102,6 +104,7 @@ impl Alerts {
         self.schedule.started.get_or_init(|| now);
         self.schedule.keep(&names);
         let mut state = self.state.lock();
+        self.schedule.downtime.get_or_init(|| Some((state.rules.values().filter_map(|it| it.evaluated).max()?, now)));
         state.backlogs_since.get_or_insert(now);
         state.keep_rules(&names, now);
         for (name, own) in &mut state.rules {
@@ -168,8 +171,11 @@ impl Alerts {
     /// Evaluates `jobs` as one round, updates the built-in alert that some rules cannot read all rows, and saves the
     /// state. Rows from after `stored_until` may still be on their way.
     pub(super) async fn evaluate(&self, jobs: Vec<Job>, now: Micros, stored_until: Option<Micros>) {
-        let stored_until = stored_until.map_or(now, |until| until.min(now));
-        let occasion = Occasion { now, began: Instant::now(), stored_until, round: Arc::default() };
+        let began = Instant::now();
+        let round = Arc::default();
+        let reads_samples = jobs.iter().any(|job| job.rule.statement().language == Language::Promql);
+        let arrivals = self.arrivals(now, stored_until, reads_samples, &round).await;
+        let occasion = Occasion { now, began, arrivals, round };
         // The schedule runs rules one after another, but starts the next one anyway if a rule takes too long. The first
         // rule lists the store for the whole round, so it is allowed more time. That time grows with `served`, the
         // number of rules that will use its listing.
@@ -185,11 +191,10 @@ impl Alerts {
 
     async fn evaluate_one(&self, job: &Job, occasion: &Occasion, served: usize) {
         let now = occasion.now;
-        let Job { rule, user, .. } = job;
+        let Job { rule, user, details, .. } = job;
         let _running = Running(&self.schedule, &rule.name);
         let before = self.state.lock().rules.get(&rule.name).and_then(|known| known.examined);
-        let started = self.schedule.started.get().copied().unwrap_or(now);
-        let examination = Examination { alerts: self, rule, reach: Reach::from_rule(rule), user, occasion, started };
+        let examination = Examination::new(self, rule, user, occasion, now - details.query_offset);
         let outcome = self.schedule.in_turn(served, examination.run(before)).await;
         // Discard the result if, while the query ran, the rule was edited or its permissions changed. The permissions
         // decide who may see the rule's alerts, so the result could otherwise reach the wrong users.

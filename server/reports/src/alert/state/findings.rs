@@ -7,6 +7,8 @@
 //! | complete | yes | yes |
 //! | partial, for a count `> 5` | yes, since more rows only raise the count | no |
 //! | partial, for a count `< 5` | no, since the missing rows may be the reason | no |
+//!
+//! If only some senders' samples are missing, the result is partial only for the alerts that may be theirs.
 use super::incidents::named;
 use super::{BROKEN, Context, Phase, RuleState, Tracked};
 use crate::alert::details::{DESCRIPTION, Described, Details, RUNBOOK, SUMMARY};
@@ -43,6 +45,8 @@ pub struct Finding {
     /// The breaches, and the worst value.
     pub evaluation: Evaluation,
     pub certainty: Certainty,
+    /// The labels of each sender whose data the window lacks.
+    pub lacking: Vec<Labels>,
     /// True if the rule can fire although rows are missing.
     pub withstands_gaps: bool,
     /// True if this is a past window that the rule missed, as during a restart, and evaluates only now.
@@ -61,7 +65,18 @@ pub struct Finding {
 impl RuleState {
     /// Starts, continues and ends alerts, as far as the finding's certainty allows.
     pub(in crate::alert) fn record(&mut self, rule: &Rule, details: &Details, finding: Finding, now: Micros) {
-        let Finding { end, evaluation, certainty, was_missed, gap, measure, notes, incidents, .. } = finding;
+        let Finding {
+            end,
+            evaluation,
+            certainty,
+            lacking,
+            withstands_gaps,
+            was_missed,
+            gap,
+            measure,
+            notes,
+            incidents,
+        } = finding;
         self.title.clone_from(&rule.title);
         self.evaluated = Some(now);
         self.error = None;
@@ -76,6 +91,13 @@ impl RuleState {
         let receivers = Vec::from_iter(self.route.receivers().cloned());
         let mut breaches = details.describe(evaluation.breaches, &mut self.notes);
         self.continue_shortened(&mut breaches);
+        // An alert may stem from a sender unless one of its labels says otherwise.
+        let lacks_data = |labels: &Labels| {
+            lacking.iter().any(|sender| sender.iter().all(|(name, it)| labels.get(name).is_none_or(|own| own == it)))
+        };
+        // PromQL repeats the last sample for minutes, which inside a hole must not count towards `for`.
+        let can_fire = withstands_gaps && !(was_missed && rule.hold > 0);
+        breaches.retain(|labels, _| can_fire || !lacks_data(labels));
         let copies = breaches.iter().flat_map(|breach| receivers.iter().map(move |to| (breach, to.clone())));
         // `pages` is true for the rule that alerts on incidents. Its rows are labelled with the suspected cause, and
         // the next evaluation may blame another cause for the same fault. New labels would normally start a new alert,
@@ -97,8 +119,11 @@ impl RuleState {
             if tracked.is_newer_than(end, now) {
                 continue;
             }
+            // As in Prometheus, `for` goes on where it was, and does not count the time without data.
+            if tracked.absent_since.take().is_some() && tracked.alert.phase == Phase::Pending {
+                tracked.alert.since += end - tracked.seen_until;
+            }
             tracked.seen_until = end;
-            tracked.absent_since = None;
             // An incident's alert may keep the labels of an earlier result.
             tracked.is_stale &= tracked.alert.labels != *labels;
             let mut annotations = annotations.clone();
@@ -126,7 +151,14 @@ impl RuleState {
             }
             tracked.found_late.take_if(|_| !was_missed);
         }
-        if pages && certainty == Certainty::Complete {
+        for (key, tracked) in &mut self.alerts {
+            let is_held = !is_of_failure(key, tracked) && lacks_data(&tracked.alert.labels);
+            if is_held && kept.insert(key.clone()) && tracked.alert.phase == Phase::Pending && end > tracked.seen_until
+            {
+                tracked.absent_since.get_or_insert(end);
+            }
+        }
+        if pages && certainty == Certainty::Complete && lacking.is_empty() {
             self.await_calm(&mut kept, &incidents, end);
         }
         let lasting =

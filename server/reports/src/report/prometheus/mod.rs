@@ -114,6 +114,7 @@ fn settings_of_group(group: &Node) -> Result<Table, Problem> {
             "name" | "rules" => (),
             "interval" | "limit" | "query_offset" if is_zero(value.text()?) => (),
             "interval" => _ = alert.insert("every".to_owned(), duration(value)?),
+            "query_offset" => _ = alert.insert(key.to_owned(), duration(value)?),
             "labels" => _ = alert.insert(key.to_owned(), texts(value)?.into()),
             _ => return Err(value.problem(format!("metlog's groups have no `{key}`"))),
         }

@@ -51,7 +51,7 @@ fn every_form_of_a_file_gives_the_same_report() {
 fn a_refusal_names_the_line_and_the_cause() {
     for (from, to, expected) in [
         ("  rules:", "  limit: 5\n  rules:", "rule: line 3: metlog's groups have no `limit`"),
-        ("  rules:", "  query_offset: 1m\n  rules:", "rule: line 3: metlog's groups have no `query_offset`"),
+        ("  rules:", "  query_offset: soon\n  rules:", "rule: line 3: `soon` is not a duration"),
         ("  rules:", "  interval: 1500ms\n  rules:", "rule: line 3: `1500ms` is not a duration of whole seconds"),
         ("  rules:", "  rule:", "file: line 4: metlog's groups have no `rule`"),
         ("  rules:", "rules:", "file: line 4: `rules` must be inside a group"),

@@ -1,6 +1,6 @@
 //! The fields of the alert form for settings that come from Prometheus rules: annotations (texts such as a summary that
-//! go with a notification), `keep_firing_for`, and the flag `prometheus`, which makes templates behave as they do
-//! there.
+//! go with a notification), `keep_firing_for`, `query_offset`, and the flag `prometheus`, which makes templates behave
+//! as they do there.
 //!
 //! An annotation may have several lines, so each has a field of its own, such as `alert.annotations.summary`. Labels
 //! share one field of `name=value` lines, except that a label whose value has several lines also gets its own field.
@@ -10,6 +10,7 @@ use toml::{Table, Value};
 
 const SUMMARY: &str = "alert.annotations.summary";
 const KEEP_FIRING: &str = "alert.keep_firing_for";
+const OFFSET: &str = "alert.query_offset";
 const PROMETHEUS: &str = "alert.prometheus";
 
 /// Splits the name of a field such as `alert.annotations.summary` into the table and the key.
@@ -20,6 +21,7 @@ fn table_and_key(field: &str) -> Option<(&str, &str)> {
 /// Adds the values of these fields to the table `[alert]`.
 pub(super) fn add_to_table(fields: &Fields, mut alert: Table) -> Table {
     alert.extend(fields.text(KEEP_FIRING).map(|time| ("keep_firing_for".to_owned(), time.into())));
+    alert.extend(fields.text(OFFSET).map(|time| ("query_offset".to_owned(), time.into())));
     alert.extend((fields.get(PROMETHEUS) == "true").then(|| ("prometheus".to_owned(), true.into())));
     for (field, text) in fields.0.iter().filter(|(_, text)| !text.trim().is_empty()) {
         if let Some((table, key)) = table_and_key(field)
@@ -36,6 +38,7 @@ pub(super) fn add_fields(text: &str, fields: &mut Fields) {
     let file: Table = text.parse().unwrap_or_default();
     let Some(alert) = file.get("alert") else { return };
     fields.set(KEEP_FIRING, alert.get("keep_firing_for").and_then(Value::as_str).unwrap_or_default());
+    fields.set(OFFSET, alert.get("query_offset").and_then(Value::as_str).unwrap_or_default());
     fields.set(PROMETHEUS, if alert.get("prometheus") == Some(&true.into()) { "true" } else { "" });
     let mut lines = Vec::new();
     for table in ["labels", "annotations"] {
@@ -52,6 +55,7 @@ pub(super) fn add_fields(text: &str, fields: &mut Fields) {
 pub(super) fn show(fields: &Fields) -> Markup {
     html! {
         (fields.input("Keep firing for", KEEP_FIRING, "0s"))
+        @if !fields.get(OFFSET).is_empty() { (fields.input("Query offset", OFFSET, "0s")) }
         (fields.input("Summary", SUMMARY, "the title and the value"))
         @for (field, _) in fields.0.iter().filter(|(field, _)| field != SUMMARY) {
             @if let Some((_, key)) = table_and_key(field) { (fields.input(key, field, "")) }

@@ -1,0 +1,275 @@
+//! Decides up to what time a rule's data has arrived, since a rule is evaluated only up to that time.
+//!
+//! | what is behind | the rule |
+//! |---|---|
+//! | forwarding hosts, or a [`Sender`] of the rule's metrics | waits |
+//! | all its senders, for longer than [`PATIENCE`] | waits, and has a gap, so that somebody is told |
+//! | some of its senders, for that long | has a gap and goes on, but doubts the alerts that may be theirs |
+//!
+//! Senders are found in the stored samples, so it does not matter which listener receives them, or whether metlog
+//! scrapes them itself.
+use super::senders::{Sender, Target};
+use crate::alert::instances::Labels;
+use crate::alert::runner::Alerts;
+use crate::range::Micros;
+use crate::statement::Prepared;
+use arrow::array::{AsArray, RecordBatch};
+use arrow::compute::cast;
+use arrow::datatypes::{DataType, Int64Type};
+use arrow::error::ArrowError;
+use metlog_engine::{Permissions, Round};
+use metlog_model::time::{DAY, HOUR, MINUTE, SECOND, rfc3339};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, OnceLock};
+
+/// A sender is *silent* once its samples are overdue by this much.
+const PATIENCE: Micros = 30 * SECOND;
+/// A backlog comes in several requests, and `up` may be in the first. So what a late sender has sent counts only after
+/// this time, which is twice Prometheus's longest wait between attempts.
+const SETTLING: Micros = 10 * SECOND;
+/// How much of the past shows a sender's rhythm.
+const HISTORY: Micros = 10 * MINUTE;
+/// A silent sender is forgotten after this time if others go on.
+const WAIT_BESIDE_OTHERS: Micros = HOUR;
+/// A silent sender is forgotten after this time in any case.
+const WAIT_MAX: Micros = DAY;
+/// The longest time after a hole in which results are doubted.
+const RECOVERY_MAX: Micros = 5 * MINUTE;
+
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+/// What a server remembers from one look at the senders to the next.
+#[derive(Default)]
+pub(in crate::alert) struct Watch {
+    /// The latest looks, back to one that is [`SETTLING`] old: the time, and each late sender's newest sample.
+    looks: VecDeque<(Micros, BTreeMap<Labels, Micros>)>,
+    known: Arrivals,
+}
+
+/// How far the data has arrived, as of one moment.
+#[derive(Debug, Clone, Default)]
+pub(in crate::alert) struct Arrivals {
+    /// Forwarding hosts have stored everything up to this time.
+    present: Micros,
+    /// When rules were last evaluated before this process started, and when it started.
+    downtime: Option<(Micros, Micros)>,
+    senders: Vec<Progress>,
+    /// For each metric, the jobs that have it.
+    jobs: Arc<BTreeMap<String, BTreeSet<String>>>,
+}
+
+#[derive(Debug, Clone)]
+struct Progress {
+    sender: Sender,
+    until: Micros,
+    /// The sender is silent for a rule that wants a later time than this.
+    silent_after: Micros,
+}
+
+impl Arrivals {
+    /// Keeps the senders of the metrics in `promql` that `user` may read. For SQL, `promql` is empty. `latest` is the
+    /// time at which the rule would be evaluated if nothing were late.
+    pub(in crate::alert) fn for_query(&self, promql: &str, user: &Permissions, latest: Micros) -> Arrivals {
+        let words = Vec::from_iter(promql.split(|it: char| !it.is_alphanumeric() && it != '_' && it != ':'));
+        let jobs = BTreeSet::from_iter(words.iter().filter_map(|word| self.jobs.get(*word)).flatten().map(|it| &**it));
+        // A series without a job, as recording rules make them, may stem from any sender.
+        let reads_all = is_heartbeat(promql) || words.contains(&"__name__") || jobs.contains("");
+        let is_read = |job: &str| reads_all || jobs.contains(job) || (job.is_empty() && !jobs.is_empty());
+        let mut own = Arrivals { present: self.present.min(latest), ..self.clone() };
+        own.senders.retain(|it| is_read(it.sender.job()) && user.sees_logger(it.sender.job()));
+        own
+    }
+
+    /// Returns the time up to which the data has arrived. Silent senders count only if there are no others.
+    pub(in crate::alert) fn until(&self) -> Micros {
+        let live = self.senders.iter().filter(|it| !self.is_silent(it)).map(|it| it.until).min();
+        let until = live.or(self.senders.iter().map(|it| it.until).max());
+        until.map_or(self.present, |until| until.min(self.present))
+    }
+
+    fn is_silent(&self, progress: &Progress) -> bool {
+        self.present > progress.silent_after
+    }
+
+    /// True if there are senders, and all are silent.
+    pub(super) fn stands_still(&self) -> bool {
+        !self.senders.is_empty() && self.senders.iter().all(|it| self.is_silent(it))
+    }
+
+    /// Says which senders are silent, if any, and what to do.
+    pub(super) fn silence(&self) -> Option<String> {
+        let silent = Vec::from_iter(self.senders.iter().filter(|it| self.is_silent(it)));
+        let Sender { labels, newest, .. } = &silent.first()?.sender;
+        let labels: String = labels.iter().map(|(name, value)| format!(" {name}={value:?}")).collect();
+        let more = if silent.len() > 1 { format!(", and from {} more", silent.len() - 1) } else { String::new() };
+        Some(format!(
+            "no samples newer than {}Z have come from the sender{labels}{more}. Start it again, or let metlog scrape \
+             the same jobs. Otherwise rules stop waiting after an hour, or after a day if no sender is left",
+            &rfc3339(*newest)[..19]
+        ))
+    }
+
+    /// Returns the labels of each sender whose samples are missing from the `range` before `end`. Empty labels stand
+    /// for any data. `every` is the rule's interval.
+    pub(super) fn lacking(&self, end: Micros, range: Micros, every: Micros) -> Vec<Labels> {
+        // A hole spoils a result until the range has filled again, or has as much data after the hole as it lacks.
+        let spoils = |(start, stop): (Micros, Micros), interval: Micros| {
+            start < end && end <= stop + interval + range.min(stop - start).min(RECOVERY_MAX)
+        };
+        // Data other than samples does not show whether it was lost while this process was down.
+        if self.senders.is_empty() && self.downtime.is_some_and(|it| it.1 - it.0 > every && spoils(it, 0)) {
+            return vec![Labels::new()];
+        }
+        let lacks = |Progress { sender, until, .. }: &&Progress| {
+            *until < end || sender.holes.iter().any(|hole| spoils(*hole, sender.interval))
+        };
+        self.senders.iter().filter(lacks).map(|it| it.sender.labels.clone()).collect()
+    }
+}
+
+/// True for an expression such as `vector(1)`, which always fires, to show that the way from scraping to paging works.
+pub(super) fn is_heartbeat(promql: &str) -> bool {
+    let mut words = promql.split(|it: char| !it.is_alphabetic()).filter(|word| !word.is_empty());
+    words.next() == Some("vector") && words.next().is_none()
+}
+
+impl Watch {
+    /// True if a backlog may be arriving, and the next look should not wait for the next rule.
+    fn is_eager(&self, now: Micros) -> bool {
+        let is_held = |it: &Progress| it.until < it.sender.newest.min(self.known.present);
+        let has_just_started = self.known.downtime.is_some_and(|(_, started)| now - started < PATIENCE);
+        self.looks.back().is_some_and(|(at, late)| {
+            now - at >= SETTLING / 4 && (self.known.senders.iter().any(is_held) || has_just_started && !late.is_empty())
+        })
+    }
+
+    fn update(&mut self, senders: Vec<Sender>, now: Micros) {
+        let Arrivals { present, downtime, .. } = self.known;
+        if self.looks.is_empty()
+            && let Some((stopped, _)) = downtime
+        {
+            self.looks.push_back((now, senders.iter().map(|it| (it.labels.clone(), stopped)).collect()));
+        }
+        let late = senders.iter().filter(|it| is_late(it, present));
+        self.looks.push_back((now, late.map(|it| (it.labels.clone(), it.newest)).collect()));
+        while self.looks.get(1).is_some_and(|(at, _)| !(0..SETTLING).contains(&(now - at))) {
+            self.looks.pop_front();
+        }
+        self.known.senders.clear();
+        for sender in senders {
+            let settled = self.looks.iter().find_map(|(_, late)| late.get(&sender.labels));
+            let until = sender.arrived_until(present).min(*settled.unwrap_or(&present));
+            // A sender could not deliver while this process was down, so its time begins again at the start, unless
+            // it was silent before.
+            let allowed = 2 * sender.interval + PATIENCE;
+            let excuse = downtime.filter(|(stopped, _)| *stopped <= sender.newest + allowed);
+            let silent_after = excuse.map_or(sender.newest, |(_, started)| started.max(sender.newest)) + allowed;
+            self.known.senders.push(Progress { sender, until, silent_after });
+        }
+    }
+}
+
+fn is_late(sender: &Sender, present: Micros) -> bool {
+    present - sender.newest > sender.interval + SETTLING
+}
+
+impl Alerts {
+    /// Finds out how far the data has arrived. Rows from after `stored_until` may still be on their way from forwarding
+    /// hosts. Samples are looked at only if `reads_samples`, or if a backlog is arriving. Queries that rely on the
+    /// result must run in `round`, or in a later one.
+    pub(in crate::alert) async fn arrivals(
+        &self,
+        now: Micros,
+        stored_until: Option<Micros>,
+        reads_samples: bool,
+        round: &Arc<Round>,
+    ) -> Arrivals {
+        let present = stored_until.map_or(now, |until| until.min(now));
+        let downtime = self.schedule.downtime.get().copied().flatten();
+        let is_eager = || self.schedule.watch.try_lock().is_ok_and(|watch| watch.is_eager(now));
+        if !self.can_rewind || !(reads_samples || is_eager()) {
+            return Arrivals { present, downtime, ..Arrivals::default() };
+        }
+        let mut watch = self.schedule.watch.lock().await;
+        watch.known.present = present;
+        watch.known.downtime = downtime;
+        if let Err(error) = self.look(&mut watch, now, round).await {
+            tracing::warn!(%error, "cannot tell how far the senders of samples have got");
+            // A lasting failure must not stop the rules of senders that were doing well.
+            let late = watch.looks.back().map(|(_, late)| late.clone()).unwrap_or_default();
+            watch.known.senders.retain(|it| late.contains_key(&it.sender.labels));
+        }
+        watch.known.clone()
+    }
+
+    async fn look(&self, watch: &mut Watch, now: Micros, round: &Arc<Round>) -> Result<(), Failure> {
+        let gap = Arc::new(OnceLock::new());
+        let everything = Permissions::everything();
+        let run = |columns: &str, since: Micros, rest: &str| {
+            let times = format!("timestamp >= '{}' and timestamp <= '{}'", rfc3339(since.max(0)), rfc3339(now));
+            let query = Prepared::from_text(&format!("select {columns} from samples where {times} {rest}"), None);
+            self.rows(Prepared { round: Some(Arc::clone(round)), ..query }, &everything, Arc::clone(&gap))
+        };
+        let awaited = self.state.lock().samples_awaited_since.or(watch.known.downtime.map(|(stopped, _)| stopped));
+        let since = awaited.unwrap_or(now).clamp(now - WAIT_MAX, now) - HISTORY;
+        let columns = |labels: &str, time: &str| {
+            format!(
+                "{labels} as labels, array_agg(distinct case when value is not null then {time} end) as times, \
+                 max(case when value is null then {time} end) as ended"
+            )
+        };
+        let mut targets =
+            read_targets(&run(&columns("labels", "timestamp"), since, "and name = 'up' group by 1").await?)?;
+        // Where nobody sends `up`, all samples together stand for one target.
+        if targets.is_empty() {
+            targets = read_targets(&run(&columns("'{}'", "date_trunc('second', timestamp)"), since, "").await?)?;
+        }
+        let mut senders = Sender::from_targets(targets, metlog_promql::Settings::installed().replica_label.as_deref());
+        let started = self.schedule.started.get().copied().unwrap_or(now);
+        let newest = senders.iter().map(|it| it.newest).max().unwrap_or(now);
+        senders.retain(|it| now - it.newest < WAIT_MAX && newest - it.newest.max(started) < WAIT_BESIDE_OTHERS);
+
+        // Reading all metrics' names is costly, and matters only when a sender is new, falls behind or returns.
+        let has_changed = |sender: &&Sender| {
+            let was_late = watch.looks.back().is_some_and(|(_, late)| late.contains_key(&sender.labels));
+            was_late != is_late(sender, watch.known.present)
+                || !watch.known.senders.iter().any(|it| it.sender.labels == sender.labels)
+        };
+        if let Some(since) = senders.iter().filter(has_changed).map(|it| it.newest - 2 * it.interval).min() {
+            for batch in run("distinct name, job", since, "").await? {
+                for (name, job) in texts(&batch, 0)?.into_iter().zip(texts(&batch, 1)?) {
+                    Arc::make_mut(&mut watch.known.jobs).entry(name).or_default().insert(job);
+                }
+            }
+        }
+        // A sender that a partial result lacks must not be forgotten.
+        if gap.get().is_none() {
+            let holes = senders.iter().flat_map(|it| &it.holes).filter(|(_, stop)| now - stop < HISTORY);
+            let awaited = holes.map(|(start, _)| *start).chain(senders.iter().map(|it| it.newest)).min();
+            self.state.lock().samples_awaited_since = Some(awaited.unwrap_or(now));
+        }
+        watch.update(senders, now);
+        Ok(())
+    }
+}
+
+fn texts(batch: &RecordBatch, column: usize) -> Result<Vec<String>, ArrowError> {
+    let column = cast(batch.column(column), &DataType::Utf8)?;
+    Ok(column.as_string::<i32>().iter().map(|text| text.unwrap_or_default().to_owned()).collect())
+}
+
+fn read_targets(batches: &[RecordBatch]) -> Result<Vec<Target>, Failure> {
+    let mut targets = Vec::new();
+    for batch in batches {
+        let ends = cast(batch.column(2), &DataType::Int64)?;
+        let lists = cast(batch.column(1), &DataType::new_list(DataType::Int64, true))?;
+        let rows = lists.as_list::<i32>().iter().zip(ends.as_primitive::<Int64Type>());
+        for (labels, (list, ended)) in texts(batch, 0)?.iter().zip(rows) {
+            let mut times = Vec::from_iter(list.iter().flat_map(|list| list.as_primitive::<Int64Type>()).flatten());
+            times.sort_unstable();
+            let has_ended = ended > times.last().copied();
+            targets.push(Target { labels: serde_json::from_str(labels)?, times, has_ended });
+        }
+    }
+    Ok(targets)
+}
