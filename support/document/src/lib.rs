@@ -21,6 +21,7 @@
 //!
 //! This crate is internal: its API may change in any release.
 pub mod value;
+pub mod yaml;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

@@ -38,8 +38,11 @@ pub const FLEET: Area =
 pub const WAREHOUSE: Area = Area { stage: "warehouse", needs: &[PYTEST, FAKETIME, super::SEAWEEDFS] };
 pub const QUERIES: Area =
     Area { stage: "queries", needs: &[PYTEST, OPENSSL, super::GRAPHITE, System("/usr/sbin/haproxy", "haproxy")] };
-pub const METRICS: Area =
-    Area { stage: "metrics", needs: &[PYTEST, OPENSSL, Node("otlp"), System("prometheus", "prometheus")] };
+const BLACKBOX_EXPORTER: Tool = System("prometheus-blackbox-exporter", "prometheus-blackbox-exporter");
+pub const METRICS: Area = Area {
+    stage: "metrics",
+    needs: &[PYTEST, OPENSSL, Node("otlp"), System("prometheus", "prometheus"), BLACKBOX_EXPORTER],
+};
 pub const CLUSTER: Area = Area { stage: "cluster", needs: &[PYTEST, super::CURL] };
 const AREAS: [Area; 7] = [VIEWS, LOGS, FLEET, WAREHOUSE, QUERIES, METRICS, CLUSTER];
 

@@ -37,7 +37,11 @@ pub fn run(
         return Err(Failure::usage(problem));
     }
     let rules = check_rules(&config)?;
-    print(&format!("{}: fine\n{}{rules}", options.config.display(), summary(&config)))?;
+    let mut files = crate::config::scrape::TargetFiles::default();
+    files.read_new(&config.scrape);
+    let (targets, problems) = files.targets(&config.scrape);
+    print(&format!("{}: fine\n{}{rules}", options.config.display(), summary(&config, targets.count())))?;
+    problems.into_iter().chain(targets.local_instance_warning()).for_each(|warning| tracing::warn!("{warning}"));
     config.warn_of_unused();
     // Nothing shows whether `/render` is in use. A start and `status` then stay quiet about its paths, but a check is asked for.
     if !config.sinks.graphite.is_in_use()
@@ -180,7 +184,7 @@ fn access(config: &Config) -> String {
     }
 }
 
-fn summary(config: &Config) -> String {
+fn summary(config: &Config, targets: usize) -> String {
     let listener = &config.listener;
     let sinks = &config.sinks;
     let mut lines = vec![("listener", listener.name.clone())];
@@ -197,7 +201,6 @@ fn summary(config: &Config) -> String {
     ]);
     let followed = config.intake.files.iter().flat_map(|input| &input.paths);
     lines.extend(followed.map(|path| ("follows", path.display().to_string())));
-    let targets: usize = config.intake.scrape.iter().map(|job| job.targets.len()).sum();
     lines.extend((targets > 0).then(|| ("scrape", counted(targets as u64, "target"))));
     lines.extend(sinks.forward.as_ref().map(|forward| ("gateways", forward.gateways.join(", "))));
     for (name, sink) in sinks.optional() {

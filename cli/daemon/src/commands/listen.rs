@@ -108,6 +108,8 @@ pub fn run<Bound>(
     let listener = Listener::start_with(config.listener.clone(), config.intake.clone(), sinks, runtime.handle())
         .map_err(|error| not_started(&config, &error))?;
     reload::follow_listener(reloader, &listener, token);
+    reload::follow_targets(reloader, listener.clone(), config.scrape.clone())
+        .map_err(|error| Failure::failed(format!("cannot start a thread: {error}")))?;
     let is_delivered = runtime.block_on(async {
         let signals = Signals::new().map_err(Failure::failed)?;
         let (member, announcer) = fleet::join(peer_port, &config, &listener, &warehouse, reloader).await.unzip();

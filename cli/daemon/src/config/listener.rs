@@ -36,7 +36,7 @@ pub fn read(
     parquet: &ParquetConfig,
     context: &Context,
     defaults: &Defaults,
-) -> (Config, Options) {
+) -> (Config, Options, Vec<super::scrape::Job>) {
     let mut section = root.section("listener");
     let hostname = section.read("hostname", values::text).unwrap_or_else(|| context.hostname.clone());
     let name = section.read("name", listener_name).or_else(|| defaults.listener_name(&hostname, &data));
@@ -75,7 +75,7 @@ pub fn read(
         section.problem("metlog", "nothing to listen on: give metlog, statsd or statsd_tcp an address");
     }
     let mut options = super::intake::read(&mut section);
-    options.scrape = super::scrape::read(&mut section, &config.name);
+    let scrape = super::scrape::read(&mut section, &config.name);
     options.stop_timeout =
         section.read("stop_timeout", values::duration(Duration::ZERO..=DAY)).or(defaults.stop_timeout);
     // `METLOG_UNIX_MODE` gives the default permissions of the Unix sockets, and may open them to all users. Ignore it
@@ -85,7 +85,7 @@ pub fn read(
     }
     options.repeats_gauges = repeats_gauges;
     section.finish();
-    (config, options)
+    (config, options, scrape)
 }
 
 /// Reads `[listener.tls]`: the certificate for the TCP addresses, and the addresses that stay unencrypted.

@@ -24,7 +24,7 @@ mod program;
 mod query;
 mod rules;
 mod sampling;
-mod scrape;
+pub(crate) mod scrape;
 mod services;
 mod sinks;
 mod submit;
@@ -59,8 +59,10 @@ use std::time::Duration;
 pub struct Config {
     /// The listener's addresses, journal, statsd aggregation and privacy rules.
     pub listener: metlog_listener::config::Config,
-    /// The listener's further options, such as followed files, scrape jobs, rules and gateway tokens.
+    /// The listener's further options, such as followed files, rules and gateway tokens.
     pub intake: metlog_listener::config::Options,
+    /// The scrape jobs. They are not in `intake`, since their targets may come from files.
+    pub scrape: Vec<scrape::Job>,
     /// Where the listener delivers what it has received.
     pub sinks: SinksConfig,
     /// How the warehouse's objects are merged, and how long they are kept.
@@ -166,7 +168,7 @@ impl Config {
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.intake.rules.rules.iter().flat_map(rules::warnings));
         warnings.extend(self.logger_pattern_problem());
-        if !self.intake.scrape.is_empty() && self.intake.rules.fields.iter().any(|(key, _)| key == "instance") {
+        if !self.scrape.is_empty() && self.intake.rules.fields.iter().any(|(key, _)| key == "instance") {
             warnings.push(
                 "listener.fields.instance: scraped series have their own: set it in each job's `fields`".to_owned(),
             );
@@ -184,7 +186,7 @@ impl Config {
 
     /// Returns an error message for each scrape job whose token or certificate files cannot be used.
     pub fn scrape_file_problems(&self) -> Vec<String> {
-        scrape::file_problems(&self.intake.scrape)
+        scrape::file_problems(&self.scrape)
     }
 
     /// Logs the settings that need a server somewhere else, or do less than they suggest.
@@ -331,7 +333,8 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     let mut sink = root.section("sink");
     let sinks = sinks::read(&mut sink, &data, context.environment.as_deref());
     sink.finish();
-    let (mut listener, mut intake) = listener::read(document, &mut root, data, &sinks.parquet, context, &defaults);
+    let (mut listener, mut intake, scrape) =
+        listener::read(document, &mut root, data, &sinks.parquet, context, &defaults);
     // With `acknowledge = "stored"`, a request that has counters is answered only when the counters are stored, which
     // is after the statsd flush interval ends. So the interval defaults to 1 s, to keep that wait short. A listener
     // with a Graphite sink keeps the usual default, because its interval must match the time between the points that
@@ -383,6 +386,7 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     Config {
         listener,
         intake,
+        scrape,
         sinks,
         warehouse,
         query,

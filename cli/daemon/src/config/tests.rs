@@ -65,8 +65,11 @@ fn typed_keys(text: &str) -> BTreeSet<String> {
     let mut prefix = String::new();
     for line in text.lines() {
         if let Some(table) = line.strip_prefix("[[").and_then(|rest| rest.strip_suffix("]]")) {
-            keys.insert(table.to_owned());
+            // An array of tables may be within the one before it.
+            let inner = table.strip_prefix(&prefix.replace("[]", ""));
+            let table = inner.map_or(table.to_owned(), |inner| format!("{prefix}{inner}"));
             prefix = format!("{table}[].");
+            keys.insert(table);
         } else if let Some(table) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
             keys.extend(table.match_indices('.').map(|(dot, _)| table[..dot].to_owned()));
             keys.insert(table.to_owned());

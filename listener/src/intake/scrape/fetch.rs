@@ -63,14 +63,23 @@ impl From<reqwest::Error> for Error {
     }
 }
 
-/// Fetches the pages of one scrape job. The job's targets share its HTTP clients.
+/// Fetches the pages of all targets with the same settings, which share its HTTP clients.
 #[derive(Debug)]
 pub struct Fetcher {
+    /// The settings, without targets.
     pub job: ScrapeJob,
+    /// True if the targets use HTTPS. The system's certificates are not loaded otherwise.
+    pub has_tls: bool,
     /// Decides which metrics the job keeps, by their names.
     pub names: Names,
     /// The HTTP clients, with the contents of the TLS files that they were built from.
     clients: Mutex<Option<(tls::Files, Clients)>>,
+}
+
+impl PartialEq for Fetcher {
+    fn eq(&self, other: &Fetcher) -> bool {
+        std::ptr::eq(self, other)
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -105,8 +114,8 @@ fn tls_files(job: &ScrapeJob) -> Result<tls::Files, Error> {
 }
 
 impl Fetcher {
-    pub fn new(job: ScrapeJob) -> Fetcher {
-        Fetcher { names: Names::new(&job), job, clients: Mutex::default() }
+    pub fn new(job: ScrapeJob, has_tls: bool) -> Fetcher {
+        Fetcher { names: Names::new(&job), job, has_tls, clients: Mutex::default() }
     }
 
     /// The job's HTTP clients, which are rebuilt if a TLS file has changed.
@@ -131,14 +140,13 @@ impl Fetcher {
             let is_same_server = attempt.previous().iter().all(|url| url.origin() == attempt.url().origin());
             if is_same_server && attempt.previous().len() <= REDIRECTS_MAX { attempt.follow() } else { attempt.stop() }
         };
-        let has_tls = self.job.targets.iter().any(|(url, _)| url.scheme() == "https");
         let builder = Client::builder()
             .no_proxy()
             // reqwest's gzip decoder stops after the first member of a multi-member stream.
             .no_gzip()
             .redirect(Policy::custom(follow))
             .user_agent(concat!("metlog/", env!("CARGO_PKG_VERSION")))
-            .tls_built_in_root_certs(has_tls);
+            .tls_built_in_root_certs(self.has_tls);
         Ok(files.configure(builder)?)
     }
 

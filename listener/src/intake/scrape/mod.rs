@@ -44,6 +44,8 @@ pub struct Scrapers {
     quota: Budget,
     runtime: Handle,
     targets: Arc<Targets>,
+    /// The fetchers in use, which outlast a change of targets.
+    fetchers: Mutex<Vec<Arc<Fetcher>>>,
     /// `None` once the listener stops.
     tasks: Mutex<Option<JoinSet<()>>>,
 }
@@ -70,6 +72,7 @@ impl Scrapers {
             submit,
             runtime: runtime.clone(),
             targets: Arc::new(Targets { running: Mutex::default(), problems }),
+            fetchers: Mutex::default(),
             tasks: Mutex::new(Some(JoinSet::new())),
         }
     }
@@ -85,9 +88,12 @@ impl Scrapers {
         }
         let mut running = self.targets.running.lock();
         let mut previous = std::mem::take(&mut *running);
-        for fetcher in jobs.into_iter().map(|job| Arc::new(Fetcher::new(job))) {
-            for (url, target) in &fetcher.job.targets {
-                let plan = Plan { fetcher: Arc::clone(&fetcher), url: url.clone(), target: target.clone() };
+        self.fetchers.lock().retain(|fetcher| Arc::strong_count(fetcher) > 1);
+        for mut job in jobs {
+            let targets = std::mem::take(&mut job.targets);
+            for (url, target) in targets {
+                let fetcher = self.fetcher(&job, url.scheme() == "https");
+                let plan = Plan { fetcher, url, target: target.clone() };
                 let order = Order::Scrape(Arc::new(plan));
                 // A target that is configured twice is in `running` already.
                 let known = previous.remove(&target.labels).or_else(|| running.remove(&target.labels));
@@ -95,14 +101,28 @@ impl Scrapers {
                     Some(known) => known,
                     None => self.start(&target.labels, order.clone(), tasks),
                 };
-                known.orders.send_replace(order);
-                running.insert(target.labels.clone(), known);
+                // An order interrupts the wait for the next scrape, which could then be missed.
+                let is_unchanged = *known.orders.borrow() == order;
+                if !is_unchanged {
+                    known.orders.send_replace(order);
+                }
+                running.insert(target.labels, known);
             }
         }
         for removed in previous.into_values() {
             removed.orders.send_replace(Order::End(target::now()));
         }
         self.targets.publish(&running);
+    }
+
+    fn fetcher(&self, job: &ScrapeJob, has_tls: bool) -> Arc<Fetcher> {
+        let mut fetchers = self.fetchers.lock();
+        if let Some(known) = fetchers.iter().find(|known| known.job == *job && known.has_tls == has_tls) {
+            return Arc::clone(known);
+        }
+        let new = Arc::new(Fetcher::new(job.clone(), has_tls));
+        fetchers.push(Arc::clone(&new));
+        new
     }
 
     /// Spawns the task of a new target, whose share of `quota` starts at 0 bytes.
@@ -153,5 +173,11 @@ impl crate::Listener {
     /// staleness markers.
     pub fn set_scrape_jobs(&self, jobs: Vec<ScrapeJob>) {
         self.inner.scrapers.set_jobs(jobs);
+    }
+
+    /// Replaces the problems of the files from which the targets come. They are logged, and shown in the status.
+    #[doc(hidden)]
+    pub fn set_target_file_problems(&self, problems: Vec<String>) {
+        self.inner.problems.set((Level::Warning, "target files"), problems);
     }
 }

@@ -39,7 +39,7 @@ const BUSY_WAIT: Duration = Duration::from_millis(250);
 const PUNCTUAL_FRACTION: i64 = 100;
 
 /// An instruction for a target's task.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub enum Order {
     /// Scrape the target periodically.
     Scrape(Arc<Plan>),
@@ -48,7 +48,7 @@ pub enum Order {
 }
 
 /// What to scrape, and with which settings.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub struct Plan {
     /// The job's settings and HTTP clients.
     pub fetcher: Arc<Fetcher>,

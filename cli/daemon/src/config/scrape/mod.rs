@@ -1,43 +1,66 @@
 //! The Prometheus exporters that the listener scrapes: `[[listener.scrape]]`.
+mod target_files;
+mod targets;
+
+pub use target_files::TargetFiles;
+pub use targets::Job;
+
 use super::document::{Section, ValueError};
 use super::{files, values};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use metlog_formats::prometheus::scrape::Target;
+use metlog_document::value::{list, scalar};
 use metlog_listener::config::ScrapeJob;
 use metlog_logs::files::Pattern;
-use reqwest::Url;
 use reqwest::header::HeaderValue;
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use std::time::Duration;
+use targets::{Group, Labels, METRICS_PATH, SCHEME, Targets};
 use toml::de::DeValue;
 
-type Labels = BTreeMap<String, String>;
-
-/// The label with the listener's name, which keeps series apart when several listeners each scrape the same local
-/// address on their own host. `host` and `hostname` are unsuitable, because exporters use those labels themselves.
-const SCRAPED_BY: &str = "scraped_by";
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const INTERVAL_MAX: Duration = Duration::from_secs(86_400);
 
 /// Reads all scrape jobs from `[listener]`. `name` is the listener's name.
-pub fn read(listener: &mut Section<'_>, name: &str) -> Vec<ScrapeJob> {
-    let mut known = BTreeSet::new();
+pub fn read(listener: &mut Section<'_>, name: &str) -> Vec<Job> {
+    let mut known = Targets::default();
     listener.sections("scrape").into_iter().map(|section| job(section, name, &mut known)).collect()
 }
 
-/// Reads one job. `known` has the label sets of earlier targets, to detect targets that would produce the same series.
-fn job(mut section: Section<'_>, listener: &str, known: &mut BTreeSet<Labels>) -> ScrapeJob {
+/// Reads one job. `known` has the earlier targets, to detect targets that would produce the same series.
+fn job(mut section: Section<'_>, listener: &str, known: &mut Targets) -> Job {
+    let mut job = Job {
+        labels: labels(&mut section),
+        settings: settings(&mut section),
+        parameters: section.read("params", parameters).unwrap_or_default(),
+        exporter: section.read("exporter", exporter),
+        honors_labels: section.read("honor_labels", values::boolean).unwrap_or_default(),
+        listener: listener.to_owned(),
+        files: section.read("target_files", |value| list(value, target_files::pattern)).unwrap_or_default(),
+        groups: Vec::new(),
+    };
+    if !section.has("target_files") && !section.has("groups") {
+        section.require("targets");
+    }
+    job.groups.push(group(&mut section, Labels::new(), &job, known));
+    for mut entry in section.sections("groups") {
+        entry.require("targets");
+        let labels = Labels::from_iter(entry.texts("labels", label));
+        job.groups.push(group(&mut entry, labels, &job, known));
+        entry.finish();
+    }
+    section.finish();
+    job
+}
+
+fn settings(section: &mut Section<'_>) -> ScrapeJob {
     let mut job = ScrapeJob::default();
-    job.targets = targets(&mut section, listener, known);
     job.interval = section.read("interval", values::duration(INTERVAL_MIN..=INTERVAL_MAX)).unwrap_or(job.interval);
     let timeout = section.read("timeout", values::duration(INTERVAL_MIN..=job.interval));
     job.timeout = timeout.unwrap_or(job.timeout.min(job.interval));
     let page_max = section.read("page_max", values::size(1 << 10..=20 << 20));
     job.page_bytes_max = page_max.map_or(job.page_bytes_max, |bytes| bytes as usize);
-    job.keep = patterns(&mut section, "keep");
-    job.drop = patterns(&mut section, "drop");
-    job.authorization = authorization(&mut section);
+    job.keep = patterns(section, "keep");
+    job.drop = patterns(section, "drop");
+    job.authorization = authorization(section);
     job.token_file = section.read("token_file", values::path);
     job.ca_file = section.read("ca_file", values::path);
     job.cert_file = section.read("cert_file", values::path);
@@ -45,7 +68,6 @@ fn job(mut section: Section<'_>, listener: &str, known: &mut BTreeSet<Labels>) -
     if section.has("cert_file") != section.has("key_file") {
         section.problem("key_file", "`cert_file` and `key_file` go together");
     }
-    section.finish();
     job
 }
 
@@ -58,70 +80,60 @@ fn patterns(section: &mut Section<'_>, key: &'static str) -> Vec<Pattern> {
 }
 
 /// Returns an error message for each job whose token or certificate files cannot be used.
-pub fn file_problems(jobs: &[ScrapeJob]) -> Vec<String> {
-    let problem =
-        |(at, job)| Some(format!("listener.scrape[{at}]: {}", metlog_listener::check_scrape_files(job).err()?));
+pub fn file_problems(jobs: &[Job]) -> Vec<String> {
+    let problem = |(at, job): (usize, &Job)| {
+        Some(format!("listener.scrape[{at}]: {}", metlog_listener::check_scrape_files(&job.settings).err()?))
+    };
     jobs.iter().enumerate().filter_map(problem).collect()
 }
 
-/// Whether the URL refers to the local machine, and therefore to a different machine on each host.
-fn is_local(url: &Url) -> bool {
-    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']', '.']);
-    match host.parse::<IpAddr>() {
-        Ok(address) => address.to_canonical().is_loopback() || address.is_unspecified(),
-        Err(_) => {
-            host.split('.').any(|part| part == "localhost")
-                || ["ip6-localhost", "host.docker.internal", "host.containers.internal"].contains(&host)
-        }
-    }
-}
-
-fn targets(section: &mut Section<'_>, listener: &str, known: &mut BTreeSet<Labels>) -> Vec<(Url, Target)> {
-    for key in ["job", "targets"].into_iter().filter(|key| !section.has(key)) {
-        section.problem(key, "is required");
-    }
-    let job = section.read("job", values::text).unwrap_or_default();
-    let urls = section.read("targets", urls).unwrap_or_default();
-    let fields = section.texts("fields", |name, value| match name {
-        _ if name.is_empty() || value.is_empty() => Err(ValueError::Constraint { rule: "needs a name and a value" }),
+/// Reads the labels that a job gives all its targets.
+fn labels(section: &mut Section<'_>) -> Labels {
+    section.require("job");
+    let mut labels = Labels::from_iter(section.texts("fields", |name, value| match name {
         _ if name == "job" || name.starts_with("__") => {
             Err(ValueError::Constraint { rule: "is a label that cannot be set here" })
         }
-        _ => Ok((name.to_owned(), value.to_owned())),
-    });
-    let honors_labels = section.read("honor_labels", values::boolean).unwrap_or_default();
-    let mut targets = Vec::new();
-    for url in urls {
-        let instance = format!("{}:{}", url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or(80));
-        let mut target = Target::default();
-        target.labels = [("job".to_owned(), job.clone()), ("instance".to_owned(), instance.clone())].into();
-        if is_local(&url) && fields.iter().all(|(name, _)| name != "instance") {
-            target.labels.insert(SCRAPED_BY.to_owned(), listener.to_owned());
-        }
-        target.labels.extend(fields.iter().cloned());
-        target.honors_labels = honors_labels;
-        if !known.insert(target.labels.clone()) {
-            let advice = "give it a [[listener.scrape]] with another `job`, or other `fields`";
-            section.problem("targets", format!("{instance} would have the same series as another target: {advice}"));
-        }
-        targets.push((url, target));
-    }
-    targets
+        _ => label(name, value),
+    }));
+    labels.insert("job".to_owned(), section.read("job", values::text).unwrap_or_default());
+    let scheme = section.read("scheme", values::choice(&[("http", "http"), ("https", "https")]));
+    labels.extend(scheme.map(|scheme| (SCHEME.to_owned(), scheme.to_owned())));
+    labels.extend(section.read("metrics_path", values::text).map(|path| (METRICS_PATH.to_owned(), path)));
+    labels
 }
 
-fn urls(value: &DeValue<'_>) -> Result<Vec<Url>, ValueError> {
-    let url = |text: &String| {
-        let (scheme, rest) = text.split_once("://").filter(|(it, _)| !it.contains('/')).unwrap_or(("http", text));
-        let mut url = Url::parse(&format!("{scheme}://{rest}")).ok()?;
-        // Only a target without any path defaults to `/metrics`. An explicit `/` is kept.
-        if !rest.split('?').next()?.contains('/') {
-            url.set_path("/metrics");
-        }
-        (matches!(url.scheme(), "http" | "https") && !url.authority().contains('@')).then_some(url)
-    };
-    let rule = "must list addresses such as \"127.0.0.1:9100\", or URLs without credentials such as \
-        \"https://app.example.org/stats\"";
-    values::texts(value)?.iter().map(url).collect::<Option<_>>().ok_or(ValueError::Constraint { rule })
+fn label(name: &str, value: &str) -> Result<(String, String), ValueError> {
+    if name.is_empty() || value.is_empty() {
+        return Err(ValueError::Constraint { rule: "needs a name and a value" });
+    }
+    Ok((name.to_owned(), value.to_owned()))
+}
+
+/// Reads `params`, where a name has one value or a list.
+fn parameters(value: &DeValue<'_>) -> Result<Vec<(String, String)>, ValueError> {
+    let table = value.as_table().ok_or(ValueError::Malformed { expected: "a table such as { module = \"icmp\" }" })?;
+    let mut pairs = Vec::new();
+    for (name, values) in table.iter() {
+        pairs.extend(list(values.get_ref(), scalar)?.into_iter().map(|value| (name.get_ref().to_string(), value)));
+    }
+    Ok(pairs)
+}
+
+fn exporter(value: &DeValue<'_>) -> Result<String, ValueError> {
+    let address = values::text(value)?;
+    let expected = "an address or a URL without credentials, such as \"127.0.0.1:9115/probe\"";
+    targets::url(&address, &Labels::new()).map(|_| address).ok_or(ValueError::Malformed { expected })
+}
+
+/// Reads the `targets` of a job or of one of its `groups`, and reports those that cannot be added to `known`.
+fn group(section: &mut Section<'_>, labels: Labels, job: &Job, known: &mut Targets) -> Group {
+    let addresses = section.read("targets", values::texts).unwrap_or_default();
+    let group = Group { addresses, labels, is_from_file: false };
+    for problem in known.add(job, &group) {
+        section.problem("targets", problem);
+    }
+    group
 }
 
 fn authorization(section: &mut Section<'_>) -> Option<HeaderValue> {
@@ -145,13 +157,64 @@ fn authorization(section: &mut Section<'_>) -> Option<HeaderValue> {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
     use crate::config::tests::{config, problems};
+
+    fn targets(text: &str) -> Targets {
+        TargetFiles::default().targets(&config(text).scrape).0
+    }
+
+    /// Returns the URL and the labels of each target of a job with these keys.
+    fn described(keys: &str) -> Vec<String> {
+        let all = targets(&format!("[listener]\nname = 'web_1'\n[[listener.scrape]]\njob = 'j'\n{keys}")).jobs;
+        let all = all.iter().flat_map(|job| &job.targets);
+        all.map(|(url, target)| format!("{url} {}", Vec::from_iter(target.labels.values().cloned()).join(",")))
+            .collect()
+    }
+
+    #[test]
+    fn a_group_overrides_its_job() {
+        let keys = "scheme = 'https'\nmetrics_path = '/m'\nparams = { a = 1, 'b[]' = ['x', 'y'] }\nfields.env = 'prod'\n\
+            targets = ['a:1', 'http://b/own?c=d']\n[[listener.scrape.groups]]\ntargets = ['a:1']\n\
+            labels = { env = 'test', job = 'k', __scheme__ = 'http', __param_a = '&', __meta_x = 'y' }";
+        let expected = [
+            "https://a:1/m?a=1&b%5B%5D=x&b%5B%5D=y prod,a:1,j",
+            "http://b/own?c=d&a=1&b%5B%5D=x&b%5B%5D=y prod,b:80,j",
+            "http://a:1/m?b%5B%5D=x&b%5B%5D=y&a=%26 test,a:1,k",
+        ];
+        assert_eq!(described(keys), expected);
+    }
+
+    #[test]
+    fn an_exporter_is_asked_about_each_target() {
+        let keys = "exporter = 'localhost:9115/probe?module=a'\ntargets = ['https://Shop/?a=1&b', 'https://Shop/b']\n\
+            groups = [{ targets = ['::1'], labels.__param_module = 'icmp' }]";
+        let expected = [
+            "http://localhost:9115/probe?module=a&target=https%3A%2F%2FShop%2F%3Fa%3D1%26b https://Shop/?a=1&b,j,web_1",
+            "http://localhost:9115/probe?module=a&target=https%3A%2F%2FShop%2Fb https://Shop/b,j,web_1",
+            "http://localhost:9115/probe?module=icmp&target=%3A%3A1 ::1,j,web_1",
+        ];
+        assert_eq!(described(keys), expected);
+    }
+
+    #[test]
+    fn only_an_instance_that_every_host_has_is_warned_of() {
+        for (keys, is_warned) in [
+            ("targets = ['a:1', 'localhost:1']", true),
+            ("targets = ['localhost:1']\nfields.instance = 'web_1'", false),
+            ("targets = ['a:1']", false),
+            ("targets = ['a:1']\nexporter = 'localhost:1'", false),
+        ] {
+            let warning = targets(&format!("[[listener.scrape]]\njob = 'j'\n{keys}")).local_instance_warning();
+            assert_eq!(warning.is_some(), is_warned, "{keys}");
+        }
+    }
 
     #[test]
     fn a_target_is_an_address_or_a_url() {
         let text = "[[listener.scrape]]\njob = 'j'\ninterval = '2s'\nuser = 'ann'\npassword = 'MARKER-1'\n\
             targets = ['a:9100', 'https://b', 'http://[::1]:1/', 'c:2/probe?target=http://d']";
-        let job = config(text).intake.scrape.remove(0);
+        let job = targets(text).jobs.remove(0);
         let found = job.targets.iter().map(|(url, target)| [url.as_str(), &target.labels["instance"]]);
         let expected = [
             ["http://a:9100/metrics", "a:9100"],
@@ -168,7 +231,7 @@ mod tests {
     fn a_local_target_is_labelled_with_its_listener_unless_it_has_a_name() {
         let label = |keys: &str| {
             let text = format!("[listener]\nname = 'web_1'\n[[listener.scrape]]\njob = 'j'\n{keys}");
-            config(&text).intake.scrape[0].targets[0].1.labels.get("scraped_by").cloned()
+            targets(&text).jobs[0].targets[0].1.labels.get("scraped_by").cloned()
         };
         for address in ["127.0.0.1:1", "127.0.1.1:1", "LOCALHOST:1", "[::1]:1", "0.0.0.0:1", "[::ffff:127.0.0.1]:1"] {
             assert_eq!(label(&format!("targets = ['{address}']")).as_deref(), Some("web_1"), "{address}");
@@ -188,6 +251,12 @@ mod tests {
             ("fields.__name__ = 'a'", "cannot be set here"),
             ("token = 'MARKER-3'\ntoken_file = 'a'", "cannot be combined with `token`"),
             ("user = 'ann'", "go together"),
+            ("target_files = ['/etc/targets/*']", "must end in .json, .yml or .yaml"),
+            ("exporter = 'ann:MARKER-4@a'", "exporter: must be an address"),
+            ("groups = [{ labels.a = 'b' }]", "groups[0].targets: is required"),
+            ("groups = [{ targets = ['a'], labels.__scheme__ = 'ftp' }]", "`a` is no target of HTTP or HTTPS"),
+            ("groups = [{ targets = ['a'], labels.__scrape_timeout__ = '1m' }]", "from 100ms to 15s, not `1m`"),
+            ("groups = [{ targets = ['a'], labels.__param_target = 'b' }, { targets = ['a'] }]", "set `exporter`"),
             ("cert_file = 'a'", "`cert_file` and `key_file` go together"),
             ("keep = ['node_(cpu']", "not a valid regular expression"),
         ] {

@@ -11,9 +11,11 @@ mod credentials;
 mod live;
 pub mod local;
 mod parts;
+mod scrape;
 pub mod store;
 
 pub use parts::{certificate, follow_listener};
+pub use scrape::follow_targets;
 
 use crate::config::{Config, Settings, Source};
 use crate::failure::Failure;

@@ -23,7 +23,7 @@ pub fn certificate(reloader: &Reloader, table: &'static str, tls: Option<Tls>, f
     });
 }
 
-/// Makes reloads update the listener's certificate, rules, signing keys, followed files, scrape jobs and tokens.
+/// Makes reloads update the listener's certificate, rules, signing keys, followed files and tokens.
 /// `token` is set on a host that forwards its data to gateways instead of storing it, and authenticates the host there.
 pub fn follow_listener(reloader: &Reloader, listener: &Listener, token: Option<Token>) {
     certificate(reloader, "listener.tls", listener.tls(), |config| {
@@ -32,14 +32,7 @@ pub fn follow_listener(reloader: &Reloader, listener: &Listener, token: Option<T
     // Rules are applied first, so that a new input never runs without the privacy rules from the same reload.
     follow_rules(reloader, listener.clone());
     let listener = listener.clone();
-    reloader.add(move |change| {
-        // Check the scrape jobs' files at every reload, since the files can change while the configuration does not.
-        let problems = change.config.scrape_file_problems();
-        match problems.is_empty() {
-            true => Ok(Some(inputs(listener.clone(), change))),
-            false => Err(Failure::usage(problems.join("\n"))),
-        }
-    });
+    reloader.add(move |change| Ok(Some(inputs(listener.clone(), change))));
     let Some(token) = token else { return };
     reloader.add(move |change| {
         let forward = change.config.sinks.forward.as_ref().filter(|_| change.has("sink.forward.token"));
@@ -77,11 +70,7 @@ fn inputs(listener: Listener, change: &Change<'_>) -> Apply {
     let config = change.config.listener.clone();
     let options = change.config.intake.clone();
     let has_files = change.has("listener.files");
-    let has_scrape = change.has("listener.scrape");
     Box::new(move || {
-        if has_scrape {
-            listener.set_scrape_jobs(options.scrape.clone());
-        }
         if has_files {
             listener.replace_files(&options);
         }

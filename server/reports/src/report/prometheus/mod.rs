@@ -11,16 +11,15 @@
 //! A key that a report cannot express is an error, so that no part of a rule is dropped silently.
 #[cfg(test)]
 mod tests;
-mod yaml;
 
 use super::is_built_in;
 use crate::parameter::{found_in_promql, name_at};
 use metlog_document::Problem;
+use metlog_document::yaml::{self, Node};
 use metlog_model::duration::promql_millis;
 use regex::Regex;
 use std::sync::LazyLock;
 use toml::{Table, Value};
-use yaml::Node;
 
 /// The most bytes for all reports of a file. Each report repeats the labels of its group.
 const REPORTS_BYTES_MAX: usize = 4 << 20;

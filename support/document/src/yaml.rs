@@ -1,6 +1,6 @@
 //! Reads YAML into a tree with line numbers, and resolves aliases and `<<`. A scalar stays as written, as in
 //! Prometheus: `1.10` is not `1.1`.
-use metlog_document::Problem;
+use crate::Problem;
 use saphyr_parser::{Event, Parser, ScalarStyle};
 use std::collections::BTreeMap;
 
@@ -8,13 +8,14 @@ const DEPTH_MAX: usize = 32;
 /// The most memory for a file's tree. Aliases of aliases could otherwise fill any amount.
 const BYTES_MAX: usize = 8 << 20;
 
-#[derive(Clone)]
-pub(super) struct Node {
+/// A value, and the line on which it begins.
+#[derive(Debug, Clone)]
+pub struct Node {
     line: usize,
     content: Content,
 }
 
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 enum Content {
     /// A scalar. Null is the empty text.
     Text(String),
@@ -23,14 +24,20 @@ enum Content {
 }
 
 impl Node {
+    /// Returns a problem at the node's line.
     pub fn problem(&self, message: impl Into<String>) -> Problem {
         problem(self.line, message)
     }
 
+    /// Returns the value of a key, if the node is a map that has it.
     pub fn get(&self, key: &str) -> Option<&Node> {
         if let Content::Map(entries) = &self.content { entries.get(key) } else { None }
     }
 
+    /// Returns a scalar as it was written.
+    ///
+    /// # Errors
+    /// If the node is a list or a map.
     pub fn text(&self) -> Result<&str, Problem> {
         match &self.content {
             Content::Text(text) => Ok(text),
@@ -38,6 +45,10 @@ impl Node {
         }
     }
 
+    /// Returns the items of a list.
+    ///
+    /// # Errors
+    /// If the node is neither a list nor null.
     pub fn items(&self) -> Result<&[Node], Problem> {
         match &self.content {
             Content::List(items) => Ok(items),
@@ -46,6 +57,10 @@ impl Node {
         }
     }
 
+    /// Returns the keys and values of a map.
+    ///
+    /// # Errors
+    /// If the node is neither a map nor null.
     pub fn entries(&self) -> Result<Vec<(&str, &Node)>, Problem> {
         match &self.content {
             Content::Map(entries) => Ok(entries.iter().map(|(key, value)| (key.as_str(), value)).collect()),
@@ -75,7 +90,10 @@ struct Open {
 }
 
 /// Returns the root of each document in the text.
-pub(super) fn documents(text: &str) -> Result<Vec<Node>, Problem> {
+///
+/// # Errors
+/// If the text is not valid YAML, or too large.
+pub fn documents(text: &str) -> Result<Vec<Node>, Problem> {
     let mut documents = Vec::new();
     let mut open: Vec<Open> = Vec::new();
     let mut anchors: BTreeMap<usize, (Node, usize)> = BTreeMap::new();
