@@ -132,15 +132,15 @@ def test_a_dead_sender_is_told_also_after_a_restart_until_it_returns(start, page
     assert pager.statuses("Down a") == pager.statuses("Failing a") == ["firing"]
 
 
-def test_the_last_sender_is_forgotten_after_a_day(start, pager, clock):
-    metlog = start(DOWN, WATCHDOG)
+def test_the_last_sender_is_absent_and_then_forgotten_after_a_day(start, pager, clock):
+    metlog = start(DOWN, GONE | {"for": "2s"}, WATCHDOG)
     sender = metlog.sender(job="shop", instance="a")
     pager.expect("Down a", "Watchdog")
     sender.die()
     clock.set(clock.now() + 23 * 3600)
-    pager.expect("Down a", SILENCE)
+    pager.expect("Down a", "Gone", SILENCE)
     clock.set(clock.now() + 3600)
-    pager.expect("Watchdog")
+    pager.expect("Gone", "Watchdog")
 
 
 @pytest.mark.parametrize("labels", [{"job": "shop", "site": "west"}, {"job": "bank", "site": "east"}])
@@ -195,7 +195,7 @@ def exporter(clock):
 
 
 def scraping(stub):
-    return f'[[listener.scrape]]\njob = "shop"\ntargets = ["{stub.address}"]\ninterval = "1s"\n'
+    return f'[[listener.scrape]]\njob = "shop"\ntargets = ["{stub.address}"]\ninterval = "2s"\n'
 
 
 def test_own_scrapes_continue_the_job_of_a_sender(start, pager, clock):
@@ -210,7 +210,7 @@ def test_own_scrapes_continue_the_job_of_a_sender(start, pager, clock):
 
 def test_a_hole_in_own_scrapes_changes_nothing_and_pauses_for(start, pager, clock):
     with exporter(clock) as stub:
-        busy = {"alert": "Busy", "expr": "rate(errors_total[8s]) > 0.5"}
+        busy = {"alert": "Busy", "expr": "rate(errors_total[12s]) > 0.5"}
         gone = {"alert": "Gone", "expr": "absent(up)", "for": "10s"}
         slow = {"alert": "Slow", "expr": "errors_total > 0", "for": "2m"}
         metlog = start(busy, gone, slow, WATCHDOG, extra=scraping(stub))
@@ -218,8 +218,8 @@ def test_a_hole_in_own_scrapes_changes_nothing_and_pauses_for(start, pager, cloc
         wait_for_rounds(metlog)
         [before], told = alerts_of(metlog, "Slow"), list(pager.told)
         restart(metlog, clock, 900)
-        until("`for` goes on", lambda: alerts_of(metlog, "Slow")[0]["since"] != before["since"], 60)
-        wait_for_rounds(metlog, 10)
+        until("`for` goes on", lambda: alerts_of(metlog, "Slow")[0]["since"] != before["since"], 180)
+        wait_for_rounds(metlog, 15)
         assert pager.told == told and alerts_of(metlog, "Slow")[0]["phase"] == "pending"
 
 

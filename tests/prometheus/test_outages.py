@@ -22,7 +22,7 @@ SEEDS = [int(seed) for seed in os.environ.get("METLOG_OUTAGE_SEEDS", "1").split(
 RULES = [
     {"alert": "Broken", "expr": "broken == 1", "for": "2s"},
     {"alert": "Failing", "expr": "rate(errors_total[6s]) / rate(requests_total[6s]) > 0.1"},
-    {"alert": "Gone", "expr": 'absent_over_time(requests_total{instance="0"}[6s])', "for": "15s"},
+    {"alert": "Gone", "expr": 'absent_over_time(requests_total{instance="0"}[6s])'},
     {"alert": "Watchdog", "expr": "vector(1)"},
 ]
 DISTURBANCES = ["stop metlog", "kill metlog", "delay the sender", "stop the sender"]
@@ -139,12 +139,12 @@ def test_no_alert_resolves_that_prometheus_keeps_firing(start_metlog, tmp_path, 
             world.is_delayed = False
             until("Prometheus has seen the change", lambda: world.firing() == alerts_of(failing), 60)
             time.sleep(chance.uniform(2, 6))
-        pager.expect(*alerts_of(failing), seconds=120)
+        pager.expect(*alerts_of(failing))
 
         last_firing = world.last_firing()
         for name, status, at in pager.told[settled:]:
             if name not in (SILENCE, "Watchdog"):
-                assert name in last_firing, f"Prometheus never fired {name}"
+                assert name in last_firing and name != "Gone 0", f"{name} is false"
                 assert status == "firing" or last_firing[name] < at + PHASE_SECONDS, f"{name} resolved too early"
                 assert pager.statuses(name) in (["firing"], ["firing", "resolved"]), name
         assert all(pager.statuses(name) for name in last_firing if not name.startswith("Gone")), (
@@ -154,6 +154,6 @@ def test_no_alert_resolves_that_prometheus_keeps_firing(start_metlog, tmp_path, 
 
         world.prometheus.kill()
         before = len(pager.told)
-        pager.expect(SILENCE, *alerts_of(failing) - {"Watchdog"}, seconds=120)
+        pager.expect(SILENCE, "Gone 0", *alerts_of(failing) - {"Watchdog"})
         wait_for_rounds(metlog)
-        assert {name for name, *_ in pager.told[before:]} == {SILENCE, "Watchdog"}
+        assert {name for name, *_ in pager.told[before:]} == {SILENCE, "Gone 0", "Watchdog"}

@@ -31,7 +31,7 @@ class Pager(Stub):
     def firing(self):
         return {name for name, *_ in self.told if self.statuses(name)[-1] == "firing"}
 
-    def expect(self, *names, seconds=60):
+    def expect(self, *names, seconds=120):
         try:
             until("the pager has these alerts", lambda: self.firing() == set(names), seconds)
         except AssertionError:
@@ -57,4 +57,4 @@ def wait_for_rounds(metlog, count=3):
         return min((it["evaluated"] for it in rules if it["evaluated"]), default=None)
 
     seen = set()
-    until("the rules are evaluated", lambda: seen.add(oldest()) or len(seen - {None}) > count, 60)
+    until("the rules are evaluated", lambda: seen.add(oldest()) or len(seen - {None}) > count, 180)

@@ -6,6 +6,8 @@
 //! | all its senders, for longer than [`PATIENCE`] | waits, and has a gap, so that somebody is told |
 //! | some of its senders, for that long | has a gap and goes on, but doubts the alerts that may be theirs |
 //!
+//! A rule with `absent()` is there to report a silence, so it goes on once its senders are silent, and may fire.
+//!
 //! Senders are found in the stored samples, so it does not matter which listener receives them, or whether metlog
 //! scrapes them itself.
 use super::senders::{Sender, Target};
@@ -91,6 +93,19 @@ impl Arrivals {
         self.present > progress.silent_after
     }
 
+    /// Like [`Arrivals::until`], but does not wait for silent senders.
+    pub(super) fn until_without_silent(&self) -> Micros {
+        if self.stands_still() { self.present } else { self.until() }
+    }
+
+    /// True if there are such labels, and all belong to silent senders.
+    pub(super) fn are_silent(&self, senders: &[Labels]) -> bool {
+        !senders.is_empty()
+            && senders
+                .iter()
+                .all(|labels| self.senders.iter().any(|it| it.sender.labels == *labels && self.is_silent(it)))
+    }
+
     /// True if there are senders, and all are silent.
     pub(super) fn stands_still(&self) -> bool {
         !self.senders.is_empty() && self.senders.iter().all(|it| self.is_silent(it))
@@ -152,7 +167,7 @@ impl Watch {
         }
         let late = senders.iter().filter(|it| is_late(it, present));
         self.looks.push_back((now, late.map(|it| (it.labels.clone(), it.newest)).collect()));
-        while self.looks.get(1).is_some_and(|(at, _)| !(0..SETTLING).contains(&(now - at))) {
+        while self.looks.get(1).is_some_and(|(at, _)| (now - at).abs() >= SETTLING) {
             self.looks.pop_front();
         }
         self.known.senders.clear();
@@ -191,6 +206,9 @@ impl Alerts {
             return Arrivals { present, downtime, ..Arrivals::default() };
         }
         let mut watch = self.schedule.watch.lock().await;
+        if watch.looks.back().is_some_and(|(at, _)| *at == now) {
+            return Arrivals { present, ..watch.known.clone() };
+        }
         watch.known.present = present;
         watch.known.downtime = downtime;
         if let Err(error) = self.look(&mut watch, now, round).await {
@@ -235,7 +253,7 @@ impl Alerts {
             was_late != is_late(sender, watch.known.present)
                 || !watch.known.senders.iter().any(|it| it.sender.labels == sender.labels)
         };
-        if let Some(since) = senders.iter().filter(has_changed).map(|it| it.newest - 2 * it.interval).min() {
+        if let Some(since) = senders.iter().filter(has_changed).map(|it| it.newest - 2 * it.interval - MINUTE).min() {
             for batch in run("distinct name, job", since, "").await? {
                 for (name, job) in texts(&batch, 0)?.into_iter().zip(texts(&batch, 1)?) {
                     Arc::make_mut(&mut watch.known.jobs).entry(name).or_default().insert(job);

@@ -117,7 +117,8 @@ impl<'e> Examination<'e> {
         let before = before.filter(|before| before.partly <= now && can_look_back);
         // The present window ends where the data ends, but never before `before.partly`, the end of the last window
         // that was read.
-        let end = if can_look_back { self.arrivals.until() } else { now };
+        let until = if self.reports_absence() { self.arrivals.until_without_silent() } else { self.arrivals.until() };
+        let end = if can_look_back { until } else { now };
         let end = before.map_or(end, |before| end.max(before.partly));
         let mut present = self.read(end, true).await?;
         // Whoever watches for a heartbeat must learn that the rules see nothing any more.
@@ -210,8 +211,13 @@ impl<'e> Examination<'e> {
         let measure = rule.measure(&rows);
         let notes = rows.last().into_iter().flat_map(|batch| metlog_engine::notes(batch.schema_ref()));
         let notes = notes.map(str::to_owned).collect();
+        let withstands_gaps = withstands_gaps || (self.reports_absence() && self.arrivals.are_silent(&lacking));
         let was_missed = false;
         Ok(Finding { end, evaluation, certainty, lacking, withstands_gaps, was_missed, gap, measure, notes, incidents })
+    }
+
+    fn reports_absence(&self) -> bool {
+        self.promql.contains("absent(") || self.promql.contains("absent_over_time(")
     }
 
     /// Returns the length of the time that one query reads.

@@ -13,7 +13,7 @@ use crate::range::Micros;
 use crate::statement::Language;
 use crate::{bucket, exceptions, incidents, parameter};
 use metlog_model::duration::promql_millis;
-use metlog_model::time::SECOND;
+use metlog_model::time::{MINUTE, SECOND};
 use regex::Regex;
 use std::sync::LazyLock;
 
@@ -66,15 +66,16 @@ impl Reach {
 }
 
 /// Returns the longest range in an expression, such as `[5m]`. Without one, a scrape's usual interval is enough.
+/// A recorded series, which has a colon in its name, hides the range that it was made from.
 pub(super) fn longest_range(promql: &str) -> Micros {
+    let least = if promql.contains(':') { 5 * MINUTE } else { 0 };
     let ranges = promql.split('[').skip(1).filter_map(|rest| promql_millis(rest.split([']', ':']).next()?.trim()));
-    ranges.max().map_or(15 * SECOND, |millis| millis.saturating_mul(1_000))
+    ranges.max().map_or(15 * SECOND, |millis| millis.saturating_mul(1_000)).max(least)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use metlog_model::time::MINUTE;
 
     #[test]
     fn the_reach_follows_from_the_sql() {
