@@ -124,6 +124,8 @@ def test_no_alert_resolves_that_prometheus_keeps_firing(start_metlog, tmp_path, 
         for disturbance in chance.sample(DISTURBANCES, len(DISTURBANCES)):
             seconds = chance.uniform(8, 14)
             if disturbance == "stop the sender":
+                # A Prometheus that is killed never sends its backlog, so metlog could not know of the alerts in it.
+                pager.expect(*alerts_of(failing))
                 world.prometheus.kill()
                 time.sleep(seconds)
                 world.start_prometheus()
