@@ -8,6 +8,7 @@ mod compat;
 mod incidents;
 mod live;
 mod openapi;
+mod prometheus_rules;
 mod routes;
 mod server;
 mod servers;

@@ -14,6 +14,7 @@ const PARTS: &[Description] = &[
     metlog_http::iceberg::OPENAPI,
     sql::OPENAPI,
     metlog_promql::OPENAPI,
+    crate::prometheus_rules::OPENAPI,
     metlog_graphite::OPENAPI,
     jaeger::OPENAPI,
     zipkin::OPENAPI,

@@ -43,7 +43,8 @@ pub fn router(
         let queries = metlog_traces::router(Arc::clone(pool))
             .merge(metlog_graphite::router_omitting(Arc::clone(pool), graphite, omitted_tags))
             .merge(crate::incidents::routes(Arc::clone(pool), site.alerts.clone()))
-            .merge(metlog_promql::router(Arc::clone(pool)));
+            .merge(metlog_promql::router(Arc::clone(pool)))
+            .merge(crate::prometheus_rules::routes(site.alerts.clone()));
         api = api.merge(gate.guard(queries)).merge(crate::servers::routes(Arc::clone(pool)));
         api = api.layer(axum::middleware::from_fn(allow_on_request));
     }

@@ -104,9 +104,8 @@ def test_a_dashboards_server_gets_what_it_probes_and_posts(metlog):
         return response
 
     assert "ready" in get("/-/ready").text and "ready" in get("/-/healthy").text
-    warnings = ["metlog's own rules and alerts are not listed here: see /api/alerts"]
-    assert get("/api/v1/alerts").json() == {"status": "success", "data": {"alerts": []}, "warnings": warnings}
-    assert get("/api/v1/rules").json() == {"status": "success", "data": {"groups": []}, "warnings": warnings}
+    assert get("/api/v1/alerts").json() == {"status": "success", "data": {"alerts": []}}
+    assert get("/api/v1/rules").json() == {"status": "success", "data": {"groups": []}}
     assert get("/api/v1/status/config").json()["data"] == {"yaml": "global: {}\n"}
     form = {"query": "sent_total", "start": END - 600, "end": END, "step": 1}
     plain = get("/api/v1/query_range", params=form, headers={"Accept-Encoding": "br, gzip;q=0"})

@@ -185,7 +185,7 @@ BAD = """  - alert: Asks
 """
 
 
-def test_directory_names_what_is_skipped_and_a_broken_file_resolves_nothing(start_metlog, tmp_path):
+def test_directory_names_missing_metrics_and_a_broken_file_resolves_nothing(start_metlog, tmp_path):
     def replace(content):
         (tmp_path / "new").write_text(content)
         (tmp_path / "new").replace(tmp_path / "team.yml")
@@ -197,10 +197,9 @@ def test_directory_names_what_is_skipped_and_a_broken_file_resolves_nothing(star
     metlog = start_metlog(extra=f'[web]\nreports = "{tmp_path}"\n')
     until("all metrics are missing", lambda: missing() == ["job:heat:max", "misspelt_total", "oven_heat"], 60)
     metlog.send(metlog.statsd, ["oven.heat:1|g|#room:kitchen"])
-    until("one has series, though with other labels", lambda: missing() == ["job:heat:max", "misspelt_total"], 60)
+    until("one has series, though with other labels", lambda: missing() == ["misspelt_total"], 60)
     page = metlog.get("/alerts").decode()
-    assert "job:heat:max in team.yml" in page
-    assert "`job:heat:max` has no series" in metlog.get(dict(links(page))["Recorded"]).decode()
+    assert "`misspelt_total` has no series" in metlog.get(dict(links(page))["Recorded"]).decode()
 
     [before] = until("it fires", lambda: rules_of(metlog).get("team.yml:Always on", {}).get("alerts"), 60)
     replace(GOOD + "  - alert: [")
@@ -250,7 +249,7 @@ def test_check_fails_for_a_refused_rule(binary, tmp_path):
     assert good.returncode == 0
     for warning in ["broken: line 1", "users.yml has no rules", "more are not read", "notify nobody"]:
         assert warning in good.stderr
-    assert re.search(r"alert rules +2\n +skipped +the recording rule job:heat:max in team.yml", good.stdout)
+    assert re.search(r"alert rules +2\n +recording rules +1", good.stdout)
     bad = check(GOOD + BAD)
     assert bad.returncode == 2 and "fine" not in bad.stdout
     assert re.search("team.yml:Asks: .*`query`", bad.stderr) and re.search("team.yml:Typo: .*range vector", bad.stderr)

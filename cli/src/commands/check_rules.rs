@@ -2,12 +2,12 @@
 use crate::config::Config;
 use crate::failure::Failure;
 use metlog_read::harmless;
-use metlog_reports::alert::{DEFAULT_RECEIVER, RuleError, read_folder};
+use metlog_reports::alert::{CANNOT_RECORD, DEFAULT_RECEIVER, RuleError, read_folder};
 use metlog_reports::report::{files_in, is_from_rule_file, is_other_yaml, is_rule_file};
 use metlog_reports::statement::Language;
 use std::path::Path;
 
-/// Returns lines with the number of valid rules, and with the recording rules that are skipped.
+/// Returns lines with the numbers of valid rules.
 ///
 /// # Errors
 /// Exit code 2 if a Prometheus rule file has a rule that would not run. An invalid report in TOML is only a warning.
@@ -35,8 +35,16 @@ pub fn run(config: &Config) -> Result<String, Failure> {
         }
     }
     let mut summary = format!("  alert rules      {valid}\n");
-    for name in &rules.skipped {
-        summary.push_str(&format!("  skipped          the recording rule {}\n", harmless(name)));
+    let mut recordings = 0;
+    for rule in rules.groups.iter().flat_map(|group| &group.recordings) {
+        match metlog_promql::check(&rule.expression) {
+            Ok(()) => recordings += 1,
+            Err(error) => rules.errors.push(RuleError { name: rule.name.clone(), message: error.message }),
+        }
+    }
+    // Both commands take the same configuration, so it does not show which one will run.
+    if recordings > 0 {
+        summary.push_str(&format!("  recording rules  {recordings}; {CANNOT_RECORD}\n"));
     }
     let mut refused = Vec::new();
     for RuleError { name, message } in &rules.errors {

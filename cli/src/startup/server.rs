@@ -5,7 +5,7 @@ use metlog_daemon::startup::ports;
 use metlog_daemon::startup::reload::Reloader;
 use metlog_engine::{Pool, PoolConfig, Spill, memory_within};
 use metlog_listener::Listener;
-use metlog_reports::alert::{Alerts, NotificationLog, Receivers, SavedRules};
+use metlog_reports::alert::{Alerts, NotificationLog, Receivers, SavedRules, StoreSamples};
 use metlog_server::{HiddenRoute, Server};
 use metlog_store::Store;
 use metlog_web::{Library, Site};
@@ -143,7 +143,9 @@ pub fn serve(
     let access = Arc::clone(server.ports().access());
     let library = library.with_owners(access.clone());
     let saved = SavedRules::new(library.clone(), move |author| access.permissions_of(author));
-    let alerts = pool.clone().filter(|_| evaluates).and_then(|pool| start_alerts(config, pool, saved, state, reloader));
+    let store = listener.map(|listener| Box::new(listener.derived_samples()) as StoreSamples);
+    let alerts =
+        pool.clone().filter(|_| evaluates).and_then(|pool| start_alerts(config, pool, saved, store, state, reloader));
     if let Some(alerts) = alerts.as_ref().filter(|_| config.fleet.is_some()) {
         alerts.share(log);
     }
@@ -181,12 +183,13 @@ fn start_alerts(
     config: &Config,
     pool: Arc<Pool>,
     saved: SavedRules,
+    store: Option<StoreSamples>,
     state: PathBuf,
     reloader: &Reloader,
 ) -> Option<Arc<Alerts>> {
     saved.set_incident_rule(config.alert.incidents);
     let AlertConfig { receivers, labels, .. } = config.alert.clone();
-    let started = Alerts::start_with_labels(alert_config(config, &state), pool, saved, &receivers, labels);
+    let started = Alerts::start_with_labels(alert_config(config, &state), pool, saved, &receivers, labels, store);
     let alerts = started.inspect_err(|error| tracing::error!(%error, "alerts are not evaluated")).ok()?;
     let running = Arc::downgrade(&alerts);
     reloader.add(move |change| {

@@ -10,6 +10,7 @@ pub mod bind;
 pub mod body;
 pub mod connections;
 mod cors;
+mod derived;
 pub mod ending;
 pub mod failure;
 mod former;

@@ -11,6 +11,8 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct Admission {
     current: RwLock<Arc<Checks>>,
+    /// The checks for [`Trust::Derived`], which have no rules.
+    none: Arc<Checks>,
 }
 
 /// The signing keys and rules. One batch is checked against the same set throughout.
@@ -54,6 +56,9 @@ pub enum Trust {
     Signature,
     /// The input has already authorised the sender, so no signature is needed.
     Authorised,
+    /// This process has computed the batch from stored rows, so no rules or constant fields apply. A second hash, or a
+    /// field that names this host, would make other series than the same computation elsewhere.
+    Derived,
 }
 
 /// The outcome for a datagram.
@@ -70,7 +75,8 @@ pub enum Admitted {
 impl Admission {
     /// Starts with the signing keys and privacy rules of the configuration.
     pub fn new(config: &Config) -> Admission {
-        Admission { current: RwLock::new(Checks::new(config, &Settings::default())) }
+        let none = Arc::new(Checks { keys: Vec::new(), rules: Rules::new(&[], &Settings::default()) });
+        Admission { current: RwLock::new(Checks::new(config, &Settings::default())), none }
     }
 
     /// Replaces the checks for the batches that begin later.
@@ -81,6 +87,10 @@ impl Admission {
 
     pub fn current(&self) -> Arc<Checks> {
         self.current.read().clone()
+    }
+
+    pub fn checks_for(&self, trust: Trust) -> Arc<Checks> {
+        if trust == Trust::Derived { Arc::clone(&self.none) } else { self.current() }
     }
 }
 

@@ -253,7 +253,7 @@ impl Ingest {
         self.memory.wait_for_seal();
         self.active.close_window_if_due();
         let Some(slot) = self.active.slots.get(inlet.worker) else { return IngestOutcome::TryAgain };
-        let checks = self.admission.current();
+        let checks = self.admission.checks_for(trust);
         let constants = match inlet.exact {
             Some(exact) => Cow::Borrowed(exact),
             None => checks.rules.constants(inlet.input, inlet.fields),

@@ -57,6 +57,11 @@ pub fn rows_request(expression: &str, timing: Timing) -> String {
     Request::Rows(Evaluation { expression: expression.to_owned(), timing, lookback: None, limit: None }).encode()
 }
 
+/// Like [`rows_request`], but the table has one cell, with the body that Prometheus's API would answer.
+pub fn json_request(expression: &str, timing: Timing) -> String {
+    Request::Query(Evaluation { expression: expression.to_owned(), timing, lookback: None, limit: None }).encode()
+}
+
 /// Like [`rows_request`], for an alert rule. The table has a note for each metric that has no series at all, because a
 /// rule on a misspelt metric would otherwise never fire, and so look healthy.
 pub fn rule_request(expression: &str, timing: Timing) -> String {

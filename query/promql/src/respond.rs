@@ -66,13 +66,13 @@ fn evaluate(evaluation: &Evaluation, storage: &dyn Storage, limits: &Limits) -> 
 /// `notes.unmatched` has the metrics of the selectors that matched nothing. Each is looked up again by name alone,
 /// because the metric may exist, and only lack the labels that the selector asked for.
 fn note_missing_metrics(notes: &mut Notes, storage: &dyn Storage) -> Result<(), Error> {
-    for (name, &(start, end)) in &notes.unmatched {
+    // `ALERTS` is rightly empty while all is well.
+    for (name, &(start, end)) in notes.unmatched.iter().filter(|(name, _)| *name != "ALERTS") {
         let matchers = &[Matcher::new(NAME, Comparison::Equal, name)?];
         // A failure of this lookup must not fail the rule, whose result is already known.
         let found = storage.label_values(NAME, &Selection { matchers, start, end, function: None });
         if found.is_ok_and(|names| names.is_empty()) && storage.gap().is_none() {
-            let hint = if name.contains(':') { " Recording rules must run outside metlog." } else { "" };
-            notes.infos.insert(format!("The metric `{name}` has no series in the time that the rule reads.{hint}"));
+            notes.infos.insert(format!("The metric `{name}` has no series in the time that the rule reads."));
         }
     }
     Ok(())

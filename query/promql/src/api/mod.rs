@@ -1,7 +1,7 @@
 //! Prometheus's HTTP API, below `/prometheus`: queries, labels, metadata, and what Grafana's data source probes.
 //!
 //! For queries and lookups, the server only reads the parameters and forwards the result of a query worker, the
-//! separate process that evaluates the request. The routes for status, rules, alerts and exemplars give fixed answers.
+//! separate process that evaluates the request. The routes for status and exemplars give fixed answers.
 mod compression;
 mod parameters;
 
@@ -45,8 +45,6 @@ pub fn router(pool: Arc<Pool>) -> Router {
         ("/prometheus/api/v1/metadata", get(metadata)),
         ("/prometheus/api/v1/status/buildinfo", get(build_info)),
         ("/prometheus/api/v1/status/config", get(configuration)),
-        ("/prometheus/api/v1/rules", get(rules)),
-        ("/prometheus/api/v1/alerts", get(alerts)),
         ("/prometheus/api/v1/query_exemplars", get(exemplars).post(exemplars)),
     ];
     let routes = OPENAPI.register(Router::new(), Router::route, routes).layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
@@ -164,23 +162,6 @@ async fn build_info(_: Permissions) -> Response {
     success(json!({
         "version": PROMETHEUS_VERSION, "revision": revision, "branch": "", "buildUser": "", "buildDate": "", "goVersion": "",
     }))
-}
-
-/// Lists no rules. The rules that metlog runs, including those from Prometheus's rule files, are under `/api/alerts`.
-async fn rules(_: Permissions) -> Response {
-    without_own_alerts(json!({ "groups": [] }))
-}
-
-/// Lists no alerts. The alerts that metlog raises are under `/api/alerts`.
-async fn alerts(_: Permissions) -> Response {
-    without_own_alerts(json!({ "alerts": [] }))
-}
-
-/// Responds with a warning that points to metlog's own alerts. An empty list alone would suggest that nothing is
-/// firing.
-fn without_own_alerts(data: Value) -> Response {
-    let warnings = ["metlog's own rules and alerts are not listed here: see /api/alerts"];
-    axum::Json(json!({ "status": "success", "data": data, "warnings": warnings })).into_response()
 }
 
 /// Returns an empty configuration. Clients look here for the scrape interval, but each sender has its own, which this

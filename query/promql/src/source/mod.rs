@@ -23,6 +23,7 @@ use metlog_model::table::Table;
 use metlog_model::time::rfc3339;
 use metrics::warnings::MIXED_BUCKETS;
 use metrics::{Metrics, Reading, SharedSteps};
+pub use samples::recorded::RECORDED_LABEL;
 use samples::{Samples, Wanted};
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeSet;

@@ -22,8 +22,8 @@ mod tests;
 use super::Counts;
 use super::otlp::each;
 use super::otlp::proto::{Malformed, put_bytes};
-use messages::{METADATA, Metadata, NAME, Outline, SERIES, Series};
-use std::collections::HashSet;
+use messages::{METADATA, Metadata, NAME, Outline, SERIES, Sample, Series, put_label, put_series};
+use std::collections::{BTreeMap, HashSet};
 
 /// The journal record code of the format `remote_write`.
 pub const CODE: u8 = 50;
@@ -183,6 +183,22 @@ pub fn prepare_within(
         }
     }
     Ok(reader.prepared)
+}
+
+/// A sample that this process has made: valid labels, a time in ms, and a value or `None` for a staleness marker.
+pub type OwnSample = (BTreeMap<String, String>, i64, Option<f64>);
+
+/// Writes samples as a request of the format [`CODE`].
+pub fn encode(samples: &[OwnSample]) -> Vec<u8> {
+    let mut request = Vec::new();
+    for (labels, milliseconds, value) in samples {
+        let mut encoded = Vec::new();
+        for (name, text) in labels {
+            put_label(name, text, &mut encoded);
+        }
+        put_series(&encoded, Sample::new(*milliseconds, *value), &mut request);
+    }
+    request
 }
 
 /// Reads the symbol table of a version 2.0 request. A symbol that is not UTF-8 becomes `None`.

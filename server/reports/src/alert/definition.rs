@@ -150,6 +150,7 @@ fn details(report: &Report, alert: &mut Section<'_>) -> Details {
         annotations,
         keep_firing_for: alert.read("keep_firing_for", duration).unwrap_or(0),
         query_offset: alert.read("query_offset", duration).unwrap_or(0),
+        limit: alert.read("limit", limit).unwrap_or(0),
         is_from_prometheus,
         written_with_prefix: PREFIXED.into_iter().filter(has_prefix).collect(),
         is_chart: report.description.as_ref().is_some_and(|chart| chart.keys.kind() != "incidents"),
@@ -204,6 +205,10 @@ fn label(name: &str, text: &str) -> Result<(String, String), ValueError> {
 
 fn annotation(name: &str, text: &str) -> Result<(String, String), ValueError> {
     if name.is_empty() { Err(ValueError::Empty) } else { Ok((name.to_owned(), text.to_owned())) }
+}
+
+fn limit(value: &DeValue<'_>) -> Result<usize, ValueError> {
+    scalar(value)?.parse().map_err(|_| ValueError::unexpected("a whole number", value))
 }
 
 /// Parses a threshold: a comparison such as `"> 5"`, `"any"`, or a plain number that must not be exceeded.

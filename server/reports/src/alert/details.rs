@@ -45,6 +45,8 @@ pub struct Details {
     pub(super) keep_firing_for: Micros,
     /// How far before the present the rule is evaluated, to allow for late data.
     pub(super) query_offset: Micros,
+    /// The most alerts, beyond which the rule fails, or 0 for any number.
+    pub(super) limit: usize,
     /// True if the rule has `prometheus = true`.
     pub(super) is_from_prometheus: bool,
     /// Those of [`PREFIXED`] that the rule itself writes with the prefix, as in `$labels.exported_value`.

@@ -9,13 +9,14 @@
 //! - `window` chooses the time range that a rule reads, and `instances` finds the threshold breaches in the rows.
 //! - `template` fills in the labels and annotations of each alert.
 //! - `state` decides which alerts are pending, firing or resolved.
-//! - `payload` formats alerts for each kind of receiver.
+//! - `payload` formats alerts for each kind of receiver, and `listing` for Prometheus's API.
 //!
 //! The background tasks in `runner` drive the rest:
 //!
 //! - `evaluation` runs the rules according to the `schedule`. `saved` adds the rules that users saved.
 //! - `notify` sends each `receiver` the alerts that are due, unless a `silence` holds them back.
 //! - `route` names a rule's receivers, and `pacing` spaces the requests to each receiver.
+//! - `recording` stores the results of recording rules, and the metric `ALERTS`.
 //! - `erasure` clears the history after rows were erased.
 //!
 //! # Invariants
@@ -31,10 +32,12 @@ mod details;
 mod erasure;
 mod evaluation;
 mod instances;
+mod listing;
 mod notify;
 mod pacing;
 mod payload;
 mod receiver;
+mod recording;
 mod route;
 mod rule;
 mod rules;
@@ -54,8 +57,10 @@ pub use definition::Definition;
 pub use details::Details;
 pub use erasure::announce_erasure;
 pub use instances::{Evaluation, EvaluationError, Labels, compared_column, instances, shortened, values};
+pub use listing::CANNOT_RECORD;
 pub use notify::TestError;
 pub use receiver::{DEFAULT_RECEIVER, ReceiverConfig, ReceiverKind, ReceiverStatus, Receivers, UnusableReceiver};
+pub use recording::StoreSamples;
 pub use route::Route;
 pub use rule::{Rule, RuleError};
 pub use rules::{RULES_MAX, Rules, read_folder};

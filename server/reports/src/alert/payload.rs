@@ -4,6 +4,7 @@
 //! Alertmanager is Prometheus's service for routing alerts, and PagerDuty is a service that calls whoever is on duty. A
 //! [`Group`] is one notification: the alerts of one rule for one receiver.
 use super::instances::shortened;
+use super::recording::is_of_recording;
 use super::state::{Alert, Context, Group, OUTAGE, Phase, Tracked};
 use super::urgency::Urgency;
 use crate::exceptions::PAGE;
@@ -16,7 +17,7 @@ use serde_json::{Map, Value, json};
 /// The characters that are percent-encoded when a rule's name or a label goes into a link.
 const PATH_SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 /// The placeholder end time for an ongoing alert.
-const NO_END: &str = "0001-01-01T00:00:00Z";
+pub(super) const NO_END: &str = "0001-01-01T00:00:00Z";
 /// The most alerts that a message lists. Slack cuts a text at 40,000 characters.
 const LINES_MAX: usize = 20;
 /// The most characters in the line for one alert.
@@ -30,17 +31,17 @@ const SUBJECT_CHARACTERS_MAX: usize = 160;
 /// PagerDuty's limit for a summary.
 const SUMMARY_BYTES_MAX: usize = 1_024;
 
-fn labels(group: &Group, tracked: &Tracked) -> Map<String, Value> {
+pub(super) fn labels(rule: &str, tracked: &Tracked) -> Map<String, Value> {
     let mut labels = Map::from_iter(tracked.labels().into_iter().map(|(name, value)| (name, Value::from(value))));
     labels.insert("alertname".to_owned(), tracked.title.clone().into());
-    if !group.rule.is_empty() {
-        labels.insert("rule".to_owned(), group.rule.clone().into());
+    if !rule.is_empty() {
+        labels.insert("rule".to_owned(), rule.into());
     }
     labels.insert("severity".to_owned(), tracked.severity().into());
     labels
 }
 
-fn annotations(Tracked { alert, context, .. }: &Tracked) -> Value {
+pub(super) fn annotations(Tracked { alert, context, .. }: &Tracked) -> Value {
     let mut annotations = json!({ "summary": alert.summary });
     if let Some(value) = alert.value {
         annotations["value"] = value.to_string().into();
@@ -74,7 +75,7 @@ fn fingerprint(labels: &Map<String, Value>) -> String {
 /// An alert about an exception links to that exception's page instead, and one about an incident to the incidents page.
 /// If there is no report, as for a test notification, the link opens the list of alerts.
 fn link(url: &str, group: &Group, alerts: &[&Tracked]) -> String {
-    if group.rule.is_empty() || group.rule == OUTAGE {
+    if group.rule.is_empty() || group.rule == OUTAGE || is_of_recording(&group.rule) {
         return format!("{url}/alerts");
     }
     let escaped = |text: &str| percent_encoding::utf8_percent_encode(text, PATH_SEGMENT).to_string();
@@ -122,7 +123,7 @@ fn status(phase: Phase) -> &'static str {
 pub fn for_webhook(url: &str, group: &Group) -> Value {
     let one = |tracked: &Tracked| {
         let alert = &tracked.alert;
-        let labels = labels(group, tracked);
+        let labels = labels(&group.rule, tracked);
         json!({
             "status": status(alert.phase), "fingerprint": fingerprint(&labels), "labels": labels,
             "annotations": annotations(tracked), "startsAt": rfc3339(tracked.fired.unwrap_or(alert.since)),
@@ -146,7 +147,7 @@ pub fn for_alertmanager(url: &str, group: &Group, end: Micros) -> Value {
     let one = |tracked: &Tracked| {
         let alert = &tracked.alert;
         json!({
-            "labels": labels(group, tracked), "annotations": annotations(tracked), "startsAt": rfc3339(tracked.fired.unwrap_or(alert.since)),
+            "labels": labels(&group.rule, tracked), "annotations": annotations(tracked), "startsAt": rfc3339(tracked.fired.unwrap_or(alert.since)),
             "endsAt": rfc3339(alert.until.unwrap_or(end)), "generatorURL": link(url, group, &[tracked]),
         })
     };
@@ -172,7 +173,7 @@ fn headline(tracked: &Tracked) -> String {
 /// Returns the body for PagerDuty's Events API v2, for a group of one alert.
 pub fn for_pagerduty(url: &str, group: &Group, routing_key: &str) -> Value {
     let Some(tracked) = group.alerts.values().next() else { return Value::Null };
-    let labels = labels(group, tracked);
+    let labels = labels(&group.rule, tracked);
     let dedup_key = format!("metlog-{}", fingerprint(&labels));
     if tracked.alert.phase == Phase::Resolved {
         return json!({ "routing_key": routing_key, "dedup_key": dedup_key, "event_action": "resolve" });

@@ -5,11 +5,12 @@
 use super::definition::Definition;
 use super::details::Details;
 use super::rule::{Rule, RuleError};
-use crate::report::{FILE_BYTES_MAX, ReportFile, files_in, is_rule_file, name_of};
+use crate::report::{FILE_BYTES_MAX, ReportFile, RuleGroup, files_in, is_rule_file, name_of};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// The most rules that users may save. Files have no limit, because the administrator owns them.
 pub const RULES_MAX: usize = 200;
@@ -25,9 +26,8 @@ pub struct Rules {
     pub receivers: BTreeMap<String, Vec<String>>,
     /// The description, runbook and labels of each rule, by the rule's name.
     pub details: BTreeMap<String, Details>,
-    /// The recording rules in rule files, each as `NAME in FILE`. In Prometheus, such a rule stores a query's result as
-    /// a new metric. metlog does not run them.
-    pub skipped: Vec<String>,
+    /// The groups of the rule files.
+    pub groups: Vec<Arc<RuleGroup>>,
 }
 
 impl Rules {
@@ -45,8 +45,8 @@ impl Rules {
 
     fn from_file(path: &Path) -> Rules {
         let mut rules = Rules::default();
-        let ReportFile { reports, skipped } = ReportFile::read(path)
-            .unwrap_or_else(|problem| ReportFile { reports: vec![(name_of(path), Err(problem))], skipped: Vec::new() });
+        let ReportFile { reports, groups } = ReportFile::read(path)
+            .unwrap_or_else(|problem| ReportFile { reports: vec![(name_of(path), Err(problem))], groups: Vec::new() });
         for (name, text) in reports {
             let read = match text {
                 Ok(text) if is_rule_file(path) => Definition::from_translated(&name, &text).map(Some),
@@ -59,16 +59,16 @@ impl Rules {
                 Err(error) => rules.errors.push(error),
             }
         }
-        rules.skipped.extend(skipped.iter().map(|name| format!("{name} in {}", name_of(path))));
+        rules.groups.extend(groups.into_iter().map(Arc::new));
         rules
     }
 
-    fn append(&mut self, Rules { valid, errors, receivers, details, skipped }: Rules) {
+    fn append(&mut self, Rules { valid, errors, receivers, details, groups }: Rules) {
         self.valid.extend(valid);
         self.errors.extend(errors);
         self.receivers.extend(receivers);
         self.details.extend(details);
-        self.skipped.extend(skipped);
+        self.groups.extend(groups);
     }
 
     /// Returns the names of all rules, valid or not.
@@ -88,6 +88,11 @@ struct ParsedFile {
 }
 
 impl ParsedFiles {
+    /// Returns the groups of the rule files, as of the last time that the folder could be listed.
+    pub(super) fn groups(&self) -> Vec<Arc<RuleGroup>> {
+        self.0.lock().values().flat_map(|file| file.rules.groups.iter().cloned()).collect()
+    }
+
     /// Does what [`read_folder`] does.
     pub(super) fn read(&self, folder: &Path) -> std::io::Result<Rules> {
         let mut rules = Rules::default();
@@ -99,9 +104,14 @@ impl ParsedFiles {
         let mut before = std::mem::take(&mut *files);
         for path in paths {
             let bytes = first_bytes(&path);
-            let unchanged = before.remove(&path).filter(|file| bytes.is_some() && file.bytes == bytes);
+            let mut known = before.remove(&path);
+            let unchanged = known.take_if(|file| bytes.is_some() && file.bytes == bytes);
             let file = unchanged.unwrap_or_else(|| {
-                let rules = Rules::from_file(&path);
+                let mut rules = Rules::from_file(&path);
+                // Recording goes on while a file is invalid, because a hole in the results would stay for good.
+                if let Some(known) = known.filter(|_| rules.errors.iter().any(|it| it.name == name_of(&path))) {
+                    rules.groups = known.rules.groups;
+                }
                 // A file that changed while it was parsed is parsed again next time.
                 ParsedFile { bytes: bytes.filter(|bytes| first_bytes(&path).as_ref() == Some(bytes)), rules }
             });

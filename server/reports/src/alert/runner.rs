@@ -3,9 +3,12 @@
 //! One task starts the evaluations that are due, and each receiver has a task that sends its notifications. A further
 //! task coordinates with the other servers that use the same *warehouse*, the store of all data, so that no
 //! notification is sent twice.
+use super::details::Details;
 use super::instances::Labels;
+use super::listing::CANNOT_RECORD;
 use super::pacing::Pacing;
 use super::receiver::{ReceiverConfig, Receivers, UnusableReceiver};
+use super::recording::{Recorder, StoreSamples};
 use super::rule::Rule;
 use super::rules::ParsedFiles;
 use super::saved::SavedRules;
@@ -24,7 +27,7 @@ use metlog_engine::output::MaybePartial;
 use metlog_engine::peers::Peers;
 use metlog_engine::{Permissions, Pool, PoolConfig, Query, memory_within};
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -113,9 +116,10 @@ pub struct Alerts {
     pub(super) files: Arc<ParsedFiles>,
     /// The rules that were valid when they were last read.
     pub(super) rules: Mutex<Vec<Rule>>,
-    /// The recording rules in Prometheus's rule files, as last read. Such rules compute new metrics instead of alerts,
-    /// and metlog does not run them.
-    pub(super) skipped: Mutex<Vec<String>>,
+    /// The labels and annotations of those rules, by name.
+    pub(super) details: Mutex<BTreeMap<String, Details>>,
+    /// `None` on a server that cannot store samples.
+    pub(super) recorder: Option<Recorder>,
     /// The silences, which hold back notifications, as they were last read. To avoid a deadlock, lock this before
     /// `state`.
     pub(super) silences: Mutex<LoadedSilences>,
@@ -167,7 +171,8 @@ impl Alerts {
             state: Mutex::new(state),
             files,
             rules: Mutex::new(rules),
-            skipped: Mutex::default(),
+            details: Mutex::default(),
+            recorder: None,
             silences: Mutex::default(),
             log: OnceLock::new(),
         })
@@ -200,10 +205,10 @@ impl Alerts {
         saved_rules: SavedRules,
         receivers: &[ReceiverConfig],
     ) -> Result<Arc<Alerts>, String> {
-        Alerts::start_with_labels(config, pool, saved_rules, receivers, Labels::new())
+        Alerts::start_with_labels(config, pool, saved_rules, receivers, Labels::new(), None)
     }
 
-    /// Like [`Alerts::start_with_receivers`], with labels for all alerts.
+    /// Like [`Alerts::start_with_receivers`], with labels for all alerts, and a place for the results of recording rules.
     #[doc(hidden)]
     pub fn start_with_labels(
         config: Config,
@@ -211,12 +216,18 @@ impl Alerts {
         saved_rules: SavedRules,
         receivers: &[ReceiverConfig],
         labels: Labels,
+        store: Option<StoreSamples>,
     ) -> Result<Arc<Alerts>, String> {
         let schedule = Schedule::new(rules_at_once(pool.config()));
         let peers = pool.peers().cloned();
+        let progress = config.state.with_extension("recorded.json");
+        let recorder = store.map(|store| Recorder::new(Arc::clone(&pool), store, progress));
         let run_query: RunQueryAs = Box::new(move |query, user| Box::pin(rows_at_hand(Arc::clone(&pool), query, user)));
         let alerts = Alerts::resume(config, run_query, saved_rules, receivers).map_err(|error| error.to_string())?;
-        let alerts = Arc::new(Alerts { schedule, can_rewind: true, labels: Mutex::new(labels), ..alerts });
+        let alerts = Arc::new(Alerts { schedule, can_rewind: true, labels: Mutex::new(labels), recorder, ..alerts });
+        if !alerts.skipped_for(&Permissions::everything()).is_empty() {
+            tracing::warn!("web.reports: {CANNOT_RECORD}");
+        }
         tokio::spawn(evaluate_periodically(Arc::downgrade(&alerts), peers));
         alerts.start_notifying();
         tokio::spawn(check_sharing_periodically(Arc::downgrade(&alerts)));
@@ -296,10 +307,14 @@ impl Alerts {
         self.saved_rules.count()
     }
 
-    /// Returns the recording rules in the rule files, which are not run. A user who may read only some of the data gets
-    /// none, since such users see no rules from files.
+    /// Returns the recording rules that this server cannot run, each as `METRIC in FILE`. A restricted user gets none,
+    /// since such users see no rules from files.
     pub fn skipped_for(&self, user: &Permissions) -> Vec<String> {
-        if user.is_restricted() { Vec::new() } else { self.skipped.lock().clone() }
+        let mut skipped = Vec::new();
+        for group in self.files.groups().iter().filter(|_| self.recorder.is_none() && !user.is_restricted()) {
+            skipped.extend(group.recordings.iter().map(|rule| format!("{} in {}", rule.metric, group.file)));
+        }
+        skipped
     }
 
     /// Returns the store of what users have saved, including rules and their decisions to resolve or ignore exceptions.
@@ -352,14 +367,27 @@ async fn evaluate_periodically(alerts: Weak<Alerts>, peers: Option<Arc<dyn Peers
         let Some(alerts) = alerts.upgrade() else { return };
         let now = now();
         let jobs = alerts.due_jobs(now).await;
-        let peers = peers.clone().filter(|_| !jobs.is_empty());
+        let peers = peers.clone().filter(|_| !jobs.is_empty() || alerts.has_due_step(now));
         // Evaluate in a separate task, so that slow rules do not delay the rules that become due next.
         tokio::spawn(async move {
             let stored_until = match peers {
                 Some(peers) => peers.stored_until().await,
                 None => None,
             };
-            alerts.evaluate(jobs, now, stored_until).await;
+            let (readers, others): (Vec<_>, _) = jobs.into_iter().partition(|job| alerts.reads_results(&job.rule));
+            // These rules form a later round, since an earlier view of the rows would lack the newest results.
+            let after_recording = async {
+                if !readers.is_empty() {
+                    alerts.wait_for_results(now).await;
+                    alerts.evaluate(readers, self::now(), stored_until).await;
+                }
+            };
+            tokio::join!(
+                alerts.record_due(now, stored_until),
+                alerts.evaluate(others, now, stored_until),
+                after_recording
+            );
+            alerts.record_alerts().await;
             alerts.forget_unsendable();
         });
         tokio::time::sleep(POLL_INTERVAL).await;

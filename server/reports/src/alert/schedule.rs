@@ -104,6 +104,11 @@ impl Schedule {
         }
     }
 
+    /// Returns the time from when the rule last became due until its result.
+    pub fn lateness(&self, rule: &str) -> Duration {
+        self.rules.lock().get(rule).map(|timing| timing.lateness).unwrap_or_default()
+    }
+
     /// Adds `time` to the metric that shows how long a period of data the rule has never checked.
     ///
     /// After a delay or a restart, a rule *catches up*: it also runs its query for the periods that it missed. A period

@@ -1,6 +1,6 @@
 //! Lists and reads the files in the reports folder: reports in TOML, and *rule files*, which hold alert rules in
 //! Prometheus's YAML format. Each such rule is translated into a report.
-use super::prometheus::{RuleFile, TranslatedRule};
+use super::prometheus::{Recording, RecordingRule, RuleFile, RuleGroup, TranslatedRule};
 use metlog_document::Problem;
 use regex::Regex;
 use std::collections::BTreeMap;
@@ -24,9 +24,8 @@ static RULE_KEYS: LazyLock<Regex> = LazyLock::new(|| {
 pub struct ReportFile {
     /// The name of each report, with the TOML or the reason why a rule is refused.
     pub reports: Vec<(String, Result<String, Problem>)>,
-    /// The names of the recording rules in a rule file. They compute new metrics instead of alerts, and metlog does not
-    /// run them.
-    pub skipped: Vec<String>,
+    /// The groups of a rule file.
+    pub groups: Vec<RuleGroup>,
 }
 
 /// Returns the sorted paths of the reports and rule files in a folder.
@@ -73,7 +72,7 @@ impl ReportFile {
     /// A Prometheus rule is named after its file, title and severity, as in `node.yml:Down:critical`. If a name
     /// repeats, the later rules also get a number. Numbers are a last resort, because removing one rule renumbers the
     /// others, which then lose their alerts and silences. That is why the severity, often the only difference between
-    /// two rules, is part of the name.
+    /// two rules, is part of the name. A recording rule has `record` and its metric instead.
     ///
     /// # Errors
     /// If the file cannot be read, is not a regular file, is too large, or is an invalid rule file.
@@ -87,19 +86,33 @@ impl ReportFile {
         let text = std::fs::read_to_string(file);
         let text = text.map_err(|error| Problem::from_message(format!("cannot be read: {error}")))?;
         if !is_rule_file(file) {
-            return Ok(ReportFile { reports: vec![(name_of(file), Ok(text))], skipped: Vec::new() });
+            return Ok(ReportFile { reports: vec![(name_of(file), Ok(text))], groups: Vec::new() });
         }
         if text.contains('\0') {
             return Err(Problem::from_message("must be text in UTF-8".to_owned()));
         }
-        let RuleFile { alerts, skipped, .. } = RuleFile::read(&text)?;
+        let RuleFile { alerts, recordings, mut groups, .. } = RuleFile::read(&text)?;
         let mut counts = BTreeMap::new();
-        let named = alerts.into_iter().map(|TranslatedRule { title, severity, text }| {
-            let parts = [title].into_iter().chain(severity).map(|part| part.replace([':', '/'], "_"));
-            let name = format!("{}:{}", name_of(file), Vec::from_iter(parts).join(":"));
+        let mut unique_name = |rule: String| {
+            let name = format!("{}:{rule}", name_of(file));
             let count = *counts.entry(name.clone()).and_modify(|count| *count += 1).or_insert(1);
-            (if count == 1 { name } else { format!("{name}:{count}") }, text)
-        });
-        Ok(ReportFile { reports: named.collect(), skipped })
+            if count == 1 { name } else { format!("{name}:{count}") }
+        };
+        let mut reports = Vec::new();
+        for TranslatedRule { title, severity, text, group } in alerts {
+            let parts = [title].into_iter().chain(severity).map(|part| part.replace([':', '/'], "_"));
+            let name = unique_name(Vec::from_iter(parts).join(":"));
+            groups[group].alerts.push(name.clone());
+            reports.push((name, text));
+        }
+        for RecordingRule { metric, rule, group } in recordings {
+            let name = unique_name(format!("record:{}", metric.replace('/', "_")));
+            match rule {
+                Ok(rule) => groups[group].recordings.push(Recording { name, ..rule }),
+                Err(problem) => reports.push((name, Err(problem))),
+            }
+        }
+        let groups = groups.into_iter().map(|group| RuleGroup { file: name_of(file), ..group });
+        Ok(ReportFile { reports, groups: groups.collect() })
     }
 }

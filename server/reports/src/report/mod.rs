@@ -8,7 +8,8 @@ pub use chart::{CHART_KINDS, Chart, ChartKind, SUMMARIES, Summary};
 pub use folder::{FILE_BYTES_MAX, ReportFile, files_in, is_from_rule_file, is_other_yaml, is_rule_file, name_of};
 pub use metlog_document::Problem;
 pub use parameter::{InvalidInput, Parameter, ParameterType, chosen};
-pub use prometheus::{RuleFile, TranslatedRule};
+pub(crate) use prometheus::promql_words;
+pub use prometheus::{Recording, RecordingRule, RuleFile, RuleGroup, TranslatedRule};
 
 use crate::chart::{Keys, TABLE, Template};
 use crate::parameter::{OF_GRAFANA, TIME_ZONE, may_be_text};

@@ -3,6 +3,7 @@
 //! Stored rows come in long *runs* of one series, so the series is looked up only once per run. Apart from a bounded
 //! cache, only the series that the selector accepts take up memory.
 mod keys;
+pub(super) mod recorded;
 mod replicas;
 
 use super::packed::{Packed, put_in_order};
@@ -45,7 +46,7 @@ impl Wanted<'_> {
     /// Returns the text that a label contributes to a list of names or values, if any.
     pub(super) fn text<'l>(self, (name, value): (&'l str, &'l str)) -> Option<&'l str> {
         match self {
-            Wanted::Names => Some(name),
+            Wanted::Names if name != recorded::RECORDED_LABEL => Some(name),
             Wanted::Values(label) if label == name => Some(value),
             _ => None,
         }
@@ -161,6 +162,7 @@ impl<'s> Samples<'s> {
         let replica_label = self.replica_label.as_deref();
         let split = |(key, at)| keys::split_replica(key, replica_label).map(|(key, replica)| (key, replica, at));
         let mut all = self.known.into_iter().map(split).collect::<Result<Vec<_>, _>>()?;
+        recorded::give_way(&mut all, &mut self.samples)?;
         // Sort the series, because a sum of floats depends on their order. Otherwise a result could change when stored
         // files are merged.
         all.sort_unstable();

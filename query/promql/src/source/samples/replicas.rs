@@ -46,7 +46,7 @@ impl Replica {
         all.enumerate().filter(|(_, (_, value))| !is_stale(*value))
     }
 
-    fn interval(&self, place: usize) -> Option<i64> {
+    pub(super) fn interval(&self, place: usize) -> Option<i64> {
         interval(self.times.len(), |at| self.times[at], place)
     }
 

@@ -238,9 +238,11 @@ impl Alerts {
         };
         let mut targets =
             read_targets(&run(&columns("labels", "timestamp"), since, "and name = 'up' group by 1").await?)?;
+        // What metlog records itself says nothing about senders.
+        let sent = format!("and samples.labels not like '%{}%'", metlog_promql::RECORDED_LABEL);
         // Where nobody sends `up`, all samples together stand for one target.
         if targets.is_empty() {
-            targets = read_targets(&run(&columns("'{}'", "date_trunc('second', timestamp)"), since, "").await?)?;
+            targets = read_targets(&run(&columns("'{}'", "date_trunc('second', timestamp)"), since, &sent).await?)?;
         }
         let mut senders = Sender::from_targets(targets, metlog_promql::Settings::installed().replica_label.as_deref());
         let started = self.schedule.started.get().copied().unwrap_or(now);
@@ -254,7 +256,7 @@ impl Alerts {
                 || !watch.known.senders.iter().any(|it| it.sender.labels == sender.labels)
         };
         if let Some(since) = senders.iter().filter(has_changed).map(|it| it.newest - 2 * it.interval - MINUTE).min() {
-            for batch in run("distinct name, job", since, "").await? {
+            for batch in run("distinct name, job", since, &sent).await? {
                 for (name, job) in texts(&batch, 0)?.into_iter().zip(texts(&batch, 1)?) {
                     Arc::make_mut(&mut watch.known.jobs).entry(name).or_default().insert(job);
                 }

@@ -61,7 +61,7 @@ pub(super) struct Occasion {
 pub(super) struct Examination<'e> {
     alerts: &'e Alerts,
     rule: &'e Rule,
-    /// The rule's expression, or the empty string for SQL.
+    /// The rule's expression and those of the recording rules that it reads, or the empty string for SQL.
     promql: String,
     /// Which time range the rule's query reads, and so whether past windows can be evaluated.
     reach: Reach,
@@ -71,6 +71,8 @@ pub(super) struct Examination<'e> {
     latest: Micros,
     /// How far the rule's own data has arrived.
     arrivals: Arrivals,
+    /// How far the results that the rule reads have been recorded.
+    recorded_until: Micros,
 }
 
 /// What an [`Examination`] found.
@@ -96,8 +98,19 @@ impl<'e> Examination<'e> {
         latest: Micros,
     ) -> Examination<'e> {
         let promql = if rule.statement().language == Language::Promql { rule.sql_at(latest) } else { String::new() };
+        let (promql, recorded_until) = alerts.with_recording_rules(&promql, occasion.now);
         let arrivals = occasion.arrivals.for_query(&promql, user, latest);
-        Examination { alerts, rule, promql, reach: Reach::from_rule(rule), user, occasion, latest, arrivals }
+        Examination {
+            alerts,
+            rule,
+            promql,
+            reach: Reach::from_rule(rule),
+            user,
+            occasion,
+            latest,
+            arrivals,
+            recorded_until,
+        }
     }
 
     /// Evaluates the missed, present and early windows. `before` says how far the previous evaluation got.
@@ -118,7 +131,7 @@ impl<'e> Examination<'e> {
         // The present window ends where the data ends, but never before `before.partly`, the end of the last window
         // that was read.
         let until = if self.reports_absence() { self.arrivals.until_without_silent() } else { self.arrivals.until() };
-        let end = if can_look_back { until } else { now };
+        let end = if can_look_back { until.min(self.recorded_until) } else { now };
         let end = before.map_or(end, |before| end.max(before.partly));
         let mut present = self.read(end, true).await?;
         // Whoever watches for a heartbeat must learn that the rules see nothing any more.
@@ -217,7 +230,7 @@ impl<'e> Examination<'e> {
     }
 
     fn reports_absence(&self) -> bool {
-        self.promql.contains("absent(") || self.promql.contains("absent_over_time(")
+        self.rule.sql.contains("absent(") || self.rule.sql.contains("absent_over_time(")
     }
 
     /// Returns the length of the time that one query reads.

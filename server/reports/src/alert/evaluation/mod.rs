@@ -17,7 +17,7 @@ use super::rule::{Rule, RuleError};
 use super::rules::Rules;
 use super::runner::Alerts;
 use super::schedule::Schedule;
-use super::state::{OUTAGE, PresentScope, RuleState, Scope, State};
+use super::state::{Finding, OUTAGE, PresentScope, RuleState, Scope, State};
 use super::template::Server;
 use crate::range::Micros;
 use crate::statement::Language;
@@ -35,7 +35,7 @@ const RETRY_INTERVAL: Micros = MINUTE;
 
 /// A rule that is due, with everything needed to evaluate the rule and route its alerts.
 pub(super) struct Job {
-    rule: Rule,
+    pub rule: Rule,
     details: Details,
     user: Permissions,
     route: Route,
@@ -79,6 +79,7 @@ impl Alerts {
             let files = known.iter().filter(|name| !self.saved_rules.contains(name) && !was_saved(name));
             Rules { errors: files.map(unreadable).collect(), ..Rules::default() }
         });
+        found.errors.extend(self.recording_errors());
         self.saved_rules.add_incident_rule(&mut found);
         // A file or the built-in rule overrides a saved rule with the same name, and takes over that rule's state.
         for name in found.names() {
@@ -99,7 +100,6 @@ impl Alerts {
         // is raised about that error, under the file's name.
         let suspended = Vec::from_iter(known.iter().filter_map(|name| Some((name, found.error_of_file(name)?))));
         let names: Vec<&str> = found.names().chain(suspended.iter().map(|(name, _)| name.as_str())).collect();
-        self.skipped.lock().clone_from(&found.skipped);
         let before = std::mem::replace(&mut *self.rules.lock(), found.valid.clone());
         self.schedule.started.get_or_init(|| now);
         self.schedule.keep(&names);
@@ -154,6 +154,8 @@ impl Alerts {
                 jobs.push(Job { rule: rule.clone(), details, user, route });
             }
         }
+        drop(state);
+        *self.details.lock() = found.details;
         jobs
     }
 
@@ -213,7 +215,12 @@ impl Alerts {
         if self.saved_rules.origin(&rule.name).is_some_and(|origin| origin.owner.is_some()) {
             own.follow(&PresentScope { scope: Scope { loggers: user.loggers().cloned() }, is_unowned: false });
         }
+        let is_over_limit = |it: &Finding| details.limit > 0 && it.evaluation.breaches.len() > details.limit;
         match outcome {
+            Ok(Outcome { findings, .. }) if findings.iter().filter(|it| !it.was_missed).any(is_over_limit) => {
+                let why = format!("there are more alerts than the `limit` of {}", details.limit);
+                state.failed(&rule.name, Some(rule), &why, now);
+            }
             Ok(Outcome { findings, gap, examined, skipped, exceptions }) => {
                 own.gap = gap;
                 own.examined = Some(examined);

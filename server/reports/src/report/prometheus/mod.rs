@@ -1,4 +1,4 @@
-//! Translates a rule file of Prometheus into reports, one for each alerting rule.
+//! Translates a rule file of Prometheus into reports, one for each alerting rule, and groups of recording rules.
 //!
 //! ```text
 //! - alert: Down          title = "Down"
@@ -9,8 +9,11 @@
 //! ```
 //!
 //! A key that a report cannot express is an error, so that no part of a rule is dropped silently.
+mod group;
 #[cfg(test)]
 mod tests;
+
+pub use group::{Recording, RuleGroup};
 
 use super::is_built_in;
 use crate::parameter::{found_in_promql, name_at};
@@ -34,9 +37,11 @@ static NOT_CODE: LazyLock<Regex> = LazyLock::new(|| {
 pub struct RuleFile {
     /// The alerting rules, in the order of the file.
     pub alerts: Vec<TranslatedRule>,
-    /// The names of the recording rules, which metlog does not run.
-    pub skipped: Vec<String>,
-    /// The size of the reports in `alerts`.
+    /// The recording rules, in the order of the file.
+    pub recordings: Vec<RecordingRule>,
+    /// The groups, still without their rules.
+    pub(super) groups: Vec<RuleGroup>,
+    /// The size of the rules.
     bytes: usize,
 }
 
@@ -49,6 +54,18 @@ pub struct TranslatedRule {
     pub severity: Option<String>,
     /// The TOML of the report, or the reason why the rule is refused.
     pub text: Result<String, Problem>,
+    /// The place of the rule's group in the file.
+    pub(super) group: usize,
+}
+
+/// One recording rule, which may be refused.
+#[derive(Debug)]
+pub struct RecordingRule {
+    /// The value of `record`, which several rules may share.
+    pub metric: String,
+    pub(super) rule: Result<Recording, Problem>,
+    /// The place of the rule's group in the file.
+    pub(super) group: usize,
 }
 
 impl RuleFile {
@@ -65,7 +82,12 @@ impl RuleFile {
                     (Some(_), Some(stray)) => return Err(stray.problem("`rules` must be inside a group")),
                     (Some(groups), None) => groups.items()?.iter().try_for_each(|group| file.add_group(group))?,
                     (None, Some(_)) => file.add_group(part)?,
-                    (None, None) => file.add_rule(part, None)?,
+                    (None, None) => {
+                        if file.groups.last().is_none_or(|last| !last.name.is_empty()) {
+                            file.groups.push(RuleGroup::from_node(None));
+                        }
+                        file.add_rule(part, None)?;
+                    }
                 }
             }
         }
@@ -73,6 +95,7 @@ impl RuleFile {
     }
 
     fn add_group(&mut self, group: &Node) -> Result<(), Problem> {
+        self.groups.push(RuleGroup::from_node(Some(group)));
         match group.get("rules") {
             Some(rules) => rules.items()?.iter().try_for_each(|rule| self.add_rule(rule, Some(group))),
             // A group may be empty, but a misspelt `rules` must not go unnoticed.
@@ -80,6 +103,7 @@ impl RuleFile {
         }
     }
 
+    /// Adds a rule to the last group.
     fn add_rule(&mut self, rule: &Node, group: Option<&Node>) -> Result<(), Problem> {
         match (rule.get("alert"), rule.get("record")) {
             (Some(title), None) => {
@@ -89,9 +113,18 @@ impl RuleFile {
                     title: title.text()?.to_owned(),
                     severity: severity(rule, group).map(str::to_owned),
                     text,
+                    group: self.groups.len() - 1,
                 });
             }
-            (None, Some(name)) => self.skipped.push(name.text()?.to_owned()),
+            (None, Some(metric)) => {
+                let rule = Recording::from_node(rule, group);
+                self.bytes += rule.iter().flat_map(|it| &it.labels).map(|(a, b)| a.len() + b.len()).sum::<usize>();
+                self.recordings.push(RecordingRule {
+                    metric: metric.text()?.to_owned(),
+                    rule,
+                    group: self.groups.len() - 1,
+                });
+            }
             _ => {
                 return Err(
                     rule.problem("expected `groups` at the top level, or a rule with either `alert` or `record`")
@@ -114,6 +147,10 @@ fn settings_of_group(group: &Node) -> Result<Table, Problem> {
             "interval" | "limit" | "query_offset" if is_zero(value.text()?) => (),
             "interval" => _ = alert.insert("every".to_owned(), duration(value)?),
             "query_offset" => _ = alert.insert(key.to_owned(), duration(value)?),
+            "limit" => match value.text()?.parse::<u32>() {
+                Ok(limit) => _ = alert.insert(key.to_owned(), limit.into()),
+                Err(_) => return Err(value.problem("`limit` must be a whole number")),
+            },
             "labels" => _ = alert.insert(key.to_owned(), texts(value)?.into()),
             _ => return Err(value.problem(format!("metlog's groups have no `{key}`"))),
         }
@@ -191,16 +228,26 @@ fn is_range_vector(expression: &str) -> bool {
     false
 }
 
-/// Returns an expression with an escape for each dollar sign that a report would take for a parameter, as in `"a$to"`.
-fn promql(expression: &Node) -> Result<String, Problem> {
+/// Returns the text of an expression, unless no rule can use its result.
+fn check_instant_vector(expression: &Node) -> Result<&str, Problem> {
     let written = expression.text()?.trim();
-    let mut words = written.split(|c: char| c.is_whitespace() || "(){[,+*/<>=!".contains(c));
-    if let Some(name) = words.find(|word| matches!(*word, "ALERTS" | "ALERTS_FOR_STATE")) {
-        return Err(expression.problem(format!("metlog does not record its alerts in the metric `{name}`")));
+    if promql_words(written).any(|word| word == "ALERTS_FOR_STATE") {
+        return Err(expression.problem("metlog does not record the metric `ALERTS_FOR_STATE`"));
     }
     if is_range_vector(written) {
         return Err(expression.problem("a rule needs an instant vector, not a range vector"));
     }
+    Ok(written)
+}
+
+/// Returns the words of an expression that could be the names of metrics.
+pub(crate) fn promql_words(expression: &str) -> impl Iterator<Item = &str> {
+    expression.split(|letter: char| letter.is_whitespace() || "(){}[],+-*/%^<>=!~@\"'`".contains(letter))
+}
+
+/// Returns an expression with an escape for each dollar sign that a report would take for a parameter, as in `"a$to"`.
+fn promql(expression: &Node) -> Result<String, Problem> {
+    let written = check_instant_vector(expression)?;
     let mut escaped = written.to_owned();
     for place @ (start, end, is_in_string) in found_in_promql(written).into_iter().rev() {
         if !is_in_string {

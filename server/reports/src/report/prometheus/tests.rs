@@ -43,22 +43,23 @@ fn every_form_of_a_file_gives_the_same_report() {
         format!("common: &common {{team: ops, version: 2}}\n{}", FILE.replace("team: ops", "<<: *common")),
     ] {
         assert_eq!(reports(&text), Ok(vec![expected.clone()]), "{text}");
-        assert_eq!(RuleFile::read(&text).unwrap().skipped, ["job:up"]);
+        let recording = RuleFile::read(&text).unwrap().recordings.remove(0).rule.unwrap();
+        assert_eq!((&*recording.metric, &*recording.expression), ("job:up", "sum(up)"));
     }
 }
 
 #[test]
 fn a_refusal_names_the_line_and_the_cause() {
     for (from, to, expected) in [
-        ("  rules:", "  limit: 5\n  rules:", "rule: line 3: metlog's groups have no `limit`"),
         ("  rules:", "  query_offset: soon\n  rules:", "rule: line 3: `soon` is not a duration"),
+        ("  rules:", "  limit: few\n  rules:", "rule: line 3: `limit` must be a whole number"),
         ("  rules:", "  interval: 1500ms\n  rules:", "rule: line 3: `1500ms` is not a duration of whole seconds"),
         ("  rules:", "  rule:", "file: line 4: metlog's groups have no `rule`"),
         ("  rules:", "rules:", "file: line 4: `rules` must be inside a group"),
         ("labels:", "lables:", "rule: line 8: a rule has no key `lables`"),
         ("    labels:", "    for: 5\n    labels:", "rule: line 8: `5` is not a duration"),
         ("== 0", "== $limit", "`$limit` is not PromQL"),
-        ("== 0", "unless on() ALERTS{a='b'}", "the metric `ALERTS`"),
+        ("== 0", "unless on() ALERTS_FOR_STATE{a='b'}", "the metric `ALERTS_FOR_STATE`"),
         ("== 0", "[5m]", "not a range vector"),
         ("Down", "", "rule: line 4: `alert` is missing or empty"),
         ("version", "team", "file: line 8: `team` is given twice"),

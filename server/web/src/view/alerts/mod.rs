@@ -16,7 +16,9 @@ use crate::view::route::Route;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
-use metlog_reports::alert::{Alerts, DEFAULT_RECEIVER, Labels, OUTAGE, Phase, Rule, RuleState, SavedSilence};
+use metlog_reports::alert::{
+    Alerts, CANNOT_RECORD, DEFAULT_RECEIVER, Labels, OUTAGE, Phase, Rule, RuleState, SavedSilence,
+};
 use metlog_reports::number::{counted, rounded, span};
 use std::cmp::Reverse;
 
@@ -60,7 +62,7 @@ async fn show(request: RequestContext) -> Page {
     let skipped = alerts.skipped_for(&request.rights);
     if !skipped.is_empty() {
         page.now(html! { details.card #skipped {
-            summary { "Skipped: " (counted(skipped.len() as u64, "recording rule")) ", which metlog does not run" }
+            summary { "Skipped: " (counted(skipped.len() as u64, "recording rule")) ". " (CANNOT_RECORD) }
             ul { @for name in &skipped { li { (visible(name)) } } }
         } });
     }

@@ -12,6 +12,7 @@ use metlog_reports::saved::{Error, Kind, Library, Origin};
 use toml::{Table, Value};
 
 pub(in crate::view) const IMPORT: &str = "/alerts/import";
+const RECORDING_HINT: &str = "recording rules run only from a file in the server's directory of reports";
 
 pub(in crate::view) async fn show(library: Library, request: RequestContext) -> Page {
     form(&request, &library, &Fields::default(), None)
@@ -52,8 +53,8 @@ pub(in crate::view) async fn submit(library: Library, request: RequestContext, b
                 Ok(saved) => (saved),
                 Err(why) => { span.badge.bad { "refused" } " " (visible(title)) ": " (visible(&why)) }
             } } }
-            @for name in &file.skipped {
-                li { span.badge.warn { "skipped" } " " (visible(name)) ": metlog runs no recording rules" }
+            @for rule in &file.recordings {
+                li { span.badge.warn { "skipped" } " " (visible(&rule.metric)) ": " (RECORDING_HINT) }
             }
         } }
         p { a href=(request.link("/alerts", &[])) { "All alerts" } }
@@ -70,7 +71,7 @@ fn read(request: &RequestContext, fields: &Fields) -> Result<RuleFile, String> {
     }
     let file = RuleFile::read(fields.get("rules")).map_err(|problem| problem.to_string())?;
     match file.alerts.len() {
-        0 if file.skipped.is_empty() => Err("The text has no rules.".to_owned()),
+        0 if file.recordings.is_empty() => Err("The text has no rules.".to_owned()),
         count if count > RULES_MAX => Err(format!("The text has {count} alerting rules; the limit is {RULES_MAX}.")),
         _ => Ok(file),
     }

@@ -12,7 +12,7 @@ pub(super) enum Error {
     Refused(String),
     #[error("Paste one rule at a time, or choose “Import rules” on the Alerts page.")]
     Several,
-    #[error("`{0}` is a recording rule, which metlog does not run.")]
+    #[error("`{0}` is a recording rule, which metlog runs only from a file in its directory of reports.")]
     Recording(String),
 }
 
@@ -26,9 +26,9 @@ pub(super) fn adopt(fields: &Fields) -> Result<Option<Fields>, Error> {
     }
     let refused = |problem: &Problem| Error::Refused(problem.to_string());
     let file = RuleFile::read(&with_first_line_indented(text)).map_err(|problem| refused(&problem))?;
-    let report = match (&file.alerts[..], &file.skipped[..]) {
+    let report = match (&file.alerts[..], &file.recordings[..]) {
         ([rule], []) => rule.text.as_ref().map_err(refused)?,
-        ([], [name]) => return Err(Error::Recording(name.clone())),
+        ([], [rule]) => return Err(Error::Recording(rule.metric.clone())),
         _ => return Err(Error::Several),
     };
     let of_rule = form::fields_of(report).map_err(|problems| Error::Refused(problems.join("; ")))?;
