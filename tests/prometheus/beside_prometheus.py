@@ -1,17 +1,13 @@
-"""Scraping, replicas and the guide, with real Prometheus servers. The stage `prometheus` runs these with pytest."""
+"""Scraping and replicas, with real Prometheus servers. The stage `prometheus` runs these with pytest."""
 
 import contextlib
 import math
 import os
-import subprocess
-import sys
 import time
 from pathlib import Path
 
 import pytest
-import requests
 from http_stub import Stub
-from manual_reader import ROOT, Reader
 from metlog_process import free_port, until
 from remote_write import api, prometheus, server, url_of
 
@@ -200,35 +196,15 @@ def test_two_replicas_count_once_and_leave_no_gap(start_metlog, tmp_path):
         assert rates == pytest.approx([1] * len(rates), abs=0.3)
 
 
-def test_guide(binary, tmp_path):
-    # Two days of history, of which one metric is too large for one request.
-    start = int(time.time()) - 3 * 86_400
-    lines = [f'old{{n="{n}"}} {step / 8} {start + step * 20}\n' for n in range(60) for step in range(8_640)]
-    (tmp_path / "history.txt").write_text("".join(lines) + "# EOF\n")
-    blocks = ["tsdb", "create-blocks-from", "openmetrics", "--max-block-duration=72h", "history.txt", "tsdb"]
-    subprocess.run([PROMETHEUS.with_name("promtool"), *blocks], cwd=tmp_path, check=True, capture_output=True)
-    with contextlib.ExitStack() as stack:
-
-        def in_background(*program):
-            def start(arguments):
-                process = stack.enter_context(subprocess.Popen([*program, *arguments], cwd=tmp_path))
-                stack.callback(process.kill)
-                return ""
-
-            return start
-
-        stand_ins = {"prometheus": in_background(PROMETHEUS, "--storage.tsdb.path=tsdb")}
-        stand_ins["vmalert"] = in_background("vmalert")
-        options = {"stand_ins": stand_ins, "paths": {"python3 docs": f"{sys.executable} {ROOT}/docs"}}
-        with Reader(binary, "guides/prometheus.md", tmp_path, **options) as reader:
-            reader.follow()
-            urls = (f"http://127.0.0.1:{reader.port(5580)}/prometheus", f"http://127.0.0.1:{reader.port(9090)}")
-            for query in ('old{n="7"}[4d]', "count_over_time(old[4d])"):
-                found, expected = (api(url, "query", query=query, time=start + 3 * 86_400)["result"] for url in urls)
-                assert sorted(map(str, found)) == sorted(map(str, expected)) != []
-            # The import overlaps with remote write, so a request can be a repeat. `Reader.stop` accepts none.
-            ledger = requests.get(f"http://127.0.0.1:{reader.port(5580)}/api/ledger", timeout=60).json()
-            assert set(ledger["rejected_by_reason"]) <= {"duplicate"} and ledger["dropped"] == 0
-            reader.server.kill()
-            reader.server.wait()
-            reader.server = None
+def test_the_guides_setting_keeps_classic_buckets(start_metlog, tmp_path):
+    port = free_port()
+    metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"\n')
+    (tmp_path / "target").mkdir()
+    with prometheus(PROMETHEUS, tmp_path / "target", {}) as target:
+        both = {"scrape_native_histograms": True, "always_scrape_classic_histograms": True}
+        configuration = {
+            "scrape_configs": [scraping([f"127.0.0.1:{target.port}"], job_name="prometheus", **both)],
+            "remote_write": [{"url": f"http://127.0.0.1:{port}/api/v1/write", "queue_config": QUICK}],
+        }
+        with prometheus(PROMETHEUS, tmp_path, configuration):
+            until("buckets", lambda: vector(url_of(metlog), "prometheus_http_request_duration_seconds_bucket"), 120)

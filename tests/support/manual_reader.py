@@ -44,7 +44,7 @@ case "$1 $* " in
   query\\ * | status\\ * | health\\ *) moved=("${{server[@]}}");;
   send\\ * | replay\\ *) moved=("${{server[@]}}" --to 127.0.0.1:{udp});;
   serve\\ *\\ --http\\ *) moved=();;
-  check\\ * | compact\\ * | ddl\\ * | token\\ * | verify\\ *) moved=();;
+  check\\ * | reload\\ reload\\ --config\\ * | compact\\ * | ddl\\ * | token\\ * | verify\\ *) moved=();;
   *) echo "the test cannot move the ports of: metlog $1" >&2; exit 2;;
 esac
 exec {binary} "$1" "${{moved[@]}}" "${{@:2}}"

@@ -11,7 +11,6 @@ pub const NEEDS: &[Tool] = &[
     PYTHON,
     super::PYTEST,
     super::NODE_EXPORTER,
-    Tool::System("vmalert", "victoria-metrics"),
     Tool::Node("otlp"),
     Tool::Go("otlp"),
     Tool::Go("statsd_exporter"),
