@@ -95,14 +95,6 @@ def test_dashboard_of_an_earlier_release_keeps_its_layout(start_metlog, tmp_path
     assert "must be a duration" in post(metlog, "/dashboards/old/edit", {"title": "Old", "refresh": "often"}).text
 
 
-def test_copy_that_replaces_a_panel_has_no_alert(start_metlog, tmp_path):
-    (tmp_path / "file.toml").write_text('title = "File"\nsql = "select 1"\n[alert]\nthreshold = 77\n')
-    metlog = start_metlog(extra=f'[web]\nreports = "{tmp_path}"\n')
-    form = dict(links(card(metlog, dashboard(metlog, "file") + "?edit-version=1", "file")))["Edit"]
-    assert form.startswith("/reports/file/copy") and 'value="77"' not in metlog.get(form).decode()
-    assert 'value="77"' in metlog.get("/reports/file/copy").decode()
-
-
 def test_search_results_are_downloaded_as_text(start_metlog):
     metlog = start_metlog()
     send(metlog, [clock.now() - 5], payload='=HYPERLINK("x") :from', fields={"user": "u3"})
@@ -128,7 +120,8 @@ def test_variable_reaches_the_panels_that_only_name_it(start_metlog):
         assert rows(card(metlog, path + query, "equal")) == [str(count)]
         assert f"value {count} latest" in text(card(metlog, path + query, "braces"))
     new_panel = dict(links(metlog.get(f"{path}?edit-version=1").decode()))["New panel"]
-    assert rows(card(metlog, save(metlog, new_panel, equal), "result")) == ["3"]
+    editor = post(metlog, new_panel, equal | {"title": "New"}).text
+    assert rows(editor.split('id="new"')[1]) == ["3"]
 
 
 def test_a_search_leads_to_an_alert_and_to_a_dashboard(start_metlog):

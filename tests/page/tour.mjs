@@ -30,7 +30,7 @@ async function views(server, page) {
     "chart-earlier": "/series?name=shop.pages&stat=count&every=1h&previous=1d&from=-24h",
     "chart-heat": `/traces/chart?kind=histogram&field=duration&show=heat&filter=${encodeURIComponent("service=shop.payments")}`,
     "chart-alert": `${await link("/traces/chart?measure=p95&field=duration&filter=service%3Dshop.payments", "Alert on this")}&alert.threshold=1s`,
-    funnel: await link("/reports", "Purchase funnel"),
+    funnel: await link(await link("/dashboards", "Demo product"), "Open Purchase funnel"),
     live: "/live",
     traces: "/traces?service=shop.payments",
     trace: `/traces/${id}`,

@@ -256,6 +256,7 @@ const SAVING: &[Line] = &[
     ("POST /exceptions/one", Nothing, "/exceptions/one?of=browserid&exception=KeyError action=ignore"),
     ("POST /exceptions", Nothing, "/exceptions?of=browserid&exception=KeyError action=ignore"),
     ("GET /dashboards/{name}", Nothing, "/dashboards/x"),
+    ("POST /dashboards/{name}", Nothing, "/dashboards/x layout=[]"),
     ("GET /dashboards/-/new", Refused, "/dashboards/-/new"),
     ("POST /dashboards/-/new", Refused, "/dashboards/-/new title=x"),
     ("GET /dashboards/{name}/edit", Nothing, "/dashboards/x/edit"),

@@ -7,6 +7,7 @@ pub mod alert;
 pub mod bucket;
 pub mod calendar;
 pub mod chart;
+pub mod dashboard;
 pub mod exceptions;
 pub mod incidents;
 pub mod lists;

@@ -130,6 +130,11 @@ impl Range {
         length.map_or_else(|| format!("{} to {}", self.from, self.to), |words| format!("Last {words}"))
     }
 
+    /// True for a range that begins with a word such as `yesterday`.
+    pub fn is_named(&self) -> bool {
+        named(&self.from).is_some()
+    }
+
     /// True for a range such as `-7d` to `now`.
     pub fn is_trailing(&self) -> bool {
         self.to == "now" && is_relative(&self.from)

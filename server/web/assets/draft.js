@@ -1,15 +1,42 @@
-// The forms for reports and dashboards: warns before unsaved changes are lost, and keeps the threshold of the example
-// for SQL away from PromQL.
+// The forms for reports and dashboards: warns before unsaved changes are lost, takes a dashboard's unsaved panels along
+// within its editor, and keeps the threshold of the example for SQL away from PromQL.
 import "./completion.js";
+import { around } from "./elements.js";
 
-const form = /** @type {HTMLFormElement} */ (document.querySelector("form.draft"));
-let isUnsaved = form.hasAttribute("data-unsaved");
+const form = /** @type {HTMLFormElement} */ (document.querySelector("form.draft, form.arrange"));
+let isTyped = false;
+let losesNothing = false;
 
-form.addEventListener("input", () => { isUnsaved = true; });
-form.addEventListener("submit", () => { isUnsaved = false; });
-form.querySelector(".cancel")?.addEventListener("click", () => { isUnsaved = false; });
+form.addEventListener("input", () => { isTyped = form.matches(".draft"); });
 window.addEventListener("beforeunload", (event) => {
-  if (isUnsaved) event.preventDefault();
+  if ((isTyped || form.hasAttribute("data-unsaved")) && !losesNothing) event.preventDefault();
+  losesNothing = false;
+});
+
+/** Posts the unsaved panels to an address in the dashboard's editor, in place of the event's own request.
+ * @param {Event} event
+ * @param {URL} address */
+function takeAlong(event, address) {
+  const layout = form.querySelector("[name=layout]");
+  if (!layout || address.pathname !== location.pathname || !address.searchParams.has("edit-version")) return;
+  event.preventDefault();
+  losesNothing ||= !isTyped;
+  const carrier = Object.assign(document.createElement("form"), { method: "post", action: address.href });
+  carrier.append(layout.cloneNode());
+  document.body.appendChild(carrier).submit();
+}
+
+document.addEventListener("click", (event) => {
+  const link = around(event.target, "a[href]:not([href^='#'])");
+  if (!(link instanceof HTMLAnchorElement)) return;
+  losesNothing = link.matches(".cancel");
+  takeAlong(event, new URL(link.href));
+});
+document.addEventListener("submit", (event) => {
+  const sent = /** @type {HTMLFormElement} */ (event.target);
+  losesNothing = sent === form;
+  const query = new URLSearchParams([...new FormData(sent)].map(([name, value]) => [name, String(value)]));
+  if (sent.getAttribute("method") === "get") takeAlong(event, new URL(`?${query}`, location.href));
 });
 
 form.addEventListener("input", ({ target }) => {

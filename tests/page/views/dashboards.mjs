@@ -25,21 +25,19 @@ async function drag(page, handle, target) {
 
 async function edit(browser, page) {
   await follow(page, link(page, "Edit"));
-  await link(page, "New panel").click();
-  const field = (name) => page.locator(`dialog [name="${name}"]`);
+  await follow(page, link(page, "New panel"));
+  const field = (name) => page.locator(`.draft [name="${name}"]`);
   await field("title").fill("Errors");
   await field("sql").fill(`select count(*) as errors ${WITHIN} and severity <= 3`);
   await field("sql").press("Control+Space");
-  await page.locator("dialog .cm-content").press("Control+End");
+  await page.locator(".cm-content").press("Control+End");
   await page.keyboard.type(" and hostn");
   await page.getByRole("option", { name: /hostname/ }).click();
   await page.keyboard.type(" is not null");
   assert.match(await field("sql").inputValue(), /and hostname is not null$/);
   await field("title").focus();
-  await page.locator("dialog .big").waitFor();
-  await button(page, "Preview").click();
-  await page.locator("dialog .editor").waitFor({ state: "detached" });
-  await page.locator("dialog .chart-settings summary").click();
+  await page.locator(".previews .big").waitFor();
+  await follow(page, button(page, "Preview"));
   await field("chart.critical").fill("1");
   await browser.judge(page, "dashboard-new-panel");
   await follow(page, field("title"));
@@ -56,7 +54,7 @@ async function edit(browser, page) {
   assert.deepEqual(await layout(page), ["By logger 9×5", "Errors 3×3"]);
   await browser.judge(page, "dashboard-editing");
 
-  await link(page, "Edit: Errors").press("Enter");
+  await follow(page, link(page, "Edit: Errors"));
   await field("title").fill("All errors");
   await follow(page, field("title"));
   await follow(page, button(page, "Save"));
@@ -134,9 +132,8 @@ export default async function dashboards(browser, server) {
   await choose(browser, page);
   await refresh(page, server);
 
-  const added = new URL(await link(page, "Open All errors").getAttribute("href"), server.base).pathname;
   await page.goto(`${server.base}${path}/edit?earlier=1`);
   await follow(page, button(page, "Save"));
   assert.deepEqual(await layout(page), ["By logger 6×4"]);
-  for (const [saved, version] of [[path, 3], [report, 1], [added, 2]]) await post(server, `${saved}/edit`, { action: "delete", version });
+  for (const [saved, version] of [[path, 3], [report, 1]]) await post(server, `${saved}/edit`, { action: "delete", version });
 }

@@ -90,21 +90,20 @@ async function conflict(browser, address) {
 async function dashboard(browser, page) {
   await link(page, "Add to dashboard").press("Enter");
   await submit(page, link(page, "New dashboard"));
-  for (const label of ["Page rate", "Unique users per day", "Share of error messages", "Request time"]) {
-    await field(page, "add").selectOption({ label });
-    await submit(page, button(page, "Add"));
-  }
-  await submit(page, button(page, "Move up: Unique users per day"));
-  await page.waitForFunction(() => document.activeElement.ariaLabel === "Move up: Unique users per day");
-  await submit(page, page.keyboard);
-  await page.getByLabel("Full width: Unique users per day").check();
   await field(page, "from").fill("-14d");
   await browser.judge(page, "dashboard-form");
   const address = await save(page, "Shop");
+  await submit(page, link(page, "Edit"));
+  for (const label of ["Page rate", "Unique users per day", "Share of error messages", "Request time"]) {
+    await page.getByLabel("A report to add").selectOption({ label });
+    await submit(page, button(page, "Add"));
+  }
+  for (const key of ["ArrowUp", "ArrowUp"]) await button(page, "Move: Unique users per day").press(key);
+  await submit(page, button(page, "Save"));
   const titles = await page.locator(".panel h2").allTextContents();
   check(titles.join() === `Unique users per day,${HOSTILE.script},Page rate,Share of error messages,Request time`, `the order: ${titles}`);
-  await page.locator(".panel.wide .u-over").waitFor();
-  check(await page.locator(".panel.wide figure").evaluate(({ metlogPlot }) => metlogPlot.data[1].filter((users) => users > 0).length) >= 3, "the demo has two days and today");
+  await page.locator("#unique-users-per-day .u-over").waitFor();
+  check(await page.locator("#unique-users-per-day figure").evaluate(({ metlogPlot }) => metlogPlot.data[1].filter((users) => users > 0).length) >= 3, "the demo has two days and today");
   await browser.judge(page, "dashboard");
   await page.locator("form.fields [name=logger]").fill("shop.accounts");
   await submit(page, button(page, "Show"));

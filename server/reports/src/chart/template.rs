@@ -133,6 +133,17 @@ impl Template {
         Ok(Template { variables: keys.variables(is_declared), keys, outline: example.outline() })
     }
 
+    /// Returns the field that the chart's own search requires to equal a variable, without its prefix: `plan` for
+    /// `fields.plan=${name}`.
+    pub(crate) fn field_equal_to(&self, name: &str) -> Option<String> {
+        let search = self.keys.get("filter").or(self.keys.get("find"))?;
+        let words = WORD.find_iter(search).map(|word| word.as_str());
+        let required = words.take_while(|word| !word.eq_ignore_ascii_case("not"));
+        let comparison = required.filter_map(Reference::from_term).find(|it| it.name == name)?.comparison;
+        let field = comparison.strip_suffix('=').filter(|field| !field.ends_with(['!', '<', '>']))?;
+        Some(metlog_read::places::key_of(self.keys.table(), field).unwrap_or_else(|| field.to_owned()))
+    }
+
     /// Fills in the variables, and returns the resulting description. `single` has the parameters with one value, and
     /// `lists` those with several. A condition on an empty variable is dropped from its search.
     ///

@@ -1,73 +1,166 @@
-//! The controls for editing a dashboard directly on its own page.
+//! Edits the panels on a dashboard's own page. Nothing is stored before Save, so Cancel undoes everything.
 //!
-//! `dashboard.js` moves and resizes the panels, and keeps the unsaved layout in the URL. Save posts the layout to the
-//! same handler as the settings form.
-use super::edit::fields_of;
-use crate::part::save::NEW_REPORT;
+//! The unsaved panels are JSON in the field `layout`, which is posted from page to page. `dashboard.js` moves, resizes
+//! and removes them, and `draft.js` posts them with every link that stays in the editor.
+use super::edit::{fields_of, panels_in};
 use crate::request::RequestContext;
 use crate::text::visible_plain;
-use crate::view::reports::catalog::ReportCatalog;
-use crate::view::reports::dashboard::{Dashboard, PANELS_MAX, Panel};
-use crate::view::reports::draft::{KEEP_RANGE, path};
-use crate::view::reports::edit::{AS_PANEL, WITHOUT_ALERT};
-use crate::view::reports::form::fields_of_parameter;
+use crate::view::reports::dashboard::showing;
+use crate::view::reports::draft::{Draft, Fields, KEEP_RANGE};
+use crate::view::reports::edit::{as_meant, automatic_title, show, text_to_save};
+use crate::view::reports::form;
+use axum::response::Response;
 use maud::{Markup, html};
+use metlog_reports::dashboard::{Dashboard, PANELS_MAX, Panel};
 use metlog_reports::report::Report;
-use metlog_reports::saved::Kind;
+use metlog_reports::saved::{Kind, Library};
 
 /// The URL parameter that switches the page to editing, and holds the dashboard's version at that moment. The hyphen
-/// avoids a clash with the reports' parameters, whose names cannot have one.
+/// avoids a clash with the panels' parameters, whose names cannot have one.
 pub(super) const VERSION: &str = "edit-version";
-/// The URL parameter for the unsaved panels, as JSON.
-const LAYOUT: &str = "edit-layout";
+/// The URL parameter or field with the position of the panel whose form is shown, or with `new`.
+const PANEL: &str = "edit-panel";
+/// The URL parameter with the position of the panel to duplicate.
+const DUPLICATE: &str = "edit-duplicate";
 
-/// Replaces the dashboard's panels with the unsaved panels in the URL, if the URL has a valid layout.
-pub(super) fn apply(request: &RequestContext, dashboard: &mut Dashboard) {
-    let panels = request.get(LAYOUT).and_then(|layout| serde_json::from_str::<Vec<Panel>>(layout).ok());
-    if let Some(panels) = panels.filter(|panels| panels.len() <= PANELS_MAX) {
+/// Applies the unsaved panels and the requested change to `dashboard`, and removes that change from the request.
+/// Returns a panel's form if that is to be shown instead of the dashboard.
+pub(super) async fn apply(
+    request: &mut RequestContext,
+    library: &Library,
+    shared: &[Report],
+    dashboard: &mut Dashboard,
+    posted: Fields,
+) -> Option<Response> {
+    let asked = request.clone();
+    let is_change = |key: &str| [PANEL, DUPLICATE, KEEP_RANGE, "query.kind"].contains(&key);
+    request.parameters.retain(|(key, _)| !is_change(key));
+    let unsaved = posted.find("layout").or(asked.get("edit-layout")).and_then(panels_in);
+    if let Some(panels) = unsaved.filter(|panels| panels.len() <= PANELS_MAX) {
         dashboard.panels = panels;
     }
+    let has_room = dashboard.panels.len() < PANELS_MAX;
+    let position = |text: &str| text.parse().ok().filter(|at: &usize| *at < dashboard.panels.len());
+    if let Some(text) = posted.find(PANEL).or(asked.get(PANEL)).filter(|text| has_room || position(text).is_some()) {
+        let at = position(text);
+        return panel_form(asked, request.here_with(&[]), library, shared, dashboard, at, posted).await;
+    }
+    if let Some(at) = asked.get(DUPLICATE).and_then(position).filter(|_| has_room) {
+        let copy = dashboard.panels[at].independent(shared);
+        dashboard.panels.insert(at + 1, copy);
+    } else if let Some(name) = posted.text("add").filter(|_| has_room) {
+        dashboard.panels.push(Panel::from_name(&name).independent(shared));
+    }
+    None
 }
 
-/// Renders the toolbar above the panels. Each panel shows one *report*, a saved query.
-pub(super) fn bar(request: &RequestContext, dashboard: &Dashboard, catalog: &ReportCatalog) -> Markup {
-    let settings = format!("{}/edit", request.path);
-    // The links to the form for a new panel carry the dashboard's parameters, so that the new query can use them.
-    let variables = Vec::from_iter(dashboard.parameters(catalog).iter().flat_map(fields_of_parameter));
-    let mut variables = Vec::from_iter(variables.iter().map(|(name, value)| (name.as_str(), value.as_str())));
-    variables.extend([(KEEP_RANGE, "false"), (AS_PANEL, "true")]);
-    let chart = request.link_with_range(NEW_REPORT, &[variables.as_slice(), &[("query.kind", "measure")]].concat());
+/// Returns the form of the panel at `at`, or of a new one. After Apply, puts the panel into `dashboard` instead.
+/// `editor` is the address to go back to.
+async fn panel_form(
+    request: RequestContext,
+    editor: String,
+    library: &Library,
+    shared: &[Report],
+    dashboard: &mut Dashboard,
+    at: Option<usize>,
+    posted: Fields,
+) -> Option<Response> {
+    let before = at.map(|at| dashboard.panels[at].clone()).unwrap_or_default();
+    let report = shared.iter().find(|report| report.name == before.report);
+    let changeable = report.and_then(|it| it.saved.as_ref()).filter(|item| item.can_be_changed_by(&request.rights));
+    let mut fields = as_meant(&request, posted);
+    if fields.get("action").is_empty() {
+        let of_text = before.shown(shared).and_then(|report| form::fields_of(&report.text).ok());
+        let of_link = request.parameters.iter().filter(|(key, _)| key == "query.kind" || key == KEEP_RANGE);
+        fields = of_text.unwrap_or_else(|| Fields(of_link.cloned().collect()));
+        fields.set("version", before.replaces.or(changeable.map(|item| item.version)).unwrap_or_default().to_string());
+        fields.set("everywhere", before.replaces.is_some().to_string());
+        // A title that describes the chart must change with it.
+        if fields.text("title") == automatic_title(&fields) {
+            fields.set("title", "");
+        }
+        if at.is_none() || (before.report.is_empty() && fields.get(KEEP_RANGE) != "true") {
+            fields.set_range(&request.range);
+        }
+    }
+    // The query may now use a variable of the dashboard, which then needs no definition.
+    for parameter in dashboard.parameters(shared) {
+        if !form::is_declared(&fields, &parameter.name) {
+            fields.0.extend(form::fields_of_parameter(&parameter));
+        }
+    }
+    let is_everywhere = changeable.is_some() && fields.get("everywhere") == "true";
+    let mut draft = Draft::new(Kind::Report, None, fields.clone());
+    if draft.action() == "save" {
+        // Only the shared report notifies.
+        draft.fields.0.retain(|(name, _)| is_everywhere || !name.starts_with("alert."));
+        let text = text_to_save(&request, library, &mut draft).await;
+        if let Some(text) = draft.valid(text) {
+            let replaces = fields.get("version").parse().ok().filter(|_| is_everywhere);
+            let report = if is_everywhere { before.report } else { String::new() };
+            let mut panel = Panel { report, text: Some(text), replaces, ..before };
+            let declared = panel.shown(shared).map(|report| report.parameters).unwrap_or_default();
+            panel.parameters.retain(|name, _| declared.iter().any(|parameter| parameter.name == *name));
+            match at {
+                Some(at) => dashboard.panels[at] = panel,
+                None => dashboard.panels.push(panel),
+            }
+            return None;
+        }
+        draft.fields = fields;
+    }
+    let inputs = html! {
+        input type="hidden" name="layout" value=(fields_of(dashboard).get("layout"));
+        input type="hidden" name=(PANEL) value=[at];
+        @if let Some(report) = report { fieldset { legend { "This panel shows a shared report. Change it" }
+            label.check {
+                input type="radio" name="everywhere" value="false" checked[!is_everywhere];
+                "Only here" @if form::has_alert(&draft.fields) { ", without its alert" }
+            }
+            label.check {
+                input type="radio" name="everywhere" value="true" checked[is_everywhere] disabled[changeable.is_none()];
+                "Everywhere" @if report.saved.is_none() { " (edit its file instead)" } @else if changeable.is_none() { " (only its owner can)" }
+            }
+            (showing(&request, library, &report.name).await)
+        } }
+    };
+    draft.editor = Some((editor, inputs));
+    Some(show(request, library.clone(), draft).await)
+}
+
+/// Renders the toolbar above the panels.
+pub(super) fn bar(request: &RequestContext, dashboard: &Dashboard, shared: &[Report], is_unsaved: bool) -> Markup {
+    let settings = request.link(&format!("{}/edit", request.path), &[]);
     html! {
-        form.card.arrange method="post" action=(request.link(&settings, &[])) data-unsaved[request.get(LAYOUT).is_some()] data-panels-max=(PANELS_MAX) {
+        form.card.arrange method="post" action=(settings) data-unsaved[is_unsaved] {
             input type="hidden" name="version" value=[request.get(VERSION)];
             @for (name, value) in &fields_of(dashboard).0 { input type="hidden" name=(name) value=(value); }
-            input type="hidden" name="layout";
             div.actions {
                 button.primary type="submit" name="action" value="save" { "Save" }
-                a.button.cancel href=(request.here_with(&[(VERSION, ""), (LAYOUT, "")])) { "Cancel" }
-                a.button.adds data-edit href=(chart) { "New chart of logs" }
-                a.button.adds data-edit href=(request.link_with_range(NEW_REPORT, &variables)) { "New panel" }
-                select.adds aria-label="A report to add" {
+                a.button.cancel href=(request.here_with(&[(VERSION, ""), ("edit-layout", "")])) { "Cancel" }
+                a.button href=(request.here_with(&[(PANEL, "new"), ("query.kind", "measure")])) { "New chart" }
+                a.button href=(request.here_with(&[(PANEL, "new")])) { "New panel" }
+                select name="add" aria-label="A report to add" {
                     option value="" { "Existing report…" }
-                    @for report in &catalog.reports { option value=(report.name) { (visible_plain(&report.title)) } }
+                    @for report in shared { option value=(report.name) { (visible_plain(&report.title)) } }
                 }
-                button.adds.add type="button" { "Add" }
-                a.button href=(request.link(&settings, &[])) { "Settings" }
+                button type="submit" formaction=(request.here_with(&[])) { "Add" }
+                button type="submit" name="action" value="settings" { "Settings" }
             }
-            p.note { "Drag ⠿ to move a panel and its corner to resize it, or focus either and press the arrow keys. A panel is a report: editing it changes it wherever it is shown." }
+            @if dashboard.panels.len() >= PANELS_MAX { p.banner.warn { "A dashboard has at most " (PANELS_MAX) " panels. Remove one to add another." } }
+            p.note { "Drag ⠿ to move a panel and its corner to resize it, or focus either and press the arrow keys. Nothing is changed until you save." }
             p.sr role="status" {}
         }
     }
 }
 
-/// Renders the controls in a panel's header. A report that the user may not change is edited as a copy.
-pub(super) fn tools(request: &RequestContext, panel: &Panel, report: Option<&Report>) -> Markup {
-    let title = panel.title(report);
-    let is_own = report.and_then(|it| it.saved.as_ref()).is_some_and(|item| item.can_be_changed_by(&request.rights));
-    let form = format!("{}/{}", path(Kind::Report, &panel.report), if is_own { "edit" } else { "copy" });
-    html! { span.tools data-report=(panel.report) data-parameters=(panel.parameters_json()) {
+/// Renders the controls in the header of the panel at position `at`.
+pub(super) fn tools(request: &RequestContext, at: usize, panel: &Panel, title: &str) -> Markup {
+    let link = |key: &str| request.here_with(&[(key, &at.to_string())]);
+    html! { span.tools data-panel=(serde_json::json!(panel)) {
         button.move type="button" title="Move" aria-label={ "Move: " (title) } { "⠿" }
-        @if report.is_some() { a.button data-edit href=(request.link_with_range(&form, &[(AS_PANEL, "true"), (WITHOUT_ALERT, if is_own { "" } else { "true" })])) aria-label={ "Edit: " (title) } { "Edit" } }
+        a.button href=(link(PANEL)) data-position=(PANEL) aria-label={ "Edit: " (title) } { "Edit" }
+        a.button href=(link(DUPLICATE)) data-position=(DUPLICATE) aria-label={ "Duplicate: " (title) } { "Duplicate" }
         button.remove type="button" title="Remove" aria-label={ "Remove: " (title) } { "×" }
         button.resize type="button" title="Resize" aria-label={ "Resize: " (title) } { "◢" }
     } }

@@ -1,38 +1,42 @@
-//! The form for a dashboard's settings and list of reports. Every button posts the form, so editing works without
-//! scripts.
+//! The form for a dashboard's settings. Its handler also saves the panels, which `arrange` edits.
 use crate::request::RequestContext;
-use crate::text::{visible, visible_plain};
+use crate::text::visible;
 use crate::view::reports::catalog::ReportCatalog;
-use crate::view::reports::dashboard::{ADD_WITH, CHOSEN, Dashboard, PANELS_MAX, Panel, add_to_chosen};
+use crate::view::reports::dashboard::{CHOSEN, add_to_chosen, added};
 use crate::view::reports::draft::{Draft, Fields, RESTORE, not_found, refusal};
-use crate::view::reports::edit::range_of;
+use crate::view::reports::edit::{range_of, text_to_save};
 use crate::view::reports::fields::{chosen, field};
+use crate::view::reports::form;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
-use maud::{Markup, html};
+use maud::html;
+use metlog_reports::dashboard::{Dashboard, PANELS_MAX, Panel};
+use metlog_reports::report::Report;
 use metlog_reports::saved::{Error, Kind, Library};
 use std::collections::BTreeMap;
 
-/// The prefix of the form fields that hold the dashboard's default values for the parameters of its reports.
+/// The prefix of the form fields that hold the dashboard's default values for the parameters of its panels.
 const DEFAULT: &str = "defaults.";
+/// The field for [`Dashboard::variables_filter_all`].
+const FILTER_ALL: &str = "variables_filter_all";
 
-/// Shows the form for an existing or a new dashboard. In the URL, `add` names a report to append, and `copy` names a
-/// dashboard to start from.
+/// Shows the form for an existing or a new dashboard. The URL may have a panel to add, and `copy` names a dashboard to
+/// start from.
 pub(super) async fn open(name: Option<Path<String>>, library: Library, request: RequestContext) -> Response {
     if !request.rights.can_edit() {
         return refusal(&request, &Error::NotAnEditor).into_response();
     }
-    let catalog = ReportCatalog::all(&request, &library).await;
+    let shared = ReportCatalog::all(&request, &library).await.reports;
     let read = |text: &str| Dashboard::read(text).map(|dashboard| fields_of(&dashboard));
     let mut draft = match (name, request.get("copy")) {
-        (None, None) => Draft::new(Kind::Dashboard, None, first_range(&request, &catalog)),
+        (None, None) => Draft::new(Kind::Dashboard, None, first_range(&request, &shared)),
         (None, Some(original)) => match library.get(Kind::Dashboard, original).await {
             Ok(item) => match item.and_then(|item| Dashboard::from_item(&item).ok()) {
-                Some(it) => Draft::new(
-                    Kind::Dashboard,
-                    None,
-                    fields_of(&Dashboard { title: format!("{} (copy)", it.title), ..it }),
-                ),
+                Some(it) => {
+                    let panels = it.panels.iter().map(|panel| panel.independent(&shared)).collect();
+                    let copy = Dashboard { title: format!("{} (copy)", it.title), panels, ..it };
+                    Draft::new(Kind::Dashboard, None, fields_of(&copy))
+                }
                 None => return not_found(&request, Kind::Dashboard, html! {}).into_response(),
             },
             Err(error) => return refusal(&request, &error).into_response(),
@@ -43,26 +47,22 @@ pub(super) async fn open(name: Option<Path<String>>, library: Library, request: 
         },
     };
     let mut dashboard = dashboard_of(&draft.fields);
-    dashboard.panels.extend(added(&request));
+    dashboard.panels.extend(added(&request).map(|panel| panel.independent(&shared)));
     draft.read_choices(&request, &library).await;
-    show(&request, &catalog, &draft, &dashboard, None)
+    show(&request, &shared, &draft, &dashboard)
 }
 
-/// Returns the panel that the URL asks to add.
-fn added(request: &RequestContext) -> Option<Panel> {
-    let parameters = serde_json::from_str(request.get(ADD_WITH).unwrap_or_default()).unwrap_or_default();
-    request.get("add").map(|report| Panel { parameters, ..Panel::new(report) })
-}
-
-/// Returns the initial time range of a new dashboard: the range in which the first report was viewed, or else a day.
-fn first_range(request: &RequestContext, catalog: &ReportCatalog) -> Fields {
-    let mut request = request.clone();
-    match request.get("add").and_then(|name| catalog.find(name)) {
-        Some(report) => request.open_saved(report.from.as_deref(), report.to.as_deref()),
-        None => return Fields(vec![("from".to_owned(), "-24h".to_owned())]),
+/// Returns the initial time range of a new dashboard: the range in which the first panel was viewed, or else a day. A
+/// range of fixed times, as after zooming, would freeze the dashboard.
+fn first_range(request: &RequestContext, shared: &[Report]) -> Fields {
+    let mut fields = Fields(vec![("from".to_owned(), "-24h".to_owned())]);
+    if let Some(report) = added(request).and_then(|panel| panel.shown(shared)) {
+        let mut request = request.clone();
+        request.open_saved(report.from.as_deref(), report.to.as_deref());
+        if request.range.is_trailing() || request.range.is_named() {
+            fields.set_range(&request.range);
+        }
     }
-    let mut fields = Fields::default();
-    fields.set_range(&request.range);
     fields
 }
 
@@ -78,31 +78,27 @@ pub(super) async fn submit(
         return refusal(&request, &Error::NotAnEditor).into_response();
     }
     let mut draft = Draft::new(Kind::Dashboard, name.map(|Path(name)| name), Fields::posted(&body));
-    // The "Add to dashboard" menu posts the chosen dashboard as a field, and names the report in the URL.
+    let shared = ReportCatalog::all(&request, &library).await.reports;
+    // The "Add to dashboard" menu posts the chosen dashboard as a field, and has the panel in the URL.
     if let Some(panel) = draft.fields.find(CHOSEN).and(added(&request)) {
-        return add_to_chosen(&request, &library, &draft.fields, panel).await.into_response();
+        return add_to_chosen(&request, &library, &draft.fields, panel.independent(&shared)).await.into_response();
     }
-    let catalog = ReportCatalog::all(&request, &library).await;
     let mut dashboard = dashboard_of(&draft.fields);
     // Add the report that is selected in the menu, even if Add was not pressed.
-    dashboard.panels.extend(draft.fields.text("add").as_deref().map(Panel::new));
-    // Keep only the defaults that differ from the reports' own, so that later changes to a report's defaults apply.
-    if catalog.error.is_none() {
-        let own = Dashboard { panels: dashboard.panels.clone(), ..Dashboard::default() }.parameters(&catalog);
-        // A default for a parameter that no report has is dropped, unless a report is missing. That report may have the
-        // parameter, and may be only temporarily invalid.
-        let is_any_missing = dashboard.panels.iter().any(|panel| catalog.find(&panel.report).is_none());
-        dashboard.defaults.retain(|name, value| {
-            own.iter().find(|own| own.name == *name).map_or(is_any_missing, |own| own.default != *value)
-        });
-    }
-    let focus = rearrange(&mut dashboard.panels, draft.action());
+    dashboard.panels.extend(draft.fields.text("add").map(|name| Panel::from_name(&name).independent(&shared)));
+    // Keep only the defaults that differ from the panels' own, so that later changes to those apply. A default for an
+    // unknown parameter is dropped, unless a report is missing, which may have the parameter and may come back.
+    let own = Dashboard { defaults: BTreeMap::new(), ..dashboard.clone() }.parameters(&shared);
+    let is_any_missing = dashboard.reports(&shared).len() < dashboard.panels.len();
+    dashboard.defaults.retain(|name, value| {
+        own.iter().find(|own| own.name == *name).map_or(is_any_missing, |own| own.default != *value)
+    });
     let next = match draft.action() {
         RESTORE => return draft.restore(&request, &library).await,
         "delete" => draft.delete(&request, &library).await,
         "save" => {
-            let range = range_of(&request, &draft.fields).map_err(|error| vec![error.to_string()]);
-            draft.save(&request, &library, range.and_then(|_| dashboard.text())).await
+            let text = final_text(&request, &library, &draft, &mut dashboard).await;
+            draft.save(&request, &library, text).await
         }
         _ => None,
     };
@@ -110,31 +106,39 @@ pub(super) async fn submit(
         return next.into_response();
     }
     draft.read_choices(&request, &library).await;
-    show(&request, &catalog, &draft, &dashboard, focus.as_deref())
+    show(&request, &shared, &draft, &dashboard)
 }
 
-/// Applies a button's action to the panels: `up 2` moves the panel at index 2 up by one. Returns the control that gets
-/// the focus.
-fn rearrange(panels: &mut Vec<Panel>, action: &str) -> Option<String> {
-    if action == "add" {
-        return Some("add".to_owned());
-    }
-    let (verb, at) = action.split_once(' ')?;
-    let at = at.parse().ok().filter(|at| *at < panels.len())?;
-    let to = match verb {
-        "up" => usize::saturating_sub(at, 1),
-        "down" => (at + 1).min(panels.len() - 1),
-        "remove" => {
-            panels.remove(at);
-            return Some("add".to_owned());
+/// Validates the dashboard, saves the shared reports that were changed "everywhere", and returns the TOML to save.
+async fn final_text(
+    request: &RequestContext,
+    library: &Library,
+    draft: &Draft,
+    dashboard: &mut Dashboard,
+) -> Result<String, Vec<String>> {
+    range_of(request, &draft.fields).map_err(|error| vec![error.to_string()])?;
+    let text = dashboard.text()?;
+    // Saving will fail if somebody else came first, and the reports must then stay as they are.
+    if let Some((name, base)) = draft.base().filter(|_| dashboard.panels.iter().any(|it| it.replaces.is_some())) {
+        let current = library.get(Kind::Dashboard, name).await.map_err(|error| vec![error.to_string()])?;
+        if current.is_none_or(|item| item.version != base) {
+            return Ok(text);
         }
-        _ => return None,
-    };
-    panels.swap(at, to);
-    Some(format!("{verb} {to}"))
+    }
+    for panel in &mut dashboard.panels {
+        let Some((version, text)) = panel.replaces.take().zip(panel.text.clone()) else { continue };
+        let name = std::mem::take(&mut panel.report);
+        let mut report = Draft::new(Kind::Report, Some(name.clone()), form::fields_of(&text)?);
+        report.fields.set("version", version.to_string());
+        let text = text_to_save(request, library, &mut report).await?;
+        let changed = library.change(Kind::Report, &name, version, Some(&text), &request.rights).await;
+        changed.map_err(|error| vec![format!("{name}: {error}"), "Save again to change it only here.".to_owned()])?;
+        (panel.report, panel.text) = (name, None);
+    }
+    dashboard.text()
 }
 
-/// Converts a dashboard into form fields, such as `title` and `panels.0.report`. [`dashboard_of`] does the reverse.
+/// Converts a dashboard into form fields. [`dashboard_of`] does the reverse.
 pub(super) fn fields_of(dashboard: &Dashboard) -> Fields {
     let mut fields = Fields::default();
     fields.set("title", &dashboard.title);
@@ -142,142 +146,68 @@ pub(super) fn fields_of(dashboard: &Dashboard) -> Fields {
     fields.set("from", dashboard.from.clone().unwrap_or_default());
     fields.set("to", dashboard.to.clone().unwrap_or_default());
     fields.set("refresh", dashboard.refresh.clone().unwrap_or_default());
+    fields.set("pickers", dashboard.pickers.join(", "));
+    fields.set(FILTER_ALL, dashboard.variables_filter_all.to_string());
     for (name, value) in &dashboard.defaults {
         fields.set(&format!("{DEFAULT}{name}"), value);
     }
-    for (at, panel) in dashboard.panels.iter().enumerate() {
-        fields.set(&format!("panels.{at}.report"), &panel.report);
-        fields.set(&format!("panels.{at}.parameters"), panel.parameters_json());
-        fields.set(&format!("panels.{at}.wide"), panel.wide.to_string());
-        for (key, size) in [("width", panel.width), ("height", panel.height)] {
-            fields.set(&format!("panels.{at}.{key}"), size.map(|size| size.to_string()).unwrap_or_default());
-        }
-    }
+    fields.set("layout", serde_json::json!(dashboard.panels).to_string());
     fields
 }
 
+pub(super) fn panels_in(layout: &str) -> Option<Vec<Panel>> {
+    serde_json::from_str(layout).ok()
+}
+
 fn dashboard_of(fields: &Fields) -> Dashboard {
+    // A script may post shared reports as fields such as `panels.0.report`, in place of `layout`.
     let panel = |at: usize| {
-        let report = fields.find(&format!("panels.{at}.report"))?.to_owned();
+        let shared = Panel::from_name(fields.find(&format!("panels.{at}.report"))?);
         let [width, height] = ["width", "height"].map(|key| fields.get(&format!("panels.{at}.{key}")).parse().ok());
         let parameters = serde_json::from_str(fields.get(&format!("panels.{at}.parameters"))).unwrap_or_default();
-        Some(Panel { report, wide: fields.get(&format!("panels.{at}.wide")) == "true", width, height, parameters })
+        Some(Panel { wide: fields.get(&format!("panels.{at}.wide")) == "true", width, height, parameters, ..shared })
     };
+    // Read one panel more than the limit, so that validation reports the excess.
+    let listed = Vec::from_iter((0..=PANELS_MAX).map_while(panel));
     let mut defaults: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (name, value) in fields.0.iter().filter_map(|(name, value)| Some((name.strip_prefix(DEFAULT)?, value))) {
         defaults.entry(name).or_default().extend(chosen(value));
     }
-    // The editor on the dashboard's own page sends all panels as JSON in one field.
-    let arranged = serde_json::from_str(fields.get("layout")).ok();
     Dashboard {
         title: fields.text("title").unwrap_or_default(),
         answers: fields.text("answers").unwrap_or_default(),
         from: fields.text("from"),
         to: fields.text("to"),
         refresh: fields.text("refresh"),
+        pickers: fields.get("pickers").replace(',', " ").split_whitespace().map(str::to_owned).collect(),
+        // Without the field, only a new dashboard has it, so that an old one keeps its numbers.
+        variables_filter_all: fields.get(FILTER_ALL).parse().unwrap_or(fields.text("version").is_none()),
         defaults: defaults.into_iter().map(|(name, values)| (name.to_owned(), values.join("\n"))).collect(),
-        // Read one panel more than the limit, so that validation reports the excess.
-        panels: arranged.unwrap_or_else(|| (0..=PANELS_MAX).map_while(panel).collect()),
+        panels: panels_in(fields.get("layout")).filter(|it| !it.is_empty()).unwrap_or(listed),
     }
 }
 
-/// Renders the form. `focus` is the action of the control that gets the keyboard's focus, such as `up 1`.
-fn show(
-    request: &RequestContext,
-    catalog: &ReportCatalog,
-    draft: &Draft,
-    dashboard: &Dashboard,
-    focus: Option<&str>,
-) -> Response {
-    let parameters = dashboard.parameters(catalog);
+fn show(request: &RequestContext, shared: &[Report], draft: &Draft, dashboard: &Dashboard) -> Response {
+    let parameters = dashboard.parameters(shared);
     // Defaults for reports that cannot be read now have no visible field, but must survive the edit.
     let unknown = dashboard.defaults.iter().filter(|(name, _)| parameters.iter().all(|known| known.name != **name));
+    let titles = Vec::from_iter(dashboard.panels.iter().map(|panel| panel.title(panel.shown(shared).as_ref())));
+    let fields = fields_of(dashboard);
     let body = html! {
         @for (name, value) in unknown { input type="hidden" name=(format!("{DEFAULT}{name}")) value=(value); }
-        (draft.fields.description(true))
-        div.row { (draft.fields.input("Refresh every", "refresh", "never, or such as 30s")) }
-        fieldset { legend { "Reports" }
-            @if let Some(error) = &catalog.error { p.banner.bad role="alert" { (visible(&error.to_string())) } }
-            ol.arranged { @for (at, panel) in dashboard.panels.iter().enumerate() { (row(catalog, panel, at, focus)) } }
-            @if dashboard.panels.len() < PANELS_MAX {
-                div.row {
-                    label.grow { "Add a report" select name="add" autofocus[focus == Some("add")] {
-                        option value="" { "Choose…" }
-                        @for report in &catalog.reports { option value=(report.name) { (visible_plain(&report.title)) } }
-                    } }
-                    button type="submit" name="action" value="add" formnovalidate { "Add" }
-                }
-            }
+        input type="hidden" name="layout" value=(fields.get("layout"));
+        (fields.description(true))
+        div.row {
+            div.grow { (fields.input("Pickers", "pickers", "fields, such as service, host")) }
+            (fields.select("Variables filter", FILTER_ALL, &[("true", "all panels"), ("false", "those that name them")]))
+            (fields.input("Refresh every", "refresh", "never, or such as 30s"))
         }
-        @if !parameters.is_empty() {
-            fieldset { legend { "Default parameters" }
-                div.row { @for parameter in &parameters {
-                    (field(parameter, &format!("{DEFAULT}{}", parameter.name), &parameter.default))
-                } }
-                p.note { "Reports share the parameters that have the same name." }
-            }
-        }
+        @if !parameters.is_empty() { fieldset { legend { "Defaults" } div.row {
+            @for parameter in &parameters { (field(parameter, &format!("{DEFAULT}{}", parameter.name), &parameter.default)) }
+        } } }
+        @if !titles.is_empty() { p.note { "Panels: " (visible(&titles.join(", "))) } }
     };
     let mut page = request.page(if draft.base().is_some() { "Edit dashboard" } else { "New dashboard" });
     page.now(draft.form(request, body, html! {}));
     draft.respond(page)
-}
-
-fn row(catalog: &ReportCatalog, panel: &Panel, at: usize, focus: Option<&str>) -> Markup {
-    let report = catalog.find(&panel.report);
-    let title = panel.title(report);
-    html! { li {
-        input type="hidden" name=(format!("panels.{at}.report")) value=(panel.report);
-        input type="hidden" name=(format!("panels.{at}.parameters")) value=(panel.parameters_json());
-        @for (key, size) in [("width", panel.width), ("height", panel.height)] { input type="hidden" name=(format!("panels.{at}.{key}")) value=[size]; }
-        span.grow { (title) @if report.is_none() { " " span.badge.warn { "missing" } } }
-        label.check { input type="checkbox" name=(format!("panels.{at}.wide")) value="true" checked[panel.wide]; "Full width" span.sr { ": " (title) } }
-        @for (verb, symbol, words) in [("up", "↑", "Move up"), ("down", "↓", "Move down"), ("remove", "×", "Remove")] {
-            @let action = format!("{verb} {at}");
-            button type="submit" name="action" value=(action) formnovalidate title=(words) aria-label=(format!("{words}: {title}")) autofocus[focus == Some(&action)] { (symbol) }
-        }
-    } }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn buttons_move_and_remove_panels_within_bounds() {
-        for (action, order, focus) in [
-            ("up 1", "bac", Some("up 0")),
-            ("up 0", "abc", Some("up 0")),
-            ("down 1", "acb", Some("down 2")),
-            ("down 2", "abc", Some("down 2")),
-            ("remove 0", "bc", Some("add")),
-            ("remove 3", "abc", None),
-            ("save", "abc", None),
-        ] {
-            let mut panels = ["a", "b", "c"].map(Panel::new).to_vec();
-            assert_eq!(rearrange(&mut panels, action).as_deref(), focus);
-            assert_eq!(panels.iter().map(|panel| &*panel.report).collect::<String>(), order);
-        }
-    }
-
-    #[tokio::test]
-    async fn form_keeps_defaults_of_reports_that_are_not_listed() {
-        let site = crate::site::Site::new(None, None, None, String::new());
-        let request = RequestContext::new(site, metlog_engine::Permissions::everything(), "/dashboards/d/edit", "", 0);
-        let catalog = ReportCatalog::default();
-        let draft = Draft::new(Kind::Dashboard, None, Fields::posted("title=T&defaults.who=all&panels.0.report=x"));
-        let page = show(&request, &catalog, &draft, &dashboard_of(&draft.fields), None).into_body();
-        let page = String::from_utf8(axum::body::to_bytes(page, 1 << 20).await.unwrap().to_vec()).unwrap();
-        assert!(page.contains("name=\"defaults.who\" value=\"all\""), "{page}");
-    }
-
-    #[test]
-    fn dashboard_passes_through_form_and_file_unchanged() {
-        let body = "title=T%22&from=-7d&defaults.service=a%0Ab&panels.0.report=x&panels.1.report=y&panels.1.wide=true&panels.1.height=2&refresh=30s";
-        let dashboard = dashboard_of(&Fields::posted(body));
-        assert_eq!(dashboard.panels, [Panel::new("x"), Panel { wide: true, height: Some(2), ..Panel::new("y") }]);
-        assert_eq!(dashboard_of(&fields_of(&Dashboard::read(&dashboard.text().unwrap()).unwrap())), dashboard);
-        let crowded = Dashboard { panels: vec![Panel::new("x"); PANELS_MAX + 1], ..dashboard };
-        assert_eq!(dashboard_of(&fields_of(&crowded)).text().unwrap_err(), ["panels: there can be at most 24"]);
-    }
 }

@@ -1,4 +1,4 @@
-//! A dashboard's search box, which narrows all panels at once.
+//! A dashboard's search box and pickers, which narrow all panels at once.
 //!
 //! After a search for `country:DE`, a panel with the filter `severity<=error` shows only the errors from that country.
 //! This works for charts that were built with form controls and have a filter setting. Any other panel, such as one of
@@ -12,6 +12,8 @@ use maud::{Markup, html};
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
 use metlog_read::{fields, labels};
+use metlog_reports::dashboard::Picked;
+use metlog_reports::report::Report;
 
 /// The URL parameter of the search. The reports' parameters are in the same URL, but their names cannot have a hyphen.
 const NAME: &str = "panel-filter";
@@ -35,17 +37,38 @@ pub(super) fn form(request: &RequestContext) -> Markup {
     } }
 }
 
-/// Adds the dashboard's search, if any, to a panel's query in `filled`. If the search does not suit the panel, leaves
-/// the query as it is, and returns the text for the "not filtered" badge.
-pub(super) async fn apply(request: &RequestContext, filled: &mut Filled) -> Result<Option<String>, ViewError> {
-    let Some(typed) = request.get(NAME).filter(|typed| !typed.trim().is_empty()) else { return Ok(None) };
+/// Adds the dashboard's search and pickers to a panel's query. Returns the text of a "not filtered" badge for each that
+/// does not suit the panel.
+pub(super) async fn apply(
+    request: &RequestContext,
+    picked: &[Picked],
+    report: &Report,
+    filled: &mut Filled,
+) -> Result<Vec<String>, ViewError> {
+    let mut badges = Vec::new();
+    if let Some(typed) = request.get(NAME).filter(|typed| !typed.trim().is_empty()) {
+        badges.extend(narrow(request, typed, filled).await?.map(|why| format!("not filtered{why}")));
+    }
+    for Picked { parameter, search } in picked {
+        let why = match search {
+            _ if report.parameters.iter().any(|own| own.name == parameter.name) => None,
+            Some(search) => narrow(request, search, filled).await?,
+            None => Some(String::new()),
+        };
+        badges.extend(why.map(|why| format!("not filtered by {}{why}", parameter.title)));
+    }
+    Ok(badges)
+}
+
+/// Adds a search to a panel's query. If it does not suit the panel, returns the end of the badge, which may say why.
+async fn narrow(request: &RequestContext, typed: &str, filled: &mut Filled) -> Result<Option<String>, ViewError> {
     let Some(chart) = filled.query.chart.as_ref().filter(|chart| chart.search_key().is_some()) else {
-        return Ok(Some("not filtered".to_owned()));
+        return Ok(Some(String::new()));
     };
     // Translate the typed text into a filter with full field names. This fails if the panel's rows lack a field.
     let written = match names::write_out_for(request, chart, typed).await {
         Ok(written) => written,
-        Err(missing) => return Ok(Some(format!("not filtered: {}", missing.in_short()))),
+        Err(missing) => return Ok(Some(format!(": {}", missing.in_short()))),
     };
     let more =
         Filter::parse(chart.keys.table(), &written).map_err(|error| ViewError::new(format!("filter: {error}")))?;
@@ -54,10 +77,10 @@ pub(super) async fn apply(request: &RequestContext, filled: &mut Filled) -> Resu
     // already chosen its metrics by name, so such a term would keep or drop whole metrics instead of narrowing them.
     if more.table() == Table::Metrics && more.parts().iter().flat_map(Filter::parts).any(|it| labels::is_of_names(&it))
     {
-        return Ok(Some("not filtered: metrics have no text".to_owned()));
+        return Ok(Some(": metrics have no text".to_owned()));
     }
     let Some(chart) = chart.narrowed(more) else {
-        return Ok(Some("not filtered: this chart takes no such condition".to_owned()));
+        return Ok(Some(": this chart takes no such condition".to_owned()));
     };
     filled.query = ReportQuery { statement: chart.outline(), chart: Some(chart) };
     filled.differs_from_report = true;

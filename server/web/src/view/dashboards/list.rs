@@ -1,18 +1,19 @@
-//! The list of dashboards. With `add` in the URL, the page asks which dashboard the named report should be added to.
+//! The list of dashboards. With a panel in the URL, the page asks which dashboard to add it to.
 use super::NEW;
 use crate::part::block;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
-use crate::view::reports::dashboard::{ADD_WITH, Dashboard, menu};
+use crate::view::reports::dashboard::{added, menu};
 use crate::view::reports::draft::{edit_link, path, refusal, saved_by};
 use maud::{Markup, html};
+use metlog_reports::dashboard::Dashboard;
 use metlog_reports::number::counted;
 use metlog_reports::saved::{Item, Kind, Library};
 
 pub(super) async fn show(library: Library, request: RequestContext) -> Page {
-    if request.get("add").is_some() && request.rights.can_edit() {
-        let form = request.link(NEW, &["add", ADD_WITH].map(|key| (key, request.get(key).unwrap_or_default())));
+    if added(&request).is_some() && request.rights.can_edit() {
+        let form = request.moved_to(NEW, &[]);
         return menu(&request, &library, &form, html! {}, html! { a href=(form) { "New dashboard" } }).await;
     }
     let items = match library.list(Kind::Dashboard).await {
@@ -28,8 +29,7 @@ pub(super) async fn show(library: Library, request: RequestContext) -> Page {
         }
     }
     valid.sort_by_cached_key(|(_, dashboard)| dashboard.title.to_lowercase());
-    let advice =
-        "A dashboard shows several reports with one time range and shared parameters. Editors can create them.";
+    let advice = "A dashboard shows several charts with one time range. Editors can create them.";
     let mut page = request.page("Dashboards");
     page.now(html! {
         @if request.rights.can_edit() {
@@ -46,7 +46,7 @@ fn entry(request: &RequestContext, item: &Item, dashboard: &Dashboard) -> Markup
     html! { li.card {
         h2 { a href=(request.link(&path(Kind::Dashboard, &item.name), &[])) { (visible(&dashboard.title)) } }
         p { (visible(&dashboard.answers)) }
-        p.note { (counted(dashboard.panels.len() as u64, "report")) " · " (saved_by(item)) }
+        p.note { (counted(dashboard.panels.len() as u64, "panel")) " · " (saved_by(item)) }
     } }
 }
 

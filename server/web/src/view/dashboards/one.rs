@@ -5,13 +5,14 @@ use super::{arrange, filter, list};
 use crate::part::block;
 use crate::request::RequestContext;
 use crate::text::visible;
-use crate::view::page::Page;
 use crate::view::reports::catalog::ReportCatalog;
-use crate::view::reports::dashboard::{Dashboard, PANELS_MAX, refresh_seconds};
-use crate::view::reports::draft::{copy_link, deleted, edit_link, not_found, refusal};
+use crate::view::reports::dashboard::new_chart;
+use crate::view::reports::draft::{Fields, copy_link, deleted, edit_link, not_found, refusal};
 use crate::view::reports::{choices, fields};
 use axum::extract::Path;
+use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
+use metlog_reports::dashboard::{Dashboard, PANELS_MAX, refresh_seconds};
 use metlog_reports::saved::{Item, Kind, Library};
 
 /// The URL parameter for the refresh interval.
@@ -19,10 +20,16 @@ const REFRESH: &str = "auto-refresh";
 /// The refresh intervals that the page offers.
 const INTERVALS: [&str; 6] = ["off", "5s", "30s", "1m", "5m", "15m"];
 
-pub(super) async fn show(Path(name): Path<String>, library: Library, request: RequestContext) -> Page {
-    match library.get(Kind::Dashboard, &name).await {
+/// Shows a dashboard. While it is edited, `body` has the unsaved panels.
+pub(super) async fn show(
+    Path(name): Path<String>,
+    library: Library,
+    request: RequestContext,
+    body: String,
+) -> Response {
+    let instead = match library.get(Kind::Dashboard, &name).await {
         Ok(Some(item)) => match Dashboard::from_item(&item) {
-            Ok(dashboard) => page(request, &library, &item, dashboard).await,
+            Ok(dashboard) => return page(request, &library, &item, dashboard, Fields::posted(&body)).await,
             Err(problems) => not_found(&request, Kind::Dashboard, list::broken(&request, &item, &problems)),
         },
         Ok(None) => {
@@ -31,25 +38,37 @@ pub(super) async fn show(Path(name): Path<String>, library: Library, request: Re
             not_found(&request, Kind::Dashboard, reason.unwrap_or_default())
         }
         Err(error) => refusal(&request, &error),
-    }
+    };
+    instead.into_response()
 }
 
-async fn page(mut request: RequestContext, library: &Library, item: &Item, mut dashboard: Dashboard) -> Page {
+async fn page(
+    mut request: RequestContext,
+    library: &Library,
+    item: &Item,
+    saved: Dashboard,
+    posted: Fields,
+) -> Response {
+    let mut dashboard = saved.clone();
     request.open_saved(dashboard.from.as_deref(), dashboard.to.as_deref());
     let is_editing = item.can_be_changed_by(&request.rights) && request.get(arrange::VERSION).is_some();
     let catalog = if is_editing {
-        arrange::apply(&request, &mut dashboard);
         ReportCatalog::all(&request, library).await
     } else {
-        let names: Vec<&str> = dashboard.panels.iter().map(|panel| panel.report.as_str()).collect();
-        ReportCatalog::with(&request, library, &names).await
+        let shared = dashboard.panels.iter().filter(|panel| panel.text.is_none());
+        ReportCatalog::with(&request, library, &Vec::from_iter(shared.map(|panel| panel.report.as_str()))).await
     };
-    let mut parameters = dashboard.parameters(&catalog);
+    if is_editing
+        && let Some(form) = arrange::apply(&mut request, library, &catalog.reports, &mut dashboard, posted).await
+    {
+        return form;
+    }
+    let mut parameters = dashboard.parameters(&catalog.reports);
     choices::fill(&request, &mut parameters).await;
     let typed = fields::read(&parameters, &request.parameters);
     let interval = request.get(REFRESH).or(dashboard.refresh.as_deref()).filter(|it| refresh_seconds(it).is_some());
-    let mut reports = dashboard.panels.iter().filter_map(|panel| catalog.find(&panel.report));
-    let has_charts = reports.any(|report| report.description.is_some());
+    let reports = dashboard.reports(&catalog.reports);
+    let has_charts = reports.iter().any(|report| report.description.is_some());
 
     let mut page = request.page(dashboard.title.clone());
     if is_editing {
@@ -61,7 +80,7 @@ async fn page(mut request: RequestContext, library: &Library, item: &Item, mut d
         }
     }
     page.now(html! {
-        @if is_editing { (arrange::bar(&request, &dashboard, &catalog)) }
+        @if is_editing { (arrange::bar(&request, &dashboard, &catalog.reports, dashboard != saved)) }
         @else { div.dashboard-bar {
             p.lead { (visible(&dashboard.answers)) }
             @if has_charts { (filter::form(&request)) }
@@ -69,12 +88,13 @@ async fn page(mut request: RequestContext, library: &Library, item: &Item, mut d
         } }
         (block::restricted(&request))
         (fields::form(&parameters, &request, &typed))
-        @if dashboard.panels.is_empty() { (block::empty("This dashboard has no reports yet.", "")) }
+        @if dashboard.panels.is_empty() { (block::empty("This dashboard has no panels yet.", "")) }
     });
+    let picked = dashboard.picked(&reports, &parameters, &typed.texts);
     let variables = Variables::new(parameters, typed.texts);
-    let panels = Panels { request: &request, library, catalog: &catalog, variables, is_editing };
+    let panels = Panels { request: &request, library, catalog: &catalog, variables, picked, is_editing };
     panels.add_all(&mut page, &dashboard.panels, item.version).await;
-    page
+    page.into_response()
 }
 
 /// Renders Edit, and a menu of the other actions. An empty dashboard has the menu open, to show how to begin.
@@ -86,7 +106,7 @@ fn buttons(request: &RequestContext, item: &Item, dashboard: &Dashboard) -> Mark
             summary.button title="More actions" { "⋯" span.sr { " More actions" } }
             div.menu {
                 @if can_change && dashboard.panels.len() < PANELS_MAX {
-                    a href=(dashboard.new_chart(request, &item.name)) { "Add a chart" }
+                    a href=(new_chart(request, dashboard, &item.name)) { "Add a chart" }
                 }
                 (edit_link(request, Kind::Dashboard, item, "Settings"))
                 (copy_link(request, Kind::Dashboard, &item.name))

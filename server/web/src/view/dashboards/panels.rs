@@ -1,4 +1,4 @@
-//! Renders the grid of a dashboard. Each *panel* is a card in that grid, and shows one report (a saved query).
+//! Renders the grid of a dashboard's panels.
 use super::variables::{Filled, Variables};
 use super::{arrange, filter};
 use crate::part::block;
@@ -10,10 +10,10 @@ use crate::view::layout::range_title;
 use crate::view::page::Page;
 use crate::view::reports;
 use crate::view::reports::catalog::ReportCatalog;
-use crate::view::reports::dashboard::Panel;
 use crate::view::reports::draft::{deleted, path};
 use futures::future::join_all;
-use maud::{PreEscaped, html};
+use maud::{Markup, PreEscaped, html};
+use metlog_reports::dashboard::{Panel, Picked};
 use metlog_reports::report::Report;
 use metlog_reports::saved::{Item, Kind, Library};
 
@@ -24,6 +24,7 @@ pub(super) struct Panels<'p> {
     pub(super) catalog: &'p ReportCatalog,
     /// The values of the parameters that the user sets once for the whole dashboard.
     pub(super) variables: Variables,
+    pub(super) picked: Vec<Picked>,
     pub(super) is_editing: bool,
 }
 
@@ -33,8 +34,8 @@ struct Prepared {
     request: RequestContext,
     /// The report's query with its parameters filled in, or the error to show in the panel.
     filled: Result<Filled, ViewError>,
-    /// The text of the "not filtered" badge, if the dashboard's search does not apply to this panel.
-    unfiltered: Option<String>,
+    /// The texts of the "not filtered" badges.
+    unfiltered: Vec<String>,
 }
 
 impl Panels<'_> {
@@ -46,13 +47,14 @@ impl Panels<'_> {
         // Prepare the panels concurrently, because each may need a query. To apply the dashboard's search, a panel must
         // find out which fields its rows have.
         let prepared = join_all(Vec::from_iter(panels.iter().map(|panel| self.prepare(panel)))).await;
-        for (panel, prepared) in panels.iter().zip(prepared) {
-            let class = if panel.wide { "panel wide" } else { "panel" };
+        for (at, (panel, prepared)) in panels.iter().zip(prepared).enumerate() {
             let (width, height) = panel.size();
-            page.now(PreEscaped(format!("<div class=\"{class}\" data-width=\"{width}\" data-height=\"{height}\">")));
+            page.now(PreEscaped(format!("<div class=\"panel\" data-width=\"{width}\" data-height=\"{height}\">")));
+            let title = visible_plain(&panel.title(prepared.as_ref().map(|it| &it.report)));
+            let tools = self.is_editing.then(|| arrange::tools(self.request, at, panel, &title));
             match prepared {
-                Some(prepared) => self.add_report(page, panel, prepared),
-                None => self.add_missing(page, panel).await,
+                Some(prepared) => self.add_report(page, &title, tools, prepared),
+                None => self.add_missing(page, panel, tools.unwrap_or_default()).await,
             }
             page.end();
         }
@@ -60,7 +62,7 @@ impl Panels<'_> {
     }
 
     async fn prepare(&self, panel: &Panel) -> Option<Prepared> {
-        let report = self.catalog.find(&panel.report)?.clone();
+        let report = panel.shown(&self.catalog.reports)?;
         let mut request = reports::owner::for_chart(self.request, self.library, &report);
         if report.keeps_range {
             request.parameters.retain(|(key, _)| key != "from" && key != "to");
@@ -68,9 +70,9 @@ impl Panels<'_> {
             request.open_saved(report.from.as_deref(), report.to.as_deref());
         }
         let mut filled = self.variables.for_panel(&request, panel, &report).await.fill(&report);
-        let mut unfiltered = None;
+        let mut unfiltered = Vec::new();
         if let Ok(query) = &mut filled {
-            match filter::apply(&request, query).await {
+            match filter::apply(&request, &self.picked, &report, query).await {
                 Ok(words) => unfiltered = words,
                 Err(error) => filled = Err(error),
             }
@@ -78,47 +80,41 @@ impl Panels<'_> {
         Some(Prepared { report, request, filled, unfiltered })
     }
 
-    fn add_report(&self, page: &mut Page, panel: &Panel, Prepared { report, request, filled, unfiltered }: Prepared) {
-        let title = panel.title(Some(&report));
+    fn add_report(&self, page: &mut Page, title: &str, tools: Option<Markup>, prepared: Prepared) {
+        let Prepared { report, request, filled, unfiltered } = prepared;
         let own_path = path(Kind::Report, &report.name);
-        // "Open" leads to the report's page. If that page cannot show the same result, as after a dashboard's search,
-        // the link opens the changed query instead.
+        // "Open" leads to the query, or to the page of a shared report if that can show the same result.
         let link = match &filled {
-            Ok(filled) if filled.differs_from_report => match &filled.query.chart {
+            Ok(filled) if filled.differs_from_report || report.name.is_empty() => match &filled.query.chart {
                 Some(chart) => described::address(&request, &chart.keys),
                 None => request.link_with_range("/explore", &[filled.query.statement.pair()]),
             },
             Ok(filled) => request.link_with_range(&own_path, &borrowed(&filled.input)),
+            Err(_) if report.name.is_empty() => self.request.here_with(&[]),
             Err(_) => request.link_with_range(&own_path, &[]),
-        };
-        let beside = match self.is_editing {
-            true => arrange::tools(&request, panel, Some(&report)),
-            false => html! {
-                a.note.open href=(link) { "Open" span.sr { " " (title) } }
-                (block::extras(&title))
-            },
         };
         let beside = html! {
             @if report.keeps_range { span.badge.own-range { (range_title(&request)) } }
             @if request.rights.loggers() != self.request.rights.loggers() {
                 span.badge title="The panel shows what its alert counts." { "owner's loggers" }
             }
-            (beside)
+            @if let Some(tools) = tools { (tools) }
+            @else { a.note.open href=(link) { "Open" span.sr { " " (title) } } (block::extras(title)) }
         };
-        page.card(&title, beside, async move {
+        page.card(title, beside, async move {
             if let Some(why) = request.range_error.as_ref().filter(|_| report.keeps_range) {
                 return Err(ViewError::new(why));
             }
             let drawn = reports::panel(&report, &request, &filled?.query).await?;
             Ok(html! {
-                @if let Some(words) = unfiltered { div { span.badge.warn.unfiltered { (visible_plain(&words)) } } }
+                @for words in unfiltered { div { span.badge.warn.unfiltered { (visible_plain(&words)) } } }
                 (drawn)
             })
         });
     }
 
     /// Adds a card that says why a panel's report cannot be found, and offers to restore a deleted report.
-    async fn add_missing(&self, page: &mut Page, panel: &Panel) {
+    async fn add_missing(&self, page: &mut Page, panel: &Panel, tools: Markup) {
         let last_version = match &self.catalog.error {
             Some(error) => Err(error.clone()),
             None => self.library.deleted(Kind::Report, &panel.report).await,
@@ -128,7 +124,6 @@ impl Panels<'_> {
             Ok(None) => (None, Err(ViewError::new("The report was deleted, or is invalid."))),
             Err(error) => (None, Err(ViewError::new(error.to_string()))),
         };
-        let tools = html! { @if self.is_editing { (arrange::tools(self.request, panel, None)) } };
         page.card(&visible_plain(title.as_ref().unwrap_or(&panel.report)), tools, std::future::ready(body));
     }
 }

@@ -13,8 +13,8 @@
 //! A panel shows the error in place of a number that would mean something else.
 use crate::query::ViewError;
 use crate::request::RequestContext;
-use crate::view::reports::dashboard::Panel;
 use crate::view::reports::{choices, fields};
+use metlog_reports::dashboard::Panel;
 use metlog_reports::lists;
 use metlog_reports::report::{Parameter, Report};
 use metlog_reports::statement::Statement;

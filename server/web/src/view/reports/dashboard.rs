@@ -1,175 +1,48 @@
-//! A dashboard's TOML format: the panels in order, and the defaults of shared parameters. Also adds new panels from the
-//! report form, or from the menu of dashboards.
-use super::catalog::ReportCatalog;
+//! Adds a panel to a saved dashboard, from the report form or from the menu of dashboards.
 use super::draft::{Fields, KEEP_RANGE, path, refusal};
 use crate::part::save::{FOR_DASHBOARD, NEW_REPORT};
 use crate::request::RequestContext;
-use crate::text::{visible, visible_plain};
+use crate::text::visible;
 use crate::view::page::Page;
 use axum::response::Redirect;
 use maud::{Markup, html};
-use metlog_model::duration::millis;
-use metlog_reports::report::{Parameter, Report, range_problem};
-use metlog_reports::saved::{Item, Kind, Library};
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use metlog_reports::dashboard::{Dashboard, Panel};
+use metlog_reports::saved::{Kind, Library};
 
 /// The URL parameter that holds the fixed parameter values of a panel being added, as JSON.
-pub(in crate::view) const ADD_WITH: &str = "add-with";
+pub(super) const ADD_WITH: &str = "add-with";
+/// The URL parameter that holds the text of a panel being added. `add` names a report instead.
+const ADD_TEXT: &str = "add-text";
 /// The field in a new panel's form that names the dashboard.
 pub(in crate::view) const CHOSEN: &str = "dashboard";
 /// The value of [`CHOSEN`] that asks for a new dashboard. No saved dashboard can have this name.
 pub(super) const NEW_ONE: &str = "-";
 /// The action that saves a new panel, and then opens the form for another.
 pub(super) const ANOTHER: &str = "save-and-add";
-/// The most panels in a dashboard, limited because each panel runs a query.
-pub(in crate::view) const PANELS_MAX: usize = 24;
 
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(in crate::view) struct Dashboard {
-    pub(in crate::view) title: String,
-    /// The description: the question that the dashboard answers.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub(in crate::view) answers: String,
-    /// The start of the time range, used unless the URL gives a range.
-    pub(in crate::view) from: Option<String>,
-    /// The end of the time range. Defaults to now.
-    pub(in crate::view) to: Option<String>,
-    /// The refresh interval, such as `30s`, used unless the URL gives one.
-    pub(in crate::view) refresh: Option<String>,
-    /// Values that replace the reports' defaults, by parameter.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(in crate::view) defaults: BTreeMap<String, String>,
-    #[serde(default)]
-    pub(in crate::view) panels: Vec<Panel>,
+/// Returns the URL of the form that adds a chart to a dashboard, which is saved as `name`.
+pub(in crate::view) fn new_chart(request: &RequestContext, dashboard: &Dashboard, name: &str) -> String {
+    let [from, to] = [&dashboard.from, &dashboard.to].map(|end| end.as_deref().unwrap_or_default());
+    let form = [(FOR_DASHBOARD, "true"), (CHOSEN, name), ("query.kind", "measure"), (KEEP_RANGE, "false")];
+    request.link(NEW_REPORT, &[[("from", from), ("to", to)].as_slice(), &form].concat())
 }
 
-/// One report's place on a dashboard.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(in crate::view) struct Panel {
-    /// The name of a report, which can be built in, a file or saved.
-    pub(in crate::view) report: String,
-    /// True if the panel takes a whole row, regardless of `width`.
-    #[serde(default)]
-    pub(in crate::view) wide: bool,
-    /// The width in twelfths of a row. Defaults to half a row.
-    pub(in crate::view) width: Option<u8>,
-    /// The height in grid rows. Defaults to 4, which suits a chart.
-    pub(in crate::view) height: Option<u8>,
-    /// Parameter values that are fixed for this panel, and not shared with the other panels.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(in crate::view) parameters: BTreeMap<String, String>,
+/// Returns the panel that the URL asks to add.
+pub(in crate::view) fn added(request: &RequestContext) -> Option<Panel> {
+    let parameters = serde_json::from_str(request.get(ADD_WITH).unwrap_or_default()).unwrap_or_default();
+    let shared = request.get("add").map(|report| Panel { parameters, ..Panel::from_name(report) });
+    shared.or_else(|| Some(Panel::from_text(request.get(ADD_TEXT)?.to_owned())))
 }
 
-impl Panel {
-    pub(in crate::view) fn new(report: &str) -> Panel {
-        Panel { report: report.to_owned(), ..Panel::default() }
-    }
-
-    /// Returns the panel's fixed parameters as JSON for a form or a URL, or an empty string if there are none.
-    pub(in crate::view) fn parameters_json(&self) -> String {
-        if self.parameters.is_empty() { String::new() } else { serde_json::json!(self.parameters).to_string() }
-    }
-
-    /// Returns the report's title, followed by the panel's fixed parameters.
-    pub(in crate::view) fn title(&self, report: Option<&Report>) -> String {
-        let title = report.map_or(&self.report, |report| &report.title);
-        let own = self.parameters.iter().map(|(name, text)| format!(" · {name}: {}", text.trim().replace('\n', ", ")));
-        visible_plain(&format!("{title}{}", own.collect::<String>()))
-    }
-
-    /// Returns the width and height, clamped to the sizes that the style sheet supports.
-    pub(in crate::view) fn size(&self) -> (u8, u8) {
-        (if self.wide { 12 } else { self.width.unwrap_or(6).clamp(2, 12) }, self.height.unwrap_or(4).clamp(1, 10))
-    }
-}
-
-/// Parses a refresh interval such as `30s` into seconds. Returns `None` unless the interval is between a second and a
-/// day.
-pub(in crate::view) fn refresh_seconds(interval: &str) -> Option<u32> {
-    u32::try_from(millis(interval)? / 1_000).ok().filter(|seconds| (1..=86_400).contains(seconds))
-}
-
-impl Dashboard {
-    /// Parses and validates a dashboard's TOML.
-    ///
-    /// # Errors
-    /// A message for each problem found.
-    pub(in crate::view) fn read(text: &str) -> Result<Dashboard, Vec<String>> {
-        let dashboard: Dashboard = toml::from_str(text).map_err(|error| vec![error.message().to_owned()])?;
-        dashboard.check().map(|()| dashboard)
-    }
-
-    /// Parses and validates a saved dashboard.
-    ///
-    /// # Errors
-    /// If the item is damaged, or as for [`Dashboard::read`].
-    pub(in crate::view) fn from_item(item: &Item) -> Result<Dashboard, Vec<String>> {
-        Dashboard::read(item.text.as_ref().map_err(|damage| vec![damage.to_string()])?)
-    }
-
-    /// Validates the dashboard, and serializes it as TOML.
-    ///
-    /// # Errors
-    /// A message for each problem found.
-    pub(in crate::view) fn text(&self) -> Result<String, Vec<String>> {
-        self.check()?;
-        toml::to_string(self).map_err(|error| vec![error.to_string()])
-    }
-
-    fn check(&self) -> Result<(), Vec<String>> {
-        let problems = [
-            self.title.is_empty().then(|| "title: must not be empty".to_owned()),
-            range_problem(self.from.as_deref(), self.to.as_deref()).map(|(key, why)| format!("{key}: {why}")),
-            (self.refresh.as_deref().is_some_and(|interval| refresh_seconds(interval).is_none()))
-                .then(|| "refresh: must be a duration from 1s to 1d".to_owned()),
-            (self.panels.len() > PANELS_MAX).then(|| format!("panels: there can be at most {PANELS_MAX}")),
-        ];
-        let problems: Vec<String> = problems.into_iter().flatten().collect();
-        if problems.is_empty() { Ok(()) } else { Err(problems) }
-    }
-
-    /// Returns the URL of the form that adds a chart to this dashboard, which is saved as `name`.
-    pub(in crate::view) fn new_chart(&self, request: &RequestContext, name: &str) -> String {
-        let range =
-            [("from", &self.from), ("to", &self.to)].map(|(key, end)| (key, end.as_deref().unwrap_or_default()));
-        let form = [(FOR_DASHBOARD, "true"), (CHOSEN, name), ("query.kind", "measure"), (KEEP_RANGE, "false")];
-        request.link(NEW_REPORT, &[range.as_slice(), &form].concat())
-    }
-
-    /// Returns the parameters that the panels share, one for each name.
-    ///
-    /// If reports declare a name differently, a declaration with several values wins, then one with a query, and then
-    /// the first.
-    pub(in crate::view) fn parameters(&self, catalog: &ReportCatalog) -> Vec<Parameter> {
-        let declared = self.panels.iter().flat_map(|panel| {
-            let all = catalog.find(&panel.report).into_iter().flat_map(|report| &report.parameters);
-            all.filter(|parameter| !panel.parameters.contains_key(&parameter.name))
-        });
-        let mut shared: Vec<Parameter> = Vec::new();
-        for parameter in declared {
-            let default = self.defaults.get(&parameter.name).unwrap_or(&parameter.default).clone();
-            let parameter = Parameter { default, ..parameter.clone() };
-            let rank = |it: &Parameter| (it.is_multiple, it.query.is_some());
-            match shared.iter_mut().find(|known| known.name == parameter.name) {
-                Some(known) if rank(known) < rank(&parameter) => *known = parameter,
-                Some(_) => {}
-                None => shared.push(parameter),
-            }
-        }
-        shared
-    }
-}
-
-/// Renders a warning that lists the dashboards showing a report, for a user who is about to delete the report.
-pub(super) async fn showing(request: &RequestContext, library: &Library, report: &str) -> Markup {
+/// Renders a warning that lists the dashboards showing a report, for a user who is about to change or delete it.
+pub(in crate::view) async fn showing(request: &RequestContext, library: &Library, report: &str) -> Markup {
     let Ok(items) = library.list(Kind::Dashboard).await else {
         return html! { p.banner.warn { "The dashboards cannot be read, so some may still show this report." } };
     };
     let mut all: Vec<_> = items.iter().filter_map(|item| Some((item, Dashboard::from_item(item).ok()?))).collect();
     all.retain(|(_, dashboard)| dashboard.panels.iter().any(|panel| panel.report == report));
     html! { @if !all.is_empty() { div.banner.warn.used {
-        "These dashboards show this report, and would lose it:"
+        "These dashboards show this report:"
         ul { @for (item, dashboard) in &all {
             li { a href=(request.link(&path(Kind::Dashboard, &item.name), &[])) { (visible(&dashboard.title)) } }
         } }
@@ -214,8 +87,9 @@ pub(in crate::view) async fn add_to_chosen(
     panel: Panel,
 ) -> Redirect {
     // Redirects to a page that finishes the job, with the panel in the URL.
-    let continue_at =
-        |path: &str| Redirect::to(&request.link(path, &[("add", &panel.report), (ADD_WITH, &panel.parameters_json())]));
+    let with = panel.parameters_json();
+    let adding = [("add", &*panel.report), (ADD_WITH, &with), (ADD_TEXT, panel.text.as_deref().unwrap_or_default())];
+    let continue_at = |path: &str| Redirect::to(&request.link(path, &adding));
     let Some(name) = fields.text(CHOSEN) else { return continue_at("/dashboards") };
     if name == NEW_ONE {
         return continue_at("/dashboards/-/new");
@@ -228,11 +102,9 @@ pub(in crate::view) async fn add_to_chosen(
         if let Ok(text) = dashboard.text()
             && library.change(Kind::Dashboard, &name, item.version, Some(&text), &request.rights).await.is_ok()
         {
-            // If the panel keeps a range of its own, do not carry that range over to the dashboard.
-            let own_range: &[_] = if fields.get(KEEP_RANGE) == "true" { &[("from", ""), ("to", "")] } else { &[] };
             return Redirect::to(&match fields.get("action") {
-                ANOTHER => dashboard.new_chart(request, &name),
-                _ => request.link(&page, own_range),
+                ANOTHER => new_chart(request, &dashboard, &name),
+                _ => request.link(&page, &[("from", ""), ("to", "")]),
             });
         }
     }

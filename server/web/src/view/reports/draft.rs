@@ -122,6 +122,8 @@ pub(in crate::view) struct Draft {
     owners: Markup,
     /// A warning to show beside the delete button.
     pub(super) before_deleting: Markup,
+    /// For the form of a panel that is not saved by itself: the address of its dashboard's editor, and more inputs.
+    pub(in crate::view) editor: Option<(String, Markup)>,
 }
 
 impl Draft {
@@ -133,7 +135,9 @@ impl Draft {
             fields.set("version", replaced);
             fields.set("action", "save");
         }
-        Draft { kind, name, fields, failure: None, history: Vec::new(), owners: html! {}, before_deleting: html! {} }
+        let none = Markup::default;
+        let history = Vec::new();
+        Draft { kind, name, fields, failure: None, history, owners: none(), before_deleting: none(), editor: None }
     }
 
     /// Opens a saved item for editing. `read` converts the item's text into fields, or lists the problems.
@@ -208,6 +212,14 @@ impl Draft {
         self.fields.get("action")
     }
 
+    /// Returns the text if it can be saved. Otherwise records the problems for the form.
+    pub(in crate::view) fn valid(&mut self, mut text: Result<String, Vec<String>>) -> Option<String> {
+        if self.fields.get("title").trim().chars().count() > TITLE_MAX {
+            text = Err(vec![format!("title: must have at most {TITLE_MAX} characters")]);
+        }
+        text.map_err(|problems| self.failure = Some(Failure::Invalid(problems))).ok()
+    }
+
     /// Saves the text, and returns the redirect to the item. Returns `None` if the form must be shown again.
     pub(in crate::view) async fn save(
         &mut self,
@@ -215,15 +227,8 @@ impl Draft {
         library: &Library,
         text: Result<String, Vec<String>>,
     ) -> Option<Redirect> {
+        let text = self.valid(text)?;
         let title = self.fields.get("title").trim();
-        let too_long = || vec![format!("title: must have at most {TITLE_MAX} characters")];
-        let text = match if title.chars().count() > TITLE_MAX { Err(too_long()) } else { text } {
-            Ok(text) => text,
-            Err(problems) => {
-                self.failure = Some(Failure::Invalid(problems));
-                return None;
-            }
-        };
         let saved = match self.base() {
             Some((name, base)) => {
                 let owner = self.fields.owner();
@@ -278,7 +283,8 @@ impl Draft {
         let back = self.base().map_or_else(|| format!("/{}", self.kind.plural()), |(name, _)| path(self.kind, name));
         let back = if request.path.starts_with("/alerts/") { "/alerts".to_owned() } else { back };
         html! {
-            form.card.draft method="post" data-unsaved[is_posted] {
+            @let editor = self.editor.as_ref().map(|(address, _)| address.as_str());
+            form.card.draft method="post" action=[editor] data-unsaved[is_posted || editor.is_some()] {
                 // Pressing Enter in a field triggers the form's first button, so a hidden Save comes first.
                 button type="submit" name="action" value="save" hidden {}
                 input type="hidden" name="version" value=(self.fields.get("version"));
@@ -288,7 +294,7 @@ impl Draft {
                 }
                 (self.fields.title(!is_posted && self.failure.is_none()))
                 (body)
-                (self.owners)
+                @match &self.editor { Some((_, inputs)) => (inputs), None => (self.owners) }
                 @if !self.history.is_empty() {
                     details.history { summary { "Earlier versions" } ul { @for (version, at) in &self.history { li {
                         a href=(request.link(&request.path, &[(EARLIER, &version.to_string())])) { "Version " (version) }
@@ -298,9 +304,9 @@ impl Draft {
                 div.actions {
                     @if let Some(Failure::Library(Error::Changed(current))) = &self.failure {
                         button.primary type="submit" name="replace" value=(current.version) { "Replace their version" }
-                    } @else { button.primary type="submit" name="action" value="save" { "Save" } }
+                    } @else { button.primary type="submit" name="action" value="save" { @if editor.is_some() { "Apply" } @else { "Save" } } }
                     (buttons)
-                    a.button.cancel href=(request.link(&back, &[])) { "Cancel" }
+                    a.button.cancel href=(editor.unwrap_or(&request.link(&back, &[]))) { "Cancel" }
                     @if self.base().is_some() {
                         details.delete {
                             summary.button { "Delete…" }
@@ -389,7 +395,7 @@ pub(in crate::view) fn edit_link(request: &RequestContext, kind: Kind, item: &It
 pub(in crate::view) fn copy_link(request: &RequestContext, kind: Kind, name: &str) -> Markup {
     let address = match kind {
         Kind::Report => request.link(&format!("{}/copy", path(kind, name)), &[]),
-        _ => request.link("/dashboards/-/new", &[("copy", name), ("add", request.get("add").unwrap_or_default())]),
+        _ => request.moved_to("/dashboards/-/new", &[("copy", name)]),
     };
     html! { @if request.rights.can_edit() { a.button href=(address) { "Save a copy" } } }
 }

@@ -1,6 +1,6 @@
 //! The handlers that create, copy, change and delete a saved report, with previews of the result and the alert.
 //!
-//! An alert is a report with a threshold, and a dashboard's panel is a report too, so these handlers serve all three. A
+//! An alert is a report with a threshold, and a dashboard's panel has a report's text, so the form serves all three. A
 //! report has either the text of a query, or a chart that is defined by settings called *keys*, such as `query.by`.
 use super::catalog::ReportCatalog;
 use super::compared::{self, Values};
@@ -26,18 +26,13 @@ use metlog_model::duration::millis;
 use metlog_model::time::DAY;
 use metlog_reports::alert::{DEFAULT_RECEIVER, Definition, Evaluation, RULES_MAX, Rule, compared_column, instances};
 use metlog_reports::chart::{Column, Description, is_search};
+use metlog_reports::dashboard::Panel;
 use metlog_reports::number::counted;
 use metlog_reports::range::{FROM, InvalidRange, Range};
 use metlog_reports::saved::{Error, Kind, Library};
 use metlog_reports::statement::Language;
 use std::time::Duration;
 
-/// The URL parameter that drops the alert from a copy. A user who may not change a panel's report edits a copy, which
-/// must not repeat the original's notifications.
-pub(in crate::view) const WITHOUT_ALERT: &str = "without-alert";
-/// The URL parameter that marks a form as opened from the dashboard editor. That editor adds the saved report to the
-/// layout itself.
-pub(in crate::view) const AS_PANEL: &str = "as-panel";
 /// How long saving waits for an alert's first evaluation, so that the next page can show the alert's state.
 const EVALUATION_WAIT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -73,11 +68,10 @@ pub(in crate::view) async fn new_alert(library: Library, mut request: RequestCon
 pub(super) async fn new(library: Library, request: RequestContext) -> Response {
     let mut fields = Fields(request.parameters.clone());
     fields.set_range(&request.range);
-    // A panel normally follows the dashboard's time range. Keep the report's own range if that does not end now, as for
-    // yesterday's revenue. Keep it for a retention table too: a dashboard usually shows one day, which would give that
-    // table a single cell.
+    // A panel follows the dashboard's time range. Offer to keep a range that was chosen by name, as for yesterday's
+    // revenue, and that of a retention table: a dashboard usually shows one day, which would give it a single cell.
     let is_retention = form::keys(&fields).is_some_and(|keys| keys.kind() == "retention");
-    if fields.find(KEEP_RANGE).is_none() && (is_retention || !request.range.is_trailing()) {
+    if fields.find(KEEP_RANGE).is_none() && (is_retention || request.range.is_named()) {
         fields.set(KEEP_RANGE, "true");
     }
     fields.set("action", "");
@@ -85,7 +79,8 @@ pub(super) async fn new(library: Library, request: RequestContext) -> Response {
     let has_query = form::keys(&fields).is_some() || fields.text("sql").is_some();
     let lacks_dashboard = request.get(FOR_DASHBOARD).is_some() && fields.find(dashboard::CHOSEN).is_none();
     if has_query && lacks_dashboard && request.rights.can_edit() {
-        let inputs = form::with_the_rest(&fields, &fields.title(true));
+        let shown = html! { (fields.title(true)) (form::thresholds(&fields)) (form::keep_range(&fields)) };
+        let inputs = form::with_the_rest(&fields, &shown);
         let last =
             html! { button type="submit" name=(dashboard::CHOSEN) value=(dashboard::NEW_ONE) { "New dashboard" } };
         return dashboard::menu(&request, &library, &request.here_with(&[]), inputs, last).await.into_response();
@@ -97,7 +92,7 @@ pub(super) async fn new(library: Library, request: RequestContext) -> Response {
 ///
 /// In a new PromQL alert, a threshold that is empty or still the example's becomes "returned at all". As in Prometheus,
 /// a query such as `up < 1` then fires for every series that it returns.
-fn as_meant(request: &RequestContext, fields: Fields) -> Fields {
+pub(in crate::view) fn as_meant(request: &RequestContext, fields: Fields) -> Fields {
     // Ignore errors in a pasted rule here, since `form::read` reports them.
     let mut fields = pasted::adopt(&fields).ok().flatten().unwrap_or(fields);
     let mut of_threshold = EXAMPLE.iter().filter(|(name, _)| matches!(*name, "alert.comparison" | "alert.threshold"));
@@ -118,9 +113,6 @@ pub(super) async fn copy(Path(name): Path<String>, library: Library, mut request
     let catalog = ReportCatalog::with(&request, &library, &[&name]).await;
     let Some(report) = catalog.find(&name) else { return not_found(&request, Kind::Report, html! {}).into_response() };
     let mut fields = form::fields_of(&report.text).unwrap_or_default();
-    if request.get(WITHOUT_ALERT).is_some() {
-        fields.0.retain(|(name, _)| !name.starts_with("alert."));
-    }
     fields.set("title", format!("{} (copy)", report.title));
     for (parameter, text) in report.parameters.iter().zip(fields::read(&report.parameters, &request.parameters).texts) {
         fields.set(&format!("parameters.{}.default", parameter.name), text);
@@ -152,26 +144,21 @@ pub(in crate::view) async fn submit(
     if !request.rights.can_edit() {
         return refusal(&request, &Error::NotAnEditor).into_response();
     }
-    let mut fields = as_meant(&request, Fields::posted(&body));
-    // A form that was opened from a dashboard has the declarations of the dashboard's parameters in its URL. Add those
-    // that the posted fields lack, in case the query now uses one.
-    let is_unset = |key: &str| {
-        key.rsplit_once('.').is_some_and(|(parameter, _)| fields.find(&format!("{parameter}.type")).is_none())
-    };
-    let offered = request.parameters.iter().filter(|(key, _)| key.starts_with("parameters.") && is_unset(key));
-    let offered: Vec<_> = offered.cloned().collect();
-    fields.0.extend(offered);
+    let fields = as_meant(&request, Fields::posted(&body));
     let mut draft = Draft::new(Kind::Report, name.map(|Path(name)| name), fields);
     let next = match draft.action() {
         draft::RESTORE => return draft.restore(&request, &library).await,
         "delete" => draft.delete(&request, &library).await,
+        // A panel cannot hold an alert, so a form with one saves a report, which the dashboard then shows.
+        "save" | dashboard::ANOTHER if request.get(FOR_DASHBOARD).is_some() && !form::has_alert(&draft.fields) => {
+            let text = text_to_save(&request, &library, &mut draft).await;
+            match draft.valid(text).map(Panel::from_text) {
+                Some(panel) => Some(dashboard::add_to_chosen(&request, &library, &draft.fields, panel).await),
+                None => None,
+            }
+        }
         "save" | dashboard::ANOTHER => {
-            let text = async {
-                resolve_names(&request, &mut draft).await?;
-                name_after_chart(&mut draft.fields);
-                checked_text(&request, &library, &draft).await
-            };
-            let text = text.await;
+            let text = text_to_save(&request, &library, &mut draft).await;
             let saved = draft.save(&request, &library, text).await;
             if saved.is_some() && request.path == NEW_ALERT {
                 // After a timeout, the alert appears when the Alerts page refreshes.
@@ -179,7 +166,7 @@ pub(in crate::view) async fn submit(
             }
             match (saved, draft.name.as_deref().filter(|_| request.get(FOR_DASHBOARD).is_some())) {
                 (Some(_), Some(name)) => {
-                    Some(dashboard::add_to_chosen(&request, &library, &draft.fields, dashboard::Panel::new(name)).await)
+                    Some(dashboard::add_to_chosen(&request, &library, &draft.fields, Panel::from_name(name)).await)
                 }
                 (Some(_), None) if request.path == NEW_ALERT => Some(Redirect::to(&request.link("/alerts", &[]))),
                 (saved, _) => saved,
@@ -228,12 +215,9 @@ async fn resolve_names(request: &RequestContext, draft: &mut Draft) -> Result<Ve
     Ok(missing)
 }
 
-/// Fills in a missing title with the chart's description in words.
-fn name_after_chart(fields: &mut Fields) {
-    let chart = form::keys(fields).and_then(|keys| Description::from_keys(&keys).ok());
-    if let Some(chart) = chart.filter(|_| fields.text("title").is_none()) {
-        fields.set("title", described::suggested_title(&chart.title()));
-    }
+/// Returns the title of a chart that was given none: its description in words.
+pub(in crate::view) fn automatic_title(fields: &Fields) -> Option<String> {
+    Some(described::suggested_title(&Description::from_keys(&form::keys(fields)?).ok()?.title()))
 }
 
 /// Renders links to the same form with other kinds of chart. `offered` pairs each kind with a title.
@@ -265,7 +249,14 @@ pub(in crate::view) fn range_of(request: &RequestContext, fields: &Fields) -> Re
 
 /// Validates the form, and returns the TOML to save. An alert rule is evaluated once first, because once it is saved,
 /// an error in its query would trigger a notification. A temporary failure does not prevent saving.
-async fn checked_text(request: &RequestContext, library: &Library, draft: &Draft) -> Result<String, Vec<String>> {
+pub(in crate::view) async fn text_to_save(
+    request: &RequestContext,
+    library: &Library,
+    draft: &mut Draft,
+) -> Result<String, Vec<String>> {
+    resolve_names(request, draft).await?;
+    let title = draft.fields.text("title").or_else(|| automatic_title(&draft.fields));
+    draft.fields.set("title", title.unwrap_or_default());
     let values = Values::from_fields(request, &draft.fields).await;
     let (report, definition) = form::read(&values.in_numbers(&draft.fields)?)?;
     range_of(request, &draft.fields).map_err(|error| vec![error.to_string()])?;
@@ -307,14 +298,14 @@ async fn evaluate(request: &RequestContext, rule: &Rule) -> Result<Evaluation, V
 }
 
 /// Renders the form with previews of the result and the alert, or with the problems that prevent a preview.
-async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -> Response {
+pub(in crate::view) async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -> Response {
     if !request.rights.can_edit() {
         return refusal(&request, &Error::NotAnEditor).into_response();
     }
-    let purpose = match request.get(FOR_DASHBOARD).or(request.get(AS_PANEL)) {
-        Some(_) => Purpose::Panel,
-        None if request.path == NEW_ALERT || form::has_alert(&draft.fields) => Purpose::Alert,
-        None => Purpose::Report,
+    let purpose = match request.get(FOR_DASHBOARD).is_some() || draft.editor.is_some() {
+        true => Purpose::Panel,
+        false if request.path == NEW_ALERT || form::has_alert(&draft.fields) => Purpose::Alert,
+        false => Purpose::Report,
     };
     // An alert's preview follows the page's own time range.
     if let Some(range) = range_of(&request, &draft.fields).ok().filter(|_| purpose != Purpose::Alert) {
@@ -330,12 +321,12 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
         Some(_) if purpose == Purpose::Alert => "Edit alert",
         Some(_) => "Edit report",
         None if request.path == NEW_ALERT => "New alert",
-        None if request.get(FOR_DASHBOARD).is_some() => "New panel",
+        None if purpose == Purpose::Panel => "Panel",
         None => "Save as report",
     });
     let is_from_dashboard = request.get(FOR_DASHBOARD).and(request.get(dashboard::CHOSEN)).is_some();
     let kind = draft.fields.get("query.kind");
-    if is_from_dashboard {
+    if is_from_dashboard || (draft.editor.is_some() && request.get("query.kind").is_some()) {
         page.now(kinds(&request, kind, &[&controls::KINDS[..], &[("metric", "Metric")]].concat()));
     } else if request.get("query.columns").is_some() {
         page.now(kinds(&request, kind, &[("measure", "Count over time"), ("list", "Newest messages")]));
@@ -346,7 +337,9 @@ async fn show(mut request: RequestContext, library: Library, mut draft: Draft) -
         }
         button type="submit" name="action" value="preview" formnovalidate autofocus[draft.action() == "preview"] { "Preview" }
     };
-    draft.read_choices(&request, &library).await;
+    if purpose != Purpose::Panel {
+        draft.read_choices(&request, &library).await;
+    }
     if let Some((name, _)) = draft.base() {
         draft.before_deleting = dashboard::showing(&request, &library, name).await;
     }

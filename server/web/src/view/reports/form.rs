@@ -72,7 +72,7 @@ pub(super) fn keys(fields: &Fields) -> Option<Keys> {
     Some(Keys::from_fields(&fields.0, PREFIX)).filter(|keys| keys.get("kind").is_some())
 }
 
-fn is_declared(fields: &Fields, parameter: &str) -> bool {
+pub(in crate::view) fn is_declared(fields: &Fields, parameter: &str) -> bool {
     fields.find(&format!("parameters.{parameter}.type")).is_some()
 }
 
@@ -195,7 +195,7 @@ fn parse(text: &str) -> Result<(Report, Option<Definition>), Vec<String>> {
 ///
 /// # Errors
 /// A message for each problem found.
-pub(super) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
+pub(in crate::view) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
     let (report, definition) = parse(text)?;
     let mut fields = Fields::default();
     fields.set("title", report.title);
@@ -391,7 +391,18 @@ fn alert_settings(fields: &Fields, receivers: &[String]) -> Markup {
     } }
 }
 
-/// Renders the fields of `[chart]`. A described chart gets only the legend and the thresholds, since its own controls
+pub(super) fn thresholds(fields: &Fields) -> Markup {
+    html! { div.row { (fields.input("Warning at", "chart.warning", "none")) (fields.input("Critical at", "chart.critical", "none")) } }
+}
+
+pub(super) fn keep_range(fields: &Fields) -> Markup {
+    html! { label.check {
+        input type="checkbox" name=(KEEP_RANGE) value="true" checked[fields.get(KEEP_RANGE) == "true"];
+        "Keep this time range on dashboards"
+    } }
+}
+
+/// Renders the other fields of `[chart]`. A described chart gets only the legend, since its own controls
 /// cover the rest. Another field appears there only if it is already set, so that the user can clear it.
 fn chart_settings(fields: &Fields) -> Markup {
     let is_offered = |name: &str| keys(fields).is_none() || fields.text(name).is_some();
@@ -405,8 +416,6 @@ fn chart_settings(fields: &Fields) -> Markup {
     html! { div.row {
         @if is_offered("chart.type") { (fields.select("Chart type", "chart.type", &options(&CHART_KINDS))) }
         (fields.input("Legend", "chart.legend", "{{label}}"))
-        (fields.input("Warning at", "chart.warning", "none"))
-        (fields.input("Critical at", "chart.critical", "none"))
         @for (label, name) in inputs { @if is_offered(name) { (fields.input(label, name, "automatic")) } }
         @if is_offered("chart.summary") { (fields.select("A big number is", "chart.summary", &options(&SUMMARIES))) }
         @if is_offered("chart.values") { (fields.area("Value columns, one per line", "chart.values", 2)) }
@@ -434,7 +443,7 @@ pub(super) enum Purpose {
     Alert,
 }
 
-pub(super) fn has_alert(fields: &Fields) -> bool {
+pub(in crate::view) fn has_alert(fields: &Fields) -> bool {
     fields.text("alert.threshold").is_some() || fields.get("alert.comparison") == ANY
 }
 
@@ -453,13 +462,7 @@ pub(super) fn show(given: &Fields, values: &Values, receivers: &[String], purpos
     // them under "More settings".
     let is_new_alert = purpose == Purpose::Alert && keys.is_some() && fields.text("version").is_none();
     let place = if is_new_alert { Place::Alert } else { Place::Report };
-    let range = html! {
-        (fields.description(true))
-        label.check {
-            input type="checkbox" name=(KEEP_RANGE) value="true" checked[fields.get(KEEP_RANGE) == "true"];
-            "Keep this time range on dashboards"
-        }
-    };
+    let range = html! { (thresholds(&fields)) (fields.description(true)) (keep_range(&fields)) };
     let shown = html! {
         @match &keys {
             Some(keys) => { (controls::show(keys, place)) (parameters(&fields, None)) }
@@ -474,11 +477,8 @@ pub(super) fn show(given: &Fields, values: &Values, receivers: &[String], purpos
             }
         } @else {
             (range)
-            details.folded.chart-settings {
-                summary { @if keys.is_some() { "Legend and thresholds" } @else { "Chart settings" } }
-                (chart_settings(&fields))
-            }
-            @if purpose == Purpose::Report || has_alert(&fields) { details.folded open[has_alert(&fields)] {
+            details.folded.chart-settings { summary { "Chart settings" } (chart_settings(&fields)) }
+            @if purpose == Purpose::Report { details.folded {
                 summary { "Alert" }
                 (condition(&fields, values, receivers))
                 (alert_settings(&fields, receivers))

@@ -1,27 +1,28 @@
-//! Creates the demo's dashboards, reports and alert as ordinary saved items, which a user can change or delete.
+//! Creates the demo's dashboards and alert as ordinary saved items, which a user can change or delete.
 use metlog_engine::Permissions;
+use metlog_reports::dashboard::{Dashboard, Panel};
 use metlog_reports::saved::{Error, Kind, Library};
 
-/// A report's name, its TOML text, and the width of its panel in twelfths.
-type Panel<'t> = (&'t str, &'t str, u8);
+/// A panel's TOML text, and its width in twelfths.
+type DemoPanel = (&'static str, u8);
 
-/// The panels of the shop's dashboard. The first report also gets the alert.
-const SHOP_PANELS: [Panel<'static>; 5] = [
-    ("payment errors", include_str!("payment-errors.toml"), 12),
-    ("requests by route", include_str!("requests-by-route.toml"), 6),
-    ("slow requests", include_str!("slow-requests.toml"), 6),
-    ("warnings and errors", include_str!("warnings-and-errors.toml"), 6),
-    ("revenue", include_str!("revenue.toml"), 6),
+/// The panels of the shop's dashboard. The first also gets the alert.
+const SHOP_PANELS: [DemoPanel; 5] = [
+    (include_str!("payment-errors.toml"), 12),
+    (include_str!("requests-by-route.toml"), 6),
+    (include_str!("slow-requests.toml"), 6),
+    (include_str!("warnings-and-errors.toml"), 6),
+    (include_str!("revenue.toml"), 6),
 ];
 
-const PRODUCT_PANELS: [Panel<'static>; 7] = [
-    ("active users", include_str!("product/active-users.toml"), 4),
-    ("orders", include_str!("product/orders.toml"), 4),
-    ("refused logins", include_str!("product/refused-logins.toml"), 4),
-    ("users by plan", include_str!("product/users-by-plan.toml"), 6),
-    ("page time by path", include_str!("product/page-time.toml"), 6),
-    ("purchase funnel", include_str!("product/purchase-funnel.toml"), 6),
-    ("items sold by country", include_str!("product/items-by-country.toml"), 6),
+const PRODUCT_PANELS: [DemoPanel; 7] = [
+    (include_str!("product/active-users.toml"), 4),
+    (include_str!("product/orders.toml"), 4),
+    (include_str!("product/refused-logins.toml"), 4),
+    (include_str!("product/users-by-plan.toml"), 6),
+    (include_str!("product/page-time.toml"), 6),
+    (include_str!("product/purchase-funnel.toml"), 6),
+    (include_str!("product/items-by-country.toml"), 6),
 ];
 
 const ALERT: &str = "\n[alert]\ncolumn = \"total\"\nthreshold = \"> 20\"\nwindow = \"30m\"\nevery = \"10s\"\n";
@@ -30,28 +31,30 @@ const SHOP: &str =
 const PRODUCT: &str =
     "title = \"Demo product\"\nanswers = \"Who uses the shop? These charts need no SQL.\"\nfrom = \"-24h\"\n";
 
-/// Saves both dashboards and their reports. The alert is included only if `has_alert` is set.
+/// Saves both dashboards. The alert is included only if `has_alert` is set.
 ///
 /// # Errors
 /// If the warehouse cannot be written to.
 pub async fn create(library: &Library, has_alert: bool) -> Result<(), Error> {
-    let mut shop = SHOP_PANELS;
-    let with_alert = format!("{}{ALERT}", shop[0].1);
-    if has_alert {
-        shop[0].1 = &with_alert;
+    let by = Permissions::everything();
+    let mut shop = panels(&SHOP_PANELS);
+    if has_alert && let Some(text) = shop[0].text.take() {
+        shop[0].report = library.create(Kind::Report, "payment errors", &format!("{text}{ALERT}"), &by).await?;
     }
-    create_dashboard(library, "demo shop", SHOP, &shop).await?;
-    create_dashboard(library, "demo product", PRODUCT, &PRODUCT_PANELS).await
+    for (name, head, panels) in [("demo shop", SHOP, shop), ("demo product", PRODUCT, panels(&PRODUCT_PANELS))] {
+        let text = Dashboard::read(head).and_then(|it| Dashboard { panels, variables_filter_all: true, ..it }.text());
+        library
+            .create(Kind::Dashboard, name, &text.map_err(|problems| Error::Write(problems.join("; ")))?, &by)
+            .await?;
+    }
+    Ok(())
 }
 
-async fn create_dashboard(library: &Library, name: &str, head: &str, panels: &[Panel<'_>]) -> Result<(), Error> {
-    let by = Permissions::everything();
-    let mut dashboard = head.to_owned();
-    for (title, text, width) in panels {
-        let report = library.create(Kind::Report, title, text, &by).await?;
+fn panels(all: &[DemoPanel]) -> Vec<Panel> {
+    let panel = |&(text, width): &DemoPanel| {
         // A narrow panel shows a single number, and so needs less height.
-        let height = if *width < 6 { 2 } else { 4 };
-        dashboard.push_str(&format!("\n[[panels]]\nreport = \"{report}\"\nwidth = {width}\nheight = {height}\n"));
-    }
-    library.create(Kind::Dashboard, name, &dashboard, &by).await.map(drop)
+        let height = Some(if width < 6 { 2 } else { 4 });
+        Panel { width: Some(width), height, ..Panel::from_text(text.to_owned()) }
+    };
+    all.iter().map(panel).collect()
 }

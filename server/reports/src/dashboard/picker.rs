@@ -1,0 +1,92 @@
+//! Lists the values of a dashboard's picker, and says which panels a chosen value filters.
+use super::Dashboard;
+use crate::chart::{Description, Field, Kind};
+use crate::report::{Parameter, Report, chosen, is_built_in};
+use metlog_model::table::Table;
+use metlog_read::filter::quoted;
+use metlog_read::places::STANDARD;
+use std::collections::BTreeSet;
+
+/// Returns the name of a picker's parameter: `http_route` for the field `http.route`.
+fn name_of(field: &str) -> String {
+    field.replace(['.', '-'], "_")
+}
+
+/// Returns the reason why a field cannot have a picker, if there is one.
+pub(super) fn problem(field: &str) -> Option<String> {
+    let name = name_of(field);
+    let is_name = name.starts_with(|c: char| c.is_ascii_alphabetic())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    if !is_name {
+        return Some(format!("pickers: `{field}` is not the name of a field, such as service or http.route"));
+    }
+    let is_taken = is_built_in(&name) || ["zone", "sql"].contains(&name.as_str());
+    is_taken.then(|| format!("pickers: `{field}` is a built-in parameter; write fields.{field}"))
+}
+
+/// Returns the parameter of a field's picker.
+pub(super) fn parameter(field: &str, reports: &[Report]) -> Parameter {
+    let query = Some(choices_query(field, reports));
+    Parameter { name: name_of(field), title: field.to_owned(), query, is_multiple: true, ..Parameter::default() }
+}
+
+/// Returns the query that lists a field's values in the tables that the charts read, or else in the logs.
+fn choices_query(field: &str, reports: &[Report]) -> String {
+    let charts = Vec::from_iter(reports.iter().filter_map(|report| report.description.as_ref()));
+    if charts.iter().all(|chart| chart.keys.kind() == "scraped")
+        && let Some(Ok(Description { kind: Kind::Scraped(first), .. })) = charts.first().map(|it| it.fill(&[], &[]))
+        && let Some(metric) = first.metric.names.first()
+    {
+        let label = match field {
+            "service" => "job",
+            "host" => "instance",
+            other => other,
+        };
+        return format!("label_values({{__name__={metric:?}}}, {})", name_of(label));
+    }
+    let select = |table: Table| {
+        let value = Field::new(table, field).text();
+        let time = table.definition().time;
+        format!("select {value} as v from {} where {time} >= :from and {time} < :to", table.name())
+    };
+    let mut selects = BTreeSet::from_iter(charts.iter().map(|chart| select(chart.keys.table())));
+    if selects.is_empty() {
+        selects.insert(select(Table::Messages));
+    }
+    format!("select distinct v from ({}) where v != ''", Vec::from_iter(selects).join(" union all "))
+}
+
+/// A variable in which the reader has chosen values.
+#[derive(Debug)]
+pub struct Picked {
+    /// The variable's declaration.
+    pub parameter: Parameter,
+    /// The search for those values, unless the variable applies only to the panels that name it.
+    pub search: Option<String>,
+}
+
+impl Dashboard {
+    /// Returns the variables that a reader may expect to filter all panels. `texts` has the input for each parameter.
+    pub fn picked(&self, reports: &[Report], parameters: &[Parameter], texts: &[String]) -> Vec<Picked> {
+        let mut picked = Vec::new();
+        for (parameter, text) in parameters.iter().zip(texts).filter(|(_, text)| !text.trim().is_empty()) {
+            let field = self.field_of(&parameter.name, reports);
+            if field.is_none() && parameter.query.is_none() {
+                continue;
+            }
+            let field = field.filter(|field| self.variables_filter_all || self.pickers.contains(field));
+            let terms = |field| Vec::from_iter(chosen(text).map(|value| format!("{field}={}", quoted(value))));
+            picked.push(Picked { parameter: parameter.clone(), search: field.map(|field| terms(field).join(" or ")) });
+        }
+        picked
+    }
+
+    /// Returns the field that a parameter stands for: that of its picker, the one that a chart's search compares with
+    /// it, or a standard field of its name. Returns `None` for a parameter such as a limit.
+    fn field_of(&self, name: &str, reports: &[Report]) -> Option<String> {
+        let of_picker = self.pickers.iter().find(|field| name_of(field) == name).cloned();
+        let compared = || reports.iter().find_map(|report| report.description.as_ref()?.field_equal_to(name));
+        let standard = || (name == "service" || STANDARD.contains(&name)).then(|| name.to_owned());
+        of_picker.or_else(compared).or_else(standard)
+    }
+}
