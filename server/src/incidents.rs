@@ -7,7 +7,7 @@ use axum::{Json, Router};
 use futures::FutureExt;
 use metlog_engine::{Permissions, Pool, Query};
 use metlog_http::error;
-use metlog_incidents::{Incident, Loss, Member, Phrase, Severity};
+use metlog_incidents::{Incident, Loss, Member, Phrase, Severity, left_out};
 use metlog_reports::alert::Alerts;
 use metlog_reports::incidents::Reader;
 use metlog_reports::number::iso;
@@ -33,7 +33,8 @@ async fn incidents(
 ) -> Response {
     let from = parameters.get("from").map_or(FROM, String::as_str);
     let to = parameters.get("to").map_or("now", String::as_str);
-    let range = match Range::read(from, to, chrono::Utc::now().timestamp_micros()) {
+    let now = chrono::Utc::now().timestamp_micros();
+    let range = match Range::read(from, to, now) {
         Ok(range) => range,
         Err(why) => return error::response(StatusCode::BAD_REQUEST, "request", &why),
     };
@@ -47,8 +48,11 @@ async fn incidents(
     let baselines = alerts.as_deref().map(Alerts::baselines);
     let reader = Reader { run: Box::new(run), baselines, user: &user, is_partial: &|| partial.get().is_some() };
     match reader.incidents(&range).await {
-        Ok(all) => Json(json!({ "incidents": Value::from_iter(all.iter().map(to_json)), "partial": partial.get() }))
-            .into_response(),
+        Ok(all) => {
+            let reasons = partial.get().cloned().into_iter().chain(left_out(&(range.start..range.end), now));
+            let partial = reasons.reduce(|one, two| format!("{one}. {two}"));
+            Json(json!({ "incidents": Value::from_iter(all.iter().map(to_json)), "partial": partial })).into_response()
+        }
         Err(why) if why.kind == metlog_engine::ErrorKind::Request => {
             error::response(StatusCode::BAD_REQUEST, "request", &why.message)
         }

@@ -35,10 +35,8 @@ async function investigate(name, { route, exception, errors }) {
   const [requests, , failed, share, ...percentiles] = await numbers.allTextContents();
   assert.deepEqual([requests, failed, share], ["57", "5", "8.77 %"]);
   assert.equal(percentiles.filter((text) => parseFloat(text) > 0).length, 3);
-  for (const card of ["#most-frequent-errors", "#failed-spans"]) {
-    assert.equal(await page.locator(`${card} tbody tr`).count(), 1, card);
-    assert.ok((await page.locator(`${card} tbody`).textContent()).includes(TEXT), `${card} has the text after two clicks`);
-  }
+  assert.equal(await page.locator("#most-frequent-errors tbody tr").count(), 1);
+  assert.ok((await page.locator("#most-frequent-errors tbody").textContent()).includes(TEXT), "the text is there after two clicks");
   if (name === "notes") await browser.judge(page, "incident-service");
 
   const group = page.locator("#most-frequent-errors td.pattern a");

@@ -3,7 +3,6 @@
 import hashlib
 import html.parser
 import json
-import os
 import subprocess
 import time
 import urllib.parse
@@ -13,63 +12,14 @@ import requests
 from http_stub import Stub
 from metlog_process import all_stored, free_port, until
 from remote_write import series, write
-from shifted_clock import LAST_MINUTE, START
+from shifted_clock import LAST_MINUTE
+from traced_requests import CLIENT, CONSUMER, INTERNAL, PAST, PRODUCER, Traffic, attributes, incidents, listed
 from web_pages import card, links, row, send_otlp, text, without_extent
 
-INTERNAL, SERVER, CLIENT, PRODUCER, CONSUMER = 1, 2, 3, 4, 5
-# Two hours ago, at the start of a minute.
-PAST = START - 7200
 ACCESS = "".join(
     f'[[access.tokens]]\nname = "{name}"\nsha256 = "{hashlib.sha256(name.encode()).hexdigest()}"\n{rights}\n'
     for name, rights in [("root", 'role = "admin"'), ("reader", 'loggers = ["web"]')]
 )
-
-
-def attributes(values):
-    return [{"key": key, "value": {"stringValue": value}} for key, value in values.items()]
-
-
-def incidents(metlog, time_range=""):
-    """The response begins only after dozens of queries, which take long on a busy machine."""
-    url = f"http://127.0.0.1:{metlog.http}/api/incidents?{time_range}"
-    response = requests.get(url, headers=metlog.headers, timeout=300)
-    assert response.ok, response.text
-    return response.json()["incidents"]
-
-
-class Traffic:
-    """Requests up to a time, with a change five minutes before it."""
-
-    def __init__(self, end=PAST):
-        self.end, self.spans = end, {}
-        self.range = f"from={end - 3600}&to={end}"
-
-    def requests(self, seconds=1200, every=4):
-        for number, ago in enumerate(range(seconds, 0, -every)):
-            self.at = self.end - ago
-            yield number, ago <= 300
-
-    def span(self, service, name, ms, parent=None, kind=SERVER, fails=False, about=None, after_ms=0, place="live"):
-        start = (self.at * 1000 + after_ms) * 10**6
-        span = {"traceId": parent["traceId"] if parent else os.urandom(16).hex(), "spanId": os.urandom(8).hex()}
-        span |= {"parentSpanId": parent["spanId"] if parent else "", "name": name, "kind": kind}
-        span |= {"startTimeUnixNano": str(start), "endTimeUnixNano": str(start + ms * 10**6)}
-        span |= {"attributes": attributes(about or {}), "status": {"code": 2 if fails else 0}}
-        self.spans.setdefault((service, place), []).append(span)
-        return span
-
-    def send(self, metlog):
-        for (service, place), spans in self.spans.items():
-            resource = {"attributes": attributes({"service.name": service, "deployment.environment": place})}
-            send_otlp(metlog, "traces", {"resourceSpans": [{"resource": resource, "scopeSpans": [{"spans": spans}]}]})
-
-    def sentences(self, metlog):
-        """The sentences without their times and figures."""
-        return [without_extent(sentence) for sentence in self.whole_sentences(metlog)]
-
-    def whole_sentences(self, metlog):
-        self.send(metlog)
-        return sorted(incident["sentence"].partition(" UTC, ")[2] for incident in incidents(metlog, self.range))
 
 
 @pytest.fixture
@@ -81,10 +31,6 @@ def start(start_metlog):
         return metlog
 
     return started
-
-
-def listed(metlog, path):
-    return metlog.get(path).decode().partition('id="incidents"')[2].partition("</section>")[0]
 
 
 def query(statement):
@@ -119,6 +65,25 @@ def test_sentences_name_what_stands_out(start, second):
         "mailer is behind.",
         "site is slow on GET /it's.",
         "worker is behind.",
+    ]
+
+
+def test_callers_that_wait_are_part_of_the_slowdown_but_other_losses_are_not(start):
+    traffic = Traffic()
+    for n, _ in traffic.requests(3000, 1):
+        is_bad = traffic.at >= PAST - 600
+        if is_bad and n % 5:
+            continue
+        ms = 400 if is_bad else 10
+        request = traffic.span("frontend", "GET /", ms + 20)
+        for callee, own, after_ms in [("ads", 5, 0), ("cart", ms, 10)]:
+            call = traffic.span("frontend", "call", own + 1, request, CLIENT, after_ms=after_ms)
+            traffic.span(callee, "GET /", own, call, after_ms=after_ms)
+        traffic.span("blog", "GET /", 9)
+    assert traffic.sentences(start()) == [
+        "blog has less traffic. Far fewer than the usual 60 requests a minute arrive.",
+        "cart is slow and has less traffic. "
+        "ads has less traffic, and frontend is slow and has less traffic because of it.",
     ]
 
 

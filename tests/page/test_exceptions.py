@@ -70,6 +70,31 @@ def test_first_occurrence_and_its_version_lie_before_the_range(start_metlog):
     assert len(rows(card(metlog, "/exceptions?service=mail", "in-this-time-range"))) == 1
 
 
+def test_an_exception_is_new_only_if_no_stored_occurrence_is_older(start_metlog):
+    metlog = start_metlog()
+    for exception, days_ago, version in [
+        ("Rare", 400, "0.9"),
+        ("Rare", 30, "1.0"),
+        ("Often", 60, "1.1"),
+        ("Often", 2, "1.9"),
+    ]:
+        raised(metlog, "mail" if exception == "Often" else "shop", exception, version, hours_ago=24 * days_ago)
+    raised(metlog, "other", "Fresh", hours_ago=24 * 30)
+    for service, exception in [("shop", "Rare"), ("mail", "Often"), ("shop", "Fresh")]:
+        raised(metlog, service, exception, "2.0")
+
+    assert sorted(listed(metlog)) == ["Fresh new", "Often", "Rare"]
+    pages = dict(links(card(metlog, "/exceptions", "in-this-time-range")))
+    summaries = {name: text(metlog.get(pages[name]).decode()) for name in ["Rare", "Often", "Fresh"]}
+    firsts = {
+        name: re.search(r"status (\w+) .* first seen \S+ \S+ in (\S+)", it).groups() for name, it in summaries.items()
+    }
+    assert firsts == {"Rare": ("ongoing", "0.9"), "Often": ("ongoing", "1.1"), "Fresh": ("new", "2.0")}
+    assert [row.split()[0] for row in rows(card(metlog, "/", "new-exceptions"))] == ["Fresh"]
+    for_alerts = json.loads(metlog.get("/explore/export?format=json&sql=select+exception+from+:new_exceptions"))
+    assert for_alerts == [{"exception": "Fresh"}]
+
+
 def test_decisions_are_shared_and_a_resolved_exception_regresses(start_metlog, tmp_path):
     one = start_metlog(warehouse=tmp_path, name="one")
     two = start_metlog(warehouse=tmp_path, name="two")

@@ -8,6 +8,7 @@ import subprocess
 
 import clock
 from metlog_process import all_stored, until
+from web_pages import links
 from wire import wire_datagram
 
 LOST = "select coalesce(sum(count), 0) from metrics where name = 'metlog_lost_datagrams'"
@@ -48,7 +49,7 @@ def test_losses_have_a_history(binary, start_metlog):
     page = f"/services?service=shop&{times}"
     expected = [(6, 6), (2, 2), (1, 1), (5, 5)]
     assert numbers(metlog, page) == expected
-    assert ">66.7 % of 12<" in card(metlog, page, "lost-on-the-way")
+    assert "66.6" in metlog.get(dict(links(card(metlog, page, "lost-on-the-way")))["By sender"]).decode()
     assert b'id="counters"' not in metlog.get(page)
     listed = card(metlog, f"/services?{times}", "all-services")
     assert re.findall(r'<th scope="row"><a [^>]*>(.*?)</a>', listed) == ["shop", "other"]

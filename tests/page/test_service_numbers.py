@@ -91,7 +91,6 @@ def test_percentiles_occurred_at_their_weighted_rank_and_agree(metlog):
 
     expected = ["3,000 ms", "3,900 ms", "3,980 ms"]
     assert times("/services?service=shop", "routes") == expected
-    assert times("/services?service=shop", "slowest-operations") == expected[:2]
     assert times("/services?service=shop", "summary") == expected[1:]
     assert times("/services", "all-services") == expected[1:2]
     drawn = chart(card(metlog, "/services?service=shop", "request-time"))["values"]

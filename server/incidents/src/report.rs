@@ -19,7 +19,7 @@ use crate::read::evidence::{self, Evidence};
 use crate::read::system::Observed;
 use crate::read::warehouse::{Error, Warehouse};
 use crate::read::{self, traces};
-use futures::future::{BoxFuture, join_all};
+use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -29,7 +29,7 @@ const DETAILED_MAX: usize = 8;
 /// The incidents that are open at the end of a time range, or that ended during the range.
 #[derive(Debug)]
 pub struct Report {
-    /// The figures that were judged.
+    /// The figures that were judged. Of a long range, these and the `episodes` cover only the last hours.
     pub system: System,
     /// The periods in which each service and dependency had a symptom. These episodes may overlap.
     pub episodes: BTreeMap<Node, Vec<Episode>>,
@@ -44,55 +44,55 @@ pub struct Report {
     pub may_lack_known_incident: bool,
     /// The memory to pass to the next judgement. `None` unless this judgement is complete and about the present.
     pub memory: Option<Memory>,
+    /// The memory for the next piece of a long range.
+    pub(crate) learnt: Memory,
     /// The deploys in the requested range. They are found by comparing versions with those of the equally long period
     /// before that range, so this is `None` if that period was not read in full.
     pub deploys: Option<Vec<Deploy>>,
 }
 
 impl Report {
-    /// Judges a time range. The future is boxed so that it is compiled once, in this crate.
-    ///
-    /// # Errors
-    /// If the figures cannot be read.
-    pub fn read<'w>(
-        warehouse: &'w dyn Warehouse,
+    /// Judges a range of a few hours. `asked_until` is the end of the whole range, of which this may be a piece.
+    pub(crate) async fn read_piece(
+        warehouse: &dyn Warehouse,
         range: Range<Micros>,
+        asked_until: Micros,
         now: Micros,
-        memory: &'w Memory,
-    ) -> BoxFuture<'w, Result<Report, Error>> {
-        Box::pin(async move {
-            let Observed { mut system, traced, is_routine, histogram_error, deploys } =
-                read::system::read(warehouse, &range, now, memory).await?;
-            let mut search = Search::new(&mut system, memory, &|service| warehouse.may_see(service));
-            let may_lack_known_incident = histogram_error.is_some() && memory.relies_on_metrics();
-            let is_complete = !system.is_partial && !may_lack_known_incident;
-            let mut trace_error = None;
-            for onset in onsets::choose(&system, &search.findings) {
-                match traces::samples(&traced, &system, &search.findings, &onset).await {
-                    Ok(samples) => search.explain(&onset, &samples),
-                    // An incident is worth reporting even if its traces cannot be read.
-                    Err(error) => {
-                        trace_error = Some(error);
-                        break;
-                    }
+        memory: &Memory,
+    ) -> Result<Report, Error> {
+        let Observed { mut system, traced, is_routine, histogram_error, deploys } =
+            read::system::read(warehouse, &range, now, memory).await?;
+        system.asked_until = asked_until;
+        let mut search = Search::new(&mut system, memory, &|service| warehouse.may_see(service));
+        let may_lack_known_incident = histogram_error.is_some() && memory.relies_on_metrics();
+        let is_complete = !system.is_partial && !may_lack_known_incident;
+        let mut trace_error = None;
+        for onset in onsets::choose(&system, &search.findings) {
+            match traces::samples(&traced, &system, &search.findings, &onset).await {
+                Ok(samples) => search.explain(&onset, &samples),
+                // An incident is worth reporting even if its traces cannot be read.
+                Err(error) => {
+                    trace_error = Some(error);
+                    break;
                 }
             }
-            let diagnoses = search.diagnoses(&system);
-            let mut described = Vec::new();
-            for (at, diagnosis) in diagnoses.iter().enumerate() {
-                described.push(describe(warehouse, &system, diagnosis, now, at < DETAILED_MAX));
-            }
-            let incidents = join_all(described).await;
-            Ok(Report {
-                system,
-                episodes: search.episodes,
-                incidents,
-                trace_error,
-                histogram_error,
-                may_lack_known_incident,
-                memory: (is_routine && is_complete).then_some(search.memory),
-                deploys,
-            })
+        }
+        let diagnoses = search.diagnoses(&system);
+        let mut described = Vec::new();
+        for (at, diagnosis) in diagnoses.iter().enumerate() {
+            described.push(describe(warehouse, &system, diagnosis, now, at < DETAILED_MAX));
+        }
+        let incidents = join_all(described).await;
+        Ok(Report {
+            system,
+            episodes: search.episodes,
+            incidents,
+            trace_error,
+            histogram_error,
+            may_lack_known_incident,
+            memory: (is_routine && is_complete).then(|| search.memory.clone()),
+            learnt: search.memory,
+            deploys,
         })
     }
 
@@ -115,6 +115,7 @@ impl Report {
             histogram_error: None,
             may_lack_known_incident: false,
             memory: Some(search.memory),
+            learnt: Memory::default(),
             deploys: None,
         }
     }

@@ -29,11 +29,9 @@ pub const RULE: &str = "metlog-incidents";
 /// that change during an incident.
 pub const RULE_SQL: &str = "select cause, environment, affected\nfrom :incidents\nwhere state != 'recovered'";
 
-/// Returns true if a rule's query is [`RULE_SQL`], perhaps with further conditions. Such a rule alerts only on faults
-/// that justify calling someone (a page), and not on every row.
-pub(crate) fn is_paging_rule(sql: &str) -> bool {
-    let mut words = sql.split_whitespace();
-    RULE_SQL.split_whitespace().all(|word| words.next() == Some(word))
+/// Returns true if a query reads the table [`PARAMETER`].
+pub fn is_read_by(sql: &str) -> bool {
+    parameter::names(sql).contains(&PARAMETER)
 }
 
 /// The baselines of this server's incidents, which are stored in a file to survive a restart.
@@ -174,7 +172,9 @@ impl Warehouse for Reader<'_> {
             let mut all = exceptions::find(&run, &range, None).await.map_err(from_engine)?;
             all.retain(|exception| exception.service == service);
             exceptions::add_history(&run, &mut all, start..time.start).await.map_err(from_engine)?;
-            let new = all.into_iter().find(|exception| exception.first >= time.start);
+            let is_new = |exception: &exceptions::Exception| exception.first >= time.start;
+            exceptions::add_oldest(&run, &mut all, start, &is_new).await.map_err(from_engine)?;
+            let new = all.into_iter().find(is_new);
             Ok(new.map(|exception| NewException { id: exception.id, name: exception.name }))
         })
     }
@@ -189,7 +189,8 @@ impl Reader<'_> {
     #[boxed]
     pub async fn report(&self, range: &Range, now: Micros) -> Result<Report, metlog_incidents::Error> {
         let memory = self.baselines.map(|baselines| Arc::clone(&baselines.latest.lock().memory)).unwrap_or_default();
-        let mut report = Report::read(self, range.start..range.end, now, &memory).await?;
+        let uncached = Reader { run: Box::new(|query| (self.run)(query)), baselines: None, ..*self };
+        let mut report = Report::read(self, &uncached, range.start..range.end, now, &memory).await?;
         // The judgement of a user who may read only some services lacks the others, and must not replace the shared
         // baselines.
         if let Some((baselines, next)) = self.baselines.zip(report.memory.take())
@@ -224,13 +225,18 @@ impl Reader<'_> {
 }
 
 impl Prepared {
+    /// Says what the table `:incidents` lacks, if the query uses it with too long a range.
+    pub fn incidents_left_out(&self, now: Micros) -> Option<String> {
+        metlog_incidents::left_out(&(self.range.start..self.range.end), now).filter(|_| is_read_by(&self.filled.sql))
+    }
+
     /// Fills in the table `:incidents` if the query uses it. Returns the query and the incidents in the table.
     ///
     /// # Errors
     /// If the incidents cannot be read.
     pub async fn with_incidents(&self, reader: &Reader<'_>) -> Result<(Prepared, Vec<Incident>), Error> {
         let sql = &self.filled.sql;
-        if self.timing.is_some() || !parameter::names(sql).contains(&PARAMETER) {
+        if self.timing.is_some() || !is_read_by(sql) {
             return Ok((self.clone(), Vec::new()));
         }
         let found = Vec::from_iter(reader.incidents(&self.range).await?.into_iter().flat_map(Incident::by_environment));

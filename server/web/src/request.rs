@@ -245,7 +245,12 @@ impl RequestContext {
     ) -> Result<Query, Error> {
         let library = self.site.alerts.as_ref().map(|alerts| alerts.library().clone()).unwrap_or_default();
         let prepared = prepared.in_zone(self.calendar()).with_exceptions(&self.runner(), &library, None).await?;
+        let left_out = prepared.incidents_left_out(self.now);
+        if let Some(why) = left_out.as_deref().filter(|_| !crate::partial::can_be_shown()) {
+            return Err(Error::new(ErrorKind::Request, why));
+        }
         let (prepared, _) = prepared.with_incidents(&self.incident_reader()).await?;
+        crate::partial::note(left_out.as_deref());
         prepared.query(make, &self.rights)
     }
 

@@ -151,10 +151,8 @@ fn service_page_counts_its_own_rows_and_links_to_them() {
     let page = shop.view("/services?service=sync");
     assert_eq!(rows(card(&page, "summary")), SUMMARY_OF_SYNC);
     assert_eq!(rows(card(&page, "counters")), ["sync.jobs|30 +50 %", "http.hits|4 new", "sync.db.rows|2 new"]);
-    assert_eq!(
-        rows(card(&page, "slowest-operations")),
-        ["query|1 new|0 %|70 ms|70 ms", "GET /|5 +400 %|20 % +20 pp|40 ms +100 %|40 ms +100 %"]
-    );
+    let operations = shop.open(&link(card(&page, "routes"), "All operations"));
+    assert!(operations.contains(">query<") && operations.contains("70 ms"), "{operations}");
     assert_eq!(
         rows(card(&page, "routes")),
         ["GET /|5 +400 %|0.005 /s +400 %|1 new|20 % +20 pp|40 ms +100 %|40 ms +100 %|40 ms +100 %"]
@@ -176,7 +174,7 @@ fn service_page_counts_its_own_rows_and_links_to_them() {
     assert_eq!([behind("routes", "5", "results"), behind("routes", "1", "results")], [2, 1]);
     assert_eq!(behind("error-rate", "Show rows: Error rate", "results"), 1);
     assert_eq!(behind("error-messages", "Show rows: Error messages", "rows"), 3);
-    assert_eq!(shop.export(&link(card(&page, "failed-spans"), "1")).len(), 1);
+    assert_eq!(behind("most-frequent-errors", "Failed spans", "results"), 1);
     assert_eq!([behind("summary", "0.005 /s", "results"), behind("summary", "20 %", "results")], [2, 1]);
     assert_eq!(behind("most-frequent-errors", "timed out after <*>", "rows"), 2);
     for number in ["1", "100 %"] {
@@ -191,7 +189,7 @@ fn service_page_counts_its_own_rows_and_links_to_them() {
     // A reader of `sync` sees the same numbers on the start page.
     let range = format!("from={}&to={}", shop.end - 1_000, shop.end);
     let own = shop.open_as(&format!("/?{range}"), &shop.server.ann);
-    for id in ["summary", "counters", "timers", "slowest-operations", "most-frequent-errors"] {
+    for id in ["summary", "counters", "timers", "routes", "most-frequent-errors"] {
         assert_eq!(rows(card(&own, id)), rows(card(&page, id)), "{id}");
     }
     assert!(!own.contains("id=\"dependencies\""));
@@ -298,15 +296,7 @@ fn service_page_shows_users_losses_and_alerts() {
     assert_eq!(alerts(&page)[1], "normal|sync-only");
     assert!(alerts(&shop.open_as("/", &shop.server.ann)).is_empty());
 
-    let losses = card(&page, "lost-on-the-way");
-    assert_eq!(
-        rows(losses),
-        [
-            "lost datagrams|0|±0 %, was 0|sent, but never received",
-            "dropped by the client|0|±0 %, was 0|messages and values"
-        ]
-    );
-    assert!(link(losses, "0 % of 1").starts_with("/reports/loss-by-sender?"));
+    assert!(!page.contains("id=\"lost-on-the-way\""), "nothing was lost");
 
     let users = card(&page, "unique-users-per-day");
     let day = |days_ago| chrono::DateTime::from_timestamp(noon(days_ago), 0).unwrap().format("%F");

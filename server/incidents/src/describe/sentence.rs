@@ -137,7 +137,7 @@ impl Writer<'_> {
     fn clock(&mut self, lead: &str, at: Micros) {
         self.say(lead);
         self.phrases.push(Phrase { text: time_of_day(at), time: Some(minute_of(at)), ..Phrase::default() });
-        let hours = (self.system.observed.end - at) / HOUR;
+        let hours = (self.system.observed.end.max(self.system.asked_until) - at) / HOUR;
         if hours >= 24 {
             self.say(&format!(" ({hours} hours ago)"));
         }
@@ -171,8 +171,8 @@ impl Writer<'_> {
             self.subjects(&troubles);
             self.say(" ");
             let is_plural = troubles.len() > 1 || troubles[0].is_seen_by_callers;
-            let shown =
-                symptoms.iter().filter_map(|symptom| troubles[0].current().find(|it| it.episode.symptom == *symptom));
+            let mut unsaid = symptoms.clone();
+            let shown = troubles[0].current().filter(|it| unsaid.remove(&it.episode.symptom));
             for (at, finding) in shown.enumerate() {
                 let verb = verb(finding, is_plural, is_over);
                 self.claim(separator(at, symptoms.len()), verb, links::rows(self.system, finding, ""));

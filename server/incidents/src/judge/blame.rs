@@ -64,6 +64,8 @@ pub(crate) struct Verdict {
     pub(crate) has_client_spans: bool,
     /// True if the finding is about calls that belong to no request, such as background connections.
     pub(crate) is_detached: bool,
+    /// True for a loss of traffic that a slowdown explains: callers that wait for their answers send less.
+    pub(crate) follows_slowdown: bool,
 }
 
 /// How a part behaved before the onset.

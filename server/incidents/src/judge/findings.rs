@@ -4,7 +4,7 @@
 use super::deploys::Deploy;
 use super::figures::Micros;
 use super::harm::{Harm, LASTING};
-use super::rules::Episode;
+use super::rules::{Episode, Symptom};
 use super::tally::Bad;
 use metlog_model::time::minute_of;
 use serde::{Deserialize, Serialize};
@@ -69,6 +69,9 @@ pub(crate) struct Finding {
     /// rows from which to read them.
     #[serde(default)]
     pub(crate) environments: BTreeSet<String>,
+    /// True if only the timer, histogram or access log names `environment`, and the service's spans do not.
+    #[serde(skip)]
+    pub(crate) has_own_environment: bool,
     /// `None` if the finding covers all operations.
     pub(crate) operation: Option<String>,
     pub(crate) episode: Episode,
@@ -111,6 +114,7 @@ impl Finding {
             measure,
             environment: None,
             environments: BTreeSet::new(),
+            has_own_environment: false,
             operation: None,
             episode,
             outcomes: BTreeMap::new(),
@@ -135,6 +139,11 @@ impl Finding {
             && self.episode.symptom == other.episode.symptom
     }
 
+    /// Returns true if requests still come, but far fewer than usual.
+    pub(crate) fn is_thinned(&self) -> bool {
+        self.episode.symptom == Symptom::LessTraffic || self.trickle_max.is_some()
+    }
+
     pub(crate) fn first_minutes(&self) -> Range<Micros> {
         let start = minute_of(self.episode.since);
         start..self.episode.time().end.min(start + LASTING)
@@ -143,7 +152,7 @@ impl Finding {
     /// Returns the environment by which to filter the finding's spans. An empty name gives no filter: the finding may
     /// come from a timer metric, which names no environment even if the service's spans do.
     pub(crate) fn named_environment(&self) -> Option<&String> {
-        self.environment.as_ref().filter(|name| !name.is_empty())
+        self.environment.as_ref().filter(|name| !name.is_empty() && !self.has_own_environment)
     }
 
     pub(crate) fn is_about(&self, operation: &str) -> bool {

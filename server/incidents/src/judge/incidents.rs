@@ -53,6 +53,26 @@ impl Explained {
         self.overlaps(other) && (self.finding.episode.since - other.finding.episode.since).abs() <= time
     }
 
+    /// Returns true if this slowdown or failure explains a `loss` of traffic: both are among the same services, the
+    /// loss began with it, and the loss has not clearly outlasted it. `end` is the moment that is judged.
+    fn thins(&self, loss: &Explained, end: Micros) -> bool {
+        let Finding { service, episode, environments, .. } = &self.finding;
+        let lost = &loss.finding;
+        let is_related = *service == lost.service
+            || loss.verdict.caller.as_ref() == Some(service)
+            || self.verdict.cause == Some(loss.service());
+        let is_named = |names: &BTreeSet<String>| names.iter().any(|name| !name.is_empty());
+        let is_elsewhere =
+            is_named(environments) && is_named(&lost.environments) && environments.is_disjoint(&lost.environments);
+        // With fewer requests, a slowdown takes longer to show, so either may seem to come first.
+        let began_with = |onset: Micros| (lost.episode.since - onset).abs() <= LASTING;
+        matches!(episode.symptom, Symptom::Slow | Symptom::Failing)
+            && is_related
+            && !is_elsewhere
+            && (began_with(episode.since) || episode.milder_since.is_some_and(began_with))
+            && episode.until.is_none_or(|until| lost.episode.until.unwrap_or(end) <= until + LASTING + CALM)
+    }
+
     /// Returns the finding's cause. Without a known cause, returns the callee or service that the finding is about.
     fn node(&self, system: &System) -> Node {
         let callee = if let Measure::Calls(peer) = self.finding.measure { system.callee(peer) } else { None };
@@ -156,7 +176,9 @@ impl Diagnosis {
                     && it.verdict.contributions.first().is_none_or(|top| top.part.service == it.finding.service)
             }),
         ];
-        let is_current = |it: &Explained| it.finding.episode.until.is_some() == worst.finding.episode.until.is_some();
+        // A loss of traffic that follows from a slowdown does not describe the cause by itself.
+        let state = |it: &Explained| (it.finding.episode.until.is_some(), it.verdict.follows_slowdown);
+        let is_current = |it: &Explained| state(it) == state(&worst);
         let findings = views.into_iter().find(|view| view.iter().any(is_current)).unwrap_or_else(|| members.clone());
         let mut others: BTreeMap<Node, Vec<Explained>> = BTreeMap::new();
         for member in chosen(&|it| it.service() != node && !it.is_of_calls()) {
@@ -299,14 +321,16 @@ impl Group {
 /// ordered by rank, and then the ended incidents, starting with the latest.
 pub(crate) fn join(system: &System, all: &[Explained]) -> Vec<Diagnosis> {
     let mut groups: Vec<Group> = Vec::new();
+    let mut losses = Vec::new();
     for explained in all {
         // Follow each finding to the one that explains it. The chain is bounded, since services may call each other in
         // a cycle.
         let chain = std::iter::successors(Some(explained), |effect| deeper(all, effect)).take(all.len());
-        let node = chain.last().unwrap_or(explained).node(system);
-        match groups.iter_mut().find(|group| group.takes(&node, explained)) {
-            Some(group) => group.members.push(explained.clone()),
-            None => groups.push(Group { node, members: vec![explained.clone()] }),
+        let root = chain.last().unwrap_or(explained);
+        if root.finding.is_thinned() {
+            losses.push((explained, root));
+        } else {
+            add(&mut groups, root.node(system), explained);
         }
     }
     for at in (0..groups.len()).rev() {
@@ -314,6 +338,21 @@ pub(crate) fn join(system: &System, all: &[Explained]) -> Vec<Diagnosis> {
             groups.remove(at);
         }
     }
+    // Callers that wait for a slow service send less, and so do those that give up on a failing one.
+    for (loss, root) in losses {
+        let thins = |it: &&Explained| it.thins(root, system.observed.end);
+        let found = groups.iter_mut().find_map(|group| Some((group.members.iter().find(thins)?.symptom(), group)));
+        let Some((symptom, group)) = found else {
+            add(&mut groups, root.node(system), loss);
+            continue;
+        };
+        let verdict = Verdict { follows_slowdown: symptom == Symptom::Slow, ..loss.verdict.clone() };
+        group.members.push(Explained { verdict, finding: loss.finding.clone() });
+    }
+    for Group { members, .. } in &mut groups {
+        members.sort_by_key(|it| (it.finding.episode.until.is_some(), it.verdict.follows_slowdown, it.finding.rank()));
+    }
+    groups.sort_by_key(|group| group.members[0].finding.rank());
     let mut incidents = with_silences_joined(groups.into_iter().map(Diagnosis::new));
     let is_untraced = |it: &Explained| system.services.get(&it.finding.service).is_some_and(|sent| !sent.is_traced);
     attach(&mut incidents, system, |it| {
@@ -322,6 +361,14 @@ pub(crate) fn join(system: &System, all: &[Explained]) -> Vec<Diagnosis> {
     attach(&mut incidents, system, |it| it.symptom() == Symptom::MoreErrors);
     incidents.sort_by_key(|incident| (incident.until().map(Reverse), incident.worst.finding.rank()));
     incidents
+}
+
+/// Adds a finding with the cause `node` to its group, or begins one.
+fn add(groups: &mut Vec<Group>, node: Node, explained: &Explained) {
+    match groups.iter_mut().find(|group| group.takes(&node, explained)) {
+        Some(group) => group.members.push(explained.clone()),
+        None => groups.push(Group { node, members: vec![explained.clone()] }),
+    }
 }
 
 /// Returns the finding that explains `effect`, in the cases where no single trace can show the connection.

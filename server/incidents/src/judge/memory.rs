@@ -51,6 +51,12 @@ impl Memory {
         operations
     }
 
+    /// Adds the findings of `other`. Where two are about the same series and time, a judgement keeps one.
+    pub(crate) fn with(mut self, other: &Memory) -> Memory {
+        self.findings.extend_from_slice(&other.findings);
+        self
+    }
+
     /// Returns true if an open finding comes from a timer or a histogram.
     pub(crate) fn relies_on_metrics(&self) -> bool {
         self.findings.iter().any(|kept| matches!(kept.source, Source::Timer(_)) && kept.finding.episode.until.is_none())
@@ -124,6 +130,14 @@ impl Kept {
         if sent.requests.is_empty() && sent.source != self.source {
             sent.source = self.source.clone();
             sent.earlier.requests.clear();
+        }
+        // The rows named no environment when the finding was made, or an earlier release did not read it. No row could
+        // end such a finding now, so it moves to the only environment, or is found anew in each of several.
+        let named =
+            BTreeSet::from_iter(sent.requests.keys().chain(sent.earlier.requests.keys()).map(|it| &it.environment));
+        let is_unnamed = finding.environment.as_ref().is_some_and(String::is_empty) && self.source != Source::Spans;
+        if is_unnamed && finding.measure == Measure::Requests && named.first().is_some_and(|name| !name.is_empty()) {
+            finding.environment = Some((*named.first().filter(|_| named.len() == 1)?).clone());
         }
         (finding.measure != Measure::Requests || sent.source == self.source).then_some(finding)
     }

@@ -68,12 +68,16 @@ pub(crate) fn choose(system: &System, findings: &[Finding]) -> Vec<Onset> {
     onsets
 }
 
-/// Returns true for a silence that did not begin together with another service's outage. Traces can explain a silence
-/// only by showing that its caller had such an outage, so reading them would be of no use.
+/// Returns true for a silence that did not begin together with another service's outage, nor a loss of traffic with its
+/// slowdown. Traces can explain these only by showing who called, so reading them would be of no use.
 fn is_lone_silence(finding: &Finding, all: &[Finding]) -> bool {
-    let mut outages = all.iter().filter(|other| other.service != finding.service && other.episode.symptom.is_outage());
-    finding.episode.symptom.lacks_rows()
-        && outages.all(|other| (other.episode.since - finding.episode.since).abs() > CALM)
+    let may_explain = |other: &Finding| {
+        let apart = (other.episode.since - finding.episode.since).abs();
+        let may_thin = other.episode.symptom == Symptom::Slow && finding.is_thinned();
+        other.service != finding.service
+            && ((other.episode.symptom.is_outage() && apart <= CALM) || (may_thin && apart <= LASTING))
+    };
+    finding.episode.symptom.lacks_rows() && !all.iter().any(may_explain)
 }
 
 impl Onset {

@@ -41,7 +41,7 @@ fn count(finding: &Finding, operations: Option<&Operations>, time: &Range<Micros
 /// Returns true if `environment` fits the finding. An empty name fits any other, since messages often name no
 /// environment.
 fn is_in(finding: &Finding, environment: &str) -> bool {
-    finding.environment.as_ref().is_none_or(|own| own == environment || own.is_empty() || environment.is_empty())
+    finding.named_environment().is_none_or(|own| own == environment || environment.is_empty())
 }
 
 fn changes<'s>(system: &'s System, finding: &Finding) -> impl Iterator<Item = &'s Deploy> {

@@ -12,7 +12,7 @@ use super::rules::{self, CALM, EarlierFinding, Episode, NOTABLE, Past, Shares, S
 use super::series::{Series, counted_time};
 use super::silence::{Silence, Traffic};
 use super::system::{Operations, Sent, Source, System};
-use super::tally::Bad;
+use super::tally::{Bad, FACTOR};
 use super::traffic::SILENCE_MIN;
 use super::{baseline, days};
 use crate::requests::is_probe;
@@ -69,6 +69,9 @@ pub(crate) fn find(system: &System, recalled: &[Finding]) -> Vec<Finding> {
         if finding.environments.is_empty() {
             finding.environments = environments(system, finding);
         }
+        let sent = system.services.get(&finding.service).zip(finding.environment.as_ref());
+        finding.has_own_environment =
+            sent.is_some_and(|(sent, own)| sent.source != Source::Spans && !sent.environments.contains(own));
     }
     // Extra errors in the log are dropped as a finding if the service's requests or jobs have a finding at the same
     // time.
@@ -82,18 +85,30 @@ pub(crate) fn find(system: &System, recalled: &[Finding]) -> Vec<Finding> {
     findings
 }
 
-/// Returns the environments that a finding covers. Spans are judged separately for each environment. Metrics and logs
-/// are not, so a finding from those covers every environment that the service names.
+/// Returns the environments that a finding covers. Rows that name none count for each environment that only the
+/// service's other rows name, since a timer or a log often lacks what the spans have.
 fn environments(system: &System, finding: &Finding) -> BTreeSet<String> {
     let Some(sent) = system.services.get(&finding.service) else { return BTreeSet::new() };
-    if finding.measure == Measure::Messages || (finding.measure == Measure::Requests && sent.source != Source::Spans) {
-        return sent.environments.iter().filter(|name| !name.is_empty()).cloned().collect();
+    let operations = match finding.measure {
+        Measure::Messages => &sent.messages_by_environment,
+        _ if sent.requests.is_empty() => &sent.earlier.requests,
+        _ => &sent.requests,
+    };
+    let all = BTreeSet::from_iter(operations.keys().map(|it| it.environment.clone()));
+    let mut covered = finding.environment.clone().map_or_else(|| all.clone(), |own| [own].into());
+    if finding.episode.symptom == Symptom::MoreErrors {
+        // Messages are judged together. An environment is affected if it has its share of the errors.
+        let share = |minutes: &Minutes| during(minutes, &finding.first_minutes()).error_percent().unwrap_or_default();
+        for (operation, _) in operations.iter().filter(|(_, own)| FACTOR * share(own) < share(&sent.messages)) {
+            covered.remove(&operation.environment);
+        }
     }
-    let operations = if sent.requests.is_empty() { &sent.earlier.requests } else { &sent.requests };
-    match &finding.environment {
-        Some(own) => BTreeSet::from([own.clone()]),
-        None => operations.keys().map(|it| it.environment.clone()).collect(),
+    let is_of_spans =
+        finding.measure != Measure::Messages && (finding.measure != Measure::Requests || sent.source == Source::Spans);
+    if !is_of_spans && covered.remove("") {
+        covered.extend(sent.environments.difference(&all).cloned());
     }
+    covered
 }
 
 /// Keeps one finding where a silence and a drop describe the same missing requests. The silence wins if it spans the

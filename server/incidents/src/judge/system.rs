@@ -93,6 +93,8 @@ pub struct Sent {
     pub(crate) waits: Operations,
     /// The request spans, split by version.
     pub(crate) requests_by_version: BTreeMap<String, Operations>,
+    /// The messages, split by environment.
+    pub(crate) messages_by_environment: Operations,
     /// The messages, split by version.
     pub(crate) messages_by_version: BTreeMap<String, Operations>,
     /// What the service sent before the recent minutes, which shows what is usual.
@@ -194,7 +196,14 @@ impl Peer {
 
     /// Sums all calls from one service. Returns `None` if that service does not call the peer.
     pub fn calls_from(&self, caller: &str) -> Option<Figures> {
-        Some(Figures::sum(self.calls.get(caller)?.values().flat_map(Minutes::values)))
+        self.calls_in(caller, None)
+    }
+
+    /// Like [`Peer::calls_from`], for the calls in one `environment` if that is given.
+    pub fn calls_in(&self, caller: &str, environment: Option<&str>) -> Option<Figures> {
+        let own =
+            self.calls.get(caller)?.iter().filter(|(it, _)| environment.is_none_or(|name| it.environment == name));
+        Some(Figures::sum(own.flat_map(|(_, minutes)| minutes.values()))).filter(|all| all.stored > 0.0)
     }
 }
 
@@ -207,6 +216,8 @@ pub struct System {
     pub observed: Range<Micros>,
     /// The start of the requested time range. The baseline uses the same time of day on earlier days.
     pub judged_from: Micros,
+    /// The end of the requested time range, if that goes on after `observed`.
+    pub asked_until: Micros,
     /// True if rows may be missing, so that nothing can be called silent.
     pub is_partial: bool,
     /// What each service sent, by the service's name.

@@ -15,7 +15,7 @@ use crate::judge::rules::Symptom;
 use crate::judge::system::{Peer, Source, System};
 use crate::judge::tally::Bad;
 use crate::requests::{ACCESS_MS, ACCESSES, FAILED_ACCESSES, REQUESTS};
-use crate::version::ENVIRONMENT_OF_SPAN;
+use crate::version::{ENVIRONMENT_OF_SPAN, environment_of};
 use futures::try_join;
 use metlog_filter::term;
 use metlog_model::sql::string;
@@ -143,12 +143,14 @@ async fn attributes(warehouse: &dyn Warehouse, system: &System, finding: &Findin
         Source::Timer(_) if !sent.is_traced => return Ok(Vec::new()),
         Source::AccessLog => format!(
             "select {} as is_bad, unnest(['', 'hostname']) as key, unnest(['', hostname]) as value \
-             from messages where {time} and {}",
+             from messages where {time} and {} and {} = {}",
             match worst.criterion {
                 Bad::Failed => format!("coalesce({}, false)", condition(Table::Messages, FAILED_ACCESSES)?),
                 Bad::SlowerThan(limit) => format!("{ACCESS_MS} > {limit}"),
             },
-            own(Table::Messages, ACCESSES)?
+            own(Table::Messages, ACCESSES)?,
+            environment_of(Table::Messages),
+            string(finding.environment.as_deref().unwrap_or_default())
         ),
         Source::Spans | Source::Timer(_) => format!(
             "select case {}end as is_bad, \

@@ -12,6 +12,7 @@ use crate::judge::figures::{Bin, Figures, Micros, Minutes, during, last_row};
 use crate::judge::harm::LASTING;
 use crate::judge::system::{Charts, Operation, Operations, Sent, Source, System};
 use crate::requests::{GRPC_HEALTH, PROBES, is_more_complete};
+use crate::version::ENVIRONMENT_LABELS;
 use futures::future::try_join_all;
 use futures::try_join;
 use metlog_model::time::{HOUR, MINUTE, minute_of};
@@ -81,7 +82,7 @@ pub(super) async fn add(
     let last = minute_of(end - 1);
     for (series, jobs) in group(names, may_be_better) {
         for (job, mut sent) in series.read(warehouse, &jobs, system.read_from..last + MINUTE).await? {
-            if let Some(figures) = sent.requests.values_mut().find_map(|minutes| minutes.get_mut(&last)) {
+            for figures in sent.requests.values_mut().filter_map(|minutes| minutes.get_mut(&last)) {
                 // The read was rounded up to a whole minute. If `end` is in the past, the last minute therefore
                 // includes requests from after `end`, so scale it down to the part before.
                 let part = if is_present { 1.0 } else { (end - last) as f64 / MINUTE as f64 };
@@ -124,9 +125,8 @@ async fn add_scrapes(warehouse: &dyn Warehouse, system: &mut System, names: &Nam
         sent.reported_until = tried;
         // `figures.last` was set to the end of its minute, but the job is known to have run only until the last
         // successful scrape.
-        let latest = sent.requests.values_mut().find_map(|minutes| minutes.values_mut().next_back());
-        if let Some((figures, answered)) = latest.zip(answered) {
-            figures.last = answered.clamp(figures.first, figures.last);
+        for figures in sent.requests.values_mut().filter_map(|minutes| minutes.values_mut().next_back()) {
+            figures.last = answered.unwrap_or(figures.last).clamp(figures.first, figures.last);
         }
     }
     Ok(())
@@ -142,7 +142,7 @@ async fn fully_traced(kept: &dyn Warehouse, system: &System, names: &Names, end:
         let expression = format!("sum by (job) (increase({histogram}_count{}[1h]))", matchers(&jobs));
         let counted = points(kept, &histogram, expression, &(hour..hour)).await?;
         for job in jobs {
-            let count = total(counted.get(&format!("{job:?}")).into_iter().flat_map(Points::values).flatten());
+            let count = total(of_job(&counted, job).flat_map(|(_, points)| points.values()).flatten());
             let operations = traced(job).into_iter().flat_map(|sent| sent.requests.values());
             let spans: f64 = operations.map(|minutes| during(minutes, &(hour - HOUR..hour)).stored).sum();
             if count > 0.0 && !is_more_complete(count, spans) {
@@ -167,9 +167,11 @@ pub(super) async fn add_earlier(
         let days = Vec::from_iter(times.iter().map(|time| series.read(warehouse, &jobs, time.clone())));
         for (job, day) in try_join_all(days).await?.into_iter().flatten() {
             let earlier = &mut system.services.entry(job).or_default().earlier;
-            let buckets = earlier.requests.entry(Operation::default()).or_default();
-            for (at, figures) in day.requests.values().flatten() {
-                buckets.entry(at - at.rem_euclid(bucket)).or_default().add(figures);
+            for (operation, minutes) in day.requests {
+                let buckets = earlier.requests.entry(operation).or_default();
+                for (at, figures) in minutes {
+                    buckets.entry(at - at.rem_euclid(bucket)).or_default().add(&figures);
+                }
             }
         }
     }
@@ -187,9 +189,11 @@ impl Series {
         let histogram = &self.histogram;
         let ends = time.start + MINUTE..time.end;
         let wanted = matchers(jobs);
+        let rates =
+            format!("sum by (job, le, {}) (rate({histogram}_bucket{wanted}[2m]))", ENVIRONMENT_LABELS.join(", "));
         let (counts, buckets) = try_join!(
             points(warehouse, histogram, increases(&format!("{histogram}_count{wanted}")), &ends),
-            points(warehouse, histogram, format!("sum by (job, le) (rate({histogram}_bucket{wanted}[2m]))"), &ends),
+            points(warehouse, histogram, rates, &ends),
         )?;
         let statuses = match self.counter.filter(|_| !counts.values().all(has_statuses)) {
             Some(counter) => points(warehouse, counter, increases(&format!("{counter}{wanted}")), &ends).await?,
@@ -198,15 +202,20 @@ impl Series {
         let unit_ms = if histogram.ends_with("milliseconds") { 1.0 } else { 1e3 };
         let mut all = Vec::new();
         for job in jobs {
-            let key = format!("{job:?}");
-            let Some(counts) = counts.get(&key) else { continue };
-            let statuses = [Some(counts), statuses.get(&key)].into_iter().flatten().find(|it| has_statuses(it));
-            let minutes = minutes(counts, statuses, buckets.get(&key), unit_ms);
-            if !minutes.is_empty() {
+            let mut requests = Operations::new();
+            let mut lacks_statuses = true;
+            for (key, counts) in of_job(&counts, job) {
+                let statuses = [Some(counts), statuses.get(key)].into_iter().flatten().find(|it| has_statuses(it));
+                lacks_statuses &= statuses.is_none();
+                let operation = Operation { environment: key.environment.clone(), name: String::new() };
+                requests.insert(operation, minutes(counts, statuses, buckets.get(key), unit_ms));
+            }
+            requests.retain(|_, minutes| !minutes.is_empty());
+            if !requests.is_empty() {
                 let sent = Sent {
-                    requests: Operations::from([(Operation::default(), minutes)]),
+                    requests,
                     source: Source::Timer(histogram.clone()),
-                    lacks_statuses: statuses.is_none(),
+                    lacks_statuses,
                     charts: Some(self.charts(job)),
                     ..Sent::default()
                 };
@@ -220,9 +229,12 @@ impl Series {
         let histogram = &self.histogram;
         let wanted = matchers(&[job]);
         let counted = self.counter.map_or_else(|| format!("{histogram}_count"), str::to_owned);
+        let environments = ENVIRONMENT_LABELS.join(", ");
         Charts {
-            rates: format!("sum by ({}) (rate({counted}{wanted}[2m]))", conventions::status_labels()),
-            p95: format!("histogram_quantile(0.95, sum by (le) (rate({histogram}_bucket{wanted}[2m])))"),
+            rates: format!("sum by ({}, {environments}) (rate({counted}{wanted}[2m]))", conventions::status_labels()),
+            p95: format!(
+                "histogram_quantile(0.95, sum by (le, {environments}) (rate({histogram}_bucket{wanted}[2m])))"
+            ),
         }
     }
 }
@@ -255,7 +267,7 @@ fn matchers(jobs: &[&str]) -> String {
     format!(r#"{{job=~"{jobs}"{}{}}}"#, routes.concat(), calls.concat())
 }
 
-/// Returns PromQL for the growth of counters in the last minute, by job and status.
+/// Returns PromQL for the growth of counters in the last minute, by job, environment and status.
 ///
 /// PromQL's `increase` would need two scrapes within the minute. It would also miss a job's first failures, because a
 /// new status begins a new series, whose first value `increase` does not count. So the expression subtracts each
@@ -264,8 +276,8 @@ fn matchers(jobs: &[&str]) -> String {
 fn increases(series: &str) -> String {
     let now = format!("last_over_time({series}[1m])");
     let before = format!("last_over_time({series}[10m] offset 1m)");
-    let statuses = conventions::status_labels();
-    format!("sum by (job, {statuses}) (({now} - {before} >= 0) or ({now} and on (job, instance) {before}))")
+    let labels = format!("job, {}, {}", ENVIRONMENT_LABELS.join(", "), conventions::status_labels());
+    format!("sum by ({labels}) (({now} - {before} >= 0) or ({now} and on (job, instance) {before}))")
 }
 
 /// The value of one series in one minute.
@@ -280,6 +292,22 @@ struct Point {
 /// Points by the start of the minute that they cover.
 type Points = BTreeMap<Micros, Vec<Point>>;
 
+/// Whose requests some series count.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Sender {
+    /// The job's name in quotes, as it appears in the names of the series.
+    job: String,
+    environment: String,
+}
+
+fn of_job<'p>(
+    all: &'p BTreeMap<Sender, Points>,
+    job: &str,
+) -> impl Iterator<Item = (&'p Sender, &'p Points)> + use<'p> {
+    let job = format!("{job:?}");
+    all.iter().filter(move |(sender, _)| sender.job == job)
+}
+
 fn has_statuses(points: &Points) -> bool {
     points.values().flatten().any(|point| point.has_failed.is_some())
 }
@@ -288,22 +316,23 @@ fn total<'p>(points: impl Iterator<Item = &'p Point>) -> f64 {
     points.map(|point| point.value).sum()
 }
 
-/// Evaluates an expression about `metric`, and groups the points by job. The keys are the job names in quotes, as they
-/// appear in the names of the series.
+/// Evaluates an expression about `metric`, and groups the points by job and environment.
 async fn points(
     warehouse: &dyn Warehouse,
     metric: &str,
     expression: String,
     time: &Range<Micros>,
-) -> Result<BTreeMap<String, Points>, Error> {
+) -> Result<BTreeMap<Sender, Points>, Error> {
     let read = |row: &Row<'_>| Ok((row.text("series")?, row.time("time")?, row.number("value")?));
     let all = rows(&warehouse.promql(expression, time.start, time.end).await?, read)?;
-    let mut jobs: BTreeMap<String, Points> = BTreeMap::new();
+    let mut jobs: BTreeMap<Sender, Points> = BTreeMap::new();
     for series in all.chunk_by(|one, next| one.0 == next.0) {
         let pairs = LABEL.captures_iter(&series[0].0).map(|found| found.extract::<2>().1);
         let mut labels = BTreeMap::from_iter(pairs.map(|[name, value]| (name, value)));
-        let points = jobs.entry(labels.remove("job").unwrap_or_default().to_owned()).or_default();
+        let job = labels.remove("job").unwrap_or_default().to_owned();
         let label = |name: &str| labels.get(name).map(|value| value.trim_matches('"'));
+        let environment = ENVIRONMENT_LABELS.into_iter().find_map(label).unwrap_or_default().to_owned();
+        let points = jobs.entry(Sender { job, environment }).or_default();
         let bound = label("le").and_then(|bound| bound.parse().ok());
         let has_failed = conventions::has_failed(metric, label);
         for (_, end, value) in series.iter().filter(|(.., value)| value.is_finite()) {

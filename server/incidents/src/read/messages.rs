@@ -56,9 +56,10 @@ pub(super) async fn accesses(
     let sql = |time: &Range<Micros>| {
         let time = within(time);
         let rows = format!(
-            "select {OF_MESSAGE} as service, '' as environment, '' as span_name, timestamp, 1.0 as weight, \
+            "select {OF_MESSAGE} as service, {} as environment, '' as span_name, timestamp, 1.0 as weight, \
                {has_failed} as is_error, {} as duration_nanos, true as is_timed \
              from messages where {time} and {is_access}",
+            version::environment_of(Table::Messages),
             access_nanos()
         );
         figures::sql(&rows, &[], &Chosen::default(), bucket)

@@ -165,6 +165,7 @@ fn add_rows(system: &mut System, spans: &[Versioned], messages: &[Versioned]) {
             sent.environments.insert(row.counted.operation.environment.clone());
         }
         sent.messages.entry(row.counted.at).or_default().add(&row.counted.figures);
+        row.counted.add_to(&mut sent.messages_by_environment);
         row.add_to(&mut sent.messages_by_version);
     }
 }

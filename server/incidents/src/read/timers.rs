@@ -2,9 +2,11 @@
 //! OpenTelemetry's histograms. Both are in the table `metrics`, where a histogram has the kind `timer` too.
 use super::warehouse::{Error, Row, Warehouse, one_of, rows, within};
 use crate::conventions::{self, HAS_FAILED};
-use crate::judge::figures::{Bin, Figures, Micros, Minutes};
+use crate::judge::figures::{Bin, Figures, Micros};
 use crate::judge::system::{Operation, Operations, Sent, Source};
+use crate::version;
 use metlog_filter::service::{OWNER_TAGS, prefixes, rules};
+use metlog_model::table::Table;
 use metlog_model::time::SECOND;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -15,12 +17,13 @@ const NAMES_MAX: usize = 100;
 /// 75 % of the samples are treated as if they took as long as the median.
 const QUANTILES: [(f64, f64); 4] = [(0.5, 0.75), (0.85, 0.15), (0.95, 0.07), (0.99, 0.03)];
 
-/// The counts and durations in one time bucket, for the series that share a name and an owner. The owner is the service
-/// to which a series belongs.
+/// The counts and durations in one time bucket, for the series that share a name, an owner and an environment. The
+/// owner is the service to which a series belongs.
 pub(super) struct Window {
     name: String,
     /// The values of the [`OWNER_TAGS`].
     tags: Vec<String>,
+    environment: String,
     is_timer: bool,
     has_statuses: bool,
     /// True if metlog itself timestamped the samples on arrival, as with statsd. Such rows cannot be late.
@@ -46,6 +49,7 @@ impl Window {
         Ok(Window {
             name: row.text("name")?,
             tags: (0..OWNER_TAGS.len()).map(|at| row.text(&format!("tag{at}"))).collect::<Result<_, _>>()?,
+            environment: row.text("environment")?,
             is_timer: row.text("kind")? == "timer",
             has_statuses: has_failed.is_some(),
             is_timed_on_arrival: row.number("own_windows")? > 0.0,
@@ -89,6 +93,7 @@ pub(super) async fn read(
     };
     let tags: String = OWNER_TAGS.iter().enumerate().map(|(at, tag)| format!("tags['{tag}'] as tag{at}, ")).collect();
     let keys: String = (0..OWNER_TAGS.len()).map(|at| format!("tag{at}, ")).collect();
+    let environment = version::environment_of(Table::Metrics);
     let quantile = |(at, (rank, _))| format!(", sketch_quantile(sketch, {rank}) * unit_ms(unit) as q{at}");
     let quantiles: String = QUANTILES.into_iter().enumerate().map(quantile).collect();
     // A row of `metrics` sums up an interval, and its timestamp is the interval's end. Subtract a microsecond, so that
@@ -99,12 +104,13 @@ pub(super) async fn read(
     let sql = |time: &Range<Micros>| {
         let time = within(time);
         format!(
-            "select name, kind, {keys}at, n, samples, own_windows, has_failed, earliest, latest{quantiles} from ( \
-               select name, kind, {tags}tags['unit'] as unit, {HAS_FAILED} as has_failed, \
+            "select name, kind, {keys}environment, at, n, samples, own_windows, has_failed, earliest, latest{quantiles} from ( \
+               select name, kind, {tags}{environment} as environment, tags['unit'] as unit, {HAS_FAILED} as has_failed, \
                  time_bucket(interval '{} seconds', {moment}) as at, sum(count) as n, sum(samples) as samples, \
                  count(sum_squares) as own_windows, min({moment}) as earliest, max(timestamp) as latest, \
                  sketch_merge(sketch) as sketch \
-               from metrics where {time} and {wanted} and count > 0 group by name, kind, {keys}unit, has_failed, at) \
+               from metrics where {time} and {wanted} and count > 0 \
+               group by name, kind, {keys}environment, unit, has_failed, at) \
              where kind = 'timer' or has_failed is not null",
             bucket / SECOND
         )
@@ -147,12 +153,23 @@ pub(super) fn requests(
 
 /// Builds one service's requests from its series. Returns `None` if no series is a timer.
 fn from_windows(windows: &[&Window], current: Option<&Source>) -> Option<Sent> {
-    let (name, mut minutes) = busiest_timer(windows, current)?;
+    let name = busiest_timer(windows, current)?;
     let mut own = windows.iter().filter(|it| it.is_timer && it.name == *name);
     let has_own_statuses = own.clone().any(|it| it.has_statuses);
     let counters = Vec::from_iter(windows.iter().filter(|it| !it.is_timer && !has_own_statuses));
+    // Requests and their failures can be told apart by environment only if both name one.
+    let is_unnamed = |window: &&Window| window.environment.is_empty();
+    let is_pooled = own.clone().all(is_unnamed) || (!counters.is_empty() && counters.iter().copied().all(is_unnamed));
+    let operation = |window: &Window| {
+        let environment = if is_pooled { String::new() } else { window.environment.clone() };
+        Operation { environment, name: String::new() }
+    };
+    let mut requests = Operations::new();
+    for window in own.clone() {
+        requests.entry(operation(window)).or_default().entry(window.at).or_default().add(&window.figures);
+    }
     for counter in &counters {
-        if let Some(figures) = minutes.get_mut(&counter.at) {
+        if let Some(figures) = requests.get_mut(&operation(counter)).and_then(|minutes| minutes.get_mut(&counter.at)) {
             figures.errors = figures.count.min(figures.errors + counter.figures.errors);
             // Assume that the counter is sampled at the same rate as the timer.
             figures.stored_errors = figures.errors * figures.stored / figures.count;
@@ -160,7 +177,7 @@ fn from_windows(windows: &[&Window], current: Option<&Source>) -> Option<Sent> {
         }
     }
     Some(Sent {
-        requests: Operations::from([(Operation::default(), minutes)]),
+        requests,
         source: Source::Timer(name.clone()),
         lacks_statuses: !has_own_statuses && counters.is_empty(),
         reported_until: if own.all(|it| it.is_timed_on_arrival) { Micros::MAX } else { 0 },
@@ -181,13 +198,13 @@ fn stem<'n>(warehouse: &dyn Warehouse, name: &'n str) -> Option<&'n str> {
 /// Chooses the timer that stands for a service's requests. `current` is what the service's recent requests were counted
 /// from. If that is one of the timers, it wins, so that earlier days are read from the same timer and can be compared.
 /// Next, a timer that measures durations beats one that measures sizes, and then the busiest wins.
-fn busiest_timer<'w>(windows: &[&'w Window], current: Option<&Source>) -> Option<(&'w String, Minutes)> {
-    let mut timers: BTreeMap<&String, Minutes> = BTreeMap::new();
+fn busiest_timer<'w>(windows: &[&'w Window], current: Option<&Source>) -> Option<&'w String> {
+    let mut timers: BTreeMap<&String, Figures> = BTreeMap::new();
     for window in windows.iter().filter(|window| window.is_timer) {
-        timers.entry(&window.name).or_default().entry(window.at).or_default().add(&window.figures);
+        timers.entry(&window.name).or_default().add(&window.figures);
     }
-    timers.into_iter().rev().max_by_key(|(name, minutes)| {
-        let all = Figures::sum(minutes.values());
+    let busiest = timers.into_iter().rev().max_by_key(|(name, all)| {
         (matches!(current, Some(Source::Timer(own)) if own == *name), !all.bins.is_empty(), all.count as u64)
-    })
+    });
+    busiest.map(|(name, _)| name)
 }

@@ -56,8 +56,8 @@ pub trait Warehouse: Sync {
     /// True if the reader may know of this service.
     fn may_see(&self, service: &str) -> bool;
 
-    /// Returns a service's most frequent new exception in `time`. An exception is new if the service did not have it
-    /// between `start` and the beginning of `time`.
+    /// Returns a service's most frequent new exception in `time`. Earlier occurrences are looked for from `start` on
+    /// first, and only then in all that is stored.
     fn new_exception(
         &self,
         service: String,

@@ -121,6 +121,9 @@ impl Definition {
         }
         let receivers = alert.read("receiver", |value| list(value, any_text)).unwrap_or_default();
         let details = details(report, &mut alert);
+        if details.paging == Some(true) && !crate::incidents::is_read_by(&rule.sql) {
+            alert.problem("paging", "needs a query that reads `:incidents`");
+        }
         alert.finish();
         Definition { rule, details, receivers }
     }
@@ -151,6 +154,7 @@ fn details(report: &Report, alert: &mut Section<'_>) -> Details {
         keep_firing_for: alert.read("keep_firing_for", duration).unwrap_or(0),
         query_offset: alert.read("query_offset", duration).unwrap_or(0),
         limit: alert.read("limit", limit).unwrap_or(0),
+        paging: alert.read("paging", boolean),
         is_from_prometheus,
         written_with_prefix: PREFIXED.into_iter().filter(has_prefix).collect(),
         is_chart: report.description.as_ref().is_some_and(|chart| chart.keys.kind() != "incidents"),

@@ -12,6 +12,7 @@
 //! | an invalid template in a label | makes the rule invalid | stays as written, and the rule has a note |
 use super::instances::{Labels, label_name};
 use super::template::{Error, OUTPUT_BYTES_MAX, Server, Style, Template};
+use crate::incidents::RULE_SQL;
 use crate::range::Micros;
 use regex::{Captures, Regex};
 use std::collections::BTreeMap;
@@ -47,6 +48,8 @@ pub struct Details {
     pub(super) query_offset: Micros,
     /// The most alerts, beyond which the rule fails, or 0 for any number.
     pub(super) limit: usize,
+    /// The setting `paging` of a rule on `:incidents`. See [`Details::pages`].
+    pub(super) paging: Option<bool>,
     /// True if the rule has `prometheus = true`.
     pub(super) is_from_prometheus: bool,
     /// Those of [`PREFIXED`] that the rule itself writes with the prefix, as in `$labels.exported_value`.
@@ -66,6 +69,14 @@ pub(super) struct Described {
 }
 
 impl Details {
+    /// Returns true if the rule with this query alerts only on the incidents that justify calling someone, and not on
+    /// every row. Without the setting, a rule does so if it begins like the built-in one, as it did before the setting
+    /// existed.
+    pub fn pages(&self, sql: &str) -> bool {
+        let mut words = sql.split_whitespace();
+        self.paging.unwrap_or_else(|| RULE_SQL.split_whitespace().all(|word| words.next() == Some(word)))
+    }
+
     /// Returns the URL of the rule's runbook, unless a template makes the URL differ between alerts.
     pub fn runbook(&self) -> Option<&str> {
         self.annotations.get(RUNBOOK).map(String::as_str).filter(|url| !url.is_empty() && !url.contains("{{"))

@@ -105,7 +105,7 @@ impl Description {
             "metric" => (metric::KEYS, Kind::Metric(Metric::from_keys(keys)?.into())),
             "scraped" => (scraped::KEYS, Kind::Scraped(Scraped::from_keys(keys)?.into())),
             "exceptions" => (&["service"][..], Kind::Exceptions(Overview::from_exception_keys(keys))),
-            "incidents" => (&["cause"][..], Kind::Incidents(Overview::from_incident_keys(keys))),
+            "incidents" => (&["cause", "environment"][..], Kind::Incidents(Overview::from_incident_keys(keys))),
             _ => {
                 let message = "must be measure, ratio, histogram, funnel, retention, list, metric, scraped, \
                                exceptions or incidents";

@@ -20,10 +20,16 @@ impl Overview {
         Overview { title: format!("New exceptions of {name}"), sql: format!("{all}\nwhere service = {}", string(name)) }
     }
 
-    /// Lists the incidents with the cause in the key `cause`, or with any cause.
+    /// Lists the incidents, narrowed by the keys `cause` and `environment` if they are set.
     pub(super) fn from_incident_keys(keys: &Keys) -> Overview {
-        let all = RULE_SQL.to_owned();
-        let Some(name) = keys.get("cause") else { return Overview { title: "Incidents".to_owned(), sql: all } };
-        Overview { title: format!("Incidents caused by {name}"), sql: format!("{all} and cause = {}", string(name)) }
+        let mut title = "Incidents".to_owned();
+        let mut sql = RULE_SQL.to_owned();
+        for (column, words) in [("cause", "caused by"), ("environment", "in")] {
+            if let Some(name) = keys.get(column) {
+                title = format!("{title} {words} {name}");
+                sql = format!("{sql} and {column} = {}", string(name));
+            }
+        }
+        Overview { title, sql }
     }
 }

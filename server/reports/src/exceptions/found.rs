@@ -10,7 +10,7 @@
 //! | 1 | 10 | 10, from the spans |
 use super::marks::Mark;
 use super::rows::{self, IS_ERROR, Source};
-use crate::range::{Micros, Range, within};
+use crate::range::{Micros, Range, timestamp, within};
 use crate::version;
 use arrow::array::{ArrayRef, AsArray, RecordBatch};
 use arrow::compute::cast;
@@ -21,8 +21,6 @@ use metlog_read::exception::Group;
 use metlog_runtime::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The type of a span's first exception, in SQL.
-pub const OF_SPAN: &str = "coalesce(attribute_values(events, 'exception.type')[1], '')";
 /// The SQL for the exception's text in a log message.
 pub const MESSAGE_TEXT: &str = "coalesce(fields['exception.message'], fields['err.message'], fields['error.message'], \
      case when contains(payload, 'Traceback (most') then split_part(payload, '\n', -1) else payload end)";
@@ -256,10 +254,39 @@ pub async fn add_history<'r>(
     all: &'r mut [Exception],
     period: std::ops::Range<Micros>,
 ) -> Result<(), Error> {
+    add_earlier(run, all, &|_| within(&period)).await
+}
+
+/// Like [`add_history`], for all that is stored from `before` some time. Only the services with an exception that
+/// `is_wanted` are read. Each has a query of its own, whose cached results thus stay valid whichever others are wanted.
+///
+/// # Errors
+/// Any error that `run` returns.
+#[boxed]
+pub async fn add_oldest<'r>(
+    run: Run<'r>,
+    all: &'r mut [Exception],
+    before: Micros,
+    is_wanted: &'r (dyn Fn(&Exception) -> bool + Sync),
+) -> Result<(), Error> {
+    let services = BTreeSet::from_iter(all.iter().filter(|it| is_wanted(it)).map(|it| it.service.clone()));
+    for service in services {
+        let time = format!("timestamp < {}", timestamp(before));
+        add_earlier(run, all, &|source| format!("{time} and {}", rows::of_service(source, &service))).await?;
+    }
+    Ok(())
+}
+
+/// Adds the occurrences that meet an SQL `condition` to the exceptions' history.
+async fn add_earlier(
+    run: Run<'_>,
+    all: &mut [Exception],
+    condition: &(dyn Fn(Source) -> String + Sync),
+) -> Result<(), Error> {
     if all.is_empty() {
         return Ok(());
     }
-    let both = [Source::Messages, Source::Spans].map(|source| sql(source, &within(&period), None, "''"));
+    let both = [Source::Messages, Source::Spans].map(|source| sql(source, &condition(source), None, "''"));
     let [logged, traced] = Groups::by_source(read(&run(both.join(" union all ")).await?)?);
     for exception in all {
         let known = exception.clone();

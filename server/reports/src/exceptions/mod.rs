@@ -8,7 +8,7 @@ mod found;
 mod marks;
 mod rows;
 
-pub use found::{Exception, MESSAGE_TEXT, OF_SPAN, Run, add_history, find};
+pub use found::{Exception, MESSAGE_TEXT, Run, add_history, add_oldest, find};
 pub use marks::{Decision, Mark, MarkError, add_marks, may_decide, set_mark};
 pub use rows::{Source, TRACE_KEYS, occurrences};
 
@@ -24,7 +24,8 @@ pub const PARAMETER: &str = "new_exceptions";
 /// The path of an exception's page, which takes `service` and `id`.
 pub const PAGE: &str = "/exceptions/one";
 
-/// How far before a time range an exception's first occurrence is searched for.
+/// How far before a time range all services are searched for earlier occurrences. Most exceptions that are not new
+/// have one there, so [`add_oldest`] is needed only for a few.
 const HISTORY: Micros = 7 * DAY;
 /// Rows that arrive up to this late are a *backlog*, and an alert can still report their exceptions as new. Rows that
 /// arrive even later are taken to be an import of old data, and raise no alert.
@@ -100,7 +101,7 @@ impl Exception {
     }
 }
 
-/// Returns the time back to which first occurrences are searched.
+/// Returns the start of the [`HISTORY`] of a range.
 ///
 /// The time is rounded down to midnight, so that it stays the same while a range such as "the last hour" moves. The
 /// engine can then reuse its cached results of the search.
@@ -126,7 +127,9 @@ pub(crate) async fn news(
     let mut all = find(run, &Range { start, ..range.clone() }, None).await?;
     add_history(run, &mut all, history_start(range)..start).await?;
     add_marks(library, &mut all).await.map_err(|error| Error::new(ErrorKind::Storage, error.to_string()))?;
-    all.retain(|exception| exception.status_on_arrival(range, backlogs_since).is_news());
+    let is_news = |exception: &Exception| exception.status_on_arrival(range, backlogs_since).is_news();
+    add_oldest(run, &mut all, history_start(range), &is_news).await?;
+    all.retain(is_news);
     Ok(all)
 }
 

@@ -41,6 +41,11 @@ pub(super) fn failed_request(period: &Range<Micros>) -> String {
     )
 }
 
+/// Returns the SQL condition for the rows of one service.
+pub(super) fn of_service(source: Source, service: &str) -> String {
+    format!("{} = {}", if source == Source::Messages { OF_MESSAGE } else { "service" }, string(service))
+}
+
 /// Returns the query for the rows that may report an exception and meet `condition`. Both sources give the same
 /// columns: `timestamp`, `service`, `version`, `host`, `received_at`, `trace`, `is_error`, and the `payload` and
 /// `fields` that the SQL functions for exceptions take.

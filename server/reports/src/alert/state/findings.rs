@@ -9,12 +9,11 @@
 //! | partial, for a count `< 5` | no, since the missing rows may be the reason | no |
 //!
 //! If only some senders' samples are missing, the result is partial only for the alerts that may be theirs.
-use super::incidents::named;
+use super::incidents::{named, remarks};
 use super::{BROKEN, Context, Phase, RuleState, Tracked};
 use crate::alert::details::{DESCRIPTION, Described, Details, RUNBOOK, SUMMARY};
 use crate::alert::instances::{Evaluation, Labels, shortened};
 use crate::alert::rule::{Comparison, Rule};
-use crate::incidents::is_paging_rule;
 use crate::range::Micros;
 use metlog_engine::Measure;
 use metlog_incidents::Incident;
@@ -102,7 +101,8 @@ impl RuleState {
         // `pages` is true for the rule that alerts on incidents. Its rows are labelled with the suspected cause, and
         // the next evaluation may blame another cause for the same fault. New labels would normally start a new alert,
         // so for this rule `alert_for` looks for the fault's existing alert instead.
-        let pages = is_paging_rule(&rule.sql);
+        let pages = details.pages(&rule.sql);
+        self.notes.extend(remarks(rule, details, breaches.keys().next(), end));
         for ((labels, &Described { value, ref annotations }), receiver) in copies {
             let mut new = Tracked { receiver, ..Tracked::new(labels.clone(), &rule.title, &rule.severity, end) };
             let incident = named(&incidents, labels);

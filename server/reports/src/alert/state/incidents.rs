@@ -17,11 +17,12 @@
 //! | 11 | the last harm is seen | none |
 //! | 26 | no harm for 15 minutes | both alerts resolve |
 use super::{Phase, RuleState, Tracked};
+use crate::alert::details::Details;
 use crate::alert::instances::Labels;
 use crate::alert::rule::{DEFAULT_SEVERITY, Rule};
 use crate::number::span;
 use crate::range::Micros;
-use metlog_incidents::{Harm, Incident, Severity, time_of_day};
+use metlog_incidents::{Harm, Incident, Severity, left_out, time_of_day};
 use metlog_model::time::{MINUTE, SECOND};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -111,6 +112,22 @@ impl Course {
         let length = span(((ended - self.began) / SECOND) as f64);
         format!("From {} to {}, for {length}, {}", time_of_day(self.began), time_of_day(ended), self.in_past_tense)
     }
+}
+
+/// Returns the notes for a rule on `:incidents` that may not do what its author expects. `row` has the labels of one of
+/// its alerts, and `end` is the end of its window.
+pub(super) fn remarks(rule: &Rule, details: &Details, row: Option<&Labels>, end: Micros) -> Vec<String> {
+    if !crate::incidents::is_read_by(&rule.sql) {
+        return Vec::new();
+    }
+    let mut notes = Vec::from_iter(left_out(&(end - rule.window..end), end));
+    let at_once = "Each row fires at once, also for an incident that should wake nobody";
+    if !details.pages(&rule.sql) && details.paging.is_none() {
+        notes.push(format!("{at_once}. Set `paging` to true to change that, or to false to keep it."));
+    } else if details.pages(&rule.sql) && row.is_some_and(|labels| !labels.contains_key("cause")) {
+        notes.push(format!("{at_once}, because `paging` needs the column `cause`."));
+    }
+    notes
 }
 
 fn is_named(incident: &Incident, labels: &Labels) -> bool {

@@ -1,4 +1,5 @@
 //! Tests of the rule for incidents: which notifications a receiver gets for a sequence of made-up incidents.
+use crate::alert::definition::Definition;
 use crate::alert::details::Details;
 use crate::alert::instances::{Evaluation, Labels};
 use crate::alert::payload::news;
@@ -6,6 +7,7 @@ use crate::alert::rule::Rule;
 use crate::alert::saved::incident_rule;
 use crate::alert::shared::{Notification, NotificationLog, Turn};
 use crate::alert::state::{Audience, Finding, Phase, State, Tracked};
+use crate::incidents::RULE_SQL;
 use crate::range::Micros;
 use metlog_incidents::{Harm, Incident, Member, Phrase, Severity, Symptom};
 use metlog_model::time::MINUTE;
@@ -228,4 +230,24 @@ fn an_alert_that_was_raised_without_its_environment_goes_on() {
         assert_eq!(pager.news(30, &["live", "test"].map(only_in)), NOTHING);
         assert_eq!(pager.open(), 1);
     }
+}
+
+#[test]
+fn paging_is_a_setting_and_a_rule_without_it_keeps_its_released_behaviour() {
+    let outcome = |sql: &str, setting: &str| {
+        let text = format!("title = 't'\nsql = {sql:?}\n[alert]\nthreshold = 'any'\n{setting}");
+        let Definition { rule, details, .. } = Definition::read("own", &text).ok()?.unwrap();
+        let breaches = [(Labels::from([("cause".to_owned(), "web".to_owned())]), 1.0)].into();
+        let evaluation = Evaluation { breaches, worst: None };
+        let harmless = vec![incident(&["web"], 0, None)];
+        let mut state = State::new();
+        let known = state.rules.entry(rule.name.clone()).or_default();
+        known.record(&rule, &details, Finding { evaluation, incidents: harmless, ..Finding::default() }, 0);
+        Some((known.alerts.len(), known.notes.len()))
+    };
+    let other = "SELECT cause, affected FROM :incidents";
+    assert_eq!([outcome(RULE_SQL, ""), outcome(other, "paging = true")], [Some((0, 0)); 2]);
+    assert_eq!([outcome(RULE_SQL, "paging = false"), outcome(other, "paging = false")], [Some((1, 0)); 2]);
+    assert_eq!(outcome(other, ""), Some((1, 1)), "as released, and with a note");
+    assert_eq!(outcome("select 1", "paging = true"), None);
 }

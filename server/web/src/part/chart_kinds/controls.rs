@@ -54,7 +54,10 @@ pub(crate) fn show(keys: &Keys, place: Place) -> Markup {
             "list" => (controls.list()),
             "metric" | "scraped" => (controls.metric()),
             "exceptions" => { div.line { (controls.input("Service", "service", Takes::Text, "all")) } }
-            "incidents" => { div.line { (controls.input("Incidents caused by", "cause", Takes::Text, "anything")) } }
+            "incidents" => div.line {
+                (controls.input("Incidents caused by", "cause", Takes::Text, "anything"))
+                (controls.input("in the environment", "environment", Takes::Text, "any"))
+            },
             _ => { (controls.filter()) (controls.measures()) (controls.grouped(html! {})) }
         }
     } }

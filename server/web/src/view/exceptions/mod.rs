@@ -65,8 +65,11 @@ impl Inbox {
         let bucket = request.calendar().bucket_sql(range.bucket_seconds(BUCKETS), "timestamp");
         let mut all = exceptions::find(&run, &range, Some(&bucket)).await?;
         all.retain(|exception| service.is_none_or(|service| exception.service == service));
-        let history = exceptions::add_history(&run, &mut all, exceptions::history_start(&range)..range.start).await;
+        let start = exceptions::history_start(&range);
+        let recent = exceptions::add_history(&run, &mut all, start..range.start).await;
         let marks = exceptions::add_marks(library, &mut all).await;
+        let is_wanted = |it: &Exception| request.path == PAGE || it.status(&range).is_news();
+        let history = recent.and(exceptions::add_oldest(&run, &mut all, start, &is_wanted).await);
         let warnings = html! {
             @if let Err(error) = &history { p.banner.warn {
                 "Earlier occurrences cannot be read, so none is shown as new: " (visible(&error.message))
@@ -160,7 +163,7 @@ async fn list(request: &RequestContext, library: &Library) -> Result<Markup, Vie
                 .numbers(["count"]).cells(html! { th.course scope="col" { "trend" } })
                 .texts(["first seen", "in version", "last seen"]).actions(request.rights.can_edit());
             (table.show(html! { @for exception in listed.iter().take(LISTED_MAX) { tr {
-                @let trend: Vec<f64> = starts.iter().map(|at| exception.trend.get(at).map_or(0.0, |count| *count as f64)).collect();
+                @let trend: Vec<f64> = starts.iter().filter(|at| **at <= request.now).map(|at| exception.trend.get(at).map_or(0.0, |count| *count as f64)).collect();
                 (name_cell(request, exception, status(exception)))
                 td.t { (service_link(request, exception)) }
                 td.n data-label="count" { (grouped(exception.count.unsigned_abs())) }
@@ -173,8 +176,9 @@ async fn list(request: &RequestContext, library: &Library) -> Result<Markup, Vie
                 }
             } } }))
             @if listed.len() > LISTED_MAX { (block::truncated(LISTED_MAX, Some(listed.len() as u64))) }
-            @if inbox.has_history { p.note {
-                "First occurrences are searched back to " (time(exceptions::history_start(&request.range))) "."
+            @if listed.iter().any(|it| !status(it).is_news()) { p.note {
+                "One that is not new may also have occurred before " (time(exceptions::history_start(&request.range)))
+                ". Its page has the very first time."
             } }
         }
     })

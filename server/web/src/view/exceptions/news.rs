@@ -1,5 +1,4 @@
-//! The overview's card of exceptions that have regressed (come back after being resolved), or that did not occur in the
-//! period before the time range.
+//! The overview's card of the exceptions that are new or have regressed.
 use super::{name_cell, service_link, unknown_marks};
 use crate::cell::ago;
 use crate::part::block;
@@ -22,6 +21,7 @@ pub(in crate::view) async fn card(request: RequestContext, library: Library) -> 
     let mut all = exceptions::find(&run, &range, None).await?;
     exceptions::add_history(&run, &mut all, before.start..before.end).await?;
     let marks = exceptions::add_marks(&library, &mut all).await;
+    exceptions::add_oldest(&run, &mut all, before.start, &|it| it.status(&range).is_news()).await?;
     all.retain(|exception| exception.status(&range).is_news());
     Ok(html! {
         (unknown_marks(&request, marks))

@@ -174,7 +174,10 @@ fn trend(request: &RequestContext, exception: &Exception) -> Markup {
     let range = &request.range;
     let bucket = range.bucket_seconds(super::BUCKETS);
     let times = request.bucket_starts(bucket);
-    let values = times.iter().map(|at| Some(exception.trend.get(at).map_or(0.0, |count| *count as f64))).collect();
+    let values = times
+        .iter()
+        .map(|at| exception.trend.get(at).map(|count| *count as f64).or((*at <= request.now).then_some(0.0)))
+        .collect();
     let chart = Chart {
         caption: format!("Occurrences per {}", span(bucket as f64)),
         times,

@@ -98,7 +98,7 @@ async fn show(library: Library, request: RequestContext, headers: HeaderMap) -> 
     page.when_ready(health.clone().dependencies());
     page.now(alert_card);
     page.begin("grid pairs");
-    let new = html! { span.note { "Not seen in the period before, or regressed. " a href=(request.link(exceptions::PATH, &[])) { "All" } } };
+    let new = html! { span.note { "Never seen before, or regressed. " a href=(request.link(exceptions::PATH, &[])) { "All" } } };
     page.card("New exceptions", new, exceptions::news::card(by_whole_minutes(&request), library));
     page.later("Recent deploys", health.deploys());
     page.end();

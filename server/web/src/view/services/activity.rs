@@ -3,7 +3,7 @@
 //!
 //! A *sender* here is one version of a service in one environment. The cards of deploys and of versions need the same
 //! counts, so they share one query for messages and one for spans.
-use super::service::{ERRORS, filter};
+use super::service::{ERRORS, Service, filter};
 use crate::part::measure::with_lead_up;
 use crate::query::periods::over;
 use crate::query::{ResultSet, ViewError};
@@ -11,7 +11,6 @@ use crate::request::RequestContext;
 use futures::future::{BoxFuture, FutureExt, Shared};
 use metlog_incidents::activity::{Seen, Sender};
 use metlog_model::table::Table;
-use metlog_read::filter::term;
 use metlog_read::service::OF_MESSAGE;
 use metlog_reports::range::{Micros, Range};
 use metlog_reports::version;
@@ -46,7 +45,7 @@ pub(super) struct Senders {
 }
 
 impl Senders {
-    fn new(request: &RequestContext, table: Table, service: Option<&str>, periods: &[Range]) -> Senders {
+    fn new(request: &RequestContext, table: Table, service: Option<&Service>, periods: &[Range]) -> Senders {
         let seconds = request.range.bucket_seconds(BUCKETS);
         let sql = sql(periods, table, service, seconds);
         let request = request.clone();
@@ -67,8 +66,8 @@ impl Senders {
     }
 }
 
-fn sql(periods: &[Range], table: Table, service: Option<&str>, seconds: i64) -> Result<String, ViewError> {
-    let wanted = filter(table, &service.map(|name| term("service", "=", name)).unwrap_or_default())?.to_sql();
+fn sql(periods: &[Range], table: Table, service: Option<&Service>, seconds: i64) -> Result<String, ViewError> {
+    let wanted = filter(table, &service.map(|service| service.rows(table, "")).unwrap_or_default())?.to_sql();
     let [owner, environment, raw_version, is_error] = match table == Table::Messages {
         true => {
             let is_error = filter(table, ERRORS)?.to_sql();
@@ -102,7 +101,7 @@ pub(super) struct Activity {
 impl Activity {
     /// Prepares the queries for the time range and the period immediately before. Other cards compare with a "previous
     /// period", which can end before the range begins. That would miss a deploy in the gap.
-    pub(super) fn new(request: &RequestContext, service: Option<&str>) -> Activity {
+    pub(super) fn new(request: &RequestContext, service: Option<&Service>) -> Activity {
         let periods = &with_lead_up(&request.range);
         Activity {
             messages: Senders::new(request, Table::Messages, service, periods),

@@ -19,6 +19,7 @@ pub(super) async fn card(service: Service) -> Result<Markup, ViewError> {
     let rows = html! { @for (name, state, rule) in all {
         @let is_named = rule.is_some_and(|rule| rule_names(&rule, &service.name));
         @let active = state.alerts.values().filter(|it| it.alert.phase != Phase::Resolved);
+        @let active = active.filter(|it| it.alert.labels.get("environment").is_none_or(|name| service.may_be_in(name)));
         @let active: Vec<_> = active.filter(|it| belongs(&it.alert, &service.name).unwrap_or(is_named)).collect();
         @let link = report_link(request, &name);
         @for tracked in &active { tr {

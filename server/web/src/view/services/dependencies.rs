@@ -9,7 +9,6 @@ use crate::part::measure::{Measure, Periods, Unit};
 use crate::query::ViewError;
 use crate::text::visible;
 use crate::view::traces::peers;
-use crate::view::traces::traces;
 use futures::future::try_join_all;
 use futures::try_join;
 use maud::{Markup, html};
@@ -21,16 +20,12 @@ const CALLS: &str = "calls";
 
 pub(super) async fn card(data: Data) -> Result<Markup, ViewError> {
     let service = &data.service;
-    let request = &data.service.request;
     if !data.has_spans().await? {
         return Ok(html! {});
     }
-    let traces = traces(request)?;
-    let nanos = |micros: i64| u64::try_from(micros).unwrap_or_default().saturating_mul(1_000);
-    let each =
-        service.periods.iter().map(|range| traces.dependencies(nanos(range.start), nanos(range.end).saturating_sub(1)));
+    let each = service.periods.iter().map(|range| sql::counts(service, range));
     let mut peers: BTreeMap<(&str, String), Periods<Totals>> = BTreeMap::new();
-    for (period, (calls, _)) in try_join_all(each).await?.into_iter().enumerate() {
+    for (period, calls) in try_join_all(each).await?.into_iter().enumerate() {
         for call in calls {
             let peer = match (call.parent == service.name, call.child == service.name) {
                 (true, false) => (CALLS, call.child),
@@ -44,19 +39,16 @@ pub(super) async fn card(data: Data) -> Result<Markup, ViewError> {
     let outside = outside(service).await?;
     let rows = html! { @for ((direction, peer), totals) in &peers { tr {
         @let (caller, callee) = if *direction == CALLS { (&service.name, peer) } else { (peer, &service.name) };
-        @let links = |are_failed| service.links("/explore", &[("sql", &sql::calls(caller, callee, are_failed))]);
+        @let links = |are_failed| service.links("/explore", &[("sql", &sql::calls(service, caller, callee, are_failed))]);
         td.t { (direction) }
-        th scope="row" { (Service::new(request, peer).link()) }
+        th scope="row" { (Service { name: peer.clone(), ..service.clone() }.link()) }
         (Measure { unit: Unit::Count, values: totals.map(|totals| Some(totals.count)), links: links(false) }.cell())
         (Measure { unit: Unit::Percent, values: totals.map(Totals::error_percent), links: links(true) }.cell())
     } } (outside) };
-    if rows.0.is_empty() {
-        return Ok(rows);
-    }
-    Ok(html! {
+    Ok(html! { @if !rows.0.is_empty() {
         (super::table("Dependencies", &["direction", "service"], &["stored calls", "error rate"], &[], rows))
-        @if request.rights.is_restricted() { p.note { "Only services that you may read are shown." } }
-    })
+        @if service.request.rights.is_restricted() { p.note { "Only services that you may read are shown." } }
+    } })
 }
 
 /// Renders a row for each database, cache, queue and outside host that the service calls.
@@ -66,18 +58,16 @@ async fn outside(service: &Service) -> Result<Markup, ViewError> {
         service.periods.each_ref().map(|range| peers::dependencies(request, range, Some(&service.name)));
     let (now, before) = try_join!(now, before)?;
     let totals = |peer: &Peer| {
-        let Figures { stored, stored_errors, .. } = peer.calls_from(&service.name)?;
+        let Figures { stored, stored_errors, .. } = peer.calls_in(&service.name, service.environment.as_deref())?;
         Some(Totals { count: stored, errors: stored_errors, ..Totals::default() })
     };
     Ok(html! { @for peer in &now { @if let Some(own) = totals(peer) { tr {
         @let earlier = before.iter().find(|other| other.name == peer.name).and_then(totals);
         @let totals = [own, earlier.unwrap_or_default()];
-        @let of_service = sql::from_service(&service.name, false);
-        @let links = |more: &str| service.periods.each_ref().map(|range| peers::link(peer, request, range, more));
-        @let failed = links(&sql::from_service(&service.name, true));
+        @let links = |are_failed| service.periods.each_ref().map(|range| peers::link(peer, request, range, &sql::from_service(service, are_failed)));
         td.t { (CALLS) }
         th scope="row" { (visible(&peer.name)) " " span.note { (peer.kind) } }
-        (Measure { unit: Unit::Count, values: totals.map(|of| Some(of.count)), links: links(&of_service) }.cell())
-        (Measure { unit: Unit::Percent, values: totals.map(Totals::error_percent), links: failed }.cell())
+        (Measure { unit: Unit::Count, values: totals.map(|of| Some(of.count)), links: links(false) }.cell())
+        (Measure { unit: Unit::Percent, values: totals.map(Totals::error_percent), links: links(true) }.cell())
     } } } })
 }

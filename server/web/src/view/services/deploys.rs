@@ -48,7 +48,8 @@ pub(super) fn marks(deploys: &[Deploy]) -> Markup {
 /// these services.
 pub(super) async fn as_json(request: RequestContext) -> Result<Response, ViewError> {
     let services: Vec<&str> = request.all("service").collect();
-    let activity = Activity::new(&request, services.first().copied().filter(|_| services.len() == 1));
+    let only = services.first().filter(|_| services.len() == 1).map(|name| Service::new(&request, name));
+    let activity = Activity::new(&request, only.as_ref());
     let headers = [(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-store")];
     let mut deploys = find(&request, &activity).await?;
     deploys.retain(|deploy| services.len() < 2 || services.contains(&deploy.service.as_str()));

@@ -12,13 +12,13 @@ pub(super) async fn request_time(service: &Service, source: &Source) -> Result<O
         Source::Spans => format!(
             "select sum({weight} * cast(duration_nanos as double)) / sum({weight}) / 1e6 as ms \
              from spans where {time} and duration_nanos is not null and ({})",
-            filter(Table::Spans, &service.rows(REQUESTS))?.to_sql(),
+            filter(Table::Spans, &service.rows(Table::Spans, REQUESTS))?.to_sql(),
             weight = span_weight(true)
         ),
         Source::AccessLog => format!(
             "select avg({}) as ms from messages where {time} and ({})",
             metlog_incidents::requests::ACCESS_MS,
-            filter(Table::Messages, &service.rows(ACCESSES))?.to_sql()
+            filter(Table::Messages, &service.rows(Table::Messages, ACCESSES))?.to_sql()
         ),
         Source::Timer(name) => {
             let wanted = filter(Table::Metrics, &service.metric("timer", name))?.to_sql();

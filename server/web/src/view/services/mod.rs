@@ -14,6 +14,7 @@ mod activity;
 mod alerts;
 mod dependencies;
 mod deploys;
+mod environments;
 mod errors;
 mod health;
 mod list;
@@ -89,7 +90,9 @@ impl Service {
     fn link(&self) -> Markup {
         match self.name.as_str() {
             "" => html! { span.null { "(no name)" } },
-            name => html! { a href=(self.request.link(PATH, &[("service", name)])) { (visible(name)) } },
+            name => {
+                html! { a href=(self.request.link(PATH, &[("service", name), ("environment", self.environment.as_deref().unwrap_or_default())])) { (visible(name)) } }
+            }
         }
     }
 }

@@ -8,6 +8,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::view::reports::threshold::{SUGGEST, Suggestion};
 use maud::{Markup, html};
+use metlog_model::table::Table;
 use metlog_reports::chart::{Description, Keys};
 
 /// The quantity that one of a service's charts shows.
@@ -61,11 +62,14 @@ pub(super) fn of_chart(
 
 /// Returns the description of one chart. `percentiles` lists the lines of a chart of request time, as in `p50,p95`.
 fn describe(service: &Service, source: Option<&Source>, subject: Subject, percentiles: &str) -> Keys {
-    let rows = |more: &str| Keys::default().with("filter", &service.rows(more));
-    let spans = || rows(REQUESTS).with("of", "spans").with("scaled", "true");
+    let rows = |more: &str| Keys::default().with("filter", &service.rows(Table::Messages, more));
+    let spans = || Keys::new([("filter", &*service.rows(Table::Spans, REQUESTS)), ("of", "spans"), ("scaled", "true")]);
     let timer = |name: &str, statistics: &str| {
         let keys = Keys::new(statistics.split(',').map(|statistic| ("stat", statistic)));
-        keys.with("kind", "metric").with("type", "timer").with("name", name).with("find", &service.rows(""))
+        keys.with("kind", "metric")
+            .with("type", "timer")
+            .with("name", name)
+            .with("find", &service.rows(Table::Metrics, ""))
     };
     match (subject, source) {
         (Subject::ErrorMessages, _) => rows(ERRORS),

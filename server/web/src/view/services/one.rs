@@ -6,7 +6,7 @@ use super::health::Health;
 use super::service::{REQUESTS, Service, Source};
 use super::summary::{Requests, Summary, TITLES};
 use super::totals::{ByName, Groups, Rows, Totals};
-use super::{alerts, dependencies, errors, losses, runtime, tables, trends, users, versions};
+use super::{alerts, dependencies, environments, errors, losses, runtime, tables, trends, users, versions};
 use crate::part::block;
 use crate::part::measure::Periods;
 use crate::partial::SharedQuery;
@@ -16,6 +16,7 @@ use crate::view::page::Page;
 use crate::view::reports::edit::NEW_ALERT;
 use futures::try_join;
 use maud::{Markup, html};
+use metlog_model::table::Table;
 use metlog_read::service::OF_MESSAGE;
 
 const USERS: &str = "Unique users per day";
@@ -32,8 +33,8 @@ pub(super) struct Data {
     pub(super) service: Service,
     /// Log messages, grouped by the time buckets of the charts.
     pub(super) messages: SharedQuery<Groups>,
-    /// All spans, grouped by span name.
-    pub(super) operations: SharedQuery<Groups>,
+    /// All spans, in one group.
+    pub(super) spans: SharedQuery<Groups>,
     /// Counters and timers by name.
     metrics: SharedQuery<Groups>,
     /// The spans that serve a request, in one group.
@@ -71,35 +72,39 @@ impl Data {
     }
 
     pub(super) async fn has_spans(&self) -> Result<bool, ViewError> {
-        Ok(!self.operations.get().await?.rows.is_empty())
+        Ok(!self.spans.get().await?.rows.is_empty())
     }
 }
 
-pub(super) fn page(service: Service) -> Page {
+pub(super) fn page(mut service: Service) -> Page {
+    service.environment = service.request.get("environment").map(str::to_owned);
     let mut page = service.request.page(service.name.clone());
     page.now(links(&service));
     let bucket = trends::bucket(&service.request, "timestamp");
     let data = Data {
-        messages: shared_totals(&service, Rows::Messages(service.rows("")), &bucket),
-        operations: shared_totals(&service, Rows::Spans(service.rows("")), "name"),
-        metrics: shared_totals(&service, Rows::Metrics(service.rows("(kind=counter or kind=timer)")), "name"),
-        request_spans: shared_totals(&service, Rows::Spans(service.rows(REQUESTS)), "service"),
-        access_log: shared_totals(&service, Rows::AccessLog(service.rows("")), OF_MESSAGE),
+        messages: shared_totals(&service, Rows::Messages(service.rows(Table::Messages, "")), &bucket),
+        spans: shared_totals(&service, Rows::Spans(service.rows(Table::Spans, "")), "service"),
+        metrics: shared_totals(
+            &service,
+            Rows::Metrics(service.rows(Table::Metrics, "(kind=counter or kind=timer)")),
+            "name",
+        ),
+        request_spans: shared_totals(&service, Rows::Spans(service.rows(Table::Spans, REQUESTS)), "service"),
+        access_log: shared_totals(&service, Rows::AccessLog(service.rows(Table::Messages, "")), OF_MESSAGE),
         service: service.clone(),
     };
+    page.when_ready(block::build(environment_tabs(data.clone())));
     let note = html! { span.note { "Compared with the previous period. Percentiles are estimates." } };
     page.card("Summary", note, summary(data.clone()));
     // The card of users comes first for a service without spans, and after the requests for a traced service.
     page.if_any(USERS, users_if(data.clone(), false));
     trends::cards(&mut page, &data);
     page.when_ready(versions::card(service.clone()));
-    page.if_any("Most frequent errors", errors::of_messages(data.clone()));
+    page.if_any("Most frequent errors", errors::card(data.clone()));
     page.if_any("Runtime", runtime::charts(service.clone()));
     page.if_any("Routes", tables::routes(data.clone()));
-    page.if_any("Failed spans", errors::of_spans(data.clone()));
     page.if_any(USERS, users_if(data.clone(), true));
     page.begin("grid pairs");
-    page.if_any("Slowest operations", tables::operations(data.clone()));
     page.if_any("Dependencies", dependencies::card(data.clone()));
     page.if_any("Counters", tables::counters(data.clone()));
     page.if_any("Timers", tables::timers(data.clone()));
@@ -109,7 +114,7 @@ pub(super) fn page(service: Service) -> Page {
     // Finding incidents reads the data of all services, which is slow. The page is streamed in order, so send the
     // incidents last, where they hold up no card. The style sheet moves them up.
     page.begin("moved-up");
-    page.when_ready(Health::new(&service.request).incidents(Some(service.name.clone())));
+    page.when_ready(Health::new(&service.request).incidents(Some(service.clone())));
     page.end();
     page.now(left_out(&service));
     page
@@ -130,10 +135,26 @@ async fn users_if(data: Data, has_spans: bool) -> Result<Markup, ViewError> {
     users::card(data.service, messages).await
 }
 
+/// Renders the choice of an environment, if there is one to make.
+async fn environment_tabs(data: Data) -> Result<Markup, ViewError> {
+    let service = &data.service;
+    let mut names = environments::names(service, data.has_spans().await?).await?;
+    names.extend(service.environment.clone().filter(|chosen| !names.contains(chosen)));
+    let tab = |name: &str, words: Markup| {
+        let is_chosen = service.environment.as_deref().unwrap_or_default() == name;
+        html! { a href=(service.request.here_with(&[("environment", name)])) aria-current=[is_chosen.then_some("true")] { (words) } }
+    };
+    Ok(html! { @if names.len() > 1 || service.environment.is_some() { nav.tabs aria-label="Environment" {
+        (tab("", html! { "All environments" }))
+        @for name in &names { (tab(name, html! { (visible(name)) })) }
+    } } })
+}
+
 /// Renders a note on what a service must send to get more cards.
 fn left_out(service: &Service) -> Markup {
     let name = visible(&service.name);
     html! { p.note {
+        @if service.environment.is_some() { "Rows that name no environment are left out. " }
         "Cards without data are left out. Routes and dependencies come from spans, and losses from metlog's clients. "
         "A metric belongs here if its name starts with " code { (name) "." } " or it has the tag "
         code { "service:" (name) } ". Users are counted by "
@@ -145,15 +166,15 @@ fn left_out(service: &Service) -> Markup {
 /// Renders links to the other views, narrowed to the service.
 fn links(service: &Service) -> Markup {
     let request = &service.request;
-    let messages = service.rows("");
-    let new_alert = request.link(NEW_ALERT, &[("query.filter", &service.rows("severity<=error"))]);
+    let messages = service.rows(Table::Messages, "");
+    let new_alert = request.link(NEW_ALERT, &[("query.filter", &service.rows(Table::Messages, "severity<=error"))]);
     html! {
         p.actions {
             a.button href=(request.link("/messages", &[("filter", &messages)])) { "Logs" }
             a.button href=(request.link("/messages/chart", &[("filter", &messages)])) { "Chart" }
             a.button href=(request.link("/live", &[("filter", &messages)])) { "Live" }
             a.button href=(service.chart_link("")) { "Metrics" }
-            a.button href=(request.link("/traces", &[("filter", &service.rows(""))])) { "Traces" }
+            a.button href=(request.link("/traces", &[("filter", &service.rows(Table::Spans, ""))])) { "Traces" }
             a.button href=(request.link("/exceptions", &[("service", &service.name)])) { "Exceptions" }
             a.button href=(request.link("/reports", &[("service", &service.name)])) { "Reports" }
             @if request.rights.can_edit() { a.button href=(new_alert) { "New alert" } }

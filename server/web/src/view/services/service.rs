@@ -3,6 +3,7 @@
 use crate::part::measure::{self, Periods};
 use crate::query::ViewError;
 use crate::request::RequestContext;
+use metlog_incidents::version::{environment_of, in_environment};
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_read::filter::{Filter, term};
@@ -25,31 +26,55 @@ pub(super) fn is_under(name: &str, service: &str) -> bool {
 /// A service as one page shows it. `periods` has the page's time range, and the previous period that it is compared
 /// with.
 #[derive(Clone)]
-pub(super) struct Service {
+pub(in crate::view) struct Service {
     pub(super) request: RequestContext,
     pub(super) name: String,
+    /// The environment to which the page is narrowed.
+    pub(super) environment: Option<String>,
     pub(super) periods: Periods<Range>,
 }
 
 impl Service {
     pub(super) fn new(request: &RequestContext, name: &str) -> Service {
-        Service { request: request.clone(), name: name.to_owned(), periods: measure::periods(request) }
+        Service {
+            request: request.clone(),
+            name: name.to_owned(),
+            environment: None,
+            periods: measure::periods(request),
+        }
     }
 
-    /// Returns the filter for the service's rows that also match `more`. The filter works for any table.
-    pub(super) fn rows(&self, more: &str) -> String {
-        format!("{} {more}", term("service", "=", &self.name)).trim_end().to_owned()
+    /// Returns the filter for the service's rows in a table that also match `more`.
+    pub(super) fn rows(&self, table: Table, more: &str) -> String {
+        let rows = format!("{} {more}", term("service", "=", &self.name));
+        format!("{} {}", rows.trim_end(), self.in_environment(table)).trim_end().to_owned()
+    }
+
+    /// Returns the filter for the rows of any service in the chosen environment, which is empty without a choice.
+    pub(super) fn in_environment(&self, table: Table) -> String {
+        self.environment.as_ref().map(|name| in_environment(table, name)).unwrap_or_default()
+    }
+
+    /// Returns false if the page is narrowed to another environment than `name`. An empty name may be any.
+    pub(super) fn may_be_in(&self, name: &str) -> bool {
+        name.is_empty() || self.environment.as_ref().is_none_or(|own| own == name)
+    }
+
+    /// Like [`Service::in_environment`], as the end of an SQL condition.
+    pub(super) fn and_in_environment(&self, table: Table) -> String {
+        let condition = |name: &str| format!(" and {} = {}", environment_of(table), string(name));
+        self.environment.as_deref().map(condition).unwrap_or_default()
     }
 
     /// Returns the filter for the service's series of one kind and name.
     pub(super) fn metric(&self, kind: &str, name: &str) -> String {
-        self.rows(&format!("{} {}", term("kind", "=", kind), term("name", "=", name)))
+        self.rows(Table::Metrics, &format!("{} {}", term("kind", "=", kind), term("name", "=", name)))
     }
 
     /// Returns the filter for the service's counters with these names.
     pub(super) fn counters(&self, names: &[String]) -> String {
         let names = Vec::from_iter(names.iter().map(|name| term("name", "=", name)));
-        self.rows(&format!("kind=counter ({})", names.join(" or ")))
+        self.rows(Table::Metrics, &format!("kind=counter ({})", names.join(" or ")))
     }
 
     /// Returns the URL of the view at `path`, with the parameters `more`, for each of the two periods.
@@ -58,11 +83,11 @@ impl Service {
     }
 
     pub(super) fn message_links(&self, more: &str) -> Periods<String> {
-        self.links("/messages", &[("filter", &self.rows(more))])
+        self.links("/messages", &[("filter", &self.rows(Table::Messages, more))])
     }
 
     pub(super) fn span_links(&self, more: &str, sort: &str) -> Periods<String> {
-        self.links("/traces", &[("filter", &self.rows(more)), ("results", "spans"), ("sort", sort)])
+        self.links("/traces", &[("filter", &self.rows(Table::Spans, more)), ("results", "spans"), ("sort", sort)])
     }
 
     /// Returns, for each period, the URL of the rows in which the service's requests are counted.
@@ -87,7 +112,9 @@ impl Service {
             _ => ("", "metrics"),
         };
         let [kind, name, service] = [kind, name, self.name.as_str()].map(string);
-        let wanted = format!("kind = {kind} and name = {name} and array_has(services_of(name, tags), {service})");
+        let there = self.and_in_environment(Table::Metrics);
+        let wanted =
+            format!("kind = {kind} and name = {name} and array_has(services_of(name, tags), {service}){there}");
         [0, 1].map(|period| {
             let sql = format!(
                 "select timestamp, hostname, tags, count{more}\nfrom {rows}\nwhere {}\n  and {wanted}\norder by timestamp desc",
@@ -99,6 +126,6 @@ impl Service {
 
     /// Returns the URL of the Metrics page with all of the service's series listed, and `name` charted unless empty.
     pub(super) fn chart_link(&self, name: &str) -> String {
-        self.request.link("/series", &[("find", &self.rows("")), ("name", name)])
+        self.request.link("/series", &[("find", &self.rows(Table::Metrics, "")), ("name", name)])
     }
 }

@@ -1,4 +1,4 @@
-//! The tables of a service's routes, operations, counters and timers, with a row for each name.
+//! The tables of a service's routes, counters and timers, with a row for each name.
 use super::one::Data;
 use super::service::{REQUESTS, Service, Source};
 use super::summary::{REQUEST_TITLES, Requests};
@@ -7,14 +7,13 @@ use crate::part::measure::{Measure, Periods, Unit};
 use crate::query::ViewError;
 use crate::text::visible;
 use maud::{Markup, html};
+use metlog_model::table::Table;
 use metlog_model::window::LOSS_COUNTERS;
 use metlog_read::filter::term;
 use metlog_reports::number::grouped;
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
 
-/// The most operations that are listed.
-const OPERATIONS_MAX: usize = 10;
 /// The most rows in the tables of routes, counters and timers.
 const NAMES_MAX: usize = 50;
 
@@ -24,7 +23,8 @@ pub(super) async fn routes(data: Data) -> Result<Markup, ViewError> {
     if !data.has_spans().await? {
         return Ok(html! {});
     }
-    let routes = Rows::Routes(service.rows(REQUESTS)).totals(&service.request, &service.periods, "name").await?;
+    let routes =
+        Rows::Routes(service.rows(Table::Spans, REQUESTS)).totals(&service.request, &service.periods, "name").await?;
     let routes = routes.by(|row| Some((row.name(), row.route.clone())));
     let has_routes = routes.keys().any(|(_, route)| !route.is_empty());
     let row = |(name, route): &(String, String), totals| {
@@ -39,27 +39,11 @@ pub(super) async fn routes(data: Data) -> Result<Markup, ViewError> {
             @for measure in Requests::new(Source::Spans, totals).measures(service, &narrowed).iter().flatten() { (measure.cell()) }
         }
     };
-    Ok(table(routes, "route", &REQUEST_TITLES, &[], |of| Some(of.count), NAMES_MAX, row))
-}
-
-/// Renders the operations whose spans have the highest p95.
-pub(super) async fn operations(data: Data) -> Result<Markup, ViewError> {
-    let service = &data.service;
-    let row = |name: &str, totals: Periods<Totals>| {
-        let named = term("name", "=", name);
-        let failed = service.span_links(&format!("{named} status=error"), "");
-        html! {
-            th scope="row" { (visible(name)) }
-            (count(totals, service.span_links(&named, "")))
-            (Measure { unit: Unit::Percent, values: totals.map(Totals::error_percent), links: failed }.cell())
-            (durations(totals, &service.span_links(&named, "longest")))
-        }
-    };
-    let operations = data.operations.get().await?.by_name();
-    let is_scaled = operations.values().any(|[totals, _]| totals.count != totals.stored);
+    let spans = service.rows(Table::Spans, "");
+    let by_name = [("filter", &*spans), ("by", "name"), ("scaled", "true"), ("measure", "p95"), ("field", "duration")];
     Ok(html! {
-        (table(operations, "operation", &["calls", "error rate", "p50", "p95"], &[], Totals::p95, OPERATIONS_MAX, row))
-        @if is_scaled { p.note { "Calls and percentiles are estimates, weighted by sampling probability." } }
+        (table(routes, "route", &REQUEST_TITLES, &[], row))
+        p.note { a href=(service.request.link("/traces/chart", &by_name)) { "All operations" } ", with calls and inner steps." }
     })
 }
 
@@ -69,42 +53,40 @@ pub(super) async fn counters(data: Data) -> Result<Markup, ViewError> {
     let service = data.service;
     let row =
         |name: &str, totals| html! { (metric(&service, name)) (count(totals, service.metric_links("counter", name))) };
-    Ok(table(counters, "counter", &["total"], &[], |of| Some(of.count), NAMES_MAX, row))
+    Ok(table(counters, "counter", &["total"], &[], row))
 }
 
 pub(super) async fn timers(data: Data) -> Result<Markup, ViewError> {
     let service = &data.service;
     let chosen = data.requests().await?.map(|requests| requests.source);
-    let row = |name: &str, totals| {
+    let row = |name: &str, totals: Periods<Totals>| {
         let links = service.metric_links("timer", name);
         html! {
-            (metric(service, name)) (count(totals, links.clone())) (durations(totals, &links))
+            (metric(service, name)) (count(totals, links.clone()))
+            @for at in 0..2 { (Measure { unit: Unit::Milliseconds, values: totals.map(|of| of.durations[at]), links: links.clone() }.cell()) }
             td.t { @if matches!(&chosen, Some(Source::Timer(timer)) if timer == name) { span.badge.good { "in use" } } @else {
                 a href=(service.request.here_with(&[("timer", name)])) title="Take request rate and time from this timer" { "use" }
             } }
         }
     };
     let timers = data.metrics("timer").await?;
-    Ok(table(timers, "timer", &["count", "p50", "p95"], &["for requests"], |of| Some(of.count), NAMES_MAX, row))
+    Ok(table(timers, "timer", &["count", "p50", "p95"], &["for requests"], row))
 }
 
-/// Renders a table of the `limit` names with the highest `rank` in the time range, or nothing without names.
+/// Renders a table of the names with the highest counts in the time range, or nothing without names.
 fn table<K: Borrow<Q>, Q: ?Sized>(
     groups: BTreeMap<K, Periods<Totals>>,
     subject: &str,
     numbers: &[&str],
     last: &[&str],
-    rank: fn(Totals) -> Option<f64>,
-    limit: usize,
     row: impl Fn(&Q, Periods<Totals>) -> Markup,
 ) -> Markup {
     let mut names = Vec::from_iter(groups);
-    let rank = |totals: &Periods<Totals>| rank(totals[0]).unwrap_or(f64::NEG_INFINITY);
-    names.sort_by(|(_, one), (_, two)| rank(two).total_cmp(&rank(one)));
-    let rows = html! { @for (name, totals) in names.iter().take(limit) { tr { (row(name.borrow(), *totals)) } } };
+    names.sort_by(|(_, one), (_, two)| two[0].count.total_cmp(&one[0].count));
+    let rows = html! { @for (name, totals) in names.iter().take(NAMES_MAX) { tr { (row(name.borrow(), *totals)) } } };
     html! { @if !names.is_empty() {
         (super::table(&format!("By {subject}: {}", numbers.join(", ")), &[subject], numbers, last, rows))
-        @if names.len() > limit { p.note { "The top " (limit) " of " (grouped(names.len() as u64)) "." } }
+        @if names.len() > NAMES_MAX { p.note { "The top " (NAMES_MAX) " of " (grouped(names.len() as u64)) "." } }
     } }
 }
 
@@ -114,11 +96,4 @@ fn metric(service: &Service, name: &str) -> Markup {
 
 fn count(totals: Periods<Totals>, links: Periods<String>) -> Markup {
     Measure { unit: Unit::Count, values: totals.map(|totals| Some(totals.count)), links }.cell()
-}
-
-/// Renders the cells for p50 and p95.
-fn durations(totals: Periods<Totals>, links: &Periods<String>) -> Markup {
-    html! { @for at in 0..2 {
-        (Measure { unit: Unit::Milliseconds, values: totals.map(|of| of.durations[at]), links: links.clone() }.cell())
-    } }
 }

@@ -14,6 +14,7 @@ use crate::request::RequestContext;
 use crate::view::page::Page;
 use futures::try_join;
 use maud::{Markup, html};
+use metlog_model::table::Table;
 use metlog_reports::number::with_unit;
 use std::collections::BTreeMap;
 
@@ -169,8 +170,8 @@ async fn read(data: Data) -> Result<Buckets, ViewError> {
             }
             source => {
                 let rows = match source {
-                    Source::AccessLog => Rows::AccessLog(service.rows("")),
-                    _ => Rows::Spans(service.rows(REQUESTS)),
+                    Source::AccessLog => Rows::AccessLog(service.rows(Table::Messages, "")),
+                    _ => Rows::Spans(service.rows(Table::Spans, REQUESTS)),
                 };
                 rows.totals(request, &service.periods, &bucket(request, "timestamp")).await?.by_time()
             }
@@ -219,7 +220,7 @@ fn chart(service: &Service, buckets: &Buckets, lines: &[Line]) -> (Chart, usize)
     let mut series = Vec::new();
     for (period, suffix) in ["", ", previous period"].into_iter().enumerate().take(1 + usize::from(has_previous)) {
         for (name, rows, value) in &lines {
-            let starts = times.iter().map(|at| start_in(period, *at));
+            let starts = times.iter().map(|at| start_in(period, *at).filter(|_| *at <= request.now));
             let values = starts
                 .map(|at| value(rows.get(&at?).map(|totals| totals[period]).unwrap_or_default(), seconds(period, at?)));
             series.push(Series { name: format!("{name}{suffix}"), values: values.collect() });

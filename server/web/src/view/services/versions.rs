@@ -12,6 +12,7 @@ use futures::try_join;
 use maud::{Markup, html};
 use metlog_incidents::activity::{Seen, sum_by};
 use metlog_incidents::deploys::silence;
+use metlog_model::table::Table;
 use metlog_read::filter::term;
 use metlog_reports::version;
 use std::collections::BTreeMap;
@@ -40,7 +41,7 @@ fn of_version(keys: impl Iterator<Item = String>, version: &str) -> String {
 
 async fn table(service: &Service) -> Result<Markup, ViewError> {
     let request = &service.request;
-    let activity = Activity::new(request, Some(&service.name));
+    let activity = Activity::new(request, Some(service));
     let (spans, messages) = try_join!(activity.spans.get(), activity.messages.get())?;
     let versioned = spans.iter().chain(&messages).filter(|it| !it.version.is_empty());
     let mut versions: Vec<(&str, Seen)> = sum_by(versioned, |it| &*it.version).into_iter().collect();
@@ -54,7 +55,7 @@ async fn table(service: &Service) -> Result<Markup, ViewError> {
     let requests = match spans.iter().any(|it| !it.version.is_empty()) {
         true => {
             let by = version::normalised(version::OF_SPAN);
-            Rows::Spans(service.rows(REQUESTS)).totals(request, &both, &by).await?.by_name()
+            Rows::Spans(service.rows(Table::Spans, REQUESTS)).totals(request, &both, &by).await?.by_name()
         }
         false => ByName::new(),
     };
@@ -65,13 +66,13 @@ async fn table(service: &Service) -> Result<Markup, ViewError> {
         @let link = |path: &str, more: &[(&str, &str)]| [measure::link(request, &both[0], path, more), String::new()];
         @let of_spans = |unit, value: fn(Totals) -> Option<f64>, status: &str, sort: &str| {
             let own = of_version(SPAN_KEYS.into_iter().map(str::to_owned), name);
-            let filter = service.rows(&format!("{REQUESTS} {own} {status}"));
+            let filter = service.rows(Table::Spans, &format!("{REQUESTS} {own} {status}"));
             let links = link("/traces", &[("filter", &filter), ("results", "spans"), ("sort", sort)]);
             Measure { unit, values: compared.map(|version| value(requests.get(version?)?[0])), links }
         };
         @let of_messages = |unit, value: fn(&Seen) -> f64| {
             let own = of_version(version::FIELDS.into_iter().map(|key| format!("fields.{key}")), name);
-            let links = link("/messages", &[("filter", &service.rows(&format!("{ERRORS} {own}")))]);
+            let links = link("/messages", &[("filter", &service.rows(Table::Messages, &format!("{ERRORS} {own}")))]);
             Measure { unit, values: compared.map(|version| logged.get(version?).map(value)), links }
         };
         tr {

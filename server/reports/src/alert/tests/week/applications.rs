@@ -53,6 +53,8 @@ pub(super) struct Path {
 pub(super) struct Application {
     pub(super) telemetry: Telemetry,
     pub(super) paths: Vec<Path>,
+    /// The service whose callers wait for each answer before they ask again, if any.
+    pub(super) awaited: &'static str,
 }
 
 fn serves(node: &'static str, operation: &'static str, ms: f64) -> Hop {
@@ -69,9 +71,11 @@ fn path(rhythm: Rhythm, per_minute: f64, spread: f64, hops: &[Hop]) -> Path {
 
 pub(super) fn all(chance: &mut Chance) -> Vec<Application> {
     use Rhythm::{Batches, Cron, Nightly, Office, Probes, Public};
-    let traced = |paths: Vec<Path>| Application { telemetry: Telemetry::Spans, paths };
+    let traced = |paths: Vec<Path>| Application { telemetry: Telemetry::Spans, paths, awaited: "" };
+    let waiting_for = |awaited, application| Application { awaited, ..application };
     let alone = |telemetry, rhythm, name, per_minute, ms| Application {
         telemetry,
+        awaited: "",
         paths: vec![path(rhythm, per_minute, 0.6, &[serves(name, "", ms)])],
     };
     // Many routes of users have a word that also names health checks.
@@ -82,15 +86,21 @@ pub(super) fn all(chance: &mut Chance) -> Vec<Application> {
     let probe = *chance.pick(&["GET /healthz", "GET /actuator/health/", "grpc.health.v1.Health/Check"]);
     let web = |route| serves("web", route, 15.0);
     vec![
-        traced(vec![
-            path(Public, 300.0, 0.5, &[web(item), serves("catalog", "GET", 8.0), answers("PostgreSQL", 12.0)]),
-            path(Public, 120.0, 0.5, &[web("GET /cart"), serves("cart", "GET", 5.0), answers("Redis", 4.0)]),
-            path(Public, 25.0, 0.4, &[web(pay), serves("payments", "POST", 10.0), answers("psp", 220.0)]),
-            // A rare route, which has always been slow.
-            path(Public, 0.1, 0.8, &[serves("web", "GET /export", 4_000.0)]),
-            path(Public, 20.0, 0.6, &[serves("mailer", "send", 60.0), answers("smtp", 150.0)]),
-        ]),
-        traced(vec![path(Public, 60.0, 0.7, &[serves("search", "GET /", 20.0), serves("recs", "GET /", 40.0)])]),
+        waiting_for(
+            "web",
+            traced(vec![
+                path(Public, 300.0, 0.5, &[web(item), serves("catalog", "GET", 8.0), answers("PostgreSQL", 12.0)]),
+                path(Public, 120.0, 0.5, &[web("GET /cart"), serves("cart", "GET", 5.0), answers("Redis", 4.0)]),
+                path(Public, 25.0, 0.4, &[web(pay), serves("payments", "POST", 10.0), answers("psp", 220.0)]),
+                // A rare route, which has always been slow.
+                path(Public, 0.1, 0.8, &[serves("web", "GET /export", 4_000.0)]),
+                path(Public, 20.0, 0.6, &[serves("mailer", "send", 60.0), answers("smtp", 150.0)]),
+            ]),
+        ),
+        waiting_for(
+            "search",
+            traced(vec![path(Public, 60.0, 0.7, &[serves("search", "GET /", 20.0), serves("recs", "GET /", 40.0)])]),
+        ),
         traced(vec![
             path(Office, 15.0, 0.7, &[serves("backoffice", orders, 80.0)]),
             path(Probes, 4.0, 0.3, &[serves("backoffice", probe, 1.0)]),
@@ -105,11 +115,11 @@ pub(super) fn all(chance: &mut Chance) -> Vec<Application> {
         alone(Telemetry::Spans, Nightly, "billing", 40.0, 300.0),
         alone(Telemetry::Spans, Cron(10), "sync", 200.0, 100.0),
         alone(Telemetry::Spans, Batches, "encoder", 30.0, 900.0),
-        alone(Telemetry::TailSampled, Public, "gateway", 3_000.0, 30.0),
+        waiting_for("gateway", alone(Telemetry::TailSampled, Public, "gateway", 3_000.0, 30.0)),
         alone(Telemetry::Statsd(0.01), Public, "images", 5_000.0, 25.0),
-        alone(Telemetry::Statsd(0.1), Public, "mobile", 600.0, 70.0),
+        waiting_for("mobile", alone(Telemetry::Statsd(0.1), Public, "mobile", 600.0, 70.0)),
         alone(Telemetry::Statsd(1.0), Office, "intranet", 20.0, 120.0),
-        alone(Telemetry::Histogram, Public, "ledger", 400.0, 20.0),
+        waiting_for("ledger", alone(Telemetry::Histogram, Public, "ledger", 400.0, 20.0)),
         alone(Telemetry::Histogram, Public, "wiki", 6.0, 150.0),
     ]
 }

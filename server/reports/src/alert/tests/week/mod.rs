@@ -54,6 +54,8 @@ struct Score {
     repeated: usize,
     /// The faults that were notified while mild, and not again when no request was served.
     hidden: usize,
+    /// The slowdowns whose waiting callers were notified as an incident of their own.
+    mistaken_losses: usize,
     /// The deaths, and the crash loops of busy services, whose alert resolved while they lasted.
     resolved_early: usize,
     /// For each time that all requests of a busy service failed, the seconds until the notification.
@@ -99,12 +101,19 @@ impl Score {
         let is_busy_loop = matches!(fault.kind, Kind::CrashLoop | Kind::DeathLoop) && fault.samples >= BUSY;
         let is_dead = matches!(fault.kind, Kind::Death | Kind::FailuresThenDeath);
         let is_resolved_early = (is_busy_loop || is_dead) && first.resolved.is_some_and(|at| at < fault.time.end);
+        let is_mere_loss = |page: &Page| {
+            let first_sentence = page.summary.split(". ").next().unwrap_or_default();
+            ["less traffic", "nearly silent"].iter().any(|words| first_sentence.contains(words))
+                && !first_sentence.contains("slow")
+        };
+        let is_mistaken = fault.kind == Kind::Slow && pages.iter().any(is_mere_loss);
+        self.mistaken_losses += usize::from(is_mistaken);
         self.told += 1;
         self.resolved_early += usize::from(is_resolved_early);
         self.rightly_named += usize::from(first.cause == fault.node);
         self.repeated += usize::from(is_repeated);
         self.hidden += usize::from(is_hidden);
-        first.cause == fault.node && !is_repeated && !is_hidden && !is_resolved_early && !is_late
+        first.cause == fault.node && !is_repeated && !is_hidden && !is_resolved_early && !is_late && !is_mistaken
     }
 
     /// Records the delay of a fault's notification, if that kind of fault has a deadline. Returns true if the deadline
@@ -172,6 +181,7 @@ fn random_weeks_wake_somebody_once_for_each_fault_and_rarely_otherwise() {
     assert!(20 * score.repeated <= score.told, "more than one fault in twenty was told too often");
     assert!(score.left_open <= score.needless, "the alert of a fault did not resolve");
     assert_eq!(score.hidden, 0, "an open alert hid an outage");
+    assert_eq!(score.mistaken_losses, 0, "callers that waited were told as a loss of traffic");
     assert_eq!(score.resolved_early, 0, "a dead service was declared recovered");
     assert!(score.outage_seconds.iter().all(|seconds| *seconds <= CLEAR_SECONDS_MAX), "an outage was told late");
     assert!(score.death_seconds.iter().all(|seconds| *seconds <= CLEAR_SECONDS_MAX), "a dead service was told late");

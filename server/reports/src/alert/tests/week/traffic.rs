@@ -20,6 +20,8 @@ const POINTS: [(f64, f64); 6] = [(-1.3, 0.2), (-0.4, 0.375), (0.4, 0.58), (1.2, 
 /// The bounds of a histogram's buckets, in ms.
 const BOUNDS: [f64; 12] = [0.0, 5.0, 10.0, 25.0, 50.0, 100.0, 250.0, 500.0, 1e3, 2.5e3, 5e3, 1e4];
 const SCRAPE_INTERVAL: Micros = 15 * SECOND;
+/// The share of their time that waiting callers usually spend on waiting.
+const WAITING: f64 = 0.8;
 const TRACES_PER_PATH: usize = 8;
 
 /// What some figures count.
@@ -141,7 +143,7 @@ impl<'s> Traffic<'s> {
             }
         }
         let conditions = Vec::from_iter(path.hops.iter().map(|hop| Condition::new(events, hop.node, &time)));
-        let mean = self.story.rate(path, at) * kept * (1.0 - conditions[0].idle);
+        let mean = self.story.rate(path, at) * kept * (1.0 - conditions[0].idle) / self.hold_up(path, events, &time);
         if mean == 0.0 {
             return;
         }
@@ -150,6 +152,23 @@ impl<'s> Traffic<'s> {
         let count = if count > 0.0 { count } else { chance.poisson(mean * burstiness) };
         let pace = (1.0 + 0.5 * self.story.load(at)) * chance.factor(0.08);
         self.serve(&recording, 0, count, &conditions, pace, chance);
+    }
+
+    /// Returns the factor by which the callers of a path send less, because they wait for slow answers. All paths of a
+    /// service have the same callers, so a slow path takes traffic from the others too.
+    fn hold_up(&self, path: &Path, events: &[&Event], time: &Range<Micros>) -> f64 {
+        let application = &self.story.application;
+        if path.hops[0].node != application.awaited || events.is_empty() {
+            return 1.0;
+        }
+        let mut usual = 0.0;
+        let mut now = 0.0;
+        for path in application.paths.iter().filter(|path| path.hops[0].node == application.awaited) {
+            let slowed = |ms: f64, hop: &Hop| (ms + hop.ms) * Condition::new(events, hop.node, time).slowness;
+            usual += path.per_minute * path.hops.iter().map(|hop| hop.ms).sum::<f64>();
+            now += path.per_minute * path.hops.iter().rev().fold(0.0, slowed);
+        }
+        1.0 - WAITING + WAITING * now / usual
     }
 
     /// Records `count` requests at the hop `place` and at the hops below. Returns the successes and the failures, as

@@ -9,13 +9,14 @@ mod table;
 
 use super::activity::Activity;
 use super::deploys;
+use super::service::Service;
 use crate::part::block;
 use crate::partial::SharedQuery;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
-use metlog_incidents::{Incident, PAGE, Report};
+use metlog_incidents::{Incident, PAGE, Report, left_out};
 use metlog_reports::number::counted;
 use std::sync::Arc;
 
@@ -29,17 +30,18 @@ async fn report(request: RequestContext) -> Result<Arc<Report>, ViewError> {
     Ok(Arc::new(reader.report(&request.range, request.now).await?))
 }
 
-/// Renders a sentence for each incident. `more` is the number of incidents that are left out.
-fn list(request: &RequestContext, report: &Report, incidents: &[&Incident], more: usize) -> Markup {
-    html! { @if !incidents.is_empty() {
-        section #incidents aria-label="Incidents" {
-            ul { @for incident in incidents { (sentence::item(request, incident)) } }
+/// Renders the section of incidents around `items`, and says what it lacks. `more` is the number of further incidents.
+fn section(request: &RequestContext, report: &Report, items: Markup, more: usize) -> Markup {
+    html! {
+        @if !items.0.is_empty() { section #incidents aria-label="Incidents" {
+            (items)
             @if more > 0 { p.note { a href=(request.link(PAGE, &[])) { (counted(more as u64, "more incident")) } } }
             @if let Some(error) = &report.trace_error {
                 p.note { "Causes may be missing, since traces could not be read: " (visible(&error.message)) }
             }
-        }
-    } }
+        } }
+        @if let Some(why) = left_out(&(request.range.start..request.range.end), request.now) { p.note { (why) } }
+    }
 }
 
 /// The health report, which several cards of a page share. The queries run once, when a card first needs the report.
@@ -63,14 +65,18 @@ impl Health {
 
     /// Renders a sentence for each incident, or for those that involve `service`. Renders nothing if the report has
     /// failed, because the card of services shows that error.
-    pub(in crate::view) async fn incidents(self, service: Option<String>) -> Markup {
-        let is_wanted =
-            |it: &Incident| service.as_ref().is_none_or(|name| it.members.iter().any(|of| of.name == *name));
+    pub(in crate::view) async fn incidents(self, service: Option<Service>) -> Markup {
+        let involves = |it: &Incident, service: &Service| {
+            let is_there = it.environments.is_empty() || it.environments.keys().any(|name| service.may_be_in(name));
+            is_there && it.members.iter().any(|of| of.name == service.name)
+        };
         let Ok(report) = self.report.get().await else { return html! {} };
-        let all = Vec::from_iter(report.incidents.iter().filter(|incident| is_wanted(incident)));
+        let all =
+            Vec::from_iter(report.incidents.iter().filter(|it| service.as_ref().is_none_or(|own| involves(it, own))));
         let lasting = all.iter().filter(|incident| incident.until.is_none()).count();
         let (shown, more) = all.split_at(all.len().min(INCIDENTS_MAX).min(lasting + RECOVERED_MAX));
-        list(&self.request, &report, shown, more.len())
+        let items = html! { @if !shown.is_empty() { ul { @for it in shown { (sentence::item(&self.request, it)) } } } };
+        section(&self.request, &report, items, more.len())
     }
 
     pub(in crate::view) async fn services(self) -> Result<Markup, ViewError> {

@@ -1,7 +1,7 @@
 //! The Incidents page, which describes each incident in a sentence and a timeline, and shows where slow requests lost
 //! time.
-use super::sentence::{badge, class, clock};
-use super::{Health, list};
+use super::sentence::{badge, class, clock, item};
+use super::{Health, section};
 use crate::part::bars::{Bar, bars};
 use crate::part::block;
 use crate::part::save::NEW_ALERT;
@@ -44,21 +44,16 @@ async fn content(request: RequestContext) -> Result<Markup, ViewError> {
     let report = Health::new(&request).report.get().await?;
     let cause = request.get("cause");
     let incidents = Vec::from_iter(report.incidents.iter().filter(|it| cause.is_none_or(|cause| cause == it.cause)));
-    if incidents.is_empty() {
-        return Ok(block::empty(
-            "No incidents in this time range.",
-            "Of a long range, only the last six hours are judged.",
-        ));
-    }
+    let items = html! { @for incident in &incidents { div.incident {
+        ul { (item(&request, incident)) }
+        (timeline(incident, request.range.start.min(incident.since)..report.system.observed.end))
+        @if !incident.losses.is_empty() {
+            (bars(["where a slow request lost time", "added"], &Vec::from_iter(incident.losses.iter().map(bar))))
+        }
+    } } };
     Ok(html! {
-        (list(&request, &report, &incidents, 0))
-        @for incident in incidents { div.incident {
-            h3 { (visible(&incident.cause)) ", from " (clock(incident.since)) }
-            (timeline(incident, request.range.start.min(incident.since)..report.system.observed.end))
-            @if !incident.losses.is_empty() {
-                (bars(["where a slow request lost time", "added"], &Vec::from_iter(incident.losses.iter().map(bar))))
-            }
-        } }
+        @if incidents.is_empty() { (block::empty("No incidents in this time range.", "")) }
+        (section(&request, &report, items, 0))
     })
 }
 

@@ -36,7 +36,8 @@ struct Sample {
 pub(super) async fn all(service: &Service) -> Result<Vec<Found>, ViewError> {
     // Find the service's own series by the label `job`, which OTLP writes as `service` or `namespace/service`.
     let own = term("tags.job", "~", &format!("(^|/){}$", regex::escape(&service.name).replace('"', "\\x22")));
-    let mut found = among(service, &Vec::from_iter(&STANDARDS), &own, "instance").await?;
+    let own = format!("{own} {}", service.in_environment(Table::Metrics));
+    let mut found = among(service, &Vec::from_iter(&STANDARDS), own.trim_end(), "instance").await?;
     // If these series include no metrics of hosts, look for such metrics under the names of the hosts that the service
     // runs on. Use the first label that gives any.
     let of_hosts = Vec::from_iter(STANDARDS.iter().filter(|standard| standard.is_of_host));
@@ -69,7 +70,7 @@ fn host_search(label: &str, hosts: &[String]) -> String {
 async fn hosts(service: &Service) -> Result<Vec<String>, ViewError> {
     let time = service.request.range.condition("timestamp");
     let of = |table: Table, host: &str| {
-        let rows = filter(table, &service.rows(""))?.to_sql();
+        let rows = filter(table, &service.rows(table, ""))?.to_sql();
         Ok::<_, ViewError>(format!("select {host} as host from {} where {time} and ({rows}) group by 1", table.name()))
     };
     let sql = format!(

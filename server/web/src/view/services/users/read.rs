@@ -21,7 +21,7 @@ pub(super) struct Day {
 
 /// Returns `messages where …` for the service's messages in a range.
 fn messages(service: &Service, range: &Range) -> Result<String, ViewError> {
-    let own = filter(Table::Messages, &service.rows(""))?.to_sql();
+    let own = filter(Table::Messages, &service.rows(Table::Messages, ""))?.to_sql();
     Ok(format!("messages where {} and {own}", range.condition("timestamp")))
 }
 
