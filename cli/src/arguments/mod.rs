@@ -81,7 +81,7 @@ pub enum Command {
     #[command(after_help = ship::REPLAY_HELP)]
     Replay(ReplayOptions),
     /// Show messages as they arrive.
-    #[command(after_help = TAIL_HELP)]
+    #[command(after_help = tail_help())]
     Tail(TailOptions),
     /// Watch a server in the terminal: rates, ledger, sinks, senders, largest names.
     #[command(after_help = TOP_HELP)]
@@ -168,18 +168,7 @@ const QUERY_HELP: &str = "Examples:
 
 Tables: messages, metrics, samples, sample_metadata, spans, trace_summaries, pings, probes, senders, listeners.";
 
-const TAIL_HELP: &str = "The filter language is the same here, in the web UI and in the API:
-  type=login          equal; also logger, hostname, payload, env_version, token, pattern, fields.<key>
-  logger!=web         not equal; also true if the value is missing
-  payload~time.?out   matches a regular expression; !~ does not match
-  severity<=warning   numbers: severity (also by name), pid, fields.<key>; also < > >=
-  timestamp>=2026-01-31T12:00:00Z
-  refused             the payload or the exception contains it, in any case
-Adjacent terms must all match; `and`, `or`, `not` and parentheses combine them. Quote values that contain spaces:
-payload=\"not found\", or the whole term: \"payload=not found\".
-What the web UI's search box takes works too: level:error service:shop -health.
-
-Examples:
+const TAIL_EXAMPLES: &str = "Examples:
   metlog tail --filter 'type=login severity<=warning fields.user=25'
   metlog tail --filter 'severity<=error or (type=page and not payload~\"^GET /health\")'
   metlog query \"$(metlog tail --filter 'fields.ms>500' --show-sql)\"     (the same messages, from the store)";
@@ -192,6 +181,11 @@ Examples:
   metlog top
   metlog top --server 10.0.0.7:5580
   metlog top --once | mail -s metlog ops@example.com";
+
+fn tail_help() -> String {
+    let terms = metlog_read::help::TERMS.map(|(term, meaning)| format!("  {term:33}{meaning}\n")).concat();
+    format!("A filter is the same here as in the web UI's search box:\n{terms}\n{TAIL_EXAMPLES}")
+}
 
 /// The options of `metlog up`.
 #[derive(Debug, Args)]

@@ -37,6 +37,8 @@ pub mod extract;
 mod extraction;
 mod field_values;
 pub mod fields;
+pub mod help;
+pub mod label_columns;
 pub mod labels;
 mod long_integer;
 pub mod nearest;

@@ -16,7 +16,9 @@ mod text;
 
 pub use error::{Error, ErrorKind};
 pub use hot::{Hot, decode_cold};
-pub use metlog_filter::{as_typed, conventions, exception, extract, fields, labels, pattern, places, service};
+pub use metlog_filter::{
+    as_typed, conventions, exception, extract, fields, help, label_columns, labels, pattern, places, service,
+};
 pub use metlog_model::hot::{ColdSegment, Decoder, HotRows};
 pub use permissions::Permissions;
 pub use request::Session;

@@ -93,20 +93,23 @@ fn receiver(section: &mut Section<'_>) -> Option<ReceiverConfig> {
     ];
     let name = section.read("name", receiver_name);
     let kind = section.read("type", values::choice(&kinds));
-    if kind == Some(Email) || (kind.is_none() && section.has("to")) {
-        require(section, &["name", "server", "from", "to"]);
-        let mail = Some(mail(section)?);
-        return Some(ReceiverConfig { name: name?, kind: Some(Email), mail, ..ReceiverConfig::default() });
-    }
-    let url = section.read("url", http_url);
+    // Without `type`, a receiver with `to` gets mail. The kind of any other follows from its URL.
+    let (required_key, usual_url) = match kind.unwrap_or(if section.has("to") { Email } else { Webhook }) {
+        Email => {
+            require(section, &["name", "server", "from", "to"]);
+            let mail = Some(mail(section)?);
+            return Some(ReceiverConfig { name: name?, kind: Some(Email), mail, ..ReceiverConfig::default() });
+        }
+        PagerDuty => ("routing_key", Some(PAGERDUTY_URL.to_owned())),
+        Webhook | Alertmanager | Slack | Teams => ("url", None),
+    };
+    let url = section.read("url", http_url).or(usual_url);
     let headers = headers(section);
     let routing_key = section.read("routing_key", values::text).unwrap_or_default();
-    let is_pagerduty = kind == Some(PagerDuty);
-    if section.has("routing_key") && !is_pagerduty {
+    if section.has("routing_key") && required_key != "routing_key" {
         section.problem("routing_key", "needs `type = \"pagerduty\"`");
     }
-    let url = url.or_else(|| is_pagerduty.then(|| PAGERDUTY_URL.to_owned()));
-    require(section, &["name", if is_pagerduty { "routing_key" } else { "url" }]);
+    require(section, &["name", required_key]);
     Some(ReceiverConfig { name: name?, kind, url: url?, headers, routing_key, mail: None })
 }
 

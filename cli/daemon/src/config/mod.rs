@@ -16,6 +16,7 @@ mod files;
 mod fleet;
 mod forward;
 mod intake;
+pub(crate) mod keys;
 mod limits;
 mod listener;
 mod mesh;

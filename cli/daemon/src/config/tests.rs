@@ -45,15 +45,21 @@ fn the_documented_file_says_the_defaults() {
     assert_eq!(format!("{:#?}", config(DOCUMENTED)), format!("{:#?}", config("")));
 }
 
-#[test]
-fn the_documented_file_has_every_key() {
+/// Returns the full paths of all keys that are read.
+pub(super) fn known_keys() -> BTreeSet<String> {
     let all = all_keys();
     let context = context();
     let document = document::parse("metlog.toml", &all).unwrap();
     read(&document, &context);
     let known = document.asked();
     document::finish("metlog.toml", &document).unwrap();
-    let typed = typed_keys(&all);
+    known
+}
+
+#[test]
+fn the_documented_file_has_every_key() {
+    let known = known_keys();
+    let typed = typed_keys(&all_keys());
     let missing: Vec<_> = known.difference(&typed).collect();
     assert!(missing.is_empty(), "docker/metlog.toml does not document {missing:?}");
     assert!(known.len() > 40, "{known:?}");

@@ -27,8 +27,8 @@ const PLACEMENT: &str = "placement";
 const RESTRICTED: &str = "on this server: the reader is restricted to some loggers";
 /// The text of the added row for a [plain export](is_plain_export).
 const PLAIN_EXPORT: &str = "on this server: a plain export, which only lists rows";
-/// The columns by which a plain export may choose its rows, besides each table's time.
-const EXPORT_COLUMNS: [&str; 7] = ["dt", "hour", "received_at", "logger", "type", "severity", "hostname"];
+/// The columns by which a plain export may choose its rows, besides each table's time and the labels of messages.
+const EXPORT_COLUMNS: [&str; 3] = ["dt", "hour", "received_at"];
 /// The added row ends with this line if the query asks for the newest rows. [`newest_first`] rewrites such a query to
 /// read a few hours at a time.
 const NEWEST_FIRST: &str = "the newest hours are read first, and each run of hours is placed by its own size";
@@ -72,8 +72,9 @@ pub(super) async fn place(
 /// All of these rows must pass through the coordinator, no faster than the client reads them. So other servers would
 /// hardly speed up the query, but could make it fail.
 fn is_plain_export(query: &LogicalPlan) -> bool {
+    let columns = [&EXPORT_COLUMNS[..], &metlog_read::label_columns::of(Table::Messages)].concat();
     let is_broad =
-        |name: &str| EXPORT_COLUMNS.contains(&name) || Table::ALL.iter().any(|table| table.definition().time == name);
+        |name: &str| columns.contains(&name) || Table::ALL.iter().any(|table| table.definition().time == name);
     let does_more = |node: &LogicalPlan| match node {
         LogicalPlan::Filter(filter) => !filter.predicate.column_refs().iter().all(|column| is_broad(&column.name)),
         LogicalPlan::Projection(_)

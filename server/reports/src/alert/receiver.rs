@@ -67,6 +67,44 @@ pub(super) struct Rate {
     pub(super) pause: Option<Duration>,
 }
 
+/// What sending must know about a kind of receiver, besides the format of its notifications.
+#[derive(Debug, Clone, Copy, Default)]
+struct Habits {
+    rate: Rate,
+    /// The statuses that refuse a notification for good, by the service's documentation.
+    final_statuses: &'static [u16],
+    /// The wait after status 429, unless the response names one.
+    wait_when_throttled: Option<Duration>,
+    /// True if the body of status 400 says what is wrong with an event, and may be shown.
+    explains_refusals: bool,
+    /// True if the receiver has Alertmanager's API. See [`Receiver::is_alertmanager`].
+    is_alertmanager: bool,
+}
+
+impl Habits {
+    fn from_kind(kind: ReceiverKind) -> Habits {
+        let plain = Habits::default();
+        match kind {
+            // A webhook has no documented statuses, and may answer anything while it is being deployed.
+            ReceiverKind::Webhook => Habits { final_statuses: &[410], ..plain },
+            ReceiverKind::Alertmanager => Habits { final_statuses: &[400], is_alertmanager: true, ..plain },
+            ReceiverKind::Slack | ReceiverKind::Teams => Habits {
+                rate: Rate { pause: Some(CHAT_PAUSE), ..Rate::default() },
+                final_statuses: &[400, 401, 402, 403, 404, 410, 413],
+                ..plain
+            },
+            ReceiverKind::PagerDuty => Habits {
+                rate: Rate { takes_single_alerts: true, shared_per_minute: Some(PAGERDUTY_SHARED_EVENTS), pause: None },
+                final_statuses: &[400],
+                wait_when_throttled: Some(PAGERDUTY_WAIT),
+                explains_refusals: true,
+                ..plain
+            },
+            ReceiverKind::Email => plain,
+        }
+    }
+}
+
 /// The facts about a receiver that users may see. The address is not among them.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct ReceiverStatus {
@@ -191,7 +229,7 @@ impl std::fmt::Debug for Receivers {
 /// A configured receiver, with the client that sends to it and its current status.
 pub(super) struct Receiver {
     pub(super) name: String,
-    pub(super) kind: ReceiverKind,
+    habits: Habits,
     /// The configured addresses and key. Servers compare this value to find out whether they notify the same receiver.
     pub(super) identity: String,
     pub(super) status: Mutex<ReceiverStatus>,
@@ -218,7 +256,7 @@ impl Endpoint {
         register_url(&config.url);
         let mut url = Url::parse(&config.url).map_err(|_| ReceiverError::Config)?;
         let kind = config.kind.unwrap_or_else(|| kind_of(&url));
-        if kind == ReceiverKind::Alertmanager && kind_of(&url) != kind {
+        if Habits::from_kind(kind).is_alertmanager && kind_of(&url) != kind {
             let path = format!("{}{ALERTMANAGER_PATH}", url.path().trim_end_matches('/'));
             url.set_path(&path);
         }
@@ -255,8 +293,9 @@ impl Endpoint {
             return Ok(response);
         }
         let header = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok());
-        let is_throttled_by_pagerduty = self.kind == ReceiverKind::PagerDuty && status == StatusCode::TOO_MANY_REQUESTS;
-        let retry_after = header.and_then(requested_wait).or(is_throttled_by_pagerduty.then_some(PAGERDUTY_WAIT));
+        let usual_wait = Habits::from_kind(self.kind).wait_when_throttled;
+        let retry_after =
+            header.and_then(requested_wait).or(usual_wait.filter(|_| status == StatusCode::TOO_MANY_REQUESTS));
         let body = response.chunk().await.ok().flatten().unwrap_or_default();
         let reason = self.reason(status, &String::from_utf8_lossy(&body));
         let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
@@ -267,7 +306,7 @@ impl Endpoint {
     /// complaint about an invalid event. Any other body is left out, because it may repeat the request with its
     /// secrets.
     fn reason(&self, status: StatusCode, body: &str) -> Option<String> {
-        if self.kind != ReceiverKind::PagerDuty || status != StatusCode::BAD_REQUEST {
+        if !Habits::from_kind(self.kind).explains_refusals || status != StatusCode::BAD_REQUEST {
             let is_code = body.contains('_') && body.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'_'));
             return (is_code && body.len() < 64).then(|| redact(body));
         }
@@ -298,7 +337,7 @@ impl Receiver {
         };
         Ok(Receiver {
             name: config.name.clone(),
-            kind,
+            habits: Habits::from_kind(kind),
             identity,
             status: Mutex::new(ReceiverStatus { name: config.name.clone(), kind, error: None, test: None }),
             external_url: external_url.to_owned(),
@@ -313,20 +352,16 @@ impl Receiver {
         }
     }
 
-    /// Decides whether an error is final, following each service's documentation, or RFC 5321 for mail. A webhook has
-    /// no documented status codes, and may answer anything while it is being deployed, so only "410 Gone" is final
-    /// there.
+    /// Decides whether an error is final. For mail, that follows RFC 5321.
     pub(super) fn outcome(&self, error: &ReceiverError) -> Outcome {
         let is_final = match error {
             ReceiverError::Mail(MailError::Partly(_)) => return Outcome::Delivered,
             ReceiverError::Mail(MailError::Session(refusal) | MailError::Refused { refusal, .. }) => {
                 refusal.is_permanent
             }
-            ReceiverError::Status { status, retry_after: None, .. } => match self.kind {
-                ReceiverKind::PagerDuty | ReceiverKind::Alertmanager => *status == StatusCode::BAD_REQUEST,
-                ReceiverKind::Slack | ReceiverKind::Teams => matches!(status.as_u16(), 400..=404 | 410 | 413),
-                ReceiverKind::Webhook | ReceiverKind::Email => *status == StatusCode::GONE,
-            },
+            ReceiverError::Status { status, retry_after: None, .. } => {
+                self.habits.final_statuses.contains(&status.as_u16())
+            }
             _ => false,
         };
         if is_final { Outcome::Never } else { Outcome::Later }
@@ -339,17 +374,11 @@ impl Receiver {
     /// True for an Alertmanager, which merges equal alerts from several servers, and resolves an alert that is no
     /// longer resent.
     pub(super) fn is_alertmanager(&self) -> bool {
-        self.kind == ReceiverKind::Alertmanager
+        self.habits.is_alertmanager
     }
 
     pub(super) fn rate(&self) -> Rate {
-        match self.kind {
-            ReceiverKind::PagerDuty => {
-                Rate { takes_single_alerts: true, shared_per_minute: Some(PAGERDUTY_SHARED_EVENTS), pause: None }
-            }
-            ReceiverKind::Slack | ReceiverKind::Teams => Rate { pause: Some(CHAT_PAUSE), ..Rate::default() },
-            ReceiverKind::Webhook | ReceiverKind::Alertmanager | ReceiverKind::Email => Rate::default(),
-        }
+        self.habits.rate
     }
 
     /// Returns how often alerts that are still firing must be resent.

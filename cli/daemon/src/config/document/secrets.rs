@@ -3,6 +3,7 @@
 //!
 //! Registration happens before any key is validated, so that not even the error about an invalid value shows a secret.
 //! The Kafka and HTTP sinks register further credentials of their own, through `OptionalSink`.
+use crate::config::keys::{Secret, secret_at};
 use metlog_document::Section;
 use metlog_store::secret::{register, register_header, register_option, register_url};
 use toml::de::DeValue;
@@ -34,21 +35,16 @@ fn visit_texts<'k>(path: &mut Vec<&'k str>, value: &'k DeValue<'_>, visit: fn(&[
 
 /// Registers `text` for redaction if the key at `path` holds a credential.
 pub fn register_one(path: &[&str], text: &str) {
-    match path {
-        [.., "headers", name] => {
+    match secret_at(path) {
+        Some(Secret::Whole) => register(text),
+        Some(Secret::Url) => register_url(text),
+        Some(Secret::StoreOption(name)) => register_option(name, text),
+        Some(Secret::Header(name)) => {
             register_header(name, text);
             // A whole header line may have been given as the name.
             name.split_once(':').into_iter().for_each(|(name, value)| register_header(name, value));
         }
-        ["sink", "parquet", "options", name] => register_option(name, text),
-        ["sink", "parquet", "url"] => register_option("url", text),
-        ["sink", "forward", "gateways"] | ["alert", "webhook"] | ["alert", "receivers", "url"] => register_url(text),
-        [.., "token" | "bearer_token" | "password" | "routing_key"]
-        | ["listener", "keys", _]
-        | ["privacy", "rules", "key"] => {
-            register(text);
-        }
-        _ => (),
+        None => (),
     }
 }
 

@@ -4,20 +4,9 @@
 //! settings for queries and alerts, which `metlog listen` ignores too. It refuses a setting only if `metlog listen`
 //! would act on it and the agent cannot, such as a Kafka sink.
 use super::document::Document;
+use super::keys::{OF_SERVERS, RETENTION};
 use super::sinks::kafka;
 use super::{CompactorHost, Context, MeshConfig, SinksConfig, WarehouseConfig};
-
-/// The keys that take effect only in a program that serves SQL.
-const OF_SERVERS: [&str; 4] = ["alert.webhook", "alert.receivers", "web.reports", "query.flight"];
-/// The keys that ask for data to be deleted, which only a *compactor* does: the process that merges and expires stored
-/// files.
-const OF_DELETION: [&str; 5] = [
-    "warehouse.retention",
-    "warehouse.logger_retention",
-    "warehouse.service_retention",
-    "warehouse.service_message_retention",
-    "warehouse.max_bytes",
-];
 
 /// A binary that runs a *listener*, which receives and stores messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,7 +52,7 @@ pub fn refuse_compacting(document: &Document<'_>, advice: &str) {
     let message = format!(
         "needs a compactor, and {advice}, or set `warehouse.compactor = \"serve\"` and run `metlog serve` on some host"
     );
-    for key in OF_DELETION.into_iter().chain(["warehouse.compactor"]).filter(|key| document.sets(key)) {
+    for key in RETENTION.into_iter().chain(["warehouse.compactor"]).filter(|key| document.sets(key)) {
         document.conflict(&[key], &message);
     }
 }

@@ -1,26 +1,9 @@
 //! Decides which changed keys a running process can apply. Such keys are *live*, and every other key needs a restart.
 use super::credentials;
 use crate::config::Config;
+use crate::config::keys::{FIELDS, LIVE, READERS, RETENTION, RULES};
 use crate::failure::Failure;
 use std::collections::BTreeSet;
-
-/// The keys that decide when stored data is deleted.
-pub const RETENTION: [&str; 5] = [
-    "warehouse.retention",
-    "warehouse.logger_retention",
-    "warehouse.service_retention",
-    "warehouse.service_message_retention",
-    "warehouse.max_bytes",
-];
-const READERS: [&str; 3] = ["access.users", "access.tokens", "access.groups"];
-/// The sections that are live no matter which other keys have changed. `access.tls` is an exception: see `is_live`.
-const ALWAYS: &[&str] = &["access", "alert", "listener.submit", "listener.gateway", "listener.scrape", KEEP_TAGS];
-/// The keys that transform or filter input before it is written to the *journal*, the local files of received messages.
-pub const RULES: [&str; 4] = ["rules", "privacy", "listener.fields", "listener.input_fields"];
-/// The constant fields, which are among [`RULES`].
-pub const FIELDS: [&str; 2] = ["listener.fields", "listener.input_fields"];
-/// A key that only silences a warning about [`FIELDS`].
-pub const KEEP_TAGS: &str = "sink.graphite.keep_tags";
 
 /// Whether `key` is `path` itself, or a key in the table at `path`.
 fn is_within(key: &str, path: &str) -> bool {
@@ -68,7 +51,7 @@ pub fn is_live(key: &str, changed: &BTreeSet<String>, started: &Config, new: &Co
         "sink.forward.token" => keeps(&["sink.forward.gateways"]),
         _ if credentials::is_key(key) => is_same_store,
         _ if is_in(&RETENTION) => is_same_store && started.warehouse.compactor == new.warehouse.compactor,
-        _ => is_in(ALWAYS) || is_in(&RULES),
+        _ => is_in(LIVE) || is_in(&RULES),
     }
 }
 

@@ -17,7 +17,7 @@ pub mod store;
 pub use parts::{certificate, follow_listener};
 pub use scrape::follow_targets;
 
-use crate::config::{Config, Settings, Source};
+use crate::config::{Config, Settings, Source, keys};
 use crate::failure::Failure;
 use crate::output::logs;
 use credentials::Credentials;
@@ -62,12 +62,12 @@ impl Change<'_> {
 
     /// Whether the constant fields, or which of them are meant to be in Graphite's paths, are to change.
     pub fn has_fields(&self) -> bool {
-        live::FIELDS.iter().any(|path| self.has(path)) || self.has(live::KEEP_TAGS)
+        keys::FIELDS.iter().any(|path| self.has(path)) || self.has(keys::KEEP_TAGS)
     }
 
     /// Whether a retention time or the warehouse's size limit has a new value that is to be applied.
     pub fn has_retention(&self) -> bool {
-        live::RETENTION.iter().any(|path| self.has(path))
+        keys::RETENTION.iter().any(|path| self.has(path))
     }
 }
 
@@ -203,7 +203,7 @@ impl Reloader {
         let mut change = Change { config: &config, store_options, applied, needs_restart };
         let mut warnings = live::check_openings(&change.applied, &change.needs_restart, &config)?;
         warnings.extend(live::check_privacy(running.privacy_rules, &change.needs_restart, &config)?);
-        if live::RULES.iter().any(|path| change.has(path)) {
+        if keys::RULES.iter().any(|path| change.has(path)) {
             warnings.extend(config.warnings());
         } else if change.has_retention() || change.has("listener.gateway") {
             warnings.extend(config.reach_warnings.iter().cloned());

@@ -1,6 +1,6 @@
 //! Registers the listener and the TLS certificates with the reloader, and prepares their changes.
-use super::{Apply, Change, Reloader, live};
-use crate::config::Config;
+use super::{Apply, Change, Reloader};
+use crate::config::{Config, keys};
 use crate::failure::Failure;
 use metlog_http::access::TlsFiles;
 use metlog_listener::{Listener, Tls};
@@ -49,7 +49,7 @@ fn follow_rules(reloader: &Reloader, listener: Listener) {
     let keys_in_force = Arc::new(Mutex::new(reloader.started.listener.keys.clone()));
     reloader.add(move |change| {
         let has_keys = change.has("listener.keys");
-        if !has_keys && !live::RULES.iter().any(|path| change.has(path)) {
+        if !has_keys && !keys::RULES.iter().any(|path| change.has(path)) {
             return Ok(None);
         }
         let mut config = change.config.listener.clone();

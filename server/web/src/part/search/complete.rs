@@ -10,8 +10,8 @@ use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_model::wire::Severity;
 use metlog_read::filter::{self, quoted};
-use metlog_read::places;
 use metlog_read::service::OF_MESSAGE;
+use metlog_read::{label_columns, places};
 use metlog_reports::chart::Field;
 use std::collections::HashSet;
 
@@ -23,8 +23,6 @@ pub(super) const FIELDS_MAX: usize = 5_000;
 const OFFERED_MAX: usize = 30;
 /// The length of the longest value that is offered, in characters.
 const VALUE_MAX: usize = 200;
-/// The columns whose values are offered, in the tables that have them.
-const COLUMNS: [&str; 7] = ["service", "type", "logger", "hostname", "name", "kind", "status"];
 
 /// Returns the map columns to look in for a field that was typed without a prefix.
 pub(super) fn maps(table: Table) -> Vec<String> {
@@ -97,7 +95,7 @@ async fn names(request: &RequestContext, table: Table, prefix: &str) -> Result<V
     // Before anything is typed, list the less useful columns last, so that they do not crowd out the sender's own
     // fields.
     names.sort_by_key(|name| {
-        prefix.is_empty() && name != "token" && columns.contains(name) && !COLUMNS.contains(&&**name)
+        prefix.is_empty() && name != "token" && columns.contains(name) && !label_columns::ALL.contains(&&**name)
     });
     Ok(names)
 }
@@ -113,7 +111,7 @@ async fn values(request: &RequestContext, table: Table, field: &str, prefix: &st
         "service" | "service.name" if table == Table::Messages => OF_MESSAGE.to_owned(),
         "service" if table == Table::Metrics => "tags['service.name']".to_owned(),
         "token" if table == Table::Messages => "unnest(tokens)".to_owned(),
-        _ if is_column && COLUMNS.contains(&field) => field.to_owned(),
+        _ if is_column && label_columns::of(table).contains(&field) => field.to_owned(),
         _ if is_column => return Ok(Vec::new()),
         _ => {
             let known = fields(request, table, Some(SAMPLE)).await?;

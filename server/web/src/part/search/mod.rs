@@ -209,28 +209,10 @@ fn chip(text: &str, without: &str) -> Markup {
 }
 
 fn help() -> Markup {
-    const TERMS: [(&str, &str); 17] = [
-        ("refused \"not found\"", "words and phrases, in any case, in the text or in any field"),
-        ("text:refused", "in the text or the exception only, which is faster"),
-        ("-health pool*", "without a word; a word that starts so"),
-        ("4bf92f3577b34da6", "a trace or request ID, in the text or in any field"),
-        ("user:u3", "a field has this value, the same as user=u3"),
-        ("service:(web OR api)", "one of several values"),
-        ("amount:[50 TO 100]", "a range, with * for an open end; also took_ms>1.5s"),
-        ("type=login", "equal; also logger, hostname, pid, env_version, token, fields.<key>"),
-        ("logger=shop*", "starts with"),
-        ("logger!=web", "not equal, or missing"),
-        ("payload~time.?out", "matches a regular expression, in this case only; !~ does not"),
-        ("severity<=warning", "numbers, and severities by name: 0 is the most severe; also < > >="),
-        ("fields.ms>500", "field values compared as numbers"),
-        ("pattern=\"took <*>\"", "the payload, with numbers, IDs and addresses masked"),
-        ("extract=\"took <ms:number> ms\"", "makes a part of the text a field; or select that part in a line"),
-        ("token=login logger=web", "both must match, the same as and"),
-        ("not (type=page or token=health)", "not, or, and parentheses"),
-    ];
     html! {
-        table.data.terms { tbody { @for (term, meaning) in TERMS { tr { td { code { (term) } } td { (meaning) } } } } }
+        table.data.terms { tbody { @for (term, meaning) in metlog_read::help::TERMS { tr { td { code { (term) } } td { (meaning) } } } } }
         p.note {
+            "To make a part of the text a field, you can also select it in a line. "
             "The labels below the box are your search as a filter, which also works in the API. "
             code { "metlog tail" } " takes both."
         }

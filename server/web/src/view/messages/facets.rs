@@ -7,6 +7,8 @@ use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use arrow::array::{Array, AsArray};
 use futures::future::try_join_all;
+use metlog_model::table::Table;
+use metlog_read::label_columns;
 use metlog_read::service::OF_MESSAGE;
 use metlog_reports::chart::Field;
 use serde::Deserialize;
@@ -18,7 +20,6 @@ const VALUES_MAX: usize = 10;
 pub(super) const SAMPLE: u64 = 10_000;
 /// The most rows that one counting query returns.
 const GROUPS_MAX: usize = 5_000;
-const COLUMNS: [&str; 4] = ["type", "logger", "severity", "hostname"];
 
 /// The values of one column.
 pub(super) struct Facet {
@@ -77,14 +78,15 @@ pub(super) async fn services(request: &RequestContext, condition: &str) -> Resul
 
 /// Counts the values of the plain columns with one query, or with one query each if there are too many combinations.
 pub(super) async fn columns(request: &RequestContext, condition: &str) -> Result<Vec<Facet>, ViewError> {
-    let list = COLUMNS.join(", ");
+    let columns = label_columns::of(Table::Messages);
+    let list = columns.join(", ");
     let from = format!("messages where {condition}");
     let rows =
         request.query(&format!("select {list}, count(*) as n from {from} group by {list} limit {GROUPS_MAX}")).await?;
     if rows.len() < GROUPS_MAX {
-        return Ok(COLUMNS.iter().map(|column| Facet::from_rows(&rows, column)).collect());
+        return Ok(columns.iter().map(|column| Facet::from_rows(&rows, column)).collect());
     }
-    let each = COLUMNS.map(|column| count(request, column, column, &from));
+    let each = Vec::from_iter(columns.iter().map(|column| count(request, column, column, &from)));
     try_join_all(each).await
 }
 

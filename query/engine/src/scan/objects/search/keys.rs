@@ -7,7 +7,7 @@
 //!
 //! keys: logger, fields['app'], and periods of one minute
 //! ```
-use super::condition::{Expression, Input, TOKENS};
+use super::condition::{Expression, Input};
 use super::times::Window;
 use crate::functions::duration::DURATION_BUCKET;
 use arrow::datatypes::{DataType, Schema, TimeUnit};
@@ -17,13 +17,11 @@ use datafusion::physical_expr::ScalarFunctionExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, CastExpr, Column, Literal};
 use metlog_catalog::search::tally::{CONNECTION_NAMES, Detail};
 use metlog_model::time::{HOUR, SECOND};
+use metlog_read::label_columns;
 use std::ops::RangeInclusive;
 
 /// The time column of the tables that are tallied.
 pub(super) const TIME: &str = "timestamp";
-/// The columns of messages and spans that have few distinct values.
-pub(super) const LABELS: [&str; 9] =
-    ["logger", "type", "severity", "hostname", TOKENS, "service", "name", "kind", "status"];
 /// A span's duration, which has too many values to be a label. It can still be a key if the query needs only the
 /// duration's histogram bucket. That bucket is recorded in *stored tallies*, the counts that an object's search index
 /// holds ready.
@@ -57,7 +55,7 @@ impl Key {
             return Some(whole(Input::Label { column: PROBABILITY.to_owned(), is_text: false }));
         }
         if let Some(column) = expr.downcast_ref::<Column>() {
-            return Input::of_label(column, table, &LABELS).map(whole);
+            return Input::of_label(column, table, &label_columns::ALL).map(whole);
         }
         if let Some(comparison) = expr.downcast_ref::<BinaryExpr>() {
             return Key::of_comparison(comparison);

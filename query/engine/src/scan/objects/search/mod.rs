@@ -49,7 +49,7 @@ use super::metrics::{
 use super::piece::{Partition, Piece};
 use arrow::array::AsArray;
 use arrow::datatypes::{Int64Type, Schema, SchemaRef};
-use condition::{Expression, Input, Leaf, TOKENS, Test, relocate};
+use condition::{Expression, Input, Leaf, Test, relocate};
 use datafusion::error::Result;
 use datafusion::physical_expr::split_conjunction;
 use datafusion::physical_expr::utils::collect_columns;
@@ -61,11 +61,6 @@ use metlog_model::table::Table;
 use rows::Reader;
 use std::sync::Arc;
 use tally::Totals;
-
-/// The columns of `messages` that are tested on dictionaries. Other tables have no such list. Their rows are sorted by
-/// their labels, so the minimum and maximum values in the Parquet footer let DataFusion skip more rows than a test on
-/// dictionaries would.
-const LABELS: [&str; 5] = ["logger", "type", "severity", "hostname", TOKENS];
 
 /// Returns false for volatile expressions such as `random()`, and for dynamic filters. A *dynamic filter* is a
 /// condition that a sort or a join tightens while the scan runs, to exclude rows that can no longer be in the result.
@@ -195,7 +190,9 @@ impl ObjectSearch {
         let table = Arc::clone(source.table_schema().table_schema());
         let stored = scan.objects().first().map(|object| object.path.table);
         let filter = source.filter();
-        let labels = if stored == Some(Table::Messages) { &LABELS[..] } else { &[] };
+        // Only the labels of messages are tested on dictionaries. Other tables are sorted by their labels, so the bounds
+        // in the Parquet footer let DataFusion skip more rows than such a test would.
+        let labels = if stored == Some(Table::Messages) { &metlog_read::label_columns::ALL[..] } else { &[] };
         let time = stored.filter(|table| *table == Table::Messages).map(|table| table.definition().time);
         let parquet_filters = filter.iter().flat_map(split_conjunction).map(|expr| (expr, true));
         let condition = |(expr, is_pushed_to_parquet): (&Expression, bool)| {

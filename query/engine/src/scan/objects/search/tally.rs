@@ -11,7 +11,7 @@
 //! **Invariant.** Tallying is optional. A row that is not tallied has a count of 1, which gives the same result.
 use super::ObjectSearch;
 use super::condition::{Columns, Expression, Input};
-use super::keys::{Key, Keys, LABELS, TIME, is_duration, is_time};
+use super::keys::{Key, Keys, TIME, is_duration, is_time};
 use super::output::{Output, values_of};
 use super::rows::{Reader, RowRange};
 use super::selection::Selection;
@@ -189,9 +189,9 @@ impl Reader {
         let Some(keys) = keys else { return Ok(None) };
         let inputs = keys.values.iter().map(|key| &key.input);
         let labels = Vec::from_iter(inputs.filter(|input| matches!(input, Input::Label { .. })));
-        // Keys on columns outside `LABELS`, such as the duration's histogram bucket, have no dictionary codes, and so
+        // Keys on columns that are no labels, such as the duration's histogram bucket, have no dictionary codes, and so
         // can only come from a stored tally.
-        if !labels.iter().all(|label| LABELS.contains(&label.column())) {
+        if !labels.iter().all(|label| metlog_read::label_columns::ALL.contains(&label.column())) {
             return Ok(None);
         }
         for label in labels {
