@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// The reason under which the items of a retry are counted.
 pub const DUPLICATE: &str = "duplicate";
 /// How long a request is remembered: twice as long as the OpenTelemetry Collector retries by default.
-const WINDOW_MICROS: u64 = 600_000_000;
+const PERIOD_MICROS: u64 = 600_000_000;
 /// A request is remembered until at least this many later requests have arrived, and at most twice as many.
 const GENERATION_REQUESTS: usize = 65_536;
 
@@ -98,9 +98,9 @@ pub struct RecentRequests {
     older: Generation,
 }
 
-/// True if `then` is within the retry window of `now`, in either direction, since the clock may have been set back.
+/// True if `then` is within the retry period of `now`, in either direction, since the clock may have been set back.
 fn is_recent(then: i64, now: i64) -> bool {
-    then.abs_diff(now) <= WINDOW_MICROS
+    then.abs_diff(now) <= PERIOD_MICROS
 }
 
 impl RecentRequests {
@@ -165,7 +165,7 @@ impl RecentRequests {
 mod tests {
     use super::*;
 
-    const WINDOW: i64 = WINDOW_MICROS as i64;
+    const PERIOD: i64 = PERIOD_MICROS as i64;
 
     fn digest(nth: usize) -> Digest {
         Digest((nth as u128).to_le_bytes())
@@ -181,17 +181,17 @@ mod tests {
     }
 
     #[test]
-    fn remembers_each_request_for_exactly_the_window() {
+    fn remembers_each_request_for_exactly_the_period() {
         let mut recent = RecentRequests::default();
-        let at = |nth: usize| 5 * WINDOW + nth as i64 * WINDOW / 4;
+        let at = |nth: usize| 5 * PERIOD + nth as i64 * PERIOD / 4;
         for nth in 0..20 {
             recent.expire(at(nth));
             recent.insert(digest(nth), None, at(nth), nth as u64);
             let found: Vec<u64> = (0..20).filter_map(|other| recent.find(digest(other), None, at(nth))).collect();
             assert_eq!(found, Vec::from_iter(nth.saturating_sub(4) as u64..=nth as u64));
         }
-        assert_eq!(recent.find(digest(19), None, at(19) + WINDOW + 1), None);
-        recent.expire(at(19) + WINDOW + 1);
+        assert_eq!(recent.find(digest(19), None, at(19) + PERIOD + 1), None);
+        recent.expire(at(19) + PERIOD + 1);
         assert!(recent.is_empty());
     }
 

@@ -5,11 +5,11 @@
 //! were taken.
 //!
 //! A *window* is one flush interval, and a *series* is a metric's kind, name and tags. The aggregator collects a
-//! window's values in *parts*, and begins a new part at each cut. A cut is taken whenever a *segment* of the journal
+//! window's values in *portions*, and begins a new portion at each cut. A cut is taken whenever a *segment* of the journal
 //! begins, so that a replay can start there.
 use super::identity::Identity;
 use super::index::is_unset;
-use super::part::{Data, Part};
+use super::portion::{Data, Portion};
 use super::state::{SeriesState, State};
 use super::{Closing, Cut};
 use arrow::array::RecordBatch;
@@ -76,9 +76,9 @@ impl Closer {
     /// Builds a window's rows, and lists the gauges that ended in the window, which the table `metrics` needs. Returns
     /// `None` if there is nothing to report.
     pub(crate) fn close_with_ends(&mut self, closing: Closing, percentiles: &[f64]) -> Option<Closed> {
-        let Closing { open, parts, expired_until, set_back } = closing;
+        let Closing { open, portions, expired_until, set_back } = closing;
         // The *fresh* series are those that had values in the window. All other known series are *idle*.
-        let fresh = Part::into_merged(parts);
+        let fresh = Portion::into_merged(portions);
         // Forget the series that have been idle for so long that they have expired.
         self.known.retain(|_, known| known.last_value > expired_until);
         let mut rows = Vec::with_capacity(self.known.len().max(fresh.len()));
@@ -126,7 +126,7 @@ impl Closer {
     /// The full aggregation state at the moment of `cut`: the known series, and the open window's data.
     pub fn state(&self, cut: &Cut) -> State {
         // List every known series, and then add or replace those that have data in the open window.
-        let open = Part::merged(&cut.parts);
+        let open = Portion::merged(&cut.portions);
         let mut series_states: Vec<(SeriesState, Option<Data>)> = Vec::with_capacity(self.known.len() + open.len());
         let mut indices: HashMap<&Arc<Identity>, usize> = HashMap::with_capacity(self.known.len());
         for (identity, known) in &self.known {

@@ -20,7 +20,7 @@
 use super::Aggregator;
 use super::identity::Identity;
 use super::index::{UNSET, is_unset};
-use super::part::Data;
+use super::portion::Data;
 use metlog_formats::Revision;
 use metlog_formats::statsd::{MetricKind, Sample, canonical_in};
 use metlog_model::table::metrics::with_constants;
@@ -227,13 +227,13 @@ impl Aggregator {
     fn put_gauge(&mut self, at: u32, value: f64) {
         self.index.prolong(at, self.open.end);
         let series = self.index.at(at);
-        // The epoch numbers the current part of the window. A series with another epoch has no entry (slot) there yet.
+        // The epoch numbers the current portion of the window. A series with another epoch has no entry (slot) there yet.
         if series.epoch != self.epoch {
-            series.slot = self.part.push(series.identity.clone());
+            series.slot = self.portion.push(series.identity.clone());
             series.epoch = self.epoch;
         }
         series.gauge = value;
-        let (_, data) = &mut self.part.slots[series.slot as usize];
+        let (_, data) = &mut self.portion.slots[series.slot as usize];
         *data = Data::Gauge(value);
     }
 }

@@ -34,12 +34,12 @@ impl Aggregator {
                 return Err(refused);
             }
         };
-        // A series with another epoch has no entry in the current part of the window yet.
+        // A series with another epoch has no entry in the current portion of the window yet.
         if self.index.at(at).epoch != self.epoch {
             self.add_slot(at)?;
         }
         let slot = self.index.at(at).slot as usize;
-        let (_, data) = &mut self.part.slots[slot];
+        let (_, data) = &mut self.portion.slots[slot];
         let sample_rate = 1.0;
         data.number(count, sample_rate);
         Ok(())

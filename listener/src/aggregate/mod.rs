@@ -11,11 +11,11 @@
 //!
 //! Exactly one window is open at any moment. A *cut* is a snapshot of that window, taken when a journal segment begins.
 //! The cut is saved as a [`State`], so a window survives a restart partway through. Each cut freezes the values so far
-//! as an immutable *part* of the window, and later values go into a new part.
+//! as an immutable *portion* of the window, and later values go into a new portion.
 //!
 //! A *series* is a metric's kind, name and tags. The aggregator's index gives each series a position, called `at`. A
-//! series *expires* when it has had no value for `idle_after`. Within a part, each series that has values has a *slot*
-//! for its aggregate, and the part's number is its *epoch*.
+//! series *expires* when it has had no value for `idle_after`. Within a portion, each series that has values has a *slot*
+//! for its aggregate, and the portion's number is its *epoch*.
 mod census;
 mod closer;
 mod constants;
@@ -24,7 +24,7 @@ mod gauges;
 mod identity;
 mod index;
 mod losses;
-mod part;
+mod portion;
 mod resume;
 mod room;
 mod state;
@@ -43,7 +43,7 @@ use metlog_formats::Revision;
 use metlog_formats::statsd::{MetricKind, Reason, Sample, Value};
 use metlog_model::sent::TimerTypes;
 use metlog_model::window::Window;
-use part::{Data, Part};
+use portion::{Data, Portion};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -103,7 +103,7 @@ pub struct Open {
     lines: u64,
     /// The window's serial number: two windows can have the same end if the clock was set back.
     serial: u64,
-    /// Approximate memory used by the window's earlier parts.
+    /// Approximate memory used by the window's earlier portions.
     bytes: usize,
 }
 
@@ -111,7 +111,7 @@ pub struct Open {
 #[derive(Debug)]
 pub struct Closing {
     open: Open,
-    parts: Vec<Arc<Part>>,
+    portions: Vec<Arc<Portion>>,
     /// Series whose last window ended at or before this time get no row.
     expired_until: i64,
     /// Set if the clock was set back, so that the next window is not a later one. Each series' last value time is then
@@ -130,7 +130,7 @@ impl Closing {
 #[derive(Debug)]
 pub struct Cut {
     open: Open,
-    parts: Vec<Arc<Part>>,
+    portions: Vec<Arc<Portion>>,
     overflow: BTreeMap<String, u64>,
     gauges: Gauges,
 }
@@ -144,11 +144,11 @@ pub struct Aggregator {
     length: i64,
     open: Open,
     index: Index,
-    /// The current part, which takes new values.
-    part: Part,
-    /// The current part's number. A series with a different epoch has no slot in the current part.
+    /// The current portion, which takes new values.
+    portion: Portion,
+    /// The current portion's number. A series with a different epoch has no slot in the current portion.
     epoch: u32,
-    earlier_parts: Vec<Arc<Part>>,
+    earlier_portions: Vec<Arc<Portion>>,
     window_bytes_max: usize,
     /// How many values were refused for too many series or tags, by name.
     overflow: BTreeMap<String, u64>,
@@ -196,7 +196,7 @@ impl Aggregator {
     /// True if the open window holds values or counters of losses. Repeated gauges do not count, because every window
     /// may have some.
     pub(crate) fn has_open_data(&self) -> bool {
-        let mut slots = self.earlier_parts.iter().flat_map(|part| &part.slots).chain(&self.part.slots);
+        let mut slots = self.earlier_portions.iter().flat_map(|portion| &portion.slots).chain(&self.portion.slots);
         self.open.values > 0 || slots.any(|(identity, _)| identity.kind != MetricKind::Gauge)
     }
 
@@ -236,7 +236,7 @@ impl Aggregator {
     #[inline(always)]
     pub(crate) fn add_in(&mut self, revision: Revision, sample: &Sample<'_>, types: TimerTypes) -> Result<(), Refused> {
         // Check this first, so that a refused series takes no index entry.
-        if self.part.bytes + self.open.bytes > self.window_bytes_max && !self.has_reserve(sample.kind) {
+        if self.portion.bytes + self.open.bytes > self.window_bytes_max && !self.has_reserve(sample.kind) {
             return Err(Refused::WindowFull);
         }
         // Find the series: with the input's configured tags if it has any, or else by the cached raw name, or else by
@@ -256,9 +256,9 @@ impl Aggregator {
             self.resume_gauge(at, revision, sample);
         }
         let series = self.index.at(at);
-        let (_, data) = &mut self.part.slots[series.slot as usize];
+        let (_, data) = &mut self.portion.slots[series.slot as usize];
         // Each arm adds the value to the series' data, and gives the growth in bytes.
-        self.part.bytes += match (sample.value, data) {
+        self.portion.bytes += match (sample.value, data) {
             (Value::Number(value), Data::Gauge(gauge)) => {
                 *gauge = value;
                 series.gauge = value;
@@ -294,7 +294,7 @@ impl Aggregator {
             MetricKind::Counter | MetricKind::Gauge => self.window_bytes_max / 2,
         };
         // Segments without `memory_bytes` were written without a reserve.
-        self.config.memory_bytes.is_some() && self.part.bytes + self.open.bytes - self.window_bytes_max <= reserve
+        self.config.memory_bytes.is_some() && self.portion.bytes + self.open.bytes - self.window_bytes_max <= reserve
     }
 
     /// Applies the limits on a name and its tags to a value that bypasses the window.
@@ -321,7 +321,7 @@ impl Aggregator {
         admitted
     }
 
-    /// Gives a series an entry (a *slot*) in the current part, for its first value there.
+    /// Gives a series an entry (a *slot*) in the current portion, for its first value there.
     fn add_slot(&mut self, at: u32) -> Result<(), Refused> {
         let end = self.open.end;
         let expired_until = self.expired_until();
@@ -333,28 +333,28 @@ impl Aggregator {
             return Err(Refused::TooManySeries);
         }
         let series = self.index.at(at);
-        series.slot = self.part.push(series.identity.clone());
+        series.slot = self.portion.push(series.identity.clone());
         series.epoch = self.epoch;
         Ok(())
     }
 
-    /// Ends the current part.
-    fn end_part(&mut self) {
-        if !self.part.slots.is_empty() {
-            self.open.bytes += self.part.bytes;
-            // Preallocate the next part with an eighth to spare: growing it would copy all slots while intake waits.
-            let slots = Vec::with_capacity(self.part.slots.len() * 9 / 8);
-            self.earlier_parts.push(Arc::new(std::mem::replace(&mut self.part, Part { slots, bytes: 0 })));
+    /// Ends the current portion.
+    fn end_portion(&mut self) {
+        if !self.portion.slots.is_empty() {
+            self.open.bytes += self.portion.bytes;
+            // Preallocate the next portion with an eighth to spare: growing it would copy all slots while intake waits.
+            let slots = Vec::with_capacity(self.portion.slots.len() * 9 / 8);
+            self.earlier_portions.push(Arc::new(std::mem::replace(&mut self.portion, Portion { slots, bytes: 0 })));
             self.epoch = self.epoch.wrapping_add(1);
         }
     }
 
-    /// Snapshots everything so far, for [`Closer::state`]; later values go into a new part. Takes negligible time.
+    /// Snapshots everything so far, for [`Closer::state`]; later values go into a new portion. Takes negligible time.
     pub fn cut(&mut self) -> Cut {
-        self.end_part();
+        self.end_portion();
         Cut {
             open: self.open.clone(),
-            parts: self.earlier_parts.clone(),
+            portions: self.earlier_portions.clone(),
             overflow: self.overflow.clone(),
             gauges: self.gauges.clone(),
         }
@@ -363,7 +363,7 @@ impl Aggregator {
     /// Ends the open window and opens the one containing `now`. Takes negligible time: [`Closer::close`] builds the
     /// rows.
     pub fn close(&mut self, now: i64) -> Closing {
-        self.end_part();
+        self.end_portion();
         let expired_until = self.open.end - self.config.idle_after.as_micros() as i64;
         let next = Open { serial: self.open.serial + 1, ..Open::at(now, self.length, &self.hostname) };
         // If the next window is not a later one, the clock was set back. `set_back` is then that window's start.
@@ -374,7 +374,7 @@ impl Aggregator {
             self.gauges.saved_until = 0;
         }
         self.expire();
-        Closing { open, parts: std::mem::take(&mut self.earlier_parts), expired_until, set_back }
+        Closing { open, portions: std::mem::take(&mut self.earlier_portions), expired_until, set_back }
     }
 
     /// Ends the open window, and opens the window with this end and serial number. For replay, where the journal
@@ -388,7 +388,7 @@ impl Aggregator {
 
     /// Approximate memory used by the open window and all series.
     pub fn memory_bytes(&self) -> usize {
-        self.part.bytes + self.open.bytes + self.index.memory_bytes() + self.gauges.memory_bytes()
+        self.portion.bytes + self.open.bytes + self.index.memory_bytes() + self.gauges.memory_bytes()
     }
 
     /// Removes the limits on names and memory, as in version 0.1.

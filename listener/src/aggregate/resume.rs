@@ -3,7 +3,7 @@ use super::census::Load;
 use super::closer::Closer;
 use super::identity::Identity;
 use super::index::Index;
-use super::part::{Data, Part};
+use super::portion::{Data, Portion};
 use super::state::{SeriesState, State};
 use super::{Aggregator, Open, WINDOW_BYTES_MAX, WINDOW_FRACTION};
 use crate::config::WindowConfig;
@@ -27,18 +27,18 @@ impl Aggregator {
         for (series, identity) in series.iter().zip(&identities) {
             index.restore(identity.clone(), series.last_value, series.gauge);
         }
-        let (saved_part, closer) = restore_window(&series, &identities, data);
-        let earlier_parts = if saved_part.slots.is_empty() { Vec::new() } else { vec![Arc::new(saved_part)] };
+        let (saved_portion, closer) = restore_window(&series, &identities, data);
+        let earlier_portions = if saved_portion.slots.is_empty() { Vec::new() } else { vec![Arc::new(saved_portion)] };
         let mut aggregator = Aggregator {
             config,
             hostname,
             length,
             open,
             index,
-            part: Part::default(),
-            // The restored series have the epoch 0, which says that they have no slot in the current part.
+            portion: Portion::default(),
+            // The restored series have the epoch 0, which says that they have no slot in the current portion.
             epoch: 1,
-            earlier_parts,
+            earlier_portions,
             window_bytes_max,
             overflow,
             lack_of_room: None,
@@ -51,10 +51,10 @@ impl Aggregator {
     }
 }
 
-/// Turns the open window's saved `data` into a part of the window, and creates a closer that knows all other series.
+/// Turns the open window's saved `data` into a portion of the window, and creates a closer that knows all other series.
 /// Each item of `data` has the index of its series in both `series` and `identities`.
-fn restore_window(series: &[SeriesState], identities: &[Arc<Identity>], data: Vec<(u32, Data)>) -> (Part, Closer) {
-    let mut part = Part::default();
+fn restore_window(series: &[SeriesState], identities: &[Arc<Identity>], data: Vec<(u32, Data)>) -> (Portion, Closer) {
+    let mut portion = Portion::default();
     let mut has_open_data = vec![false; series.len()];
     for (at, mut data) in data {
         if let Data::Timer(samples) = &mut data {
@@ -62,11 +62,11 @@ fn restore_window(series: &[SeriesState], identities: &[Arc<Identity>], data: Ve
         }
         if let Some(identity) = identities.get(at as usize) {
             has_open_data[at as usize] = true;
-            part.slots.push((identity.clone(), data));
+            portion.slots.push((identity.clone(), data));
         }
     }
     // The closer learns of the series with data when the open window closes.
     let idle = (0..series.len()).filter(|&at| !has_open_data[at]);
     let closer = Closer::new(idle.map(|at| (identities[at].clone(), series[at].last_value, series[at].gauge)));
-    (part, closer)
+    (portion, closer)
 }

@@ -1,5 +1,5 @@
 //! Explains to the operator why the aggregator has no room for values, and which metrics take it.
-use super::part::{Data, MEMBER_BYTES, SLOT_BYTES};
+use super::portion::{Data, MEMBER_BYTES, SLOT_BYTES};
 use super::{Aggregator, Refused};
 use crate::crowding::{SHOWN_MAX, describe, sample};
 
@@ -37,7 +37,7 @@ impl Aggregator {
     }
 
     fn explain_full_window(&self) -> String {
-        let slots = self.earlier_parts.iter().flat_map(|part| &part.slots).chain(&self.part.slots);
+        let slots = self.earlier_portions.iter().flat_map(|portion| &portion.slots).chain(&self.portion.slots);
         let series = sample(slots.map(|(identity, data)| (identity, SLOT_BYTES + least_bytes(data))));
         let names = Vec::from_iter(series.iter().map(|identity| &*identity.name));
         format!("{} of the open window: send fewer distinct values, or raise limits.memory", describe(&names))

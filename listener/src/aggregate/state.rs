@@ -1,7 +1,7 @@
 //! The aggregation state that is saved at the start of each segment of the journal: the live statsd series, and the
 //! values so far of the *open window*, which is the current flush interval.
 use super::identity::Identity;
-use super::part::Data;
+use super::portion::Data;
 use super::{Gauges, Open, Weights};
 use metlog_formats::statsd::MetricKind;
 use metlog_model::sent::TimerTypes;

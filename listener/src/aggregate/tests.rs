@@ -231,7 +231,7 @@ enum Step {
     Close,
     /// The aggregator's state is saved and restored.
     Restart,
-    /// A segment of the journal is sealed, so later values go into a new part of the open window.
+    /// A segment of the journal is sealed, so later values go into a new portion of the open window.
     Cut,
 }
 

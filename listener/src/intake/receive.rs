@@ -1,7 +1,7 @@
 //! The receive loop of a datagram socket: reads datagrams in batches, and passes each batch straight to the pipeline,
 //! which writes it to the journal as one or more records.
 //!
-//! One system call fills a *batch* of buffers, the *slots*. Each filled slot is a `Part`: one datagram, or several that
+//! One system call fills a *batch* of buffers, the *slots*. Each filled slot is a `FilledSlot`: one datagram, or several that
 //! the kernel has coalesced. The batch's parts are then grouped into records.
 //!
 //! A stopping listener signals to the loop through an `Ending`, in two stages:
@@ -66,7 +66,7 @@ pub struct SocketState {
 }
 
 /// One part of a batch: a single datagram, or several of one sender that the kernel has coalesced (UDP GRO).
-struct Part {
+struct FilledSlot {
     /// The index of the *slot*, the buffer of [`DATAGRAM_BYTES`], that holds the part.
     slot: usize,
     /// The part's length.
@@ -80,7 +80,7 @@ struct Part {
     arrived_at: Option<i64>,
 }
 
-impl Part {
+impl FilledSlot {
     /// The received bytes, within the `memory` that holds all slots.
     fn content<'m>(&self, memory: &'m [u8]) -> &'m [u8] {
         let start = self.slot * STRIDE_BYTES;
@@ -187,7 +187,8 @@ pub fn receive(
         }
         reject_truncated(ingest, code, &mut parts, &memory);
         // Unless the thread reads late, only size splits the batch into records.
-        let may_share_record = |a: &Part, b: &Part| late_reader.is_none() || a.arrival_step() == b.arrival_step();
+        let may_share_record =
+            |a: &FilledSlot, b: &FilledSlot| late_reader.is_none() || a.arrival_step() == b.arrival_step();
         for record in parts.chunk_by(may_share_record).flat_map(records) {
             wait_for_window(ingest, late_reader, record[0].arrived_at);
             journal_record(ingest, inlet, code, record, &memory, syslog.as_mut());
@@ -216,7 +217,7 @@ fn count_trailing_drops(ingest: &Ingest, bound: &Bound, state: &SocketState) {
 }
 
 /// Counts the messages of truncated datagrams as rejected, and removes those datagrams from `parts`.
-fn reject_truncated(ingest: &Ingest, code: u8, parts: &mut Vec<Part>, memory: &[u8]) {
+fn reject_truncated(ingest: &Ingest, code: u8, parts: &mut Vec<FilledSlot>, memory: &[u8]) {
     for part in parts.iter().filter(|part| part.is_truncated) {
         let bytes = part.content(memory);
         ingest.reject("datagram_too_long", metlog_formats::count(code, bytes), part.source, bytes);
@@ -229,7 +230,7 @@ fn journal_record(
     ingest: &Ingest,
     inlet: Inlet<'static>,
     code: u8,
-    record: &[Part],
+    record: &[FilledSlot],
     memory: &[u8],
     syslog: Option<&mut Collector>,
 ) {
@@ -253,7 +254,7 @@ fn journal_record(
 fn fill(
     bound: &Bound,
     memory: &mut [u8],
-    parts: &mut Vec<Part>,
+    parts: &mut Vec<FilledSlot>,
     state: &SocketState,
     must_not_block: bool,
 ) -> Result<u64, Errno> {
@@ -278,7 +279,14 @@ fn fill(
         }
         let is_truncated = message.flags.contains(MsgFlags::MSG_TRUNC);
         let source = message.address.as_ref().and_then(socket_address);
-        parts.push(Part { slot, bytes: message.bytes.min(DATAGRAM_BYTES), segment, source, is_truncated, arrived_at });
+        parts.push(FilledSlot {
+            slot,
+            bytes: message.bytes.min(DATAGRAM_BYTES),
+            segment,
+            source,
+            is_truncated,
+            arrived_at,
+        });
     }
     Ok(dropped)
 }
@@ -290,7 +298,7 @@ fn socket_address(address: &SockaddrStorage) -> Source {
 }
 
 /// Splits a batch's parts into groups of about [`RECORD_BYTES`], or of a single part.
-fn records(mut parts: &[Part]) -> impl Iterator<Item = &[Part]> {
+fn records(mut parts: &[FilledSlot]) -> impl Iterator<Item = &[FilledSlot]> {
     std::iter::from_fn(move || {
         let mut bytes = 0;
         let mut count = 0;
@@ -354,11 +362,18 @@ mod tests {
     #[test]
     fn a_batch_is_cut_into_records() {
         let cut = |bytes: &[usize]| -> Vec<usize> {
-            let parts: Vec<Part> = bytes
+            let parts: Vec<FilledSlot> = bytes
                 .iter()
-                .map(|&bytes| Part { slot: 0, bytes, segment: 0, source: None, is_truncated: false, arrived_at: None })
+                .map(|&bytes| FilledSlot {
+                    slot: 0,
+                    bytes,
+                    segment: 0,
+                    source: None,
+                    is_truncated: false,
+                    arrived_at: None,
+                })
                 .collect();
-            records(&parts).map(<[Part]>::len).collect()
+            records(&parts).map(<[FilledSlot]>::len).collect()
         };
         assert_eq!(cut(&[]), [0; 0]);
         assert_eq!(cut(&[300; 256]), [256]);

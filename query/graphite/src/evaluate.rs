@@ -108,11 +108,12 @@ impl<'r> Evaluator<'r> {
     /// Returns trees that together have every series of `paths` with a point in the range. A series can be in several,
     /// and the first has its latest step.
     async fn trees(&self, context: &Context, paths: &[String]) -> Result<Vec<Arc<Tree>>, Error> {
-        let Lives { idle_after, kept_gauge } = self.lives;
+        let Lives { idle_after_seconds, kept_gauge_seconds } = self.lives;
         // Look for names before the range too, because a series still has points for `idle_after` after its last row.
         // If series without values in the range are to be kept, their names can only be found outside it. Then look
         // `FIND_HOURS` before and after the range, which is as far as `/metrics/find` looks by default.
-        let remembered = if context.keeps_empty { idle_after.max(FIND_HOURS * 3_600) } else { idle_after };
+        let remembered =
+            if context.keeps_empty { idle_after_seconds.max(FIND_HOURS * 3_600) } else { idle_after_seconds };
         let first = context.from - remembered;
         let last = if context.keeps_empty { context.now.min(context.until + remembered) } else { context.until };
         let first_indexed = first.max(context.until.min(context.now) - INDEXED_HOURS_MAX * 3_600);
@@ -121,9 +122,11 @@ impl<'r> Evaluator<'r> {
             trees.push(self.names.older(self.rows, first, first_indexed, context.now).await?);
         }
         let of_gauges = Vec::from_iter(paths.iter().filter(|path| may_match_gauges(path)).cloned());
-        if kept_gauge > remembered && !of_gauges.is_empty() {
+        if kept_gauge_seconds > remembered && !of_gauges.is_empty() {
             let gauges = self.names.of_kept_gauges();
-            trees.push(gauges.tree_for(&of_gauges, self.rows, context.from - kept_gauge, first, context.now).await?);
+            trees.push(
+                gauges.tree_for(&of_gauges, self.rows, context.from - kept_gauge_seconds, first, context.now).await?,
+            );
         }
         Ok(trees)
     }

@@ -64,18 +64,21 @@ pub type Points = (i64, i64, Vec<Option<f64>>);
 #[derive(Debug, Clone, Copy)]
 pub struct Lives {
     /// The setting `statsd.idle_after`.
-    pub idle_after: i64,
+    pub idle_after_seconds: i64,
     /// The life of a [kept gauge](idle::is_kept).
-    pub kept_gauge: i64,
+    pub kept_gauge_seconds: i64,
 }
 
 impl Lives {
-    pub fn new(idle_after: i64) -> Lives {
-        Lives { idle_after, kept_gauge: idle::gauge_life(Duration::from_secs(idle_after as u64)).as_secs() as i64 }
+    pub fn new(idle_after_seconds: i64) -> Lives {
+        Lives {
+            idle_after_seconds,
+            kept_gauge_seconds: idle::gauge_life(Duration::from_secs(idle_after_seconds as u64)).as_secs() as i64,
+        }
     }
 
     fn of(self, leaf: &Leaf) -> i64 {
-        if leaf.series.is_kept { self.kept_gauge } else { self.idle_after }
+        if leaf.series.is_kept { self.kept_gauge_seconds } else { self.idle_after_seconds }
     }
 }
 
@@ -276,7 +279,7 @@ impl Plan {
         let names = leaves.iter().map(|leaf| leaf.series.name.clone()).collect();
         let bin = span.coarse_step().and(bounds.iter().map(|(_, step)| *step).reduce(gcd));
         // Read from `idle_after` before the first point, because an earlier row can still fill that point.
-        let times = (first - 1 - span.lives.idle_after, end);
+        let times = (first - 1 - span.lives.idle_after_seconds, end);
         Ok(Some(Plan { columns, names, span, bin, times, wants_last: false }))
     }
 
@@ -300,7 +303,7 @@ impl Plan {
     /// with its gauges. Such a report either precedes those rows, or is hidden in a bin's mean. A gauge that reports
     /// steadily needs neither query.
     fn for_last_reports(&self, leaves: &[Leaf], gathered: &HashMap<&str, Gathered>) -> Vec<(Plan, Vec<Leaf>)> {
-        let Lives { idle_after, kept_gauge } = self.span.lives;
+        let Lives { idle_after_seconds, kept_gauge_seconds } = self.span.lives;
         let mut silent_at_first = Vec::new();
         let mut with_gaps = Vec::new();
         let mut before_gaps = (i64::MAX, i64::MIN);
@@ -311,7 +314,7 @@ impl Plan {
             if rows.at.iter().all(|(at, ..)| slot_of(*at, step) > first) {
                 silent_at_first.push(leaf.clone());
             }
-            if self.bin.is_none() || kept_gauge <= step {
+            if self.bin.is_none() || kept_gauge_seconds <= step {
                 continue;
             }
             let slots = BTreeSet::from_iter(rows.at.iter().map(|(at, ..)| slot_of(*at, step)));
@@ -322,7 +325,7 @@ impl Plan {
                 before_gaps = (before_gaps.0.min(first_gap - step - 1), before_gaps.1.max(*last_gap));
             }
         }
-        let earlier = (self.times.0 + idle_after - kept_gauge, self.times.0);
+        let earlier = (self.times.0 + idle_after_seconds - kept_gauge_seconds, self.times.0);
         let mut plans = Vec::new();
         for (gauges, bin, times) in [(silent_at_first, Some(86_400), earlier), (with_gaps, self.bin, before_gaps)] {
             if !gauges.is_empty() && times.0 < times.1 {

@@ -78,7 +78,7 @@ pub struct Config {
 pub(crate) struct Graphite {
     pool: Arc<Pool>,
     names: Arc<Names>,
-    idle_after: i64,
+    idle_after_seconds: i64,
 }
 
 impl Graphite {
@@ -110,8 +110,8 @@ pub fn router(pool: Arc<Pool>, config: Config) -> Router {
 /// Like [`router`], with paths that leave out some tags. These should equal the Graphite sink's.
 #[doc(hidden)]
 pub fn router_omitting(pool: Arc<Pool>, config: Config, omitted_tags: OmittedTags) -> Router {
-    let idle_after = config.idle_after.as_secs() as i64;
-    let state = Graphite { pool, names: Arc::new(Names::new(config.naming, omitted_tags)), idle_after };
+    let idle_after_seconds = config.idle_after.as_secs() as i64;
+    let state = Graphite { pool, names: Arc::new(Names::new(config.naming, omitted_tags)), idle_after_seconds };
     let routes = [
         ("/metrics/index.json", asked(find::index)),
         ("/functions/{name}", get(find::function)),

@@ -1,4 +1,4 @@
-//! Matches patterns such as `web*.cpu.{user,idle}` against the *nodes* of a Graphite path, which are the parts between
+//! Matches patterns such as `web*.cpu.{user,idle}` against the *nodes* of a Graphite path, which are the elements between
 //! its dots. The wildcards are `*`, `?`, `[a-z]`, `[!a]` and `{a,b}`, none of which matches a dot.
 use std::collections::BTreeSet;
 
@@ -14,13 +14,13 @@ pub struct TooManyVariants;
 #[derive(Debug, Clone)]
 pub struct Pattern {
     /// One alternative for each way of expanding the braces. A node must match at least one.
-    variants: Vec<Vec<Part>>,
+    variants: Vec<Vec<Element>>,
     /// The only string that matches, if the pattern has no wildcards or alternatives.
     exact: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-enum Part {
+enum Element {
     Just(char),
     /// `?`: any one character.
     Any,
@@ -41,7 +41,7 @@ impl Pattern {
             [only] if !only.contains(['*', '?', '[']) => Some(only.clone()),
             _ => None,
         };
-        Ok(Pattern { variants: texts.iter().map(|text| parts(text)).collect(), exact })
+        Ok(Pattern { variants: texts.iter().map(|text| elements(text)).collect(), exact })
     }
 
     /// Returns the only string that matches, if the pattern is a literal. Such a node can be looked up directly.
@@ -53,7 +53,7 @@ impl Pattern {
     pub fn matches(&self, node: &str) -> bool {
         match &self.exact {
             Some(exact) => exact == node,
-            None => self.variants.iter().any(|parts| is_match(parts, node)),
+            None => self.variants.iter().any(|elements| is_match(elements, node)),
         }
     }
 }
@@ -80,8 +80,8 @@ fn variants(text: &str) -> Result<Vec<String>, TooManyVariants> {
                 done.insert(text);
                 continue;
             };
-            for part in text[begin + 1..end].split(',') {
-                open.insert([&text[..begin], part, &text[end + 1..]].concat());
+            for element in text[begin + 1..end].split(',') {
+                open.insert([&text[..begin], element, &text[end + 1..]].concat());
                 if open.len() + done.len() > VARIANTS_MAX {
                     return Err(TooManyVariants);
                 }
@@ -91,33 +91,33 @@ fn variants(text: &str) -> Result<Vec<String>, TooManyVariants> {
     Ok(Vec::from_iter(done))
 }
 
-fn parts(text: &str) -> Vec<Part> {
-    let mut parts = Vec::new();
+fn elements(text: &str) -> Vec<Element> {
+    let mut elements = Vec::new();
     let characters = text.chars().collect::<Vec<_>>();
     let mut at = 0;
     while at < characters.len() {
-        let part = match characters[at] {
-            '*' => Part::Run,
-            '?' => Part::Any,
+        let element = match characters[at] {
+            '*' => Element::Run,
+            '?' => Element::Any,
             '[' => match class(&characters[at + 1..]) {
                 Some((class, length)) => {
                     at += length;
                     class
                 }
-                None => Part::Just('['),
+                None => Element::Just('['),
             },
-            character => Part::Just(character),
+            character => Element::Just(character),
         };
-        if !(part == Part::Run && parts.last() == Some(&Part::Run)) {
-            parts.push(part);
+        if !(element == Element::Run && elements.last() == Some(&Element::Run)) {
+            elements.push(element);
         }
         at += 1;
     }
-    parts
+    elements
 }
 
 /// Parses the character class after `[`. Returns the class and its length, including the `]`.
-fn class(characters: &[char]) -> Option<(Part, usize)> {
+fn class(characters: &[char]) -> Option<(Element, usize)> {
     let is_not = matches!(characters.first(), Some('!'));
     let begin = usize::from(is_not);
     // A `]` in the first position is a member of the class, rather than its end.
@@ -137,43 +137,43 @@ fn class(characters: &[char]) -> Option<(Part, usize)> {
             }
         }
     }
-    Some((Part::Class(ranges, is_not), end + 1))
+    Some((Element::Class(ranges, is_not), end + 1))
 }
 
 /// Matches a node by backtracking only to the last `*`. For any pattern, the time is at most proportional to the
 /// pattern's length times the node's.
-fn is_match(parts: &[Part], node: &str) -> bool {
+fn is_match(elements: &[Element], node: &str) -> bool {
     let characters: Vec<char> = node.chars().collect();
-    let mut part = 0;
+    let mut element = 0;
     let mut at = 0;
-    // The index of the last `*` in `parts`, and the position in the node up to which that `*` has matched.
+    // The index of the last `*` in `elements`, and the position in the node up to which that `*` has matched.
     let mut last_run: Option<(usize, usize)> = None;
     while at < characters.len() {
-        let is_here = match parts.get(part) {
-            Some(Part::Run) => {
-                last_run = Some((part, at));
-                part += 1;
+        let is_here = match elements.get(element) {
+            Some(Element::Run) => {
+                last_run = Some((element, at));
+                element += 1;
                 continue;
             }
-            Some(Part::Any) => true,
-            Some(Part::Just(character)) => *character == characters[at],
-            Some(Part::Class(ranges, is_not)) => {
+            Some(Element::Any) => true,
+            Some(Element::Just(character)) => *character == characters[at],
+            Some(Element::Class(ranges, is_not)) => {
                 ranges.iter().any(|(from, to)| (*from..=*to).contains(&characters[at])) != *is_not
             }
             None => false,
         };
         if is_here {
-            part += 1;
+            element += 1;
             at += 1;
         } else if let Some((run, from)) = last_run {
             last_run = Some((run, from + 1));
-            part = run + 1;
+            element = run + 1;
             at = from + 1;
         } else {
             return false;
         }
     }
-    parts[part..].iter().all(|part| *part == Part::Run)
+    elements[element..].iter().all(|element| *element == Element::Run)
 }
 
 #[cfg(test)]

@@ -41,7 +41,8 @@ struct Request {
     parameters: Parameters,
     now: i64,
     /// For how many seconds a series continues after its last value.
-    idle_after: i64,
+    #[serde(rename = "idle_after")]
+    idle_after_seconds: i64,
     prefix: String,
     legacy_namespace: bool,
     omitted_tags: OmittedTags,
@@ -62,7 +63,7 @@ pub(super) async fn render(
     let request = Request {
         parameters,
         now,
-        idle_after: graphite.idle_after,
+        idle_after_seconds: graphite.idle_after_seconds,
         prefix,
         legacy_namespace,
         omitted_tags,
@@ -96,14 +97,14 @@ fn joined(pieces: &RecordBatch) -> Vec<u8> {
 /// If the request is invalid, a limit is reached, or a query fails. Partial data is an error, unless the
 /// request allows it.
 pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
-    let Request { parameters, now, idle_after, prefix, legacy_namespace, omitted_tags, allows_partial } =
+    let Request { parameters, now, idle_after_seconds, prefix, legacy_namespace, omitted_tags, allows_partial } =
         serde_json::from_str(&task.request).map_err(internal)?;
     let request =
         RenderRequest::read(&parameters, now).map_err(|ApiError(_, why)| Error::new(ErrorKind::Request, why))?;
     let rows_max = engine.config().rows_max;
     let names = names(Naming { prefix, legacy_namespace }, omitted_tags);
     let rows = OfEngine::new(engine, task.permissions, task.deadline);
-    let evaluator = Evaluator::new(&rows, &names, Lives::new(idle_after), parameters.templates());
+    let evaluator = Evaluator::new(&rows, &names, Lives::new(idle_after_seconds), parameters.templates());
     // Why some of the data could not be read, if the result is partial.
     let mut gap = None;
     let series = tokio::runtime::Handle::current().block_on(async {

@@ -77,7 +77,7 @@ struct Order {
     /// The timestamp of the record's previous message.
     previous: i64,
     /// The microseconds that are added to `received_at`.
-    delay: i64,
+    delay_micros: i64,
 }
 
 impl MessageRows {
@@ -101,7 +101,7 @@ impl MessageRows {
     /// Starts a journal record, whose messages will keep their order when sorted by `timestamp, received_at`.
     #[doc(hidden)]
     pub fn keep_order_of_record(&mut self) {
-        self.order = Some(Order { previous: i64::MIN, delay: 0 });
+        self.order = Some(Order { previous: i64::MIN, delay_micros: 0 });
         self.streams.forget_unused();
     }
 
@@ -385,13 +385,13 @@ impl Row<'_> {
         }
         let rows = self.rows;
         // The time of receipt is delayed where needed, so that sorting keeps the order of the record's messages.
-        if let Some(Order { previous, delay }) = &mut rows.order {
+        if let Some(Order { previous, delay_micros }) = &mut rows.order {
             let stated = self.timestamp.unwrap_or(received_at);
             if stated <= *previous {
-                *delay += 1;
+                *delay_micros += 1;
             }
             *previous = stated;
-            received_at = received_at.saturating_add(*delay);
+            received_at = received_at.saturating_add(*delay_micros);
         }
         // String columns that the row did not set get an empty value.
         let committed = rows.timestamp.len() + 1;

@@ -32,7 +32,7 @@ use metlog_formats::statsd::timestamped;
 use metlog_model::omitted_tags::OmittedTags;
 use metlog_model::table::Table;
 use metlog_model::time::SECOND;
-use points::{Flush, PART_POINTS_MAX, encode, shares, window_points};
+use points::{Flush, PARCEL_POINTS_MAX, encode, shares, window_points};
 use receiver::Receiver;
 use sender::{Close, Connection, Sender};
 use std::io;
@@ -86,8 +86,8 @@ impl Graphite {
     /// interval to give its rate.
     #[must_use]
     pub fn with_flush_interval(self, flush_interval: Duration) -> Graphite {
-        let interval = (flush_interval.as_micros() as i64).max(SECOND);
-        Graphite { receiver: Receiver { interval, ..self.receiver }, ..self }
+        let interval_micros = (flush_interval.as_micros() as i64).max(SECOND);
+        Graphite { receiver: Receiver { interval_micros, ..self.receiver }, ..self }
     }
 
     /// Sets how long the queue waits between connecting and writing a batch. A proxy that cannot reach carbon should
@@ -148,7 +148,7 @@ impl Graphite {
             return queue.add(segment, values, make_points).await;
         }
         let mut bytes = 0;
-        for points in make_points(&mut Totals::default()).points.chunks(PART_POINTS_MAX) {
+        for points in make_points(&mut Totals::default()).points.chunks(PARCEL_POINTS_MAX) {
             let batch = encode(points, self.config.protocol);
             let error = match self.direct_sender.send(&batch).await {
                 Ok(Close::Prompt | Close::Never) => {
@@ -184,10 +184,11 @@ impl Graphite {
         let values: Vec<_> = values.map(|value| omit::from_value(&self.omitted_tags, &value)).collect();
         let count = values.len() as u64;
         if count > 0 {
-            let interval = self.receiver.interval;
+            let interval_micros = self.receiver.interval_micros;
             // A share is what one value contributes to one of carbon's points.
-            let shares = shares(&values, interval, &self.config);
-            self.send(segment, count, move |totals: &mut Totals| totals.add_values(segment, shares, interval)).await?;
+            let shares = shares(&values, interval_micros, &self.config);
+            self.send(segment, count, move |totals: &mut Totals| totals.add_values(segment, shares, interval_micros))
+                .await?;
         }
         if let Some(queue) = &self.queue {
             // Wait until the queued points are safe, because the journal may delete the segment after `Ok`.

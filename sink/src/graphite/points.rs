@@ -30,7 +30,7 @@ use std::fmt::Write;
 const PATH_BYTES_MAX: usize = 16 * 1024 - 64;
 /// The most points that are queued or sent as one unit. A large window is split, so that a batch can be small enough
 /// for a slow carbon.
-pub const PART_POINTS_MAX: usize = 8_000;
+pub const PARCEL_POINTS_MAX: usize = 8_000;
 /// Estimates of the size of an encoded point, for allocating buffers.
 const USUAL_LINE_BYTES: usize = 64;
 const USUAL_PICKLED_BYTES: usize = 80;
@@ -95,10 +95,10 @@ pub enum Series {
 
 /// Converts values that have their own timestamp to contributions to carbon's points. A count is divided by `interval`,
 /// which is in µs, to give its rate.
-pub fn shares(values: &[Timestamped], interval: i64, config: &Config) -> Vec<Share> {
+pub fn shares(values: &[Timestamped], interval_micros: i64, config: &Config) -> Vec<Share> {
     let mut shares = Vec::new();
     for Timestamped { time, hostname, metric } in values {
-        let mut points = Points::new(hostname, *time, interval, config);
+        let mut points = Points::new(hostname, *time, interval_micros, config);
         points.add_metric(metric);
         // Only counters and gauges can have a timestamp, and only a counter leaves an ID.
         let series = match points.counters.first() {

@@ -33,13 +33,13 @@ pub struct Receiver {
     /// Whether the receiver adds up the points that it gets.
     pub sums: bool,
     /// The flush interval, in µs. At least one second, which is carbon's resolution.
-    pub interval: i64,
+    pub interval_micros: i64,
     pub finest_retention: Duration,
 }
 
 impl Default for Receiver {
     fn default() -> Receiver {
-        Receiver { sums: false, interval: 10 * SECOND, finest_retention: FINEST_RETENTION }
+        Receiver { sums: false, interval_micros: 10 * SECOND, finest_retention: FINEST_RETENTION }
     }
 }
 
@@ -59,8 +59,8 @@ impl Receiver {
         if !self.sums {
             return i64::MIN;
         }
-        let limit = now - (intervals * self.interval as f64) as i64;
-        let start = limit + (-limit).rem_euclid(self.interval);
+        let limit = now - (intervals * self.interval_micros as f64) as i64;
+        let start = limit + (-limit).rem_euclid(self.interval_micros);
         start.div_euclid(SECOND)
     }
 

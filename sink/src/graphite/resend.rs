@@ -6,7 +6,7 @@
 //! join a *batch*, which is sent over one connection, and which carbon *confirms* by closing the connection.
 use super::merge::{Point, stored_path};
 use super::omit;
-use super::points::{PART_POINTS_MAX, Share, WindowPoints, encode, shares, window_points};
+use super::points::{PARCEL_POINTS_MAX, Share, WindowPoints, encode, shares, window_points};
 use super::queue::rfc3339_seconds;
 use super::receiver::Receiver;
 use super::sender::{Close, Closing, Sender};
@@ -94,7 +94,7 @@ impl Resend {
             self.advance_to(value.time).boxed().await?;
             self.shares.extend(shares(
                 &[omit::from_value(&self.omitted_tags, value)],
-                self.receiver.interval,
+                self.receiver.interval_micros,
                 &self.sender.config,
             ));
         }
@@ -113,7 +113,7 @@ impl Resend {
 
     /// Ends the current interval if `time` is in a later one.
     async fn advance_to(&mut self, time: i64) -> Result<(), SinkError> {
-        let start = time - time.rem_euclid(self.receiver.interval);
+        let start = time - time.rem_euclid(self.receiver.interval_micros);
         if start < self.start {
             return Err(SinkError::set_aside("the windows to send again are not in the order of time"));
         }
@@ -132,7 +132,8 @@ impl Resend {
         // by journal segment, so the values get a number that makes them older than the windows.
         let values_segment = 0;
         let windows_segment = 1;
-        let mut timestamped = totals.add_values(values_segment, take(&mut self.shares), self.receiver.interval).points;
+        let mut timestamped =
+            totals.add_values(values_segment, take(&mut self.shares), self.receiver.interval_micros).points;
         let mut points: Vec<Point> = Vec::new();
         for window in take(&mut self.windows) {
             points.extend(totals.add_window(windows_segment, window).points);
@@ -143,7 +144,7 @@ impl Resend {
             timestamped.retain(|point| !in_windows.contains(&stored_path(&point.path)));
         }
         points.extend(timestamped);
-        for chunk in points.chunks(PART_POINTS_MAX) {
+        for chunk in points.chunks(PARCEL_POINTS_MAX) {
             if self.batch.is_empty() {
                 self.batch_start = self.start;
             }

@@ -147,14 +147,14 @@ impl<F: FnOnce(&mut Totals) -> Added + Send + 'static> MakePoints for F {}
 
 /// The first second of the interval that contains `time`, which is the key of that interval's totals. Both arguments
 /// are in µs.
-fn interval_start(time: i64, interval: i64) -> i64 {
-    (time - time.rem_euclid(interval)).div_euclid(SECOND)
+fn interval_start(time: i64, interval_micros: i64) -> i64 {
+    (time - time.rem_euclid(interval_micros)).div_euclid(SECOND)
 }
 
 impl Totals {
     /// Adds all values of a segment that have their own timestamp, and returns a point for each total that has changed.
     /// A held count gives no point yet. `interval` is in µs.
-    pub fn add_values(&mut self, segment: u64, shares: Vec<Share>, interval: i64) -> Added {
+    pub fn add_values(&mut self, segment: u64, shares: Vec<Share>, interval_micros: i64) -> Added {
         let mut added = Added::default();
         let is_replay = self.segment == Some(segment);
         if is_replay {
@@ -165,7 +165,7 @@ impl Totals {
         // The point of each changed total, by interval and path, so that a total is sent once however often it changes.
         let mut changed = BTreeMap::<(i64, String), Point>::new();
         for share in shares {
-            let start = interval_start(share.time, interval);
+            let start = interval_start(share.time, interval_micros);
             let path = stored_path(&share.point.path).into_owned();
             // Hold the count if its counter is in the latest window, or was in a window that may already have written
             // this interval's point.
@@ -174,7 +174,7 @@ impl Totals {
                 && *last >= start.min(self.last_window)
             {
                 // The next window will have a point for this counter, so later counts must be held too.
-                *last = self.last_window + interval / SECOND;
+                *last = self.last_window + interval_micros / SECOND;
                 self.held.entry(path).or_default().add(share.point.value);
                 continue;
             }
@@ -236,10 +236,10 @@ impl Totals {
 
     /// Returns points for the held counts, whose window has not come. The points get a recent time, because a summing
     /// receiver may have forgotten the time at which the counts were held. `interval` and `now` are in µs.
-    pub fn release(&mut self, interval: i64, now: i64) -> Added {
-        let last_interval_end = interval_start(now, interval);
+    pub fn release(&mut self, interval_micros: i64, now: i64) -> Added {
+        let last_interval_end = interval_start(now, interval_micros);
         // If the clock was set back, that time may be the time of a window that was already sent.
-        let at = last_interval_end.max(self.last_window + interval / SECOND);
+        let at = last_interval_end.max(self.last_window + interval_micros / SECOND);
         let held = take(&mut self.held);
         self.is_unsaved |= !held.is_empty();
         Added { points: self.add_held_to_totals(held, at), is_release: true, ..Added::default() }

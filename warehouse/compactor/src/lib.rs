@@ -43,7 +43,7 @@
 //! | term | meaning |
 //! |---|---|
 //! | pass | one run of the compactor over the warehouse |
-//! | round | the work on a day that leads to one commit |
+//! | cycle | the work on a day that leads to one commit |
 //! | waiting copy | a committed copy whose inputs are still in the table, and have not begun to be replaced |
 //! | replacement | a merged object that has been put into the table in the place of its inputs |
 //! | held-back copy | a copy that lacks expired rows, and cannot replace its originals until they are settled |

@@ -3,8 +3,8 @@
 //! A *window* is a series of batches with consecutive sequence numbers. A *batch* is the messages of one datagram, or
 //! one long message that is split into fragments.
 //!
-//! Delivery works in *rounds*. Each round sends as many unconfirmed batches as the server's socket buffer holds, and
-//! then asks the server over HTTP which sequence numbers are synced. The next round repeats the batches that are still
+//! Delivery works in *bursts*. Each burst sends as many unconfirmed batches as the server's socket buffer holds, and
+//! then asks the server over HTTP which sequence numbers are synced. The next burst repeats the batches that are still
 //! missing.
 use super::{now, paced};
 use crate::arguments::ReplayOptions;
@@ -17,12 +17,12 @@ use metlog_logs::ship::Window;
 use metlog_runtime::backoff::Backoff;
 use std::time::{Duration, Instant};
 
-/// No further batch is begun in a round after this many bytes: Linux's default receive buffer holds 208 KiB.
-const ROUND_BYTES: usize = 96 << 10;
+/// No further batch is begun in a burst after this many bytes: Linux's default receive buffer holds 208 KiB.
+const BURST_BYTES: usize = 96 << 10;
 /// Datagrams in flight are considered lost once the server's response has not changed for this long.
 const QUIET: Duration = Duration::from_millis(50);
-/// Each round starts this many places further into the list of missing batches. If the order stayed the same, a network
-/// that loses, say, every fifth datagram could lose the same batches in every round.
+/// Each burst starts this many places further into the list of missing batches. If the order stayed the same, a network
+/// that loses, say, every fifth datagram could lose the same batches in every burst.
 const TURN: usize = 7;
 /// The delay between failed attempts, which grows from the first value to the second.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(5));
@@ -60,12 +60,12 @@ impl<'o> Delivery<'o> {
         };
         let mut retries = Retries::new(self.options);
         let mut synced = self.synced(window)?;
-        for round in 0.. {
+        for burst in 0.. {
             let missing = missing_from(&synced);
             if missing.is_empty() {
                 break;
             }
-            let sent = self.send_round(window, &missing, round)?;
+            let sent = self.send_burst(window, &missing, burst)?;
             let has_all = |synced: &[u64]| missing_from(synced).iter().all(|at| !sent.contains(at));
             let before = std::mem::replace(&mut synced, self.settle(window, has_all)?);
             if synced == before {
@@ -81,10 +81,10 @@ impl<'o> Delivery<'o> {
     /// Sends as many of `batches` as a receive buffer holds, and returns the indexes of the batches sent. A batch is
     /// encoded anew for each attempt, because a signed datagram carries its send time, and the server rejects one that
     /// is too old.
-    fn send_round(&mut self, window: &Window, batches: &[usize], round: usize) -> Result<Vec<usize>, Failure> {
+    fn send_burst(&mut self, window: &Window, batches: &[usize], burst: usize) -> Result<Vec<usize>, Failure> {
         let mut sent = Vec::new();
         let mut bytes = 0;
-        for &at in batches.iter().cycle().skip(round * TURN % batches.len()).take(batches.len()) {
+        for &at in batches.iter().cycle().skip(burst * TURN % batches.len()).take(batches.len()) {
             let datagrams = self.packer.encode(&window.batches[at], window.sequence + at as u64, now());
             let datagrams =
                 datagrams.ok_or_else(|| Failure::failed("--state: it holds a message that cannot be sent"))?;
@@ -96,7 +96,7 @@ impl<'o> Delivery<'o> {
                 bytes += datagram.len();
             }
             sent.push(at);
-            if bytes >= ROUND_BYTES {
+            if bytes >= BURST_BYTES {
                 break;
             }
         }

@@ -36,7 +36,7 @@ pub struct Listeners {
     known: Option<Vec<KnownListener>>,
     now: i64,
     /// How long a value waits for its window to end and then to be stored, in µs.
-    usual_wait: i64,
+    usual_wait_micros: i64,
 }
 
 impl Listeners {
@@ -44,7 +44,7 @@ impl Listeners {
     pub async fn ask(fleet: Option<&Fleet>, config: &Config) -> Result<Listeners, Failure> {
         let now = chrono::Utc::now().timestamp_micros();
         let wait = config.listener.statsd_windows.flush_interval + config.sinks.parquet.roll_after;
-        let mut listeners = Listeners { known: None, now, usual_wait: wait.as_micros() as i64 + STORING_TIME };
+        let mut listeners = Listeners { known: None, now, usual_wait_micros: wait.as_micros() as i64 + STORING_TIME };
         if let Some(fleet) = fleet {
             // List the announcements first. `listeners` would wait for that listing only as long as a query can afford
             // to, and this command can wait longer.
@@ -79,7 +79,7 @@ impl Listeners {
         match row.state {
             State::Up => self.now - CLOSING_TIME,
             _ if row.report.ledger.held == 0 => row.last_contact.min(self.now),
-            _ => (row.last_contact - self.usual_wait).saturating_sub((row.report.lag_seconds * 1e6) as i64),
+            _ => (row.last_contact - self.usual_wait_micros).saturating_sub((row.report.lag_seconds * 1e6) as i64),
         }
     }
 
@@ -91,7 +91,7 @@ impl Listeners {
         let is_hidden = match row.state {
             State::Up | State::Stopped => false,
             State::Isolated => row.report.ledger.held > 0,
-            State::Down | State::Gone => range.start <= row.last_contact + self.usual_wait,
+            State::Down | State::Gone => range.start <= row.last_contact + self.usual_wait_micros,
         };
         is_hidden && self.complete_until(row) < range.end
     }
@@ -232,9 +232,9 @@ impl Hosts {
                 hosts.withholding.push((listener.row.name.clone(), listeners.complete_until(&listener.row)));
             }
         }
-        let usually_stored = listeners.now - listeners.usual_wait;
+        let usually_stored = listeners.now - listeners.usual_wait_micros;
         let is_stored = !selected.is_empty() && selected.iter().all(|hostname| is_past_range(hostname));
-        // Without a fleet, no listener can be asked. Assume that the rows of the last `usual_wait` are not stored yet.
+        // Without a fleet, no listener can be asked. Assume that the rows of the last `usual_wait_micros` are not stored yet.
         if listeners.known.is_none() && usually_stored < options.to && !is_stored {
             hosts.withholding.push(("the listeners".to_owned(), usually_stored));
         }

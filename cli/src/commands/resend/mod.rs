@@ -116,7 +116,7 @@ async fn resend(
     is_to_aggregator: bool,
 ) -> Result<(), Failure> {
     let settings = &config.listener.statsd_windows;
-    let idle_after = settings.idle_after.as_micros() as i64;
+    let idle_after_micros = settings.idle_after.as_micros() as i64;
     // Widen the range to whole intervals. Carbon has one total for all timestamped values of an interval. If only some
     // of them were sent, their partial sum would replace that total.
     let interval = (settings.flush_interval.as_micros() as i64).max(SECOND);
@@ -124,7 +124,7 @@ async fn resend(
     let range = start_of_interval(options.from)..start_of_interval(options.to) + interval;
     // After a series' last value, carbon keeps getting zeros (or a gauge's last value) for `idle_after`. So start
     // reading that much earlier, to know which series still get such points when the range begins.
-    let read = range.start - idle_after..range.end;
+    let read = range.start - idle_after_micros..range.end;
 
     let resend = config.sinks.graphite.sink(&config.listener).with_running_totals(!is_to_aggregator).resend();
     require_finest_retention(&resend, range.start)?;
@@ -135,7 +135,7 @@ async fn resend(
     let fleet = fleet::open(config, &warehouse, None)?;
     let listeners = Listeners::ask(fleet.as_ref(), config).await?;
     let table = MetricsTable::new(config, warehouse, fleet, listeners.unreachable())?;
-    let spans = table.spans(&(read.start..read.end + idle_after)).await?;
+    let spans = table.spans(&(read.start..read.end + idle_after_micros)).await?;
     let hosts = Hosts::select(options, config, &listeners, spans, &range)?;
     let is_combined = !config.sinks.naming.names_hosts();
     // If the hosts use the same series names, the carbon-cache behind an aggregator has the sums of all hosts, and so a
@@ -154,7 +154,7 @@ async fn resend(
 
     let mut sending = Sending {
         resend,
-        windows: Windows::new(range.start, idle_after, hosts.complete_until(), is_combined),
+        windows: Windows::new(range.start, idle_after_micros, hosts.complete_until(), is_combined),
         start: range.start,
         old_timers: 0,
     };

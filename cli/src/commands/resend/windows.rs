@@ -23,7 +23,7 @@ pub struct Windows {
     next_end: Option<i64>,
     /// Windows that end before this time are not returned.
     start: i64,
-    idle_after: i64,
+    idle_after_micros: i64,
     is_combined: bool,
 }
 
@@ -45,12 +45,17 @@ struct Host {
 impl Windows {
     /// Creates empty windows for the hosts in `complete_until`; rows of other hosts are ignored. Times are in µs. If
     /// `is_combined`, the hosts have the same paths in carbon, and so their windows are merged.
-    pub fn new(start: i64, idle_after: i64, complete_until: BTreeMap<String, i64>, is_combined: bool) -> Windows {
+    pub fn new(
+        start: i64,
+        idle_after_micros: i64,
+        complete_until: BTreeMap<String, i64>,
+        is_combined: bool,
+    ) -> Windows {
         let mut hosts = BTreeMap::new();
         for (hostname, complete_until) in complete_until {
             hosts.insert(hostname.into(), Host { complete_until, ..Host::default() });
         }
-        Windows { hosts, next_end: None, start, idle_after, is_combined }
+        Windows { hosts, next_end: None, start, idle_after_micros, is_combined }
     }
 
     /// Adds a row. All windows that end before the row's window must have been closed.
@@ -74,7 +79,7 @@ impl Windows {
         let end = self.next_end.filter(|end| *end < time)?;
         let mut windows: Vec<Window> = Vec::new();
         for (hostname, host) in self.hosts.iter_mut().filter(|(_, host)| host.end == Some(end)) {
-            let rows = host.close(end, self.idle_after);
+            let rows = host.close(end, self.idle_after_micros);
             if end < self.start || rows.is_empty() {
                 continue;
             }
@@ -97,9 +102,9 @@ impl Windows {
 
 impl Host {
     /// Closes the open window and returns its rows, idle series included. Opens the next window if any series is live.
-    fn close(&mut self, end: i64, idle_after: i64) -> Vec<Metric> {
+    fn close(&mut self, end: i64, idle_after_micros: i64) -> Vec<Metric> {
         let mut rows = std::mem::take(&mut self.fresh);
-        self.live.retain(|_, (last_value, _)| end < idle::end(*last_value, idle_after));
+        self.live.retain(|_, (last_value, _)| end < idle::end(*last_value, idle_after_micros));
         if !rows.is_empty() || end <= self.complete_until {
             for ((name, _, tags), (_, data)) in self.live.iter().filter(|(_, (last_value, _))| *last_value < end) {
                 rows.push(Metric { name: Arc::clone(name), tags: Arc::clone(tags), fresh: false, data: data.clone() });

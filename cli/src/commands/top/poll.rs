@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 /// The interval between samples. A *sample* is one reading of the server's state.
 pub const SAMPLE_EVERY: Duration = Duration::from_millis(500);
-/// The length of a *round*, in which each SQL query runs once while the sampling goes on.
+/// The length of a *refresh*, in which each SQL query runs once while the sampling goes on.
 const SQL_EVERY: Duration = Duration::from_secs(5);
 /// The delay before retrying an unreachable server, which grows from the first value to the second.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
@@ -32,7 +32,7 @@ fn sql(pane: Pane) -> Option<String> {
              group by type, logger order by n desc limit {ROWS_MAX}"
         )),
         Pane::Names => Some(format!(
-            "select name, kind, round(count(*) / count(distinct timestamp)) as series, sum(n) as n, sum(n) / 600.0 as rate \
+            "select name, kind, refresh(count(*) / count(distinct timestamp)) as series, sum(n) as n, sum(n) / 600.0 as rate \
              from (select name, kind, timestamp, case kind when 'timer' then coalesce(samples, count) when 'counter' then count \
              else 1 end as n from metrics where timestamp > now() - interval '10 minutes') \
              group by name, kind order by n desc limit {ROWS_MAX}"
@@ -51,7 +51,7 @@ pub async fn follow(server: ApiClient, events: Sender<Event>) {
                 if events.send(Event::Sample(Box::new(sample))).is_err() {
                     return;
                 }
-                // Samples do not wait for queries; a query that outlasts its round is cancelled.
+                // Samples do not wait for queries; a query that outlasts its refresh is cancelled.
                 let queries = tokio::time::timeout(SQL_EVERY, rows(&server, &events));
                 let _ = tokio::join!(queries, samples(&server, started, &events));
             }
@@ -65,10 +65,10 @@ pub async fn follow(server: ApiClient, events: Sender<Event>) {
     }
 }
 
-/// Takes samples for the length of one round of SQL queries. Returns early if the server does not respond.
+/// Takes samples for the length of one refresh of SQL queries. Returns early if the server does not respond.
 async fn samples(server: &ApiClient, started: Instant, events: &Sender<Event>) {
-    let rounds = SQL_EVERY.as_millis() / SAMPLE_EVERY.as_millis();
-    for _ in 0..rounds {
+    let samples = SQL_EVERY.as_millis() / SAMPLE_EVERY.as_millis();
+    for _ in 0..samples {
         tokio::time::sleep(SAMPLE_EVERY).await;
         let event = match sample(server, started).await {
             Ok(sample) => Event::Sample(Box::new(sample)),

@@ -25,7 +25,7 @@ pub(super) struct Cut {
 }
 
 /// Lines that one run of the program reads, and the file's modification time during that run.
-struct Part {
+struct Appended {
     bytes: Vec<u8>,
     modified: i64,
 }
@@ -46,8 +46,8 @@ pub(super) fn is_clean(file: &File, path: &Path, cut: Cut, input: &Input, keys: 
     let after = read_at(file, cut.offset, SAMPLE_BYTES)?;
     let modified = file.metadata()?.mtime();
     let now = chrono::Utc::now().timestamp_micros();
-    let whole = vec![Part { bytes: [&before[..], &after].concat(), modified }];
-    let parts = vec![Part { bytes: before, modified: cut.modified }, Part { bytes: after, modified }];
+    let whole = vec![Appended { bytes: [&before[..], &after].concat(), modified }];
+    let parts = vec![Appended { bytes: before, modified: cut.modified }, Appended { bytes: after, modified }];
     let is_same = messages(whole, path, input, &mut parser, now)? == messages(parts, path, input, &mut parser, now)?;
     // The dates of lines that have only a time of day depend on all later lines.
     let has_times_without_date = parser.tally().more.clocks != 0;
@@ -56,7 +56,7 @@ pub(super) fn is_clean(file: &File, path: &Path, cut: Cut, input: &Input, keys: 
 
 /// Parses the `parts` as if each were read by a separate run of the program, and returns a description of each message.
 fn messages(
-    parts: Vec<Part>,
+    parts: Vec<Appended>,
     path: &Path,
     input: &Input,
     parser: &mut Parser,
@@ -70,7 +70,7 @@ fn messages(
     planner.activate(parser, 0, &Plan::default(), &Progress::default());
     let mut offset = 0;
     let mut found = Vec::new();
-    for Part { bytes, modified } in parts {
+    for Appended { bytes, modified } in parts {
         let mut describe = |parsed: Parsed<'_>| found.push(description(parsed, now));
         parser.times.written_at = modified.checked_mul(SECOND);
         let mut output = parser.output(&mut previous, now, &mut describe);

@@ -8,19 +8,19 @@
 //! cannot replace this table: a line from the network has no plan, and a plan does not say which lines continue a
 //! message in a container's mixed output. A format that only occurs in files needs no layout.
 use Continuation::{Certain, Never, Possible};
-use Part::*;
+use Element::*;
 use metlog_model::wire::Severity;
 
 /// The sequence of parts with which a logger starts each message.
 #[derive(Debug, PartialEq)]
 pub struct Layout {
     pub name: &'static str,
-    pub parts: &'static [Part],
+    pub parts: &'static [Element],
     pub continuation: Continuation,
 }
 
 impl Layout {
-    const fn new(name: &'static str, continuation: Continuation, parts: &'static [Part]) -> Layout {
+    const fn new(name: &'static str, continuation: Continuation, parts: &'static [Element]) -> Layout {
         Layout { name, parts, continuation }
     }
 }
@@ -38,7 +38,7 @@ pub enum Continuation {
 
 /// One element of a layout. Matching is greedy, and never backtracks.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub enum Part {
+pub enum Element {
     /// Exactly this text.
     Text(&'static str),
     /// One or more spaces or tabs.
@@ -87,12 +87,12 @@ const NOTICE: Severity = Severity::NOTICE;
 const INFO: Severity = Severity::INFORMATIONAL;
 const DEBUG: Severity = Severity::DEBUG;
 
-const LEVEL_LETTER: Part =
+const LEVEL_LETTER: Element =
     OneOf(&[("D", DEBUG), ("I", INFO), ("W", WARNING), ("E", ERROR), ("F", CRITICAL), ("A", INFO)]);
 /// Redis's level marks, with the severities that Redis itself uses for syslog.
-const REDIS_LEVEL: Part = OneOf(&[(". ", DEBUG), ("- ", INFO), ("* ", NOTICE), ("# ", WARNING)]);
-const MYSQL_LEVEL: Part = OneOf(&[("[Note]", INFO), ("[System]", INFO), ("[Warning]", WARNING), ("[ERROR]", ERROR)]);
-const PHP_LEVEL: Part = OneOf(&[
+const REDIS_LEVEL: Element = OneOf(&[(". ", DEBUG), ("- ", INFO), ("* ", NOTICE), ("# ", WARNING)]);
+const MYSQL_LEVEL: Element = OneOf(&[("[Note]", INFO), ("[System]", INFO), ("[Warning]", WARNING), ("[ERROR]", ERROR)]);
+const PHP_LEVEL: Element = OneOf(&[
     ("Fatal error:", ERROR),
     ("Parse error:", ERROR),
     ("Recoverable fatal error:", ERROR),

@@ -2,7 +2,7 @@
 //!
 //! A sample that is sent with the rate 0.1 stands for ten events, which is the sample's *weight*. The *sketch* is a
 //! DDSketch: each of its *bins* has the total weight of the samples within about 1% of one value. A *cut* is a snapshot
-//! of the open window; later samples go into a new *part* of the window.
+//! of the open window; later samples go into a new *portion* of the window.
 use super::*;
 use crate::aggregate::{State, Windows};
 use crate::config::WindowConfig;
@@ -234,8 +234,8 @@ fn any_sample() -> impl Strategy<Value = (f64, f64)> {
     (value, prop_oneof![prop::sample::select(vec![1.0, 0.7, 0.4, 0.1, 0.003]), 0.001..1.0])
 }
 
-/// The samples of one part of a window. Some parts have a single rate, and some are long enough to be sorted early.
-fn any_part() -> impl Strategy<Value = Vec<(f64, f64)>> {
+/// The samples of one portion of a window. Some portions have a single rate, and some are long enough to be sorted early.
+fn any_portion() -> impl Strategy<Value = Vec<(f64, f64)>> {
     let samples =
         prop_oneof![9 => prop::collection::vec(any_sample(), 1..30), 1 => prop::collection::vec(any_sample(), 1_100)];
     let common_rate = prop::option::of(prop::sample::select(vec![1.0, 0.4, 0.1]));
@@ -244,11 +244,11 @@ fn any_part() -> impl Strategy<Value = Vec<(f64, f64)>> {
     })
 }
 
-/// Sends the parts of one window, and returns the window's timer. The window is cut after each part. If the part's flag
+/// Sends the portions of one window, and returns the window's timer. The window is cut after each portion. If the portion's flag
 /// is set, the aggregator then restarts from a state file. `line` formats a value and a rate as a statsd line.
-fn timer_from_parts(parts: &[(Vec<(f64, f64)>, bool)], line: impl Fn(f64, f64) -> String) -> Timer {
+fn timer_from_portions(portions: &[(Vec<(f64, f64)>, bool)], line: impl Fn(f64, f64) -> String) -> Timer {
     let mut open = new_windows(State::default());
-    for (samples, restarts) in parts {
+    for (samples, restarts) in portions {
         for (value, rate) in samples {
             add_lines(&mut open, &line(*value, *rate));
         }
@@ -263,13 +263,13 @@ fn timer_from_parts(parts: &[(Vec<(f64, f64)>, bool)], line: impl Fn(f64, f64) -
 proptest! {
     #[test]
     fn a_sketch_equals_a_weighted_list_across_cuts_and_restarts(
-        parts in prop::collection::vec((any_part(), any::<bool>()), 1..5),
+        portions in prop::collection::vec((any_portion(), any::<bool>()), 1..5),
         (kind, suffix) in prop::sample::select(vec![("ms", ""), ("h", ""), ("d", "|#a:b"), ("ms", "|T1700000000")]),
     ) {
         // The type `ms` allows no negative values.
         let sent = |value: f64| if kind == "ms" { value.abs() } else { value };
-        let timer = timer_from_parts(&parts, |value, rate| format!("t:{}|{kind}|@{rate}{suffix}", sent(value)));
-        let all = parts.iter().flat_map(|(samples, _)| samples);
+        let timer = timer_from_portions(&portions, |value, rate| format!("t:{}|{kind}|@{rate}{suffix}", sent(value)));
+        let all = portions.iter().flat_map(|(samples, _)| samples);
         // Each value with its weight, sorted. A run is the samples that have the same value.
         let mut list: Vec<(f64, f64)> = all.map(|(value, rate)| (sent(*value), 1.0 / rate)).collect();
         list.sort_by(|a, b| a.0.total_cmp(&b.0));
@@ -289,7 +289,7 @@ proptest! {
         prop_assert!(near(timer.count, expected));
 
         // The rates change nothing but the count and the sketch.
-        let unsampled = timer_from_parts(&parts, |value, _| format!("t:{}|{kind}{suffix}", sent(value)));
+        let unsampled = timer_from_portions(&portions, |value, _| format!("t:{}|{kind}{suffix}", sent(value)));
         prop_assert_eq!(Timer { count: unsampled.count, sketch: unsampled.sketch.clone(), ..timer }, unsampled);
     }
 }

@@ -51,7 +51,7 @@ impl Weights {
         exception.total_weight += total_weight;
     }
 
-    /// Adds the weights of another part of the window, whose samples are all in `later_runs`.
+    /// Adds the weights of another portion of the window, whose samples are all in `later_runs`.
     pub fn merge(&mut self, later: &Weights, later_runs: &[(f64, u64)]) {
         if later.usual == self.usual {
             for (bits, exception) in &later.exceptions {

@@ -144,7 +144,7 @@ pub struct Engine {
     as_of: Option<AsOf>,
     /// Set for the queries of a [`crate::Round`], such as those of one web page. Queries with the same number share
     /// their listings of the store.
-    view_number: Option<u64>,
+    basis_number: Option<u64>,
 }
 
 impl Engine {
@@ -193,7 +193,7 @@ impl Engine {
             is_for_influxdb: false,
             prefers_spilling: false,
             as_of: None,
-            view_number: None,
+            basis_number: None,
         })
     }
 
@@ -249,8 +249,8 @@ impl Engine {
     }
 
     /// Returns a copy of the engine whose queries run as of a past moment, or share the listings of an earlier query.
-    pub(crate) fn at(&self, as_of: Option<AsOf>, view_number: Option<u64>) -> Engine {
-        Engine { as_of, view_number, ..self.clone() }
+    pub(crate) fn at(&self, as_of: Option<AsOf>, basis_number: Option<u64>) -> Engine {
+        Engine { as_of, basis_number, ..self.clone() }
     }
 
     /// Returns the limits with which the engine was created.

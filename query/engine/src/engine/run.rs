@@ -186,7 +186,7 @@ impl Run {
                 engine.source.clone(),
                 engine.peers.clone(),
                 permissions,
-                engine.view_number,
+                engine.basis_number,
             );
             let (mut state, logical) = match statement {
                 Statement::Sql(sql) => self.plan_text(sql, &sources).await?,

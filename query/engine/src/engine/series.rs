@@ -90,7 +90,7 @@ impl Engine {
         gaps: &Gaps,
     ) -> Result<ScannedRows, DataFusionError> {
         let store = self.store.for_query(self.config.store_wait, self.config.memory_bytes, gaps.clone());
-        let sources = Sources::new(store, self.source.clone(), self.peers.clone(), permissions, self.view_number);
+        let sources = Sources::new(store, self.source.clone(), self.peers.clone(), permissions, self.basis_number);
         sources.end_at(scans.iter().map(|scan| scan.times.1).max().unwrap_or(i64::MIN));
         let memory_pool = Arc::new(GreedyMemoryPool::new(self.config.memory_bytes));
         let runtime = Arc::new(RuntimeEnv { memory_pool, ..self.state.runtime_env().as_ref().clone() });

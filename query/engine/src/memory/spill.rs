@@ -164,12 +164,12 @@ impl Space {
 
 impl TempFileFactory for SpillSpace {
     fn create_temp_file(&self, _: &str) -> Result<Arc<dyn SpillFile>> {
-        Ok(Arc::new(Handle(Arc::new(Part { space: Arc::clone(&self.0), extent: Mutex::default() }))))
+        Ok(Arc::new(Handle(Arc::new(ScratchFile { space: Arc::clone(&self.0), extent: Mutex::default() }))))
     }
 }
 
 /// One spill file.
-struct Part {
+struct ScratchFile {
     space: Arc<Space>,
     extent: Mutex<Extent>,
 }
@@ -188,7 +188,7 @@ impl Extent {
     }
 }
 
-impl Part {
+impl ScratchFile {
     /// Reads from `offset` to the end of that block. Returns `None` at the end of the spill file.
     fn read(&self, offset: u64) -> io::Result<Option<Bytes>> {
         let extent = self.extent.lock();
@@ -202,14 +202,14 @@ impl Part {
     }
 }
 
-impl Drop for Part {
+impl Drop for ScratchFile {
     fn drop(&mut self) {
         self.space.blocks.lock().free.append(&mut self.extent.lock().blocks);
     }
 }
 
 /// A spill file, or its writer.
-struct Handle(Arc<Part>);
+struct Handle(Arc<ScratchFile>);
 
 impl SpillFile for Handle {
     fn size(&self) -> Option<u64> {

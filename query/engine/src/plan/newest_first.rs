@@ -1,18 +1,18 @@
 //! Answers `order by timestamp desc limit n` without reading, or even listing, the older hours.
 //!
-//! The stored hours are divided into ranges, called [*windows*](HourWindow). The sort's input is replaced by a node
-//! that runs the same sort over one window after another, newest first. Each window is as long as the rate of matches
-//! so far suggests. For example, if a full first hour has 10 of the 100 wanted rows, the next window has 9 hours.
+//! The stored hours are divided into ranges, called [*stretches*](HourStretch). The sort's input is replaced by a node
+//! that runs the same sort over one stretch after another, newest first. Each stretch is as long as the rate of matches
+//! so far suggests. For example, if a full first hour has 10 of the 100 wanted rows, the next stretch has 9 hours.
 //!
-//! The node stops once `n` rows are newer than every unread hour. The windows together cover all time, so their
+//! The node stops once `n` rows are newer than every unread hour. The stretches together cover all time, so their
 //! boundaries affect only the cost.
 //!
-//! Rows that are not stored yet are read with the first window. Some are held by other servers, the *peers*. The first
-//! window asks each peer for only its newest rows. If those turn out not to be enough, an extra window, which covers no
+//! Rows that are not stored yet are read with the first stretch. Some are held by other servers, the *peers*. The first
+//! stretch asks each peer for only its newest rows. If those turn out not to be enough, an extra stretch, which covers no
 //! stored hours, fetches the rest.
 use crate::plan::{distribution, spilling};
 use crate::scan::forward::forward_scan;
-use crate::scan::partition::{HourWindow, Hours, Pruning, WantedRows};
+use crate::scan::partition::{HourStretch, Hours, Pruning, WantedRows};
 use crate::scan::peers::Limit;
 use crate::scan::peers::newest::PeerPortion;
 use crate::scan::predicate::{Predicate, terms};
@@ -48,22 +48,22 @@ use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// The highest `LIMIT` that is rewritten. The rows are sorted twice, in each window and again above all windows. With a
+/// The highest `LIMIT` that is rewritten. The rows are sorted twice, in each stretch and again above all stretches. With a
 /// higher limit, that costs more than skipping hours saves.
 const LIMIT_MAX: usize = 100_000;
 
-/// For this many of the newest days, the store is asked which hours have rows, so that the first windows are not empty.
-/// An older day is never split between windows.
+/// For this many of the newest days, the store is asked which hours have rows, so that the first stretches are not empty.
+/// An older day is never split between stretches.
 const DAYS_BY_HOUR: usize = 2;
 
-/// Matches may come in bursts, so growth is limited. A window has at most this multiple of the hours of all earlier
-/// windows, or [`SHORT_HOURS`] if that is more.
+/// Matches may come in bursts, so growth is limited. A stretch has at most this multiple of the hours of all earlier
+/// stretches, or [`SHORT_HOURS`] if that is more.
 const GROWTH_MAX: usize = 4;
-/// [`GROWTH_MAX`] does not limit a window of up to this many hours.
+/// [`GROWTH_MAX`] does not limit a stretch of up to this many hours.
 const SHORT_HOURS: usize = 32;
 
-/// The window without stored hours, which fetches the rest of the peers' rows.
-const NO_HOURS: HourWindow = HourWindow { from: None, before: Some(Hour(0)) };
+/// The stretch without stored hours, which fetches the rest of the peers' rows.
+const NO_HOURS: HourStretch = HourStretch { from: None, before: Some(Hour(0)) };
 
 /// Rewrites the sorts of an optimised plan that want the newest rows of a table.
 ///
@@ -72,7 +72,7 @@ const NO_HOURS: HourWindow = HourWindow { from: None, before: Some(Hour(0)) };
 pub(crate) fn apply(plan: LogicalPlan, state: &SessionState, sources: &Arc<Sources>) -> Result<LogicalPlan> {
     let rewritten = plan.rewrite_down(|node| {
         let sort = match &node {
-            // These are left alone. EXPLAIN can show only one plan, not one per window. In a recursive query, a scan
+            // These are left alone. EXPLAIN can show only one plan, not one per stretch. In a recursive query, a scan
             // with the name of a stored table may really read the recursion's own rows.
             LogicalPlan::Explain(_) | LogicalPlan::Analyze(_) | LogicalPlan::RecursiveQuery(_) => {
                 return Ok(Transformed::new(node, false, TreeNodeRecursion::Jump));
@@ -154,9 +154,9 @@ impl NewestRows {
         let limit = sort.fetch?;
         let (table, scan) = sorted_scan(sort)?;
         let filters = unnormalize_cols(scan.filters.iter().cloned());
-        // If the filters name trace IDs, the index of traces narrows the scan to fewer objects than any window would.
+        // If the filters name trace IDs, the index of traces narrows the scan to fewer objects than any stretch would.
         let names_traces = || trace_index::wanted(&Predicate::of_filters(&filters)).is_some();
-        // A window applies to every scan below the sort, and so would hide rows from the other side of a join.
+        // A stretch applies to every scan below the sort, and so would hide rows from the other side of a join.
         if spilling::has_join(&sort.input) || scan.fetch.is_some() || names_traces() {
             return None;
         }
@@ -166,7 +166,7 @@ impl NewestRows {
         Some(NewestRows { sort: sort.clone(), limit, table, filters, time, state, sources })
     }
 
-    async fn windows(&self) -> Result<Windows> {
+    async fn stretches(&self) -> Result<Stretches> {
         let (_, warehouse) = self.sources.get().await?;
         let pruning = Pruning::new(self.state.as_ref(), file_schema(self.table).table_schema(), &self.filters);
         let mut periods = warehouse.days(self.table, &pruning).await?;
@@ -176,12 +176,12 @@ impl NewestRows {
         let allowed = Times::from_filters(self.table.definition().time, &self.filters).range();
         let end = allowed.map_or(i64::MAX, |(_, last)| last).min(chrono::Utc::now().timestamp_micros());
         let is_search = !terms::clauses(&Predicate::of_filters(&self.filters)).is_empty();
-        Ok(Windows { unread: periods, hours_read: 0, from: None, end, is_search })
+        Ok(Stretches { unread: periods, hours_read: 0, from: None, end, is_search })
     }
 
-    async fn plan(&self, window: HourWindow, of_peers: Option<Arc<PeerPortion>>) -> Result<Plan> {
+    async fn plan(&self, stretch: HourStretch, of_peers: Option<Arc<PeerPortion>>) -> Result<Plan> {
         let mut state = SessionState::clone(&self.state);
-        state.config_mut().set_extension(Arc::new(window));
+        state.config_mut().set_extension(Arc::new(stretch));
         state.config_mut().set_extension(Arc::new(WantedRows(self.limit)));
         if let Some(of_peers) = of_peers {
             state.config_mut().set_extension(of_peers);
@@ -191,13 +191,13 @@ impl NewestRows {
     }
 }
 
-/// Cuts all time into windows, newest first.
+/// Cuts all time into stretches, newest first.
 #[derive(Debug, Clone)]
-struct Windows {
-    /// The days or single hours with stored rows that no window has covered yet, oldest first.
+struct Stretches {
+    /// The days or single hours with stored rows that no stretch has covered yet, oldest first.
     unread: Vec<Hours>,
     hours_read: usize,
-    /// The start of the most recent window. `None` before the first window, and after the last.
+    /// The start of the most recent stretch. `None` before the first stretch, and after the last.
     from: Option<Hour>,
     /// The latest time at which rows are expected.
     end: i64,
@@ -205,9 +205,9 @@ struct Windows {
     is_search: bool,
 }
 
-impl Windows {
-    /// Returns the next window, which has at least `hours` stored hours, or all that are left.
-    fn next(&mut self, hours: usize) -> HourWindow {
+impl Stretches {
+    /// Returns the next stretch, which has at least `hours` stored hours, or all that are left.
+    fn next(&mut self, hours: usize) -> HourStretch {
         let before = self.from;
         let wanted = self.hours_read + hours;
         while self.hours_read < wanted
@@ -217,12 +217,12 @@ impl Windows {
             self.hours_read += period.iter().count();
         }
         self.from = self.from.filter(|_| !self.unread.is_empty());
-        HourWindow { from: self.from, before }
+        HourStretch { from: self.from, before }
     }
 
-    /// Returns the next window, or `None` if the rows found so far, which have these `times`, are enough. Each window
-    /// costs a plan and a round of requests, so the window aims to find all the rows that are still missing.
-    fn after(&mut self, times: &[i64], limit: usize) -> Option<HourWindow> {
+    /// Returns the next stretch, or `None` if the rows found so far, which have these `times`, are enough. Each stretch
+    /// costs a plan and a round of requests, so the stretch aims to find all the rows that are still missing.
+    fn after(&mut self, times: &[i64], limit: usize) -> Option<HourStretch> {
         let start = self.from?.start();
         let found = times.iter().filter(|at| **at >= start).count();
         let missing = limit.checked_sub(found).filter(|missing| *missing > 0)?;
@@ -230,8 +230,8 @@ impl Windows {
         let hours_seen = (self.end.saturating_sub(start) as f64 / HOUR as f64).min(self.hours_read as f64);
         let hours = match found {
             // Nothing has matched yet. If the query searches for a specific value, that value is probably rare, and the
-            // next arm gives a long window. Other rows, such as one logger's, may only have stopped recently, so this
-            // arm starts with short windows.
+            // next arm gives a long stretch. Other rows, such as one logger's, may only have stopped recently, so this
+            // arm starts with short stretches.
             0 if !self.is_search => GROWTH_MAX * (self.hours_read - 1),
             _ => (hours_seen * missing as f64 / found.max(1) as f64).ceil() as usize,
         };
@@ -253,12 +253,12 @@ impl TableProvider for NewestRows {
 
 impl NewestRows {
     async fn plan_scan(&self, _: &dyn Session, _: Option<&Vec<usize>>, _: &[Expr], _: Option<usize>) -> Result<Plan> {
-        let mut windows = self.windows().await?;
+        let mut stretches = self.stretches().await?;
         let limit = Limit { rows: self.limit, has_ties: self.sort.expr.len() > 1 };
         let of_peers = Arc::new(PeerPortion::new(self.table.definition().time, limit));
-        // Plan the first window now, so that a mistake in the query or a failing store is known before the result
+        // Plan the first stretch now, so that a mistake in the query or a failing store is known before the result
         // starts.
-        let first = self.plan(windows.next(1), Some(Arc::clone(&of_peers))).await?;
+        let first = self.plan(stretches.next(1), Some(Arc::clone(&of_peers))).await?;
         let properties = Arc::new(PlanProperties::new(
             EquivalenceProperties::new(first.schema()),
             Partitioning::UnknownPartitioning(1),
@@ -268,7 +268,7 @@ impl NewestRows {
         let plans = Arc::new(Mutex::new(vec![first]));
         Ok(Arc::new(NewestFirstExec {
             rows: Arc::new(self.clone()),
-            windows,
+            stretches,
             of_peers: Some(of_peers),
             plans,
             properties,
@@ -276,13 +276,13 @@ impl NewestRows {
     }
 }
 
-/// Returns the newest rows of each window until there are enough.
+/// Returns the newest rows of each stretch until there are enough.
 #[derive(Debug, Clone)]
 pub(crate) struct NewestFirstExec {
     rows: Arc<NewestRows>,
-    /// The windows after the first.
-    windows: Windows,
-    /// Asks the peers for only their newest rows, and records what they send in the first window. When that window
+    /// The stretches after the first.
+    stretches: Stretches,
+    /// Asks the peers for only their newest rows, and records what they send in the first stretch. When that stretch
     /// ends, the record decides whether the rest of their rows is needed, and this becomes `None`.
     of_peers: Option<Arc<PeerPortion>>,
     plans: Arc<Mutex<Vec<Plan>>>,
@@ -290,7 +290,7 @@ pub(crate) struct NewestFirstExec {
 }
 
 impl NewestFirstExec {
-    /// Returns the plans of the windows that have been started so far.
+    /// Returns the plans of the stretches that have been started so far.
     pub(crate) fn plans(&self) -> Vec<Plan> {
         self.plans.lock().clone()
     }
@@ -300,7 +300,7 @@ struct Progress {
     node: NewestFirstExec,
     context: Arc<TaskContext>,
     rows: SendableRecordBatchStream,
-    /// The times of the rows returned so far. A count would not do: unstored rows come with the first window, but may
+    /// The times of the rows returned so far. A count would not do: unstored rows come with the first stretch, but may
     /// be older than hours that are still unread, and then do not help to reach the limit.
     times: Vec<i64>,
 }
@@ -314,12 +314,12 @@ impl Progress {
                 return Ok(Some((batch, self)));
             }
             let rest = self.node.of_peers.take().and_then(|newest| newest.rest(&self.times)).map(Arc::new);
-            let window = match rest {
+            let stretch = match rest {
                 Some(_) => Some(NO_HOURS),
-                None => self.node.windows.after(&self.times, self.node.rows.limit),
+                None => self.node.stretches.after(&self.times, self.node.rows.limit),
             };
-            let Some(window) = window else { return Ok(None) };
-            let plan = self.node.rows.plan(window, rest).await?;
+            let Some(stretch) = stretch else { return Ok(None) };
+            let plan = self.node.rows.plan(stretch, rest).await?;
             self.node.plans.lock().push(Arc::clone(&plan));
             self.rows = execute_stream(plan, Arc::clone(&self.context))?;
         }
@@ -371,19 +371,20 @@ impl ExecutionPlan for NewestFirstExec {
 mod tests {
     use super::*;
 
-    /// Returns the lengths in hours of the windows after the first, for a limit of 100. The newest hour is `minutes`
+    /// Returns the lengths in hours of the stretches after the first, for a limit of 100. The newest hour is `minutes`
     /// old and has `found` rows. No other hour has any.
     fn lengths(minutes: i64, found: usize, is_search: bool) -> Vec<i64> {
         let unread = (0..=1_000).map(|hour| Hours::of_object(Hour(hour))).collect();
         let start = Hour(1_000).start();
-        let mut windows = Windows { unread, hours_read: 0, from: None, end: start + minutes * HOUR / 60, is_search };
-        assert_eq!(windows.next(1), HourWindow { from: Some(Hour(1_000)), before: None });
-        let length = |window: HourWindow| window.before.unwrap().0 - window.from.map_or(0, |from| from.0);
-        std::iter::from_fn(|| windows.after(&vec![start; found], 100)).map(length).collect()
+        let mut stretches =
+            Stretches { unread, hours_read: 0, from: None, end: start + minutes * HOUR / 60, is_search };
+        assert_eq!(stretches.next(1), HourStretch { from: Some(Hour(1_000)), before: None });
+        let length = |stretch: HourStretch| stretch.before.unwrap().0 - stretch.from.map_or(0, |from| from.0);
+        std::iter::from_fn(|| stretches.after(&vec![start; found], 100)).map(length).collect()
     }
 
     #[test]
-    fn a_window_is_as_long_as_the_rate_of_matches_suggests() {
+    fn a_stretch_is_as_long_as_the_rate_of_matches_suggests() {
         assert_eq!(lengths(30, 100, false), [0; 0]);
         assert_eq!([50, 10, 1].map(|found| lengths(30, found, false)[0]), [1, 5, 32]);
         // The hour has just begun, lies in the future, or ended long ago.
@@ -391,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn without_matches_windows_grow_in_bounded_steps() {
+    fn without_matches_stretches_grow_in_bounded_steps() {
         assert_eq!(lengths(30, 0, false), [1, 4, 20, 100, 500, 375]);
         assert_eq!(lengths(30, 0, true), [32, 132, 660, 176]);
     }

@@ -81,30 +81,30 @@ impl Hours {
     }
 }
 
-/// A session extension that restricts scans to a *window*, a range of stored hours. `None` is an open end.
+/// A session extension that restricts scans to a *stretch*, a range of stored hours. `None` is an open end.
 ///
-/// A search for the newest rows reads one window after another, newest first, until it has enough rows. Two kinds of
+/// A search for the newest rows reads one stretch after another, newest first, until it has enough rows. Two kinds of
 /// rows belong to no stored hour: rows that are not stored yet, and rows in the *unknown partition*, whose objects mix
-/// many hours. Both are read with the newest window, where `before` is `None`.
+/// many hours. Both are read with the newest stretch, where `before` is `None`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct HourWindow {
+pub(crate) struct HourStretch {
     pub(crate) from: Option<Hour>,
     pub(crate) before: Option<Hour>,
 }
 
-/// A session extension that accompanies a [`HourWindow`], and says how many of the newest rows the query wants.
+/// A session extension that accompanies an [`HourStretch`], and says how many of the newest rows the query wants.
 pub(crate) struct WantedRows(pub(crate) usize);
 
-impl HourWindow {
+impl HourStretch {
     fn overlaps(self, hours: Hours) -> bool {
         self.from.is_none_or(|from| from <= hours.last) && self.before.is_none_or(|before| hours.first < before)
     }
 }
 
-/// Decides which hours a scan reads, from the scan's filters and window. Without either, all hours are kept.
+/// Decides which hours a scan reads, from the scan's filters and stretch. Without either, all hours are kept.
 pub(crate) struct Pruning {
     predicate: Option<PruningPredicate>,
-    window: Option<HourWindow>,
+    stretch: Option<HourStretch>,
     /// No hour outside this range is kept.
     range: Option<Hours>,
     /// Hours whose objects the scan skips, whatever the filters say. Rows from these hours that are in the unknown
@@ -127,10 +127,10 @@ impl Pruning {
             let expression = state.create_physical_expr(filter, &columns).ok()?;
             PruningPredicateBuilder::new().with_file_schema(Arc::clone(schema)).try_build(expression).ok()
         });
-        let window = state.config().get_extension::<HourWindow>().map(|window| *window);
+        let stretch = state.config().get_extension::<HourStretch>().map(|stretch| *stretch);
         Pruning {
             predicate: predicate.filter(|predicate| !predicate.always_true()),
-            window,
+            stretch,
             range,
             left_out: BTreeSet::new(),
         }
@@ -139,7 +139,7 @@ impl Pruning {
     /// Keeps the hours that overlap an inclusive range of times in µs.
     pub(crate) fn between((first, last): (i64, i64)) -> Pruning {
         let range = Some(Hours { first: Hour::of(first), last: Hour::of(last) });
-        Pruning { predicate: None, window: None, range, left_out: BTreeSet::new() }
+        Pruning { predicate: None, stretch: None, range, left_out: BTreeSet::new() }
     }
 
     /// True for an hour that [`Pruning::without`] has left out.
@@ -152,15 +152,15 @@ impl Pruning {
         Pruning { left_out, ..self }
     }
 
-    /// Returns true if the query reads the table one [`HourWindow`] at a time, and this scan is for one of these
-    /// windows.
-    pub(crate) fn has_window(&self) -> bool {
-        self.window.is_some()
+    /// Returns true if the query reads the table one [`HourStretch`] at a time, and this scan is for one of these
+    /// stretches.
+    pub(crate) fn has_stretch(&self) -> bool {
+        self.stretch.is_some()
     }
 
     /// True if the scan includes the rows that belong to no stored hour.
     pub(crate) fn keeps_unpartitioned(&self) -> bool {
-        self.window.is_none_or(|window| window.before.is_none())
+        self.stretch.is_none_or(|stretch| stretch.before.is_none())
     }
 
     /// Returns the hours that survive pruning, or `None` if there may be more than `hours_max`.
@@ -180,7 +180,7 @@ impl Pruning {
 
     /// Returns the items whose hours may hold matching rows, in the original order.
     pub(crate) fn keep<T>(&self, mut items: Vec<T>, hours: impl Fn(&T) -> Hours) -> Result<Vec<T>> {
-        items.retain(|item| self.window.is_none_or(|window| window.overlaps(hours(item))));
+        items.retain(|item| self.stretch.is_none_or(|stretch| stretch.overlaps(hours(item))));
         items.retain(|item| self.range.is_none_or(|it| it.first <= hours(item).last && hours(item).first <= it.last));
         let Some(predicate) = self.predicate.as_ref().filter(|_| !items.is_empty()) else { return Ok(items) };
         let kept = may_match(predicate, &Vec::from_iter(items.iter().map(hours)));

@@ -20,9 +20,9 @@
 //! read from these sources.
 use crate::error::HotError;
 use crate::permissions::Permissions;
-use crate::scan::hot::plan::HotView;
+use crate::scan::hot::plan::HotReader;
 use crate::scan::hot::{Source, keys};
-use crate::scan::peers::plan::PeerView;
+use crate::scan::peers::plan::PeerReader;
 use crate::scan::peers::{Peers, SENDERS, latest_time};
 use crate::scan::restricted::Filtered;
 use crate::scan::status_tables::{LISTENERS, StatusTable};
@@ -69,7 +69,7 @@ pub(crate) struct Sources {
     permissions: Arc<Permissions>,
     /// Set if the query is one of a group, such as the queries of one web page (a [`crate::Round`]). Queries with the
     /// same number use the same snapshot of the peers, and so may reuse each other's listings of the warehouse.
-    view_number: Option<u64>,
+    basis_number: Option<u64>,
     /// The latest time, in µs, for which any scan wants rows. If unset, all peers are contacted.
     latest: OnceLock<i64>,
     /// The keys that the query reads from the map column `fields`, such as `app` for `fields['app']`. Unset if the
@@ -81,8 +81,8 @@ pub(crate) struct Sources {
 
 /// The snapshot: the hot rows of the local listener and of the peers, and the stored objects that have all other rows.
 struct Taken {
-    hot: Option<Arc<HotView>>,
-    peers: Option<Arc<PeerView>>,
+    hot: Option<Arc<HotReader>>,
+    peers: Option<Arc<PeerReader>>,
     warehouse: Warehouse,
 }
 
@@ -92,7 +92,7 @@ impl Sources {
         listener: Option<Arc<dyn Source>>,
         peers: Option<Arc<dyn Peers>>,
         permissions: &Permissions,
-        view_number: Option<u64>,
+        basis_number: Option<u64>,
     ) -> Arc<Sources> {
         let permissions = Arc::new(permissions.clone());
         Arc::new(Sources {
@@ -100,7 +100,7 @@ impl Sources {
             listener,
             peers,
             permissions,
-            view_number,
+            basis_number,
             latest: OnceLock::new(),
             keys: OnceLock::new(),
             taken: OnceCell::new(),
@@ -133,13 +133,13 @@ impl Sources {
     /// Returns the local listener's hot rows, and the warehouse without the objects whose rows are in the snapshot.
     ///
     /// The first call takes the snapshot. Scans reach the warehouse through this method, and so cannot list it earlier.
-    pub(crate) async fn get(&self) -> Result<(Option<&Arc<HotView>>, &Warehouse)> {
+    pub(crate) async fn get(&self) -> Result<(Option<&Arc<HotReader>>, &Warehouse)> {
         let taken = self.taken.get_or_try_init(|| self.take()).await?;
         Ok((taken.hot.as_ref(), &taken.warehouse))
     }
 
     /// Returns the peers' hot rows, taking the snapshot if necessary.
-    pub(crate) async fn peers(&self) -> Result<Option<&Arc<PeerView>>> {
+    pub(crate) async fn peers(&self) -> Result<Option<&Arc<PeerReader>>> {
         Ok(self.taken.get_or_try_init(|| self.take()).await?.peers.as_ref())
     }
 
@@ -169,7 +169,7 @@ impl Sources {
         let hot = OptionFuture::from(self.listener.as_ref().map(|listener| listener.take()));
         let peers = self.peers.as_ref().map(|peers| peers.snapshot(latest, Permissions::clone(&self.permissions)));
         let (hot, peers) = join(hot, OptionFuture::from(peers)).await;
-        let hot = hot.transpose().map_err(HotError)?.map(|hot| Arc::new(HotView::new(hot, self.keys.get().cloned())));
+        let hot = hot.transpose().map_err(HotError)?.map(|hot| Arc::new(HotReader::new(hot, self.keys.get().cloned())));
         // A *backlog* is input, such as the rest of a log file, that the listener has yet to read. The result will lack
         // these rows.
         if let Some(backlog) = hot.as_ref().and_then(|hot| hot.snapshot.backlog()) {
@@ -177,14 +177,14 @@ impl Sources {
         }
         let peers = peers.transpose().map_err(HotError)?;
         let peers =
-            peers.map(|peers| PeerView::new(peers, self.gaps().clone(), self.keys.get().cloned())).transpose()?;
+            peers.map(|peers| PeerReader::new(peers, self.gaps().clone(), self.keys.get().cloned())).transpose()?;
         // Tell the warehouse at which segment each listener's hot rows start, so that it hides the objects of that
         // segment and of later ones. `others` changes when a listener outside the snapshot has stored rows, which makes
         // the cached listings of earlier queries out of date.
         let own = hot.as_ref().map(|hot| (hot.snapshot.listener().to_owned(), hot.snapshot.first_segment()));
         let first_segments = peers.iter().flat_map(|peers| peers.coverage.first_segments.clone());
         let others = peers.as_ref().map_or(0, |peers| peers.coverage.others);
-        let progress = Progress::new(own, first_segments, others, self.view_number);
+        let progress = Progress::new(own, first_segments, others, self.basis_number);
         Ok(Taken { hot, peers, warehouse: Warehouse::new(Arc::clone(&self.store), progress) })
     }
 }

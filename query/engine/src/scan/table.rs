@@ -153,11 +153,11 @@ impl FactTable {
             let is_outside = |(earliest, latest): (i64, i64)| last < earliest || (is_short && latest < first);
             objects.retain(|it| times.hold_throughout(it.path.partition) || !times_of(it).is_some_and(is_outside));
         }
-        // A search for the newest rows goes back in steps, and each step scans one *window* of hours. With a join, it
+        // A search for the newest rows goes back in steps, and each step scans one *stretch* of hours. With a join, it
         // scans all hours at once. Either scan reads the newest objects first, and so needs each object's latest time.
         let join = state.config().get_extension::<HasJoin>();
         let is_newest_first =
-            pruning.has_window() || join.as_ref().is_some_and(|it| it.newest_first == Some(self.table));
+            pruning.has_stretch() || join.as_ref().is_some_and(|it| it.newest_first == Some(self.table));
         let ordered = if is_newest_first { objects.as_slice() } else { &[] };
         let latest_times = Arc::new(ordered.iter().filter_map(|it| Some((it.path.clone(), times_of(it)?.1))).collect());
         let reading = Reading {
@@ -167,7 +167,7 @@ impl FactTable {
             // sort would learn too late that no older rows are needed.
             filters_first: !predicates.iter().all(|predicate| is_of_times(self.table, predicate))
                 || self.sources.permissions().is_restricted()
-                || (self.table == Table::Messages && pruning.has_window()),
+                || (self.table == Table::Messages && pruning.has_stretch()),
             is_selective: (self.table == Table::Spans || self.table.definition().series().is_some())
                 && !filters.is_empty(),
             required: terms::clauses(&predicates).into(),

@@ -114,7 +114,7 @@ impl Warehouse {
     /// *unknown partition*, whose objects mix many hours.
     pub(crate) async fn hours_to_read(&self, table: Table, pruning: &Pruning) -> Result<Option<Vec<Hour>>> {
         let mut hours = match pruning.few_hours(FEW_HOURS)? {
-            Some(hours) if hours.is_empty() && !pruning.has_window() => return Ok(None),
+            Some(hours) if hours.is_empty() && !pruning.has_stretch() => return Ok(None),
             Some(hours) => hours,
             None => {
                 let days = self.days(table, pruning).await?;

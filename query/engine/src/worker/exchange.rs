@@ -11,7 +11,7 @@ use super::peers::PeerSession;
 use super::pool::Pool;
 use super::process::{Failure, Worker};
 use super::scheduler::Permit;
-use super::shared_view::SharedView;
+use super::shared_basis::SharedBasis;
 use crate::error::{Error, ErrorKind, too_late};
 use crate::plan::statistics::Scanned;
 use crate::scan::hot::{Request, chunk, missing};
@@ -80,7 +80,7 @@ pub(crate) async fn start(
     let exchange = Exchange {
         peers: pool
             .peers()
-            .map(|peers| PeerSession::new(Arc::clone(peers), query.permissions.clone(), query.view.clone())),
+            .map(|peers| PeerSession::new(Arc::clone(peers), query.permissions.clone(), query.basis.clone())),
         pool,
         worker,
         lease,
@@ -93,7 +93,7 @@ pub(crate) async fn start(
         progress,
         left: None,
         hot: None,
-        view: query.view.clone(),
+        basis: query.basis.clone(),
     };
     tokio::spawn(exchange.run());
     // If this future is dropped, so is `chunks`, which ends the exchange.
@@ -126,7 +126,7 @@ struct Exchange {
     peers: Option<PeerSession>,
     /// Set if the query is in a [`super::Round`], a group of queries such as those of one web page. The group shares
     /// its listings, and one snapshot of the peers' hot rows.
-    view: Option<Arc<SharedView>>,
+    basis: Option<Arc<SharedBasis>>,
 }
 
 /// How an exchange ended.
@@ -205,7 +205,7 @@ impl Exchange {
     }
 
     async fn serve(&mut self) -> ExchangeEnd {
-        let round = self.view.as_ref().map(|view| view.listings.clone());
+        let round = self.basis.as_ref().map(|basis| basis.listings.clone());
         let listings = ListingSession::new(self.pool.recent_listings.clone(), round);
         // Workers share listings of the store. If another query is already making the listing that this worker asks
         // for, the answer waits in `held`. Keep reading frames meanwhile, since this worker may have to deliver a

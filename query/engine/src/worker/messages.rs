@@ -4,7 +4,7 @@
 //! The object store's options hold secrets. They are therefore sent in a message, and never on the worker's command
 //! line, which other users can read.
 use super::StoreOptions;
-use super::shared_view::SharedView;
+use super::shared_basis::SharedBasis;
 use crate::engine::Config;
 use crate::engine::as_of::AsOf;
 use crate::error::{Error, ErrorKind};
@@ -118,12 +118,13 @@ pub struct Query {
     /// and the pair is the loan's ID and the settings on which all processes of that query must agree.
     pub(crate) loan: Option<(String, Terms)>,
     pub(crate) as_of: Option<AsOf>,
-    /// Set if the query is in a [`super::Round`], a group of queries such as those of one web page. The *view* is what
-    /// the group shares: listings of the store, and a snapshot of other listeners' hot rows. The view stays in the
-    /// server, and the worker gets only `view_number`.
+    /// Set if the query is in a [`super::Round`], a group of queries such as those of one web page. The *basis* is what
+    /// the group shares: listings of the store, and a snapshot of other listeners' hot rows. The basis stays in the
+    /// server, and the worker gets only `basis_number`.
     #[serde(skip)]
-    pub(crate) view: Option<Arc<SharedView>>,
-    pub(crate) view_number: Option<u64>,
+    pub(crate) basis: Option<Arc<SharedBasis>>,
+    #[serde(rename = "view_number")]
+    pub(crate) basis_number: Option<u64>,
     /// The user's permissions.
     pub(crate) permissions: Permissions,
     /// The time left until the query's deadline, set when the query is sent to a worker.
@@ -148,8 +149,8 @@ impl Query {
             spans: None,
             loan: None,
             as_of: None,
-            view: None,
-            view_number: None,
+            basis: None,
+            basis_number: None,
             time: Duration::ZERO,
         }
     }
@@ -191,8 +192,8 @@ impl Query {
         Query { as_of, ..self }
     }
 
-    pub(super) fn in_view(self, view: Arc<SharedView>) -> Query {
-        Query { view_number: Some(view.number), view: Some(view), ..self }
+    pub(super) fn on_basis(self, basis: Arc<SharedBasis>) -> Query {
+        Query { basis_number: Some(basis.number), basis: Some(basis), ..self }
     }
 
     pub(crate) fn format(&self) -> Format {

@@ -28,7 +28,7 @@ mod remote;
 mod round;
 mod run;
 mod scheduler;
-mod shared_view;
+mod shared_basis;
 mod text;
 
 pub use batches::Streamed;

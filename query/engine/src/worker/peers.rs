@@ -5,7 +5,7 @@
 //! and the credentials, and applies the query's permissions whatever the worker asks for.
 use super::frame::FrameKind;
 use super::remote::Channel;
-use super::shared_view::SharedView;
+use super::shared_basis::SharedBasis;
 use crate::permissions::Permissions;
 use crate::scan::hot::missing;
 use crate::scan::peers::{PeerRows, PeerSnapshot, Peers, Piece, Portion, Selection};
@@ -42,23 +42,23 @@ pub(super) enum Request {
 pub(super) struct PeerSession {
     peers: Arc<dyn Peers>,
     permissions: Permissions,
-    view: Option<Arc<SharedView>>,
+    basis: Option<Arc<SharedBasis>>,
     rows: Option<Arc<dyn PeerRows>>,
     scans: HashMap<u64, ReadyChunks<BoxStream<'static, Result<Piece, ArrowError>>>>,
     opened: u64,
 }
 
 impl PeerSession {
-    pub(super) fn new(peers: Arc<dyn Peers>, permissions: Permissions, view: Option<Arc<SharedView>>) -> PeerSession {
-        PeerSession { peers, permissions, view, rows: None, scans: HashMap::new(), opened: 0 }
+    pub(super) fn new(peers: Arc<dyn Peers>, permissions: Permissions, basis: Option<Arc<SharedBasis>>) -> PeerSession {
+        PeerSession { peers, permissions, basis, rows: None, scans: HashMap::new(), opened: 0 }
     }
 
     pub(super) async fn reply(&mut self, request: Request) -> Result<Vec<u8>, ArrowError> {
         let json = match request {
             Request::Snapshot { latest } => {
                 self.scans.clear();
-                let snapshot = match &self.view {
-                    Some(view) => view.snapshot(self.peers.as_ref(), latest, self.permissions.clone()).await?,
+                let snapshot = match &self.basis {
+                    Some(basis) => basis.snapshot(self.peers.as_ref(), latest, self.permissions.clone()).await?,
                     None => self.peers.snapshot(latest, self.permissions.clone()).await?,
                 };
                 self.rows = Some(snapshot.rows);

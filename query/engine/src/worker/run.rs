@@ -205,7 +205,7 @@ async fn run(
     query: Query,
     line: &Arc<Channel>,
 ) -> (Result<(), Error>, bool) {
-    let engine = engine.at(query.as_of, query.view_number);
+    let engine = engine.at(query.as_of, query.basis_number);
     let engine = if query.is_for_influxdb { engine.for_influxdb() } else { engine };
     let engine = if query.prefers_spilling { engine.spilling() } else { engine };
     let engine = if query.is_alone { engine.with_cluster(None) } else { engine };

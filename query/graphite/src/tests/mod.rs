@@ -58,7 +58,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    fn new(windows: &[Window], naming: Naming, idle_after: i64) -> Fixture {
+    fn new(windows: &[Window], naming: Naming, idle_after_seconds: i64) -> Fixture {
         let hot: Arc<dyn Hot> = Arc::new(Windows(metrics_rows(windows).unwrap()));
         let decoder: Decoder = Arc::new(|_, _| Ok(TableMap::default()));
         let store = Arc::new(InMemory::new());
@@ -67,7 +67,7 @@ impl Fixture {
             engine,
             results: Mutex::default(),
             names: Names::new(naming, Default::default()),
-            lives: Lives { idle_after, kept_gauge: idle_after },
+            lives: Lives { idle_after_seconds, kept_gauge_seconds: idle_after_seconds },
             queries: AtomicUsize::default(),
             is_store_down: false.into(),
             reader: "",

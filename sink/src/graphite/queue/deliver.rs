@@ -1,12 +1,12 @@
 //! The task that sends the Graphite queue to carbon, one batch after another, and records each batch's outcome.
 //!
-//! A batch consists of *parts*, the queue's files. A receiver *confirms* a batch by closing the connection promptly
+//! A batch consists of *parcels*, the queue's files. A receiver *confirms* a batch by closing the connection promptly
 //! (see `sender`). A *test* is an empty batch, which shows whether the receiver is working without risking any points.
 //!
 //! One rule holds for every receiver: a batch that was written whole and closed in order is not sent again. Some
-//! receivers never close a connection. Their parts count as delivered once written, but remain *unconfirmed*.
+//! receivers never close a connection. Their parcels count as delivered once written, but remain *unconfirmed*.
 //!
-//! `Sender` makes the connections and judges their closing. `Spool` is the queue's directory, and knows which parts are
+//! `Sender` makes the connections and judges their closing. `Spool` is the queue's directory, and knows which parcels are
 //! in the current batch.
 use super::Queue;
 use super::spool::Spool;
@@ -25,7 +25,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from
 const STALL_REPORTED_AFTER: Duration = Duration::from_secs(10);
 /// How often carbon's host name is resolved again while a connection stays open.
 const LOOKUP_EVERY: Duration = Duration::from_secs(10);
-/// A batch takes all waiting parts, until it has this size or its writing has taken this time. The time keeps a slow
+/// A batch takes all waiting parcels, until it has this size or its writing has taken this time. The time keeps a slow
 /// carbon's batches small, so that a failure repeats little.
 const BATCH_BYTES_MAX: usize = 64 << 20;
 const BATCH_TIME_MAX: Duration = Duration::from_secs(5);
@@ -62,7 +62,7 @@ struct Delivery<'d> {
 }
 
 impl Delivery<'_> {
-    /// Waits until the queue has a part that may be sent. During a shutdown, parts that come from journal segments
+    /// Waits until the queue has a parcel that may be sent. During a shutdown, parcels that come from journal segments
     /// after `last_segment` may not.
     async fn wait_for_work(&self) {
         let is_due = |(segment, _)| segment <= self.queue.last_segment.load(Ordering::Relaxed);
@@ -72,8 +72,8 @@ impl Delivery<'_> {
     /// Sends a batch, and returns once the receiver has closed a connection in good order.
     async fn send_until_closed(&self, sender: &mut Sender) -> Result<(), SinkError> {
         loop {
-            // If earlier parts are unconfirmed, send a test instead of new parts. A passed test queues the unconfirmed
-            // parts again, and they must reach carbon before the new ones.
+            // If earlier parcels are unconfirmed, send a test instead of new parcels. A passed test queues the unconfirmed
+            // parcels again, and they must reach carbon before the new ones.
             let is_test = self.queue.summary().written.is_some();
             let mut connection = sender.connect().await?;
             if !is_test {
@@ -90,8 +90,8 @@ impl Delivery<'_> {
         }
     }
 
-    /// Sends parts to a receiver that never closes connections. Such a receiver might leak a file descriptor for each
-    /// connection, so all parts go over the one connection `connection`. Returns if the receiver closes the earlier
+    /// Sends parcels to a receiver that never closes connections. Such a receiver might leak a file descriptor for each
+    /// connection, so all parcels go over the one connection `connection`. Returns if the receiver closes the earlier
     /// connection `left_open` after all, or if carbon's host name resolves to another address.
     async fn send_unconfirmed(&self, mut connection: Connection, mut left_open: Connection) -> Result<(), SinkError> {
         let mut lookups = tokio::time::interval(LOOKUP_EVERY);
@@ -108,7 +108,7 @@ impl Delivery<'_> {
         }
     }
 
-    /// Writes waiting parts until none is left, or the batch is full.
+    /// Writes waiting parcels until none is left, or the batch is full.
     async fn write_batch(&self, connection: &mut Connection) -> Result<(), SinkError> {
         let started = Instant::now();
         let mut batch_bytes = 0;

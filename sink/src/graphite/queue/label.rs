@@ -1,4 +1,4 @@
-//! The file names of the Graphite queue. A file holds one *part*: the points of a statsd window, or some of the points
+//! The file names of the Graphite queue. A file holds one *parcel*: the points of a statsd window, or some of the points
 //! of a large window. The name has all that the queue needs to know without reading the file:
 //!
 //! ```text
@@ -41,37 +41,37 @@ pub fn rfc3339_seconds(seconds: i64) -> String {
     rfc3339(seconds.saturating_mul(SECOND)).replace(".000000", "")
 }
 
-/// The delivery status of a part.
+/// The delivery status of a parcel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
-    /// The part is to be sent, for the first time or again.
+    /// The parcel is to be sent, for the first time or again.
     Waiting,
-    /// The part is in the current batch.
+    /// The parcel is in the current batch.
     Sending,
-    /// The part was sent to a receiver that never closes. The part counts as delivered, with a warning that carbon may
+    /// The parcel was sent to a receiver that never closes. The parcel counts as delivered, with a warning that carbon may
     /// lack it, and is sent again if the receiver ever confirms a batch.
     Written,
-    /// Carbon has read the part, or the part is noted as in doubt. The file is kept only while a restart could replay
-    /// the part's window from the journal, so that the window is not queued twice.
+    /// Carbon has read the parcel, or the parcel is noted as in doubt. The file is kept only while a restart could replay
+    /// the parcel's window from the journal, so that the window is not queued twice.
     Read,
 }
 
 impl Stage {
-    /// Whether the part does not count as delivered yet.
+    /// Whether the parcel does not count as delivered yet.
     pub fn is_waiting(self) -> bool {
         matches!(self, Stage::Waiting | Stage::Sending)
     }
 }
 
-/// The description of a part that is kept in its file name.
+/// The description of a parcel that is kept in its file name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Label {
-    /// The journal segment that the part came from.
+    /// The journal segment that the parcel came from.
     pub segment: u64,
     pub times: Times,
-    /// The size of the part's lines.
+    /// The size of the parcel's lines.
     pub bytes: u64,
-    /// The number of statsd values that count as delivered once the part is delivered.
+    /// The number of statsd values that count as delivered once the parcel is delivered.
     pub values: u64,
 }
 
@@ -87,14 +87,14 @@ impl Label {
         format!("{state}_{id}_{segment}_{first}_{last}_{bytes}_{values}{EXTENSION}")
     }
 
-    /// Parses a file name into the label, the part's ID and its stage. Returns `None` for a file that is not a part.
+    /// Parses a file name into the label, the parcel's ID and its stage. Returns `None` for a file that is not a parcel.
     pub fn from_file_name(name: &str) -> Option<(Label, u64, Stage)> {
         let fields: Vec<&str> = name.strip_suffix(EXTENSION)?.split('_').collect();
         let [state, id, segment, first, last, bytes, values] = fields[..] else { return None };
         let stage = match state {
             "waiting" => Stage::Waiting,
             "sending" => Stage::Sending,
-            // `repeat` marks a part that carbon read shortly before a connection broke.
+            // `repeat` marks a parcel that carbon read shortly before a connection broke.
             "written" | "repeat" => Stage::Written,
             "read" => Stage::Read,
             _ => return None,

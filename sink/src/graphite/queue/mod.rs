@@ -1,23 +1,23 @@
 //! The on-disk queue of statsd windows that carbon has yet to read. The windows wait in a directory of their own, so
 //! that the journal need not keep whole segments for them.
 //!
-//! A window's lines are queued as one or more *parts*, each in a file. `label` names the files, `spool` manages the
-//! directory, `deliver` sends the parts, and `notes` keeps what `status` must name. A window is *given up* if it is
+//! A window's lines are queued as one or more *parcels*, each in a file. `label` names the files, `spool` manages the
+//! directory, `deliver` sends the parcels, and `notes` keeps what `status` must name. A window is *given up* if it is
 //! dropped unsent, because the queue is full or damaged, or because the window is too old. A window is *in doubt* if
 //! carbon has not confirmed it. A *summing receiver*, such as carbon-aggregator, adds up points of the same path and
 //! time, where carbon keeps the last.
 //!
 //! A *window* holds the statsd aggregates of one flush interval, and comes from a *segment*, one file of the listener's
-//! journal. Carbon *confirms* a batch of parts by closing the connection. The `Spool` blocks on the disk, so every
+//! journal. Carbon *confirms* a batch of parcels by closing the connection. The `Spool` blocks on the disk, so every
 //! change goes through `with_spool`, and readers use the `Summary` that is published after each change.
 //!
 //! # Invariants
 //!
-//! - A part leaves the queue only if carbon has read it, or if it is reported as given up or in doubt.
-//! - Parts are sent in order, so an older running total never replaces a newer one.
-//! - A part is not sent again if the receiver closed in order while the sender still waited. That wait is short for a
+//! - A parcel leaves the queue only if carbon has read it, or if it is reported as given up or in doubt.
+//! - Parcels are sent in order, so an older running total never replaces a newer one.
+//! - A parcel is not sent again if the receiver closed in order while the sender still waited. That wait is short for a
 //!   receiver that has never closed, and a later close counts as none. Every repeat is reported.
-//! - A summing receiver gets no part twice, and no point of an interval that it has forgotten.
+//! - A summing receiver gets no parcel twice, and no point of an interval that it has forgotten.
 mod deliver;
 mod label;
 mod notes;
@@ -68,7 +68,7 @@ pub struct Queue {
     resend_arguments: String,
     spool: Arc<Mutex<Spool>>,
     summary: watch::Sender<Summary>,
-    /// The last segment whose parts may be sent. A shutdown sets this limit, and leaves later parts to the next
+    /// The last segment whose parcels may be sent. A shutdown sets this limit, and leaves later parcels to the next
     /// process.
     last_segment: AtomicU64,
     /// When a batch last failed, in seconds since 1970 UTC.
@@ -79,7 +79,7 @@ pub struct Queue {
 impl std::panic::RefUnwindSafe for Queue {}
 
 impl Queue {
-    /// Opens the queue in `directory`, with any parts that an earlier process left. The parts may take `bytes_max` of
+    /// Opens the queue in `directory`, with any parcels that an earlier process left. The parcels may take `bytes_max` of
     /// disk space.
     pub(super) fn open(
         directory: PathBuf,
@@ -138,7 +138,7 @@ impl Queue {
             .map_err(|error| self.disk_error(error))
     }
 
-    /// Waits until each queued part is on disk, delivered or given up. The journal may then delete the parts' segments.
+    /// Waits until each queued parcel is on disk, delivered or given up. The journal may then delete the parcels' segments.
     pub(super) async fn save(&self) {
         let mut outage = Outage::default();
         // The inner error is the disk's.
@@ -151,9 +151,9 @@ impl Queue {
 
     /// The segment of the oldest window that is not delivered, and when that window was queued.
     pub fn oldest(&self) -> Option<(u64, SystemTime)> {
-        // A *held* count has its own timestamp, and waits outside any part for its counter's next window.
+        // A *held* count has its own timestamp, and waits outside any parcel for its counter's next window.
         let Summary { oldest, held, .. } = self.summary();
-        // Take the older of the oldest part and the oldest held count. Either may be absent.
+        // Take the older of the oldest parcel and the oldest held count. Either may be absent.
         oldest.into_iter().chain(held).min()
     }
 
@@ -236,13 +236,13 @@ impl Queue {
     /// Queues held counts if no window arrives in time, as on an idle listener. A *held* count has its own timestamp,
     /// and waits to be added to its counter's next window (see `totals`).
     async fn release_held_counts(&self) {
-        let interval = self.receiver.interval;
+        let interval_micros = self.receiver.interval_micros;
         let mut summaries = self.summary.subscribe();
         loop {
             let held = summaries.wait_for(|summary| summary.held.is_some()).await.map(|summary| summary.held);
             let Ok(held) = held else { return };
             let window_is_overdue = async {
-                let rest_of_interval = interval - micros_now().rem_euclid(interval);
+                let rest_of_interval = interval_micros - micros_now().rem_euclid(interval_micros);
                 sleep(Duration::from_micros(rest_of_interval as u64) + TICK).await;
                 // This sleep is separate so that, after the process was suspended, the overdue window can arrive first.
                 sleep(TICK).await;

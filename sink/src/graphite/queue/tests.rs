@@ -1,7 +1,7 @@
 //! Tests the files and limits of the Graphite queue, through its `Spool`. `tests/pipeline/test_sink_faults.py` tests
 //! the whole sink under random faults.
 //!
-//! A *window* holds the statsd aggregates of ten seconds, and is queued as a file called a *part*. A *count* is a
+//! A *window* holds the statsd aggregates of ten seconds, and is queued as a file called a *parcel*. A *count* is a
 //! counter's value that has its own timestamp. Both come from a numbered *segment* of the listener's journal, which is
 //! replayed after a crash. A window is *given up* if it is dropped unsent, and *in doubt* if it was sent but not
 //! confirmed.
@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-/// Each of the small parts here takes one block of the disk.
+/// Each of the small parcels here takes one block of the disk.
 const BLOCK: u64 = 4096;
 const INTERVAL: i64 = 10 * SECOND;
 /// A size limit that no queue reaches.
@@ -75,15 +75,15 @@ fn add_windows(spool: &mut Spool, times: &[i64]) {
     }
 }
 
-/// Puts all waiting parts into a batch, and returns the time and value of each point.
+/// Puts all waiting parcels into a batch, and returns the time and value of each point.
 fn batch(spool: &mut Spool) -> Vec<(i64, f64)> {
     batch_at(spool, EARLY)
 }
 
 /// Like [`batch`], at the time `now`.
 fn batch_at(spool: &mut Spool, now: i64) -> Vec<(i64, f64)> {
-    let parts = std::iter::from_fn(|| spool.next_lines(u64::MAX, now * SECOND).unwrap());
-    parts.flat_map(|lines| from_plaintext(&lines)).map(|point| (point.at, point.value)).collect()
+    let parcels = std::iter::from_fn(|| spool.next_lines(u64::MAX, now * SECOND).unwrap());
+    parcels.flat_map(|lines| from_plaintext(&lines)).map(|point| (point.at, point.value)).collect()
 }
 
 fn times(first: i64, last: i64) -> Option<Times> {
@@ -99,8 +99,8 @@ fn files_of_format_version_1_are_read_in_every_stage() {
         let directory = tempfile::tempdir().unwrap();
         let write = |name: &str, content: &[u8]| fs::write(directory.path().join(name), content).unwrap();
         let compressed = |text: &str| zstd::encode_all(text.as_bytes(), 1).unwrap();
-        // A part's name has its stage, ID, segment, first and last time, bytes, and number of statsd values. The stages
-        // `repeat` and `written` both mean that the part was sent but not confirmed.
+        // A parcel's name has its stage, ID, segment, first and last time, bytes, and number of statsd values. The stages
+        // `repeat` and `written` both mean that the parcel was sent but not confirmed.
         for (stage, at) in [("read", 50), ("repeat", 60), ("written", 70), ("waiting", 80)] {
             write(&format!("{stage}_{at}_42_{at}_{at}_7_3.v1.zst"), &compressed(&format!("a 1 {at}\n")));
         }
@@ -109,7 +109,7 @@ fn files_of_format_version_1_are_read_in_every_stage() {
         let mut spool = open(directory.path(), UNLIMITED, receiver_sums);
         assert_eq!(noted(&spool, Note::GivenUp), times(10, 20));
         assert_eq!(spool.summary().written.or(noted(&spool, Note::InDoubt)), times(60, 70));
-        // A confirmation queues the unconfirmed parts again, unless the receiver sums.
+        // A confirmation queues the unconfirmed parcels again, unless the receiver sums.
         spool.finish_batch(Close::Prompt, EARLY);
         // The journal replays segment 42, whose windows must not be queued a second time.
         for at in [50, 60, 70, 80] {
@@ -142,17 +142,17 @@ fn a_full_queue_gives_up_the_oldest_windows_and_reports_them_after_a_restart() {
     assert_eq!(noted(&spool, Note::GivenUp), times(20, 30));
 }
 
-/// `excess` takes the disk's free bytes, and returns the IDs of the parts that must be removed. While carbon fails, the
+/// `excess` takes the disk's free bytes, and returns the IDs of the parcels that must be removed. While carbon fails, the
 /// queue may take only half of the sum of the free space and its own size.
 #[test]
 fn a_dead_carbon_leaves_half_of_a_small_disk_to_the_journal() {
     let directory = tempfile::tempdir().unwrap();
     let mut spool = open(directory.path(), UNLIMITED, CARBON);
     add_windows(&mut spool, &[10, 20, 30, 40]);
-    assert!(spool.excess(0).is_empty(), "while carbon works, waiting parts are kept even on a full disk");
+    assert!(spool.excess(0).is_empty(), "while carbon works, waiting parcels are kept even on a full disk");
     spool.state.is_failing = true;
     assert!(spool.excess(4 * BLOCK).is_empty());
-    assert_eq!(spool.excess(0), [0, 1], "the two oldest of the four parts are removed");
+    assert_eq!(spool.excess(0), [0, 1], "the two oldest of the four parcels are removed");
 }
 
 #[test]
@@ -194,7 +194,7 @@ fn a_batch_that_is_closed_late_is_in_doubt_and_never_sent_again() {
 fn a_summing_receiver_gets_no_point_that_it_is_about_to_forget() {
     let directory = tempfile::tempdir().unwrap();
     let mut spool = open(directory.path(), UNLIMITED, SUMMING);
-    // The counts share a part. At the time 146, the interval from 100 is too old, and so is its count at 109.
+    // The counts share a parcel. At the time 146, the interval from 100 is too old, and so is its count at 109.
     let shares = vec![share(109, 1.0), share(110, 2.0)];
     spool.add(1, 2, move |totals: &mut Totals| totals.add_values(1, shares, INTERVAL)).unwrap();
     add_windows(&mut spool, &[80, 90, 120, 140]);
@@ -266,13 +266,13 @@ fn a_release_that_a_crash_interrupts_counts_once() {
         add_window(&mut spool, 1, 100, Some(100.0));
         add_count(&mut spool, 1, 95, 1.0);
         add_count(&mut spool, 2, 96, 2.0);
-        // A directory in the place of the release's part stops the save there, before the totals are written again.
-        let part = directory.path().join("waiting_1_1_130_130_8_2.v1.zst");
-        fs::create_dir(&part).unwrap();
+        // A directory in the place of the release's parcel stops the save there, before the totals are written again.
+        let parcel = directory.path().join("waiting_1_1_130_130_8_2.v1.zst");
+        fs::create_dir(&parcel).unwrap();
         release(&mut spool, 132);
-        // The crash comes just after the part is written.
-        fs::remove_dir(&part).unwrap();
-        fs::write(&part, zstd::encode_all(&b"a 3 130\n"[..], 1).unwrap()).unwrap();
+        // The crash comes just after the parcel is written.
+        fs::remove_dir(&parcel).unwrap();
+        fs::write(&parcel, zstd::encode_all(&b"a 3 130\n"[..], 1).unwrap()).unwrap();
         let mut spool = open(directory.path(), UNLIMITED, receiver_sums);
         if is_window_next {
             add_window(&mut spool, 3, 150, None);
@@ -305,7 +305,7 @@ fn a_release_after_a_restart_is_not_taken_for_a_replay() {
     let directory = tempfile::tempdir().unwrap();
     let mut spool = open(directory.path(), UNLIMITED, CARBON);
     add_window(&mut spool, 1, 100, Some(100.0));
-    // The count of another counter is queued at once, in a part with the segment and time that the release will have.
+    // The count of another counter is queued at once, in a parcel with the segment and time that the release will have.
     let point = Point { path: "b".into(), value: 2.0, at: 130 };
     let shares = vec![share(95, 1.0), Share { point, time: 130 * SECOND, series: Series::Counter(COUNTER_ID + 1) }];
     spool.add(1, 2, move |totals: &mut Totals| totals.add_values(1, shares, INTERVAL)).unwrap();

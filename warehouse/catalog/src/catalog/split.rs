@@ -45,13 +45,13 @@ pub enum Detail {
 #[derive(Serialize, Deserialize)]
 struct Root {
     outline: Outline,
-    objects: [Part; 24],
-    covers: [Part; 24],
+    objects: [HourLocation; 24],
+    covers: [HourLocation; 24],
 }
 
 /// Where an hour's state is stored in a split.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub(super) struct Part {
+pub(super) struct HourLocation {
     /// The part's offset, counted from the end of the root.
     start: u64,
     end: u64,
@@ -67,8 +67,8 @@ pub(super) struct Part {
 pub(super) struct Split {
     meta: ObjectMeta,
     root_bytes: u64,
-    objects: Vec<Part>,
-    covers: Vec<Part>,
+    objects: Vec<HourLocation>,
+    covers: Vec<HourLocation>,
 }
 
 /// Stores the split of a manifest, which must not have changed since it was loaded or committed.
@@ -111,12 +111,17 @@ fn without_covers(state: &HourState) -> HourState {
     }
 }
 
-fn append(parts: &mut Vec<u8>, state: &HourState) -> io::Result<Part> {
+fn append(parts: &mut Vec<u8>, state: &HourState) -> io::Result<HourLocation> {
     let plain = serde_json::to_vec(state)?;
     let frame = zstd::bulk::compress(&plain, COMPRESSION_LEVEL)?;
     let start = parts.len() as u64;
     parts.extend(&frame);
-    Ok(Part { start, end: parts.len() as u64, checksum: XxHash64::oneshot(0, &frame), plain_bytes: plain.len() as u64 })
+    Ok(HourLocation {
+        start,
+        end: parts.len() as u64,
+        checksum: XxHash64::oneshot(0, &frame),
+        plain_bytes: plain.len() as u64,
+    })
 }
 
 fn decode<T: DeserializeOwned>(frame: &[u8], seed: u64, checksum: u64) -> Option<T> {
@@ -170,7 +175,7 @@ impl Split {
         Ok(Some((outline, Split { meta: meta.clone(), root_bytes, objects: objects.into(), covers: covers.into() })))
     }
 
-    pub(super) fn part(&self, hour: Hour, detail: Detail) -> Part {
+    pub(super) fn part(&self, hour: Hour, detail: Detail) -> HourLocation {
         match detail {
             Detail::Objects => self.objects[hour.of_day() as usize],
             Detail::Covers => self.covers[hour.of_day() as usize],
@@ -178,12 +183,12 @@ impl Split {
     }
 
     /// Reads some parts with one request; `None` if any is gone or damaged.
-    pub(super) async fn read(&self, storage: &Storage, parts: &[Part]) -> Result<Option<Vec<HourState>>> {
+    pub(super) async fn read(&self, storage: &Storage, parts: &[HourLocation]) -> Result<Option<Vec<HourState>>> {
         let start = parts.iter().map(|part| part.start).min().unwrap_or_default();
         let end = parts.iter().map(|part| part.end).max().unwrap_or_default();
         let content = fetch(storage, &self.meta, self.root_bytes + start..self.root_bytes + end).await?;
         let Some(content) = content else { return Ok(None) };
-        let state = |part: &Part| -> Option<HourState> {
+        let state = |part: &HourLocation| -> Option<HourState> {
             let frame = content.get((part.start - start) as usize..(part.end - start) as usize)?;
             let mut state: HourState = decode(frame, 0, part.checksum)?;
             state.doubt_overwritten();

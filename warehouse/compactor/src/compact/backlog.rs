@@ -3,7 +3,7 @@
 //! A table's *backlog* is the size of the *originals*, the small objects in which data is first stored, that still wait
 //! to be merged. A *pass*, one run of the compactor over the warehouse, may not end for hours once it has fallen
 //! behind. Waiting for the end of the pass would hide the backlog when it matters most. So the backlog is published
-//! after each *round* that leaves merge jobs undone. A round is the work on one day that leads to one new version of
+//! after each *cycle* that leaves merge jobs undone. A cycle is the work on one day that leads to one new version of
 //! the *manifest*, the catalog's file for that day.
 use super::context::Context;
 use super::outlines::Outlines;
@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 
 const KEY: &str = "catalog/merging.json";
 /// The arrival rate of originals is averaged over this many µs.
-const WINDOW_MICROS: i64 = 10 * 60 * SECOND;
+const RATE_PERIOD_MICROS: i64 = 10 * 60 * SECOND;
 
 /// The status names at most this many lost objects.
 const LOSSES_MAX: usize = 10;
@@ -80,17 +80,17 @@ pub(super) struct BacklogPublisher<'a> {
 }
 
 impl BacklogPublisher<'_> {
-    /// Publishes how far a table is behind, after a round that has left jobs undone. `is_waiting` is true for the hours
+    /// Publishes how far a table is behind, after a cycle that has left jobs undone. `is_waiting` is true for the hours
     /// that the pass has not finished.
     pub(super) async fn publish_backlog(&mut self, table: Table, is_waiting: impl Fn(Hour) -> bool) -> Result<()> {
         let now = self.context.now();
         let mut arrived = 0;
         // Measure how fast originals arrive. That needs a fresh listing of the newest hours, because the pass listed
         // them before it moved on to older ones.
-        for hour in (Hour::of(now - WINDOW_MICROS).0..=Hour::of(now).0).map(Hour) {
+        for hour in (Hour::of(now - RATE_PERIOD_MICROS).0..=Hour::of(now).0).map(Hour) {
             let listing = self.context.storage.list_objects(&layout::directory(table.name(), hour)).await?;
             let originals = listing.iter().filter(|it| Kind::from(&it.path) == Kind::Original).map(|it| &it.meta);
-            let recent = originals.filter(|meta| meta.last_modified.timestamp_micros() > now - WINDOW_MICROS);
+            let recent = originals.filter(|meta| meta.last_modified.timestamp_micros() > now - RATE_PERIOD_MICROS);
             arrived += recent.map(|meta| meta.size).sum::<u64>();
         }
         let per_second = |bytes: u64, micros: i64| (bytes as f64 * SECOND as f64 / micros.max(1) as f64) as u64;
@@ -100,7 +100,7 @@ impl BacklogPublisher<'_> {
             now,
             waiting.map(|(hour, day)| day.hour(hour).unmerged_bytes).sum(),
             per_second(self.pace.merged_bytes, now - self.pace.started_at),
-            per_second(arrived, WINDOW_MICROS),
+            per_second(arrived, RATE_PERIOD_MICROS),
         );
         self.pace.is_published = true;
         self.publish(|it| _ = it.status.backlogs.insert(table.name().to_owned(), backlog)).await;
@@ -156,7 +156,7 @@ impl BacklogPublisher<'_> {
     }
 
     /// Reads, changes and rewrites the stored status. The write is unconditional, so one server can overwrite another's
-    /// change. The other server corrects the status after its next round.
+    /// change. The other server corrects the status after its next cycle.
     async fn publish(&self, change: impl FnOnce(&mut Published)) {
         let update = async {
             let before = read(&self.context.storage).await?;

@@ -1,7 +1,7 @@
-//! The [`Context`] that all parts of a compactor share: the store, the codec, the clock, the settings and the limits.
+//! The [`Context`] that all components of a compactor share: the store, the codec, the clock, the settings and the limits.
 //!
 //! A context remembers nothing about the warehouse's contents, except which objects the store refuses to deliver. This
-//! module also has the reads and checks that several parts need.
+//! module also has the reads and checks that several components need.
 //!
 //! An *original* is an object that a *listener*, a process that receives telemetry, has stored. A *copy* is a merged
 //! object that lies outside the table until it replaces its originals. The *export* is the Iceberg metadata through

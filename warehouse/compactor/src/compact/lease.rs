@@ -64,7 +64,7 @@ pub(super) struct Lease {
     /// itself, so that the hosts take over merging.
     pub(super) is_failing: bool,
     /// The time between passes, in µs. 0 while this compactor works without leases, as for `metlog compact`.
-    interval: i64,
+    interval_micros: i64,
     /// For the pass (`None`) and for each table: the start of the last interval that this compactor tried to claim, and
     /// who got the lease.
     last: BTreeMap<Option<Table>, (i64, Holder)>,
@@ -99,7 +99,7 @@ impl Lease {
         interval: Duration,
         now: i64,
     ) -> Result<bool> {
-        self.interval = micros(interval).max(1);
+        self.interval_micros = micros(interval).max(1);
         if self.role == Role::Host && self.leaves_all_to_server(storage, now).await? {
             return Ok(false);
         }
@@ -136,7 +136,7 @@ impl Lease {
 
     /// Stops using the leases that [`Lease::acquire`] has got, so that a later pass without leases works on all tables.
     pub(super) fn end_turn(&mut self, has_succeeded: bool) {
-        self.interval = 0;
+        self.interval_micros = 0;
         self.is_guest = false;
         self.table = None;
         self.is_failing = !has_succeeded;
@@ -148,7 +148,7 @@ impl Lease {
 
     /// Tries to get a table's lease. Returns false if another server works on the table.
     pub(super) async fn acquire_table(&mut self, storage: &Storage, table: Table, now: i64) -> Result<bool> {
-        if self.interval == 0 || self.role == Role::Host {
+        if self.interval_micros == 0 || self.role == Role::Host {
             return Ok(true);
         }
         self.table = (self.claim(storage, Some(table), now).await? == Holder::This).then_some(table);
@@ -182,8 +182,8 @@ impl Lease {
 
     /// Claims the next interval in time, so that no other compactor starts while a long pass continues.
     pub(super) async fn renew(&mut self, storage: &Storage, now: i64) -> Result<()> {
-        if self.interval > 0 {
-            let ahead = now + RENEW_AHEAD_MICROS.min(self.interval / 4);
+        if self.interval_micros > 0 {
+            let ahead = now + RENEW_AHEAD_MICROS.min(self.interval_micros / 4);
             self.announce(storage, now).await?;
             if self.table.is_some() && !self.has_lost_table() {
                 self.claim(storage, self.table, ahead).await?;
@@ -197,7 +197,7 @@ impl Lease {
 
     /// On a server that is not failing, extends the time until which hosts leave the work to servers.
     async fn announce(&mut self, storage: &Storage, now: i64) -> Result<()> {
-        let life = self.interval.saturating_mul(3).clamp(ALIVE_MICROS_MIN, ALIVE_MICROS_MAX);
+        let life = self.interval_micros.saturating_mul(3).clamp(ALIVE_MICROS_MIN, ALIVE_MICROS_MAX);
         if self.role == Role::Server && !self.is_failing && now >= self.announced_at + life / 6 {
             // All servers share one announcement, and stores limit how often an object may be rewritten. So write only
             // if no other server has renewed the announcement recently.
@@ -212,12 +212,12 @@ impl Lease {
     /// Tries to get the lease of a table, or with `None` of the pass, for the interval that contains `time`. Returns
     /// who holds the lease.
     async fn claim(&mut self, storage: &Storage, table: Option<Table>, time: i64) -> Result<Holder> {
-        let start = time - time.rem_euclid(self.interval);
+        let start = time - time.rem_euclid(self.interval_micros);
         if let Some((_, holder)) = self.last.get(&table).filter(|(last, _)| *last >= start) {
             return Ok(*holder);
         }
         let directory = table.map_or(DIRECTORY.to_owned(), |table| format!("{DIRECTORY}/{}", table.name()));
-        let key = format!("{directory}/{}", start.saturating_add(self.interval));
+        let key = format!("{directory}/{}", start.saturating_add(self.interval_micros));
         // Only a server's lease has content, so that the size shows whether a server or a host holds the lease.
         let content = Bytes::from_static(if self.role == Role::Server { b"server" } else { b"" });
         // Look the lease up before trying to create it. Most compactors find it taken, and stores charge about a

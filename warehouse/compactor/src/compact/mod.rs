@@ -9,10 +9,10 @@
 //! finds any unfinished work by the same comparison.
 //!
 //! [`Compactor`] owns the state that outlives a pass, and has the entry points. The module `pass` orders the work on
-//! the tables, and `day` orders the work on one day. The work itself is done by short-lived *parts*, each of which
+//! the tables, and `day` orders the work on one day. The work itself is done by short-lived *components*, each of which
 //! borrows only the state that it needs for one step:
 //!
-//! | module | part | job |
+//! | module | component | job |
 //! |---|---|---|
 //! | `plan` | `Planner` | decides what an hour needs; `plan::rules` says which objects survive |
 //! | `merge` | `HourMerger` | merges originals into copies, as `policy` chooses; `work` runs the jobs |
@@ -27,10 +27,11 @@
 //! | `verify` | `Inspector` | reads whole objects and names their problems, without changing anything |
 //! | `integrity` | several | notices losses, restores and damage |
 //!
-//! `erase`, `verify` and `room` run passes themselves, so these modules direct the parts just as `pass` does.
+//! `erase`, `verify` and `room` run passes themselves, so these modules direct the components just as `pass` does.
 mod action;
 mod backlog;
 mod clock;
+mod components;
 mod context;
 mod crashes;
 mod daily;
@@ -45,7 +46,6 @@ mod merge;
 mod moves;
 mod one_copy;
 mod outlines;
-mod parts;
 mod pass;
 mod plan;
 mod policy;
@@ -93,7 +93,7 @@ use work::{PATIENCE, Patience};
 /// Without workers, the futures of a compactor decode and encode rows on the thread that polls them. So run a compactor
 /// on a thread of its own.
 pub struct Compactor {
-    // The state that all parts share.
+    // The state that all components share.
     pub(crate) context: Context,
 
     // The configuration.
@@ -109,7 +109,7 @@ pub struct Compactor {
     pub(crate) daily_parts_min: usize,
     on_progress: Box<dyn FnMut(Progress)>,
 
-    // What the compactor remembers between passes. Each part borrows only the fields that it uses.
+    // What the compactor remembers between passes. Each component borrows only the fields that it uses.
     /// True once the store has passed the check for conditional writes.
     has_checked_store: bool,
     /// A summary of each day's newest manifest.

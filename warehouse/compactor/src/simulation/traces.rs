@@ -29,7 +29,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 const NOW: Hour = Hour(480_010);
-/// Each listener, with the number of segments that it stores in one [round](Fleet::run_round). The first two store
+/// Each listener, with the number of segments that it stores in one [phase](Fleet::run_phase). The first two store
 /// enough segments to merge their own index objects.
 const LISTENERS: [(&str, u64); 5] = [("api", 20), ("old", 20), ("db", 10), ("web", 10), ("zoo", 10)];
 /// The listener name of the entries that a compactor adds for spans that the index lacks.
@@ -175,17 +175,17 @@ impl Fleet {
     }
 
     /// Starts a process by its number: first the listeners, then two compactors, an eraser and a reader. The eraser
-    /// acts as a second reader until round 3.
-    fn start(&self, process: usize, round: u64) -> LocalBoxFuture<'_, ()> {
+    /// acts as a second reader until phase 3.
+    fn start(&self, process: usize, phase: u64) -> LocalBoxFuture<'_, ()> {
         let work = async move {
             match process.checked_sub(LISTENERS.len()) {
-                None => self.listen(LISTENERS[process].0, round * LISTENERS[process].1).await,
+                None => self.listen(LISTENERS[process].0, phase * LISTENERS[process].1).await,
                 Some(0 | 1) => {
                     let mut compactor = self.compactor(Settings::default());
                     // A pass over no tables spends all its requests on the index.
                     let _ = Box::pin(compactor.run_tables(Mode::Background, &[])).await;
                 }
-                Some(2) if round == 3 => {
+                Some(2) if phase == 3 => {
                     let _ = Box::pin(self.compactor(Settings::default()).erase(Table::Spans, &Logger("secret"))).await;
                     // Idle until the scheduler kills this process, so that the erasure is repeated only after a kill.
                     loop {
@@ -198,10 +198,10 @@ impl Fleet {
         work.boxed_local()
     }
 
-    /// Runs all processes in random turns, until the listeners have stored this round's segments.
-    async fn run_round(&self, round: u64) {
-        let mut processes: Vec<_> = (0..LISTENERS.len() + 4).map(|process| self.start(process, round)).collect();
-        while LISTENERS.iter().any(|(name, segments)| self.last_segments.borrow()[name] < round * segments) {
+    /// Runs all processes in random turns, until the listeners have stored this phase's segments.
+    async fn run_phase(&self, phase: u64) {
+        let mut processes: Vec<_> = (0..LISTENERS.len() + 4).map(|process| self.start(process, phase)).collect();
+        while LISTENERS.iter().any(|(name, segments)| self.last_segments.borrow()[name] < phase * segments) {
             let process = self.draw(processes.len());
             let is_maintenance = (LISTENERS.len()..LISTENERS.len() + 3).contains(&process);
             let requests = self.draw(if is_maintenance { 60 } else { 8 }) as u64;
@@ -213,7 +213,7 @@ impl Fleet {
             });
             let has_ended = turn.await;
             if has_ended || self.draw(16) == 0 {
-                processes[process] = self.start(process, round);
+                processes[process] = self.start(process, phase);
             }
         }
     }
@@ -253,9 +253,9 @@ async fn simulate(seed: u64) {
     assert_eq!(fleet.settle(Settings::default()).await, unmerged);
     assert_eq!(fleet.keys("trace_index/metlog.shard"), fleet.keys(FOLDER));
 
-    fleet.run_round(2).await;
+    fleet.run_phase(2).await;
     fleet.settle(Settings::default()).await;
-    fleet.run_round(3).await;
+    fleet.run_phase(3).await;
     let erasure = Box::pin(fleet.compactor(Settings::default()).erase(Table::Spans, &Logger("secret"))).await.unwrap();
     assert!(erasure.errors.is_empty() && erasure.unreadable.is_empty(), "{erasure:?}");
     let backup = fleet.client.world().objects.clone();

@@ -177,7 +177,7 @@ async fn backlog_is_published_while_it_lasts() {
     let file = warehouse.store.folder.as_ref().unwrap().join("catalog/merging.json");
     let time = Rc::clone(&clock);
     let published = Rc::clone(&seen);
-    // A job takes 20 s, so a round has time for two.
+    // A job takes 20 s, so a cycle has time for two.
     let on_step = move |step: Option<crate::Step>| match step.map(|step| serde_json::to_value(step).unwrap()) {
         Some(step) if step["input"].is_array() => time.set(time.get() + 10 * SECOND),
         Some(_) => (),

@@ -1,20 +1,20 @@
 //! Applies a changed configuration file to the running process, on SIGHUP or on request.
 //!
-//! Each reloadable *part* of the process, such as a certificate or the rules, takes a change in two phases:
+//! Each reloadable *component* of the process, such as a certificate or the rules, takes a change in two phases:
 //!
-//! 1. Every part prepares its change, which may fail.
-//! 2. If all succeeded, every part applies its change, which cannot fail.
+//! 1. Every component prepares its change, which may fail.
+//! 2. If all succeeded, every component applies its change, which cannot fail.
 //!
 //! A file is therefore either refused as a whole, or fully in force except for the keys that need a restart. The module
 //! `live` decides which keys those are.
+mod components;
 mod credentials;
 mod live;
 pub mod local;
-mod parts;
 mod scrape;
 pub mod store;
 
-pub use parts::{certificate, follow_listener};
+pub use components::{certificate, follow_listener};
 pub use scrape::follow_targets;
 
 use crate::config::{Config, Settings, Source, keys};
@@ -37,7 +37,7 @@ const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(10);
 /// A prepared change, which takes effect when called.
 pub type Apply = Box<dyn FnOnce()>;
 
-type Part = Box<dyn Fn(&Change<'_>) -> Result<Option<Apply>, Failure> + Send>;
+type Component = Box<dyn Fn(&Change<'_>) -> Result<Option<Apply>, Failure> + Send>;
 
 /// A valid file, and how it differs from what is in force.
 pub struct Change<'c> {
@@ -71,7 +71,7 @@ impl Change<'_> {
     }
 }
 
-/// Compares the configuration file with what is in force, and has each part of the process apply its changes.
+/// Compares the configuration file with what is in force, and has each component of the process apply its changes.
 pub struct Reloader {
     started: Config,
     /// The state in force. The lock is held for a whole reload, so reloads never overlap.
@@ -88,13 +88,13 @@ pub struct Reloader {
     sockets: Mutex<Option<local::Sockets>>,
 }
 
-/// The configuration that is in force, and the parts to notify of changes.
+/// The configuration that is in force, and the components to notify of changes.
 struct Running {
     settings: Settings,
     /// How many privacy rules are in force.
     privacy_rules: usize,
     credentials: Credentials,
-    parts: Vec<Part>,
+    components: Vec<Component>,
 }
 
 impl Reloader {
@@ -117,7 +117,7 @@ impl Reloader {
                 settings: config.settings.clone(),
                 privacy_rules,
                 credentials,
-                parts: Vec::new(),
+                components: Vec::new(),
             }),
             pending: Mutex::default(),
             warning: Arc::default(),
@@ -126,10 +126,10 @@ impl Reloader {
         }))
     }
 
-    /// Adds a part: a function that prepares a change, or returns `None` if the part is unaffected. Changes are applied
-    /// in the order in which the parts were added.
-    pub fn add(&self, part: impl Fn(&Change<'_>) -> Result<Option<Apply>, Failure> + Send + 'static) {
-        self.running.lock().parts.push(Box::new(part));
+    /// Adds a component: a function that prepares a change, or returns `None` if the component is unaffected. Changes are applied
+    /// in the order in which the components were added.
+    pub fn add(&self, component: impl Fn(&Change<'_>) -> Result<Option<Apply>, Failure> + Send + 'static) {
+        self.running.lock().components.push(Box::new(component));
     }
 
     /// Shows the warning that `check` returns in the log and in `/health`, now and after each reload.
@@ -148,7 +148,7 @@ impl Reloader {
     }
 
     /// Starts to handle SIGHUP and `metlog reload`, and to log warnings about certificates that expire. Does nothing if
-    /// the process has no configuration file. Call this once all parts are added. Needs a Tokio runtime.
+    /// the process has no configuration file. Call this once all components are added. Needs a Tokio runtime.
     pub fn start(self: &Arc<Reloader>) {
         let Some(mut hang_ups) = self.hang_ups.lock().take() else { return };
         if let Some(sockets) = self.sockets.lock().take() {
@@ -212,7 +212,8 @@ impl Reloader {
         if change.has_fields() && !config.sinks.graphite.is_in_use() {
             warnings.extend(config.sinks.graphite.fields_warning(&config.intake.rules));
         }
-        let prepared: Vec<_> = running.parts.iter().map(|part| part(&change)).collect::<Result<_, _>>()?;
+        let prepared: Vec<_> =
+            running.components.iter().map(|component| component(&change)).collect::<Result<_, _>>()?;
         prepared.into_iter().flatten().for_each(|apply| apply());
         change.applied.iter().for_each(|key| running.settings.copy(key, &config.settings));
         running.privacy_rules = config.listener.privacy.len();

@@ -5,7 +5,7 @@
 //! ^^^^^^^^^^^^^^^^^^^ time             ^^^^ severity
 //! ```
 //!
-//! A line is first matched against the known *layouts*, each a sequence of [`Part`]s such as a time, a space and a
+//! A line is first matched against the known *layouts*, each a sequence of [`Element`]s such as a time, a space and a
 //! level. The line is then searched at its file's *places*: the positions of the time and level that a sample of the
 //! file agreed on, as stored in the file's *plan*. A *column* is a word or a group in brackets, and a *level* is a
 //! severity as a line spells it. `lines` is always the text of one message, which may have several lines.
@@ -21,7 +21,7 @@ pub mod places;
 pub use outline::{Outline, may_have_blank_time};
 pub use places::Places;
 
-use super::layout::{LAYOUTS, Layout, PLACED, Part, SPARK_TIME};
+use super::layout::{Element, LAYOUTS, Layout, PLACED, SPARK_TIME};
 use super::severity;
 use super::time::{OFFSET_HOURS_MAX, Order, Span, TimeReader};
 use levels::{COMMON, USUAL, bare_level, common_in_any_case, csv_level, in_brackets, in_capitals};
@@ -140,7 +140,7 @@ impl Head {
         for part in layout.parts {
             let at = text.len() - rest.len();
             rest = match part {
-                Part::Time => {
+                Element::Time => {
                     let time = if at == 0 { first_time } else { time_at(rest, times) };
                     head.take_time(rest, at, time?)
                 }
@@ -207,7 +207,7 @@ impl Head {
 
     /// The order of day, month and year, if the layout implies one.
     pub fn usual_order(&self) -> Option<Order> {
-        matches!(self.layout.parts, [Part::TimeLike(SPARK_TIME), ..]).then_some(Order::Year)
+        matches!(self.layout.parts, [Element::TimeLike(SPARK_TIME), ..]).then_some(Order::Year)
     }
 
     /// How many columns precede the time. `lines` must be the text in which this head was found.
@@ -233,7 +233,7 @@ impl Head {
 
     /// Whether the head is only a severity. A line within the text of an exception can look like that too.
     pub fn is_bare(&self) -> bool {
-        matches!(self.layout.parts, [Part::Level])
+        matches!(self.layout.parts, [Element::Level])
     }
 
     /// Applies `read` to the text of the date and time. `lines` must be the text in which this head was found.
@@ -273,43 +273,43 @@ impl Head {
     }
 
     /// Matches `part` at the start of `text`, and returns the remaining text. `text` begins at offset `at` of the line.
-    fn take_part<'t>(&mut self, part: Part, text: &'t str, at: usize) -> Option<&'t str> {
+    fn take_part<'t>(&mut self, part: Element, text: &'t str, at: usize) -> Option<&'t str> {
         let if_advanced = |rest: &'t str| Some(rest).filter(|rest| rest.len() < text.len());
         let (severity, rest) = match part {
-            Part::Text(expected) => return text.strip_prefix(expected),
-            Part::Space => return if_advanced(skip(text, |byte| matches!(byte, b' ' | b'\t'))),
-            Part::Number => return if_advanced(skip(text, |byte| byte.is_ascii_digit())),
-            Part::Word => return if_advanced(skip(text, |byte| !byte.is_ascii_whitespace())),
-            Part::Gap => return Some(after_gap(text)),
-            Part::NameBefore(end) => {
+            Element::Text(expected) => return text.strip_prefix(expected),
+            Element::Space => return if_advanced(skip(text, |byte| matches!(byte, b' ' | b'\t'))),
+            Element::Number => return if_advanced(skip(text, |byte| byte.is_ascii_digit())),
+            Element::Word => return if_advanced(skip(text, |byte| !byte.is_ascii_whitespace())),
+            Element::Gap => return Some(after_gap(text)),
+            Element::NameBefore(end) => {
                 let is_name = |byte: &u8| byte.is_ascii_alphanumeric() || b"_-.".contains(byte);
                 let length = text.bytes().take_while(is_name).count();
                 // The `end` directly follows the name, or is itself a character of names, such as `-`.
                 let at = if text[length..].starts_with(end) { Some(length) } else { text[..length].rfind(end) };
                 return at.filter(|at| *at > 0).map(|at| &text[at + 1..]);
             }
-            Part::ClassName => {
+            Element::ClassName => {
                 let rest = skip(text, |byte| !byte.is_ascii_whitespace());
                 let name = text[..text.len() - rest.len()].strip_suffix(':')?;
                 return name.contains(|c: char| c.is_ascii_uppercase()).then_some(rest);
             }
             // `from_layout` matches this part itself, because only that function has the reader of times.
-            Part::Time => return None,
-            Part::TimeLike(shape) => {
+            Element::Time => return None,
+            Element::TimeLike(shape) => {
                 let time = Span { start: 0, end: shape.len(), has_date: true };
                 return if is_like(text, shape) { Some(self.take_time(text, at, time)) } else { None };
             }
-            Part::End => {
+            Element::End => {
                 let rest = text.trim_start_matches([' ', ']']);
                 return (rest.is_empty() || rest.starts_with('\n')).then_some(rest);
             }
-            Part::Capitals => in_capitals(text)?,
-            Part::OneOf(names) => names.iter().find_map(|(name, level)| Some((*level, text.strip_prefix(name)?)))?,
-            Part::Level => level_after_brackets(text)?,
-            Part::LevelAfterColumns(words_max) => self.level_after_columns(text, words_max)?,
-            Part::LevelAsWord => self.level_as_word(text)?,
-            Part::CsvLevel => (csv_level(text)?, ""),
-            Part::PostgresLevel => {
+            Element::Capitals => in_capitals(text)?,
+            Element::OneOf(names) => names.iter().find_map(|(name, level)| Some((*level, text.strip_prefix(name)?)))?,
+            Element::Level => level_after_brackets(text)?,
+            Element::LevelAfterColumns(words_max) => self.level_after_columns(text, words_max)?,
+            Element::LevelAsWord => self.level_as_word(text)?,
+            Element::CsvLevel => (csv_level(text)?, ""),
+            Element::PostgresLevel => {
                 let (_, label, rest) = postgres_label(text)?;
                 let continuation = POSTGRES_DETAILS.contains(&label).then_some(Severity::INFORMATIONAL);
                 (continuation.or_else(|| severity::from_field(label))?, rest)
@@ -464,7 +464,7 @@ fn time_at(text: &str, times: &TimeReader) -> Option<Span> {
     Some(if times.format.is_some() { time } else { with_offset_in_hours(text, time) })
 }
 
-/// Skips a [`Part::Gap`]: punctuation, and groups in brackets that contain no time.
+/// Skips a [`Element::Gap`]: punctuation, and groups in brackets that contain no time.
 fn after_gap(mut text: &str) -> &str {
     loop {
         text = skip(text, is_separator);

@@ -1,7 +1,7 @@
 //! Compares the heads of two lines, to decide whether the later line continues the earlier one.
 use super::levels::postgres_label;
 use super::{Head, POSTGRES_DETAILS, without_colours};
-use crate::parse::layout::{Part, SLOW_QUERY_TIME, SLOW_QUERY_USER};
+use crate::parse::layout::{Element, SLOW_QUERY_TIME, SLOW_QUERY_USER};
 use crate::parse::severity;
 use std::ops::Range;
 
@@ -19,7 +19,7 @@ impl Head {
         if let Some(text) = after.strip_prefix("] PHP ") {
             return text.starts_with(' ') || text.starts_with("Stack trace:");
         }
-        if !matches!(self.layout.parts, [.., Part::PostgresLevel]) {
+        if !matches!(self.layout.parts, [.., Element::PostgresLevel]) {
             return false;
         }
         let Some((prefix, label, _)) = postgres_label(after) else { return false };

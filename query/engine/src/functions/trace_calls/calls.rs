@@ -2,17 +2,17 @@
 //! each span's caller with a hash join.
 //!
 //! A span is stored as a hash of its trace and span ID, and a `u32` of its service number and flags. The hash assigns
-//! the span to one of several *parts*. A span that has a parent is stored a second time, as a child, under its parent's
-//! hash. That entry lands in the same part as the parent, so each part can be joined separately.
+//! the span to one of several *shards*. A span that has a parent is stored a second time, as a child, under its parent's
+//! hash. That entry lands in the same shard as the parent, so each shard can be joined separately.
 //!
 //! ```text
-//! span           stored in the part of hash(1)    stored in the part of hash(2)
+//! span           stored in the shard of hash(1)    stored in the shard of hash(2)
 //! 1 of web       spans:    hash(1), web
 //! 2 of db,       children: hash(1), db            spans: hash(2), db
 //!   child of 1
 //! ```
 //!
-//! Joining `children` with `spans` in the first part finds the call from `web` to `db`.
+//! Joining `children` with `spans` in the first shard finds the call from `web` to `db`.
 //!
 //! With some tracing libraries, such as Zipkin's, the client and the server of one call report the same span ID: a
 //! *shared span*. The server's caller is then that client, and not the span that the server names as its parent. Server
@@ -26,11 +26,11 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::BuildHasher;
 use std::sync::LazyLock;
 
-/// The number of parts. Dividing the spans helps each part's hash table to fit in the CPU cache.
-const PARTS: usize = 64;
+/// The number of shards. Dividing the spans helps each shard's hash table to fit in the CPU cache.
+const SHARDS: usize = 64;
 
-/// The number of a hash's highest bits that select the part.
-const PART_BITS: u32 = PARTS.trailing_zeros();
+/// The number of a hash's highest bits that select the shard.
+const SHARD_BITS: u32 = SHARDS.trailing_zeros();
 
 /// The flag of a server span.
 const SERVER: u32 = 1;
@@ -106,8 +106,8 @@ fn reserve<T>(list: &mut Vec<T>) {
 
 /// Spans that share a hash prefix.
 #[derive(Debug, Default)]
-struct Part {
-    /// Every span of the part, keyed by its own hash.
+struct Shard {
+    /// Every span of the shard, keyed by its own hash.
     spans: Pairs,
     /// The spans that have a parent and are not servers, keyed by the parent's hash.
     children: Pairs,
@@ -120,7 +120,7 @@ struct Part {
 /// Spans from any number of traces.
 #[derive(Debug, Default)]
 pub(super) struct Spans {
-    parts: Vec<Part>,
+    shards: Vec<Shard>,
     /// The service names, indexed by service number. `numbers` is the reverse mapping.
     names: Vec<String>,
     numbers: HashMap<String, u32>,
@@ -138,26 +138,26 @@ impl Spans {
         };
         let what = self.number(span.service) << FLAGS_BITS | flags | if span.is_error { ERROR } else { 0 };
         let own = hash(span.id);
-        self.part(own).spans.push(own, what);
+        self.shard(own).spans.push(own, what);
         if span.parent.is_empty() || span.parent == span.id {
             return;
         }
         let parent = hash(span.parent);
-        let part = self.part(parent);
+        let shard = self.shard(parent);
         if flags == SERVER {
-            part.servers.push(parent, what);
-            reserve(&mut part.own);
-            part.own.push(own);
+            shard.servers.push(parent, what);
+            reserve(&mut shard.own);
+            shard.own.push(own);
         } else {
-            part.children.push(parent, what);
+            shard.children.push(parent, what);
         }
     }
 
-    fn part(&mut self, hash: u64) -> &mut Part {
-        if self.parts.is_empty() {
-            self.parts.resize_with(PARTS, Part::default);
+    fn shard(&mut self, hash: u64) -> &mut Shard {
+        if self.shards.is_empty() {
+            self.shards.resize_with(SHARDS, Shard::default);
         }
-        &mut self.parts[(hash >> (u64::BITS - PART_BITS)) as usize]
+        &mut self.shards[(hash >> (u64::BITS - SHARD_BITS)) as usize]
     }
 
     fn number(&mut self, service: &str) -> u32 {
@@ -205,12 +205,13 @@ impl State for Spans {
     }
 
     fn bytes(&self) -> usize {
-        let of_part =
-            |part: &Part| part.spans.bytes() + part.children.bytes() + part.servers.bytes() + part.own.capacity() * 8;
+        let of_shard = |shard: &Shard| {
+            shard.spans.bytes() + shard.children.bytes() + shard.servers.bytes() + shard.own.capacity() * 8
+        };
         let names: usize = self.names.iter().map(|name| 2 * (name.len() + 48)).sum();
-        // Counting calls also needs a table for one part, with up to four slots for each span.
-        let table = self.parts.iter().map(|part| part.spans.keys.len()).max().unwrap_or(0) * 4 * 12;
-        self.parts.iter().map(of_part).sum::<usize>() + names + table
+        // Counting calls also needs a table for one shard, with up to four slots for each span.
+        let table = self.shards.iter().map(|shard| shard.spans.keys.len()).max().unwrap_or(0) * 4 * 12;
+        self.shards.iter().map(of_shard).sum::<usize>() + names + table
     }
 
     fn written(self) -> Vec<u8> {
@@ -221,13 +222,13 @@ impl State for Spans {
             length(&mut out, name.len());
             out.extend_from_slice(name.as_bytes());
         }
-        for part in self.parts {
-            for pairs in [&part.spans, &part.children, &part.servers] {
+        for shard in self.shards {
+            for pairs in [&shard.spans, &shard.children, &shard.servers] {
                 length(&mut out, pairs.keys.len());
                 pairs.keys.iter().for_each(|key| out.extend_from_slice(&key.to_le_bytes()));
                 pairs.what.iter().for_each(|what| out.extend_from_slice(&what.to_le_bytes()));
             }
-            part.own.iter().for_each(|key| out.extend_from_slice(&key.to_le_bytes()));
+            shard.own.iter().for_each(|key| out.extend_from_slice(&key.to_le_bytes()));
         }
         out
     }
@@ -245,8 +246,8 @@ impl State for Spans {
         };
         let mut at = 0;
         while !bytes.is_empty() {
-            let part = self.part((at as u64) << (u64::BITS - PART_BITS));
-            for pairs in [&mut part.spans, &mut part.children, &mut part.servers] {
+            let shard = self.shard((at as u64) << (u64::BITS - SHARD_BITS));
+            for pairs in [&mut shard.spans, &mut shard.children, &mut shard.servers] {
                 let count = usize::try_from(number(&mut bytes)?).ok()?;
                 let keys = bytes.split_off(..count.checked_mul(8)?)?;
                 let what = bytes.split_off(..count.checked_mul(4)?)?;
@@ -254,13 +255,13 @@ impl State for Spans {
                     pairs.push(u64::from_le_bytes(*key), renumbered(u32::from_le_bytes(*what))?);
                 }
             }
-            let fresh = part.servers.keys.len() - part.own.len();
+            let fresh = shard.servers.keys.len() - shard.own.len();
             let own = bytes.split_off(..fresh * 8)?;
-            part.own.extend(own.as_chunks().0.iter().map(|key| u64::from_le_bytes(*key)));
+            shard.own.extend(own.as_chunks().0.iter().map(|key| u64::from_le_bytes(*key)));
             at += 1;
         }
-        // A state has all parts once it has a span, so any other count means that bytes are missing.
-        (at == if numbers.is_empty() { 0 } else { PARTS }).then_some(())
+        // A state has all shards once it has a span, so any other count means that bytes are missing.
+        (at == if numbers.is_empty() { 0 } else { SHARDS }).then_some(())
     }
 
     fn calls(mut self) -> Calls {
@@ -272,9 +273,9 @@ impl State for Spans {
         };
         let mut table = Table::default();
         let mut shared = HashSet::new();
-        for part in &mut self.parts {
-            table.fill(&part.spans);
-            for (key, what) in part.spans.iter().filter(|(_, what)| what & SERVER != 0) {
+        for shard in &mut self.shards {
+            table.fill(&shard.spans);
+            for (key, what) in shard.spans.iter().filter(|(_, what)| what & SERVER != 0) {
                 if let Some(client) = table.client(key) {
                     shared.insert(key);
                     // Milo, a tracing library for the RPC framework Thrift, gives both sides of a shared span the
@@ -285,20 +286,20 @@ impl State for Spans {
                     }
                 }
             }
-            for (parent, child) in part.children.iter() {
+            for (parent, child) in shard.children.iter() {
                 if let Some(parent) = table.parent(parent) {
                     count(parent, child);
                 }
             }
-            // Look up each server's parent while this part's table is filled, and store the parent's service and flags
-            // in place of its hash. The call cannot be counted yet, because a later part may show that the server
+            // Look up each server's parent while this shard's table is filled, and store the parent's service and flags
+            // in place of its hash. The call cannot be counted yet, because a later shard may show that the server
             // shares its ID with a client. That client would then be the caller, instead of the parent.
-            for key in &mut part.servers.keys {
+            for key in &mut shard.servers.keys {
                 *key = u64::from(table.parent(*key).unwrap_or(EMPTY));
             }
         }
-        for part in &self.parts {
-            for ((parent, child), own) in part.servers.iter().zip(&part.own) {
+        for shard in &self.shards {
+            for ((parent, child), own) in shard.servers.iter().zip(&shard.own) {
                 let parent = u32::try_from(parent).unwrap_or(EMPTY);
                 if parent != EMPTY && !shared.contains(own) {
                     count(parent, child);
@@ -322,7 +323,7 @@ fn number(bytes: &mut &[u8]) -> Option<u64> {
     Some(u64::from_le_bytes(*first))
 }
 
-/// An open-addressing hash table of one part's spans. Each hash has room for a client span and one other span.
+/// An open-addressing hash table of one shard's spans. Each hash has room for a client span and one other span.
 #[derive(Debug, Default)]
 struct Table {
     keys: Vec<u64>,
@@ -445,7 +446,7 @@ mod tests {
         fn what_is_cut_off_is_refused(rows in prop::collection::vec(row(), 0..20), cut in any::<Index>()) {
             let written = of(&rows).written();
             prop_assert_eq!(Spans::default().read(&written), Some(()));
-            // An empty last part is three lengths, so that cut is at a boundary between parts.
+            // An empty last shard is three lengths, so that cut is at a boundary between shards.
             for kept in [cut.index(written.len()), written.len().saturating_sub(3 * 8)] {
                 prop_assert_eq!(Spans::default().read(&written[..kept]), None, "{} of {}", kept, written.len());
             }

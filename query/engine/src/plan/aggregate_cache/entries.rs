@@ -1,11 +1,11 @@
 //! Stores the cached *partial aggregates*, which are intermediate results of an aggregate over some *objects* (stored
 //! files of rows). Memory is limited. The least recently used entries are evicted first.
 //!
-//! The cache also remembers the earliest and latest time in each [part](super::part), a small object or a stretch of a
+//! The cache also remembers the earliest and latest time in each [extent](super::extent), a small object or a stretch of a
 //! large one. A later query can then tell, without reading the object's Parquet footer, whether its time range covers
-//! the whole part.
+//! the whole extent.
 use super::recipe::Recipe;
-use super::window::Window;
+use super::time_range::TimeRange;
 use arrow::array::RecordBatch;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -20,7 +20,7 @@ const ENTRIES_MAX: usize = 4_096;
 const FIRST_USE_QUERIES_MAX: u64 = 512;
 /// One entry may take at most the cache's size divided by this number.
 const ENTRY_FRACTION: usize = 4;
-/// The time ranges of at most this many parts are kept, in under 2 MiB. At the limit, all are forgotten and learned
+/// The time ranges of at most this many extents are kept, in under 2 MiB. At the limit, all are forgotten and learned
 /// again.
 const TIMES_MAX: usize = 28_000;
 
@@ -30,13 +30,13 @@ pub(super) struct Key {
     /// What was computed: the aggregate and the operators below it, without their conditions on time. Equal recipes
     /// share one allocation (see [`Session::intern`]), so a lookup compares only addresses.
     pub(super) recipe: Arc<Recipe>,
-    /// The ends of the query's time range that may cut through the parts. An end that excludes none of their rows is
+    /// The ends of the query's time range that may cut through the extents. An end that excludes none of their rows is
     /// left open.
-    pub(super) window: Window,
+    pub(super) time_range: TimeRange,
     /// For each comparison with the time column that is not a plain filter, such as one in a selected column, the time
     /// range in which the comparison was true.
-    pub(super) comparisons: Vec<Window>,
-    /// A digest of the parts that were read, and of the versions of their objects.
+    pub(super) comparisons: Vec<TimeRange>,
+    /// A digest of the extents that were read, and of the versions of their objects.
     pub(super) objects: [u8; 32],
 }
 
@@ -55,8 +55,8 @@ struct Entry {
 struct Entries {
     list: Vec<Entry>,
     queries: u64,
-    /// The time range of each part's rows, keyed by the part's digest.
-    times: HashMap<[u8; 32], Window>,
+    /// The time range of each extent's rows, keyed by the extent's digest.
+    times: HashMap<[u8; 32], TimeRange>,
 }
 
 /// Partial aggregates that an engine keeps from one query to the next.
@@ -106,7 +106,7 @@ impl Session {
         let is_same = |Entry { key: other, .. }: &&mut Entry| {
             Arc::ptr_eq(&other.recipe, &key.recipe)
                 && other.objects == key.objects
-                && other.window == key.window
+                && other.time_range == key.time_range
                 && other.comparisons == key.comparisons
         };
         let entry = entries.list.iter_mut().find(is_same)?;
@@ -115,17 +115,17 @@ impl Session {
         Some(entry.states.clone())
     }
 
-    /// Returns the time range of a part's rows, if an earlier query has read the footer.
-    pub(super) fn times(&self, part: &[u8; 32]) -> Option<Window> {
-        self.cache.entries.lock().times.get(part).copied()
+    /// Returns the time range of an extent's rows, if an earlier query has read the footer.
+    pub(super) fn times(&self, extent: &[u8; 32]) -> Option<TimeRange> {
+        self.cache.entries.lock().times.get(extent).copied()
     }
 
-    pub(super) fn put_times(&self, part: [u8; 32], times: Window) {
+    pub(super) fn put_times(&self, extent: [u8; 32], times: TimeRange) {
         let known = &mut self.cache.entries.lock().times;
         if known.len() >= TIMES_MAX {
             known.clear();
         }
-        known.insert(part, times);
+        known.insert(extent, times);
     }
 
     /// The size of the largest entry that [`Session::put`] accepts, in bytes.
@@ -162,8 +162,12 @@ mod tests {
         let states =
             |bytes| RecordBatch::try_from_iter([("n", Arc::new(Int8Array::from(vec![0; bytes])) as ArrayRef)]).unwrap();
         let recipe = Arc::new(Recipe::default());
-        let key =
-            |n| Key { recipe: Arc::clone(&recipe), window: Window::ALWAYS, comparisons: Vec::new(), objects: [n; 32] };
+        let key = |n| Key {
+            recipe: Arc::clone(&recipe),
+            time_range: TimeRange::ALWAYS,
+            comparisons: Vec::new(),
+            objects: [n; 32],
+        };
         let kept = || cache.entries.lock().list.iter().map(|entry| entry.key.objects[0]).collect::<Vec<_>>();
         let first = cache.session();
         (0..6).for_each(|n| first.put(key(n), states(10_000)));

@@ -35,8 +35,8 @@ pub(super) enum Task {
     /// The cache has the partial aggregate, which covers this many objects.
     Hit { states: RecordBatch, objects: usize },
     /// The cache lacks the partial aggregate, which `plan` computes in a single partition. `source` is the whole scan,
-    /// and `parts` selects the objects, or stretches of large objects, that this task covers.
-    Miss { source: Arc<Source>, parts: Range<usize>, plan: Plan },
+    /// and `extents` selects the objects, or stretches of large objects, that this task covers.
+    Miss { source: Arc<Source>, extents: Range<usize>, plan: Plan },
 }
 
 /// Produces the same states as a partial aggregate. Each partition (parallel stream) first aggregates its share of the
@@ -84,11 +84,11 @@ impl CachedAggregateExec {
                     .map(move |at| Ok(states.slice(at, step.min(rows - at))))
                     .boxed())
             }
-            Task::Miss { source, parts, plan } => plan.execute(0, Arc::clone(context)).map(|input| {
+            Task::Miss { source, extents, plan } => plan.execute(0, Arc::clone(context)).map(|input| {
                 let input = with_schema(input, self.schema());
                 let session = self.session.clone();
                 let gaps = self.gaps.clone();
-                let recorder = Recorder { input, source, parts, session, gaps, batches: Vec::new(), bytes: 0 };
+                let recorder = Recorder { input, source, extents, session, gaps, batches: Vec::new(), bytes: 0 };
                 stream::try_unfold(recorder, Recorder::advance).boxed()
             }),
         })
@@ -107,7 +107,7 @@ fn with_schema(states: SendableRecordBatchStream, schema: SchemaRef) -> Sendable
 struct Recorder {
     input: SendableRecordBatchStream,
     source: Arc<Source>,
-    parts: Range<usize>,
+    extents: Range<usize>,
     session: Session,
     gaps: Gaps,
     batches: Vec<RecordBatch>,
@@ -121,7 +121,7 @@ impl Recorder {
             // A query that accepts a partial result skips unreadable objects. Such incomplete states must not be
             // cached.
             if !self.gaps.has_skipped_objects()
-                && let Some(key) = self.source.key_after_reading(self.parts)
+                && let Some(key) = self.source.key_after_reading(self.extents)
                 && self.bytes <= bytes_max
                 && let Ok(states) = concat_batches(&self.input.schema(), &self.batches)
             {

@@ -5,8 +5,8 @@
 //! outputs *states*, such as a sum and a count for each group of an average. Where the input is a scan of stored
 //! objects, this module cuts the scan into [chunks](chunk) of neighbouring objects, and caches each chunk's states.
 //!
-//! A chunk consists of [parts](part), each a small object or a stretch of a large one. When a time range slides, only
-//! the parts at its two ends must be aggregated again: see [`source`].
+//! A chunk consists of [extents](extent), each a small object or a stretch of a large one. When a time range slides, only
+//! the extents at its two ends must be aggregated again: see [`source`].
 //!
 //! A chunk that is not cached yet is computed with a shortcut where possible. Rows that the query does not tell apart
 //! are read as one row with a count: see [`weighted`].
@@ -15,7 +15,7 @@
 //!
 //! | input | work |
 //! |---|---|
-//! | the part in which the range now begins | read again |
+//! | the extent in which the range now begins | read again |
 //! | the objects that the previous run covered completely | taken from the cache |
 //! | new objects | read, and added to the cache |
 //! | rows that are not stored yet | read, and never cached |
@@ -25,13 +25,13 @@
 mod chunk;
 mod entries;
 mod execute;
-mod part;
+mod extent;
 mod recipe;
 mod source;
 #[cfg(test)]
 mod tests;
+mod time_range;
 mod weighted;
-mod window;
 
 pub(crate) use entries::AggregateCache;
 pub(crate) use execute::CachedAggregateExec;
@@ -53,11 +53,11 @@ use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, Partitioning, ReplaceChildrenOptions};
 use entries::Session;
 use execute::Task;
-use part::Part;
+use extent::Extent;
 use recipe::Recipe;
 use source::Source;
 use std::sync::Arc;
-use window::Overlap;
+use time_range::Overlap;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -114,13 +114,13 @@ impl Split<'_> {
         if let Some(scan) = ObjectScan::from_plan(plan)
             && let Some(recipe) = recipe.with_scan(scan)
             && let source = Arc::new(Source::new(self.session, scan, &recipe)?)
-            && let Some(chunks) = chunk::split(&source.parts, self.threads)
+            && let Some(chunks) = chunk::split(&source.extents, self.threads)
         {
             let overlaps = source.overlaps();
             // A few large objects must still keep all threads busy.
             let partitions_max = self.threads.div_ceil(chunks.len());
             for chunk in chunks {
-                let is_daily = source.parts[chunk.start].object.is_daily();
+                let is_daily = source.extents[chunk.start].object.is_daily();
                 for block in chunk::blocks(chunk, &overlaps, is_daily) {
                     self.tasks.push(self.task(&source, block, partitions_max)?);
                 }
@@ -151,13 +151,13 @@ impl Split<'_> {
     fn task(&self, source: &Arc<Source>, block: Block, partitions_max: usize) -> Result<Task> {
         let states = match block.overlap {
             Overlap::Nothing => Some(RecordBatch::new_empty(self.operators[0].schema())),
-            _ => self.session.get(&source.key(block.parts.clone())),
+            _ => self.session.get(&source.key(block.extents.clone())),
         };
-        let parts = &source.parts[block.parts.clone()];
+        let extents = &source.extents[block.extents.clone()];
         if let Some(states) = states {
-            return Ok(Task::Hit { states, objects: Part::count_objects(parts) });
+            return Ok(Task::Hit { states, objects: Extent::count_objects(extents) });
         }
-        let scan = Part::scan(parts, &source.scan, partitions_max);
+        let scan = Extent::scan(extents, &source.scan, partitions_max);
         let mut plan = match weighted::plan(&self.operators, &scan) {
             Some(plan) => plan,
             None => self.operators.iter().rev().try_fold(DataSourceExec::from_data_source(scan) as Plan, with_input)?,
@@ -165,7 +165,7 @@ impl Split<'_> {
         if plan.output_partitioning().partition_count() > 1 {
             plan = Arc::new(CoalescePartitionsExec::new(plan));
         }
-        Ok(Task::Miss { source: Arc::clone(source), parts: block.parts, plan })
+        Ok(Task::Miss { source: Arc::clone(source), extents: block.extents, plan })
     }
 }
 

@@ -8,7 +8,7 @@
 //! has no recipe, and is never cached. Examples are `random()`, a subquery, a limit, and a filter
 //! that DataFusion changes while the query runs.
 use super::Plan;
-use super::window::Window;
+use super::time_range::TimeRange;
 use crate::functions::short_circuit::ShortCircuit;
 use crate::scan::objects::ObjectScan;
 use crate::walk::Walk;
@@ -62,23 +62,23 @@ enum Step {
 #[derive(Debug)]
 pub(super) struct Times {
     /// The time range that the recipe's filters keep.
-    pub(super) window: Window,
+    pub(super) time_range: TimeRange,
     /// For each other comparison of the time column with a constant, such as one in a selected column or under `or`,
     /// the time range in which the comparison is true.
-    pub(super) comparisons: Vec<Window>,
+    pub(super) comparisons: Vec<TimeRange>,
 }
 
 impl Times {
     pub(super) fn is_empty(&self) -> bool {
-        self.window == Window::ALWAYS && self.comparisons.is_empty()
+        self.time_range == TimeRange::ALWAYS && self.comparisons.is_empty()
     }
 
     /// Records each comparison of the time column with a constant, and replaces the constant with 0, so that recipes
     /// that differ only in such constants are equal.
     fn take_comparisons(&mut self, expression: Expression, is_time: &dyn Fn(&Column) -> bool) -> Result<Expression> {
         let rewritten = expression.rewrite_up(|node| {
-            let Some(window) = Window::of_predicate(&node, is_time) else { return Ok(Transformed::no(node)) };
-            self.comparisons.push(window);
+            let Some(time_range) = TimeRange::of_predicate(&node, is_time) else { return Ok(Transformed::no(node)) };
+            self.comparisons.push(time_range);
             let time = Arc::clone(node.children()[0]);
             let zero = lit(ScalarValue::TimestampMicrosecond(Some(0), Some("UTC".into())));
             node.with_new_children(vec![time, zero]).map(Transformed::yes)
@@ -151,7 +151,7 @@ impl Recipe {
     /// ranges of the comparisons.
     pub(super) fn without_times(&self, time: &str) -> Result<(Recipe, Times)> {
         let mut recipe = self.clone();
-        let mut times = Times { window: Window::ALWAYS, comparisons: Vec::new() };
+        let mut times = Times { time_range: TimeRange::ALWAYS, comparisons: Vec::new() };
         // The indexes of the time column in the current step's input. `None` at the scan, whose expressions refer to
         // the column by name.
         let mut places: Option<Vec<usize>> = None;
@@ -163,8 +163,8 @@ impl Recipe {
             if matches!(step, Step::Scan { .. } | Step::Filter { .. }) {
                 let mut others = Vec::new();
                 for predicate in expressions.iter().flat_map(split_conjunction) {
-                    match Window::of_predicate(predicate, is_time) {
-                        Some(kept) => times.window = times.window.and(kept),
+                    match TimeRange::of_predicate(predicate, is_time) {
+                        Some(kept) => times.time_range = times.time_range.and(kept),
                         None => others.push(Arc::clone(predicate)),
                     }
                 }

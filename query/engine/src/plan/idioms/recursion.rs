@@ -1,5 +1,5 @@
 //! Preserves the clauses around the `UNION` of a `WITH RECURSIVE` step, such as `ORDER BY` and `LIMIT`. A *step* is one
-//! named query of `WITH`. A recursive step runs in *rounds*, each of which reads the rows of the round before.
+//! named query of `WITH`. A recursive step runs in *iterations*, each of which reads the rows of the iteration before.
 //!
 //! DataFusion plans such a union without its clauses. So the union moves into an inner step, and the clauses then
 //! belong to a plain query:
@@ -66,7 +66,7 @@ pub(super) fn keep_clauses(step: &mut Cte) -> Result<(), Error> {
     Ok(())
 }
 
-/// True if the recursion plainly never ends, because each row of a round is sure to make a row of the next round.
+/// True if the recursion plainly never ends, because each row of an iteration is sure to make a row of the next iteration.
 fn is_endless(step: &Cte) -> bool {
     let Some((_, next)) = sides(step) else { return false };
     let keeps_duplicates = matches!(*step.query.body, SetExpr::SetOperation { set_quantifier: SetQuantifier::All, .. });
@@ -100,7 +100,7 @@ fn stays_true(condition: &Expr, step: &Cte) -> bool {
     }
 }
 
-/// Returns how a positive value of the step's column `at` compares with its value of the round before: `Greater` for
+/// Returns how a positive value of the step's column `at` compares with its value of the iteration before: `Greater` for
 /// `n + 1` and `n * 2`, and `Less` for `n - 1`. Returns `None` if the expression is not that simple.
 fn trend(step: &Cte, at: usize) -> Option<Ordering> {
     let next_value = leading_columns(&sides(step)?.1.projection).nth(at)?;
@@ -125,7 +125,7 @@ fn reads_only_step(next: &Select, step: &Cte) -> bool {
 }
 
 /// Returns `Some` if the step only counts up or down, and is sorted in that same direction, as in
-/// `SELECT 1 UNION SELECT n + 1 FROM step … ORDER BY n`. The rounds already produce that order, whether or not the
+/// `SELECT 1 UNION SELECT n + 1 FROM step … ORDER BY n`. The iterations already produce that order, whether or not the
 /// recursion ends.
 fn counts_in_order(step: &Cte) -> Option<()> {
     let (first, next) = sides(step)?;
@@ -143,7 +143,7 @@ fn counts_in_order(step: &Cte) -> Option<()> {
         .then_some(())
 }
 
-/// True if each round adds a positive constant to the step's column `at`, or subtracts one, as `direction` says.
+/// True if each iteration adds a positive constant to the step's column `at`, or subtracts one, as `direction` says.
 fn is_counter(step: &Cte, at: usize, direction: &BinaryOperator) -> bool {
     let next_value = sides(step).and_then(|(_, next)| leading_columns(&next.projection).nth(at));
     let Some(Expr::BinaryOp { left: counter, op, right: stride }) = next_value else { return false };
@@ -151,7 +151,7 @@ fn is_counter(step: &Cte, at: usize, direction: &BinaryOperator) -> bool {
     place_of(counter, step) == Some(at) && op == direction && is_positive
 }
 
-/// Returns the `SELECT` that starts the recursion, and the one that makes each further round.
+/// Returns the `SELECT` that starts the recursion, and the one that makes each further iteration.
 fn sides(step: &Cte) -> Option<(&Select, &Select)> {
     let SetExpr::SetOperation { op: SetOperator::Union, left, right, .. } = &*step.query.body else { return None };
     plain_select(left).zip(plain_select(right))

@@ -36,31 +36,31 @@ type Plan = Arc<dyn ExecutionPlan>;
 const CONSUMER: &str = "WITH step";
 
 /// The memory overhead of a batch that is kept in memory, counted once for the batch and once for each column.
-const PART_BYTES: usize = 512;
+const STRETCH_BYTES: usize = 512;
 
 /// The number of rows that is assumed for a step of unknown size, when DataFusion chooses the sides of a join.
 const USUAL_ROWS: usize = 1_000;
 
 /// A stretch of a step's rows.
 #[derive(Clone)]
-enum Part {
+enum Stretch {
     /// One batch that is kept in memory.
     Held(RecordBatch),
     /// All remaining rows, in a spill file.
     Spilled(SpillManager, Arc<dyn SpillFile>),
 }
 
-/// A future for the next part, which gives `None` after the last. Any reader that waits for a part also drives the
+/// A future for the next stretch, which gives `None` after the last. Any reader that waits for a stretch also drives the
 /// plan, so no reader depends on another being polled.
-type NextPart = Shared<BoxFuture<'static, Result<Option<Part>, Arc<DataFusionError>>>>;
+type NextStretch = Shared<BoxFuture<'static, Result<Option<Stretch>, Arc<DataFusionError>>>>;
 
 /// The rows of one step.
 pub(super) struct Rows {
     plan: Plan,
     metrics: ExecutionPlanMetricsSet,
-    /// The parts so far, in order. A part is added only once the previous one is complete, so only one future at a time
+    /// The stretches so far, in order. A stretch is added only once the previous one is complete, so only one future at a time
     /// uses `producer`.
-    parts: Mutex<Vec<NextPart>>,
+    stretches: Mutex<Vec<NextStretch>>,
     producer: Arc<tokio::sync::Mutex<Option<Producer>>>,
     /// Set by the first [`StepExec`] that is created for these rows.
     has_reader: AtomicBool,
@@ -71,35 +71,35 @@ impl Rows {
         Rows {
             plan,
             metrics: ExecutionPlanMetricsSet::new(),
-            parts: Mutex::default(),
+            stretches: Mutex::default(),
             producer: Arc::default(),
             has_reader: AtomicBool::new(false),
         }
     }
 
-    fn part(&self, at: usize, context: &Arc<TaskContext>) -> NextPart {
-        let mut parts = self.parts.lock();
-        if at == parts.len() {
+    fn stretch(&self, at: usize, context: &Arc<TaskContext>) -> NextStretch {
+        let mut stretches = self.stretches.lock();
+        if at == stretches.len() {
             let next =
                 produce(Arc::clone(&self.producer), Arc::clone(&self.plan), self.metrics.clone(), Arc::clone(context));
-            parts.push(next.map(|part| part.map_err(Arc::new)).boxed().shared());
+            stretches.push(next.map(|stretch| stretch.map_err(Arc::new)).boxed().shared());
         }
-        parts[at].clone()
+        stretches[at].clone()
     }
 
     fn batches(self: Arc<Self>, context: Arc<TaskContext>) -> BoxStream<'static, Result<RecordBatch>> {
-        let parts = stream::try_unfold(0, move |at| {
-            let next = self.part(at, &context);
+        let stretches = stream::try_unfold(0, move |at| {
+            let next = self.stretch(at, &context);
             async move {
                 let batches = match next.await.map_err(DataFusionError::Shared)? {
-                    Some(Part::Held(batch)) => stream::iter([Ok(batch)]).boxed(),
-                    Some(Part::Spilled(files, file)) => files.read_spill_as_stream(file, None)?.boxed(),
+                    Some(Stretch::Held(batch)) => stream::iter([Ok(batch)]).boxed(),
+                    Some(Stretch::Spilled(files, file)) => files.read_spill_as_stream(file, None)?.boxed(),
                     None => return Ok(None),
                 };
                 Ok::<_, DataFusionError>(Some((batches, at + 1)))
             }
         });
-        parts.try_flatten().boxed()
+        stretches.try_flatten().boxed()
     }
 }
 
@@ -121,7 +121,7 @@ async fn produce(
     plan: Plan,
     metrics: ExecutionPlanMetricsSet,
     context: Arc<TaskContext>,
-) -> Result<Option<Part>> {
+) -> Result<Option<Stretch>> {
     let mut producer = producer.lock().await;
     let producer = match &mut *producer {
         Some(running) => running,
@@ -132,10 +132,10 @@ async fn produce(
     };
     let Some(mut rows) = producer.rows.take() else { return Ok(None) };
     let Some(batch) = rows.try_next().await? else { return Ok(None) };
-    match producer.reserved.try_grow(batch_bytes(&batch) + PART_BYTES * (1 + batch.num_columns())) {
+    match producer.reserved.try_grow(batch_bytes(&batch) + STRETCH_BYTES * (1 + batch.num_columns())) {
         Ok(()) => {
             producer.rows = Some(rows);
-            Ok(Some(Part::Held(batch)))
+            Ok(Some(Stretch::Held(batch)))
         }
         Err(refusal) if !context.runtime_env().disk_manager.tmp_files_enabled() => Err(refusal),
         Err(_) => {
@@ -145,7 +145,7 @@ async fn produce(
             while let Some(batch) = rows.try_next().await? {
                 file.append_batch(&batch)?;
             }
-            Ok(file.finish()?.map(|file| Part::Spilled(files, file)))
+            Ok(file.finish()?.map(|file| Stretch::Spilled(files, file)))
         }
     }
 }
@@ -198,7 +198,7 @@ impl DisplayAs for StepExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter) -> fmt::Result {
         write!(f, "StepExec: {}", self.name)?;
         if let Some(plan) = self.plan() {
-            let has_run = !self.rows.parts.lock().is_empty();
+            let has_run = !self.rows.stretches.lock().is_empty();
             let shown = if has_run { DisplayableExecutionPlan::with_metrics } else { DisplayableExecutionPlan::new };
             for line in shown(plan.as_ref()).indent(false).to_string().lines() {
                 write!(f, "\n| {line}")?;

@@ -32,7 +32,7 @@ use std::fmt;
 use std::sync::{Arc, LazyLock};
 
 /// One query's view of the hot rows. All tables of the query use the same snapshot.
-pub(crate) struct HotView {
+pub(crate) struct HotReader {
     pub(crate) snapshot: Arc<dyn HotSnapshot>,
     /// The keys of `fields` that the query reads, or `None` if the query may need all keys.
     keys: Option<BTreeSet<String>>,
@@ -59,10 +59,10 @@ struct Kept {
     _held: MemoryReservation,
 }
 
-impl HotView {
-    pub(crate) fn new(snapshot: Arc<dyn HotSnapshot>, keys: Option<BTreeSet<String>>) -> HotView {
+impl HotReader {
+    pub(crate) fn new(snapshot: Arc<dyn HotSnapshot>, keys: Option<BTreeSet<String>>) -> HotReader {
         let cold = (0..snapshot.cold()).map(|_| tokio::sync::Mutex::default()).collect();
-        HotView { snapshot, keys, planned: Mutex::default(), cold }
+        HotReader { snapshot, keys, planned: Mutex::default(), cold }
     }
 
     fn planned(&self, table: Table) -> usize {
@@ -119,7 +119,7 @@ const FIRST_ROWS_MAX: usize = 8 * 1024;
 /// # Errors
 /// If `projection` names a column that the table does not have.
 pub(crate) async fn scan(
-    hot: &Arc<HotView>,
+    hot: &Arc<HotReader>,
     table: Table,
     schema: &SchemaRef,
     projection: Option<&Vec<usize>>,
@@ -146,7 +146,7 @@ pub(crate) async fn scan(
     };
     let mut parts = split(next, request.end, hot.snapshot.cold(), partitions_max.max(1));
     if let Some(found) = found.filter(|found| found.num_rows() > 0) {
-        parts.resize_with(parts.len().max(1), Part::default);
+        parts.resize_with(parts.len().max(1), HotShare::default);
         parts[0].found = Some(found);
     }
     let partitions: Vec<Arc<dyn PartitionStream>> = parts
@@ -163,7 +163,7 @@ pub(crate) async fn scan(
 
 /// The share of the hot rows that one partition reads.
 #[derive(Debug, Clone, Default)]
-struct Part {
+struct HotShare {
     /// Rows that were fetched during planning.
     found: Option<RecordBatch>,
     /// The first in-memory row to read, if any. Reading stops before the batch with index `end`.
@@ -176,14 +176,14 @@ struct Part {
 
 /// Divides the in-memory batches from `first` up to `end` evenly among at most `parts_max` parts. There are never more
 /// parts than the larger of the number of batches and the number of `cold` segments.
-fn split(first: Option<Place>, end: usize, cold: usize, parts_max: usize) -> Vec<Part> {
+fn split(first: Option<Place>, end: usize, cold: usize, parts_max: usize) -> Vec<HotShare> {
     let first = first.unwrap_or(Place { batch: end, row: 0 });
     let batches = end - first.batch;
     let parts = parts_max.min(batches.max(cold));
     let part = |nth: usize| {
         let [batch, end] = [nth, nth + 1].map(|nth| first.batch + (nth * batches).div_ceil(parts));
         let from = (batch < end).then_some(if batch == first.batch { first } else { Place { batch, row: 0 } });
-        Part { found: None, from, end, nth, parts }
+        HotShare { found: None, from, end, nth, parts }
     };
     (0..parts).map(part).collect()
 }
@@ -241,11 +241,11 @@ impl Columns {
 }
 
 struct Partition {
-    hot: Arc<HotView>,
+    hot: Arc<HotReader>,
     columns: Arc<Columns>,
     /// The request for all batches. Each partition narrows the request to its own part.
     request: Request,
-    part: Part,
+    part: HotShare,
 }
 
 impl fmt::Debug for Partition {
@@ -262,7 +262,7 @@ impl Partition {
     /// Returns the indices of the cold segments that this partition reads. A segment is decoded whole, so when memory
     /// is short only some partitions read cold segments.
     fn cold(&self, context: &TaskContext) -> Vec<usize> {
-        let Part { nth, parts, .. } = self.part;
+        let HotShare { nth, parts, .. } = self.part;
         let readers = (memory_bytes(context) / SEGMENT_MEMORY_BYTES).clamp(1, parts.max(1));
         if nth < readers { (nth..self.hot.snapshot.cold()).step_by(readers).collect() } else { Vec::new() }
     }
@@ -303,7 +303,7 @@ impl PartitionStream for Partition {
 }
 
 /// Yields the in-memory rows one reply at a time, so that no more are fetched once the consumer stops.
-fn warm(hot: Arc<HotView>, request: Request, first: Option<Place>) -> impl Stream<Item = Result<RecordBatch>> {
+fn warm(hot: Arc<HotReader>, request: Request, first: Option<Place>) -> impl Stream<Item = Result<RecordBatch>> {
     let replies = stream::try_unfold(first, move |from| {
         let hot = Arc::clone(&hot);
         let request = from.map(|from| Request { from, ..request.clone() });
@@ -319,7 +319,7 @@ fn warm(hot: Arc<HotView>, request: Request, first: Option<Place>) -> impl Strea
 /// Yields a cold segment's rows in slices. In a *compact* batch, the fields that many rows share are stored only once.
 /// Such a batch is filtered first, so that the shared fields are copied only into rows that may match.
 async fn cold(
-    hot: Arc<HotView>,
+    hot: Arc<HotReader>,
     at: usize,
     columns: Arc<Columns>,
     compiled: Arc<CompiledPushdown>,

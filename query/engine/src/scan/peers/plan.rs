@@ -25,8 +25,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::Arc;
 
-/// One query's view of the peers' rows.
-pub(crate) struct PeerView {
+/// One query's reader of the peers' rows.
+pub(crate) struct PeerReader {
     /// Which peers have responded, and which tables they have rows of.
     pub(crate) coverage: Coverage,
     rows: Arc<dyn PeerRows>,
@@ -35,8 +35,8 @@ pub(crate) struct PeerView {
     keys: Option<BTreeSet<String>>,
 }
 
-impl PeerView {
-    /// Creates the view from a *snapshot*, which fixes the rows that the query gets from each peer. Peers that are
+impl PeerReader {
+    /// Creates the reader from a *snapshot*, which fixes the rows that the query gets from each peer. Peers that are
     /// missing from the snapshot are recorded as gaps.
     ///
     /// # Errors
@@ -45,9 +45,9 @@ impl PeerView {
         PeerSnapshot { coverage, rows }: PeerSnapshot,
         gaps: Gaps,
         keys: Option<BTreeSet<String>>,
-    ) -> Result<Arc<PeerView>> {
+    ) -> Result<Arc<PeerReader>> {
         gaps.miss_listeners(coverage.missing.clone(), coverage.discovery_error.clone())?;
-        Ok(Arc::new(PeerView { coverage, rows, gaps, keys }))
+        Ok(Arc::new(PeerReader { coverage, rows, gaps, keys }))
     }
 
     /// Returns a plan that reads the peers' rows of `table`, or `None` if no peer has any.
@@ -82,7 +82,7 @@ impl PeerView {
         let selection = selection.with_pushdown(&hot::pushdown(predicates, self.keys.as_ref()));
         let read = Arc::new(table.schema().project(&columns.read)?);
         let schema = Arc::clone(&columns.schema);
-        let partition = Arc::new(Partition { view: Arc::clone(self), selection, portion, read, columns });
+        let partition = Arc::new(Partition { reader: Arc::clone(self), selection, portion, read, columns });
         Ok(Some(Arc::new(StreamingTableExec::try_new(schema, vec![partition], None, None, false, None)?)))
     }
 
@@ -130,7 +130,7 @@ fn decode(
 
 /// The scan's only output stream, which has the rows of all peers.
 struct Partition {
-    view: Arc<PeerView>,
+    reader: Arc<PeerReader>,
     selection: Selection,
     portion: Option<Arc<PeerPortion>>,
     /// The columns that are fetched.
@@ -153,7 +153,7 @@ impl PartitionStream for Partition {
         let columns = Arc::clone(&self.columns);
         let portion = self.portion.clone();
         let wanted = portion.as_ref().map_or(Portion::All, |it| it.portion);
-        let rows = self.view.read(self.selection.clone(), wanted, Arc::clone(&self.read));
+        let rows = self.reader.read(self.selection.clone(), wanted, Arc::clone(&self.read));
         let rows = rows.inspect_ok(move |batch| portion.iter().for_each(|it| it.receive(batch)));
         let rows = rows.map(move |batch| columns.finish(&batch?));
         measured(Arc::clone(&self.columns.schema), rows, &context)

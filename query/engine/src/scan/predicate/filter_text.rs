@@ -5,7 +5,7 @@
 //!
 //! A translation may match more rows than the predicate, but never fewer. For example, `payload like 'a%refused%'`
 //! becomes a search for `refused` in the payload.
-use super::pattern::Part;
+use super::pattern::Element;
 use super::{Op, Predicate, Subject, as_text};
 use crate::filter::{self, term};
 use datafusion::common::ScalarValue;
@@ -54,7 +54,8 @@ impl Names {
                 Some(term(&name?, "~", pattern))
             }
             Op::Like { parts, ignores_case, has_escapes: false } => {
-                let longest = parts.iter().filter_map(Part::literal).max_by_key(|part| part.len()).unwrap_or_default();
+                let longest =
+                    parts.iter().filter_map(Element::literal).max_by_key(|part| part.len()).unwrap_or_default();
                 let flags = if *ignores_case { "(?i)" } else { "" };
                 Some(term(&self.searched(subject)?, "~", &format!("{flags}{}", regex::escape(longest))))
             }

@@ -6,7 +6,7 @@
 //!
 //! A pushdown does not reuse the type [`Predicate`], because it is a wire format that listeners of other releases must
 //! be able to read.
-use super::pattern::{Needle, Part};
+use super::pattern::{Element, Needle};
 use super::{Op, Predicate, Subject, as_text};
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
@@ -98,7 +98,7 @@ fn leaf(predicate: &Predicate) -> Option<(Operand, Test)> {
 }
 
 fn test(subject: &Subject, op: &Op) -> Option<(Operand, Test)> {
-    let literal = |text: &str| Part::Literal(text.to_owned());
+    let literal = |text: &str| Element::Literal(text.to_owned());
     let test = match op {
         Op::IsNull => Test::IsNull,
         Op::IsNotNull => Test::IsNotNull,
@@ -111,9 +111,9 @@ fn test(subject: &Subject, op: &Op) -> Option<(Operand, Test)> {
         Op::Like { parts, ignores_case, .. } => Test::Text(of_like(parts, *ignores_case)),
         Op::Regex { pattern, ignores_case: false } => Test::Text(of_regex(pattern)),
         Op::Regex { pattern, ignores_case: true } => Test::Text(of_regex(&format!("(?i){pattern}"))),
-        Op::Contains(part) => Test::Text(of_like(&[Part::AnyText, literal(part), Part::AnyText], false)),
-        Op::StartsWith(prefix) => Test::Text(of_like(&[literal(prefix), Part::AnyText], false)),
-        Op::EndsWith(suffix) => Test::Text(of_like(&[Part::AnyText, literal(suffix)], false)),
+        Op::Contains(part) => Test::Text(of_like(&[Element::AnyText, literal(part), Element::AnyText], false)),
+        Op::StartsWith(prefix) => Test::Text(of_like(&[literal(prefix), Element::AnyText], false)),
+        Op::EndsWith(suffix) => Test::Text(of_like(&[Element::AnyText, literal(suffix)], false)),
         Op::HasItem(item) => return Some((items(subject)?, Test::Text(TextTest::OneOf([item.clone()].into())))),
         Op::AnyFieldMatches(pattern) => return Some((items(subject)?, Test::Text(of_regex(pattern)))),
     };
@@ -181,19 +181,19 @@ fn of_regex(pattern: &str) -> TextTest {
     }
 }
 
-fn of_like(parts: &[Part], ignores_case: bool) -> TextTest {
-    if let [Part::AnyText, Part::Literal(part), Part::AnyText] = parts
+fn of_like(parts: &[Element], ignores_case: bool) -> TextTest {
+    if let [Element::AnyText, Element::Literal(part), Element::AnyText] = parts
         && !part.is_empty()
     {
         return TextTest::Contains { part: part.clone(), ignores_case };
     }
     // Drop a leading or trailing `%` instead of writing `.*`, so that the regex engine can skip to the first literal.
-    let (start, parts) = if let [Part::AnyText, rest @ ..] = parts { ("", rest) } else { ("^", parts) };
-    let (end, parts) = if let [rest @ .., Part::AnyText] = parts { ("", rest) } else { ("$", parts) };
-    let of_part = |part: &Part| match part {
-        Part::Literal(literal) => regex::escape(literal),
-        Part::AnyText => ".*".to_owned(),
-        Part::AnyCharacter => ".".to_owned(),
+    let (start, parts) = if let [Element::AnyText, rest @ ..] = parts { ("", rest) } else { ("^", parts) };
+    let (end, parts) = if let [rest @ .., Element::AnyText] = parts { ("", rest) } else { ("$", parts) };
+    let of_part = |part: &Element| match part {
+        Element::Literal(literal) => regex::escape(literal),
+        Element::AnyText => ".*".to_owned(),
+        Element::AnyCharacter => ".".to_owned(),
     };
     let flags = if ignores_case { "(?is)" } else { "(?s)" };
     TextTest::Matches(format!("{flags}{start}{}{end}", String::from_iter(parts.iter().map(of_part))))

@@ -31,7 +31,7 @@ use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{BinaryExpr, Expr, Like, Operator};
 use metlog_read::fields;
-use pattern::{Part, like_parts};
+use pattern::{Element, like_parts};
 
 /// A condition on a row, in SQL's logic of true, false and null.
 #[derive(Debug, Clone, PartialEq)]
@@ -91,7 +91,7 @@ pub(crate) enum Op {
     In(Vec<ScalarValue>),
     /// `has_escapes` is true if the pattern was written with a backslash or an `escape` clause.
     Like {
-        parts: Vec<Part>,
+        parts: Vec<Element>,
         ignores_case: bool,
         has_escapes: bool,
     },

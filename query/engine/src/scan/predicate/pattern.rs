@@ -36,7 +36,7 @@ impl Needle {
 
 /// One element of a `like` pattern.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Part {
+pub(crate) enum Element {
     Literal(String),
     /// `%`, which matches any number of characters.
     AnyText,
@@ -44,25 +44,25 @@ pub(crate) enum Part {
     AnyCharacter,
 }
 
-impl Part {
+impl Element {
     pub(super) fn literal(&self) -> Option<&str> {
-        if let Part::Literal(literal) = self { Some(literal) } else { None }
+        if let Element::Literal(literal) = self { Some(literal) } else { None }
     }
 }
 
 /// Splits a `like` pattern into parts. A backslash escapes the next character, and a trailing backslash is literal.
-pub(crate) fn like_parts(pattern: &str) -> Vec<Part> {
+pub(crate) fn like_parts(pattern: &str) -> Vec<Element> {
     let mut parts = Vec::new();
     let mut letters = pattern.chars();
     while let Some(letter) = letters.next() {
         match letter {
-            '%' => parts.push(Part::AnyText),
-            '_' => parts.push(Part::AnyCharacter),
+            '%' => parts.push(Element::AnyText),
+            '_' => parts.push(Element::AnyCharacter),
             _ => {
                 let letter = if letter == '\\' { letters.next().unwrap_or(letter) } else { letter };
                 match parts.last_mut() {
-                    Some(Part::Literal(literal)) => literal.push(letter),
-                    _ => parts.push(Part::Literal(letter.into())),
+                    Some(Element::Literal(literal)) => literal.push(letter),
+                    _ => parts.push(Element::Literal(letter.into())),
                 }
             }
         }

@@ -3,7 +3,7 @@
 //!
 //! For example, `payload like '%refused%' or contains(payload, 'reset')` gives `refused|reset`. Unlike the
 //! [`terms`](super::terms) for an index, the substrings may have any length.
-use super::pattern::{Needle, Part};
+use super::pattern::{Element, Needle};
 use super::{Op, Predicate, Subject, as_text};
 use datafusion::logical_expr::Operator;
 use metlog_catalog::search::TEXT;
@@ -43,7 +43,7 @@ fn required_by(op: &Op) -> Option<Choice> {
         Op::Compare(Operator::Eq, constant) => term(as_text(constant)?, false),
         Op::Contains(text) | Op::StartsWith(text) | Op::EndsWith(text) => term(text, false),
         Op::Like { parts, ignores_case, .. } => {
-            term(parts.iter().filter_map(Part::literal).max_by_key(|literal| literal.len())?, *ignores_case)
+            term(parts.iter().filter_map(Element::literal).max_by_key(|literal| literal.len())?, *ignores_case)
         }
         Op::Regex { pattern, ignores_case } => {
             let needle = Needle::of_regex(pattern)?;

@@ -5,7 +5,7 @@
 //! For example, `fields['app'] in ('shop', 'cart') and payload like '%refused%'` gives two clauses: one with a term for
 //! each of the two entries, and one with a term for the substring. Terms only choose what is read, so a predicate that
 //! is not understood simply gives no clause.
-use super::pattern::{Needle, Part};
+use super::pattern::{Element, Needle};
 use super::{Op, Predicate, Subject, as_text};
 use crate::filter::has_case;
 use datafusion::common::ScalarValue;
@@ -86,7 +86,7 @@ fn terms(subject: &Subject, op: &Op) -> Vec<Term> {
             Needle::of_regex(pattern).map(|it| substrings(subject, &it.text, it.ignores_case)).unwrap_or_default()
         }
         Op::Like { parts, ignores_case, .. } => {
-            let literals = parts.iter().filter_map(Part::literal);
+            let literals = parts.iter().filter_map(Element::literal);
             literals.flat_map(|literal| substrings(subject, literal, *ignores_case)).collect()
         }
         Op::Contains(part) => Vec::from_iter(substring(subject, part)),

@@ -18,7 +18,7 @@
 //!
 //! The queries of a [`crate::Round`], such as those of one web page or of the alert rules that are due together, need
 //! no rows from after the round began. These queries reuse each other's listings, with or without a listener, for as
-//! long as they share a *view*, which holds one snapshot of the other listeners.
+//! long as they share a *basis*, which holds one snapshot of the other listeners.
 use metlog_catalog::tally::BUSY_OBJECTS_MIN;
 use metlog_catalog::{
     BusyHours, Contents, DailyPart, Day, FoundObjects, Hot, IndexDemands, Loss, Lru, Object, TableView,
@@ -129,33 +129,33 @@ pub(crate) struct Progress {
     /// A hash of the listeners' progress, which is equal for queries that may share listings. `None` if this query
     /// shares no listings.
     pub(crate) digest: Option<u64>,
-    view_number: Option<u64>,
+    basis_number: Option<u64>,
 }
 
 impl Progress {
     /// `own` and `peers` give the name and the first hot segment of this process's listener and of the other listeners
     /// that the query reads from. `others` is a number that changes when a listener outside these is known to have
-    /// stored something; see [`crate::peers::Coverage::others`]. `view_number` identifies the view that the query
+    /// stored something; see [`crate::peers::Coverage::others`]. `basis_number` identifies the basis that the query
     /// shares with other queries of a round.
     pub(crate) fn new(
         own: Option<(String, u64)>,
         peers: impl Iterator<Item = (String, u64)>,
         others: u64,
-        view_number: Option<u64>,
+        basis_number: Option<u64>,
     ) -> Arc<Self> {
         let has_own = own.is_some();
         let hot: Hot = peers.chain(own).collect();
         let hasher = BuildHasherDefault::<DefaultHasher>::default();
-        // A query without a listener of its own may reuse only the listings of its round, so the view's number becomes
+        // A query without a listener of its own may reuse only the listings of its round, so the basis's number becomes
         // part of its digest.
-        let only_in_view = view_number.filter(|_| !has_own);
-        let digest = (has_own || view_number.is_some()).then(|| hasher.hash_one((&hot, others, only_in_view)));
-        Arc::new(Progress { hot, digest, view_number })
+        let only_on_basis = basis_number.filter(|_| !has_own);
+        let digest = (has_own || basis_number.is_some()).then(|| hasher.hash_one((&hot, others, only_on_basis)));
+        Arc::new(Progress { hot, digest, basis_number })
     }
 
     /// Returns the digest, if the query belongs to a round.
     pub(super) fn digest_in_round(&self) -> Option<u64> {
-        self.view_number.and(self.digest)
+        self.basis_number.and(self.digest)
     }
 }
 
@@ -183,9 +183,9 @@ impl Listings {
     pub(crate) fn fresh(&self, of: &Of, progress: &Progress, now: Instant) -> Option<Arc<Listing>> {
         let found = self.0.lock().get(of)?;
         let is_fresh = progress.digest.is_some() && found.progress.digest == progress.digest;
-        let is_of_view = progress.view_number.is_some() && found.progress.view_number == progress.view_number;
+        let is_of_basis = progress.basis_number.is_some() && found.progress.basis_number == progress.basis_number;
         let is_recent = now.duration_since(found.made) < LISTING_REUSE_TIME;
-        (is_fresh && (is_of_view || is_recent)).then_some(found.listing)
+        (is_fresh && (is_of_basis || is_recent)).then_some(found.listing)
     }
 
     /// Returns the latest listing, however old. Returns `None` if that listing may have objects whose rows this query
@@ -253,11 +253,11 @@ mod tests {
     }
 
     #[test]
-    fn a_server_without_a_listener_reuses_a_listing_only_within_a_view() {
+    fn a_server_without_a_listener_reuses_a_listing_only_within_a_basis() {
         let listings = Listings::default();
         let of = Of::Directories(Path::from("messages"));
         let made = Instant::now();
-        let with = |first, view| Progress::new(None, std::iter::once(("b".to_owned(), first)), 0, view);
+        let with = |first, basis| Progress::new(None, std::iter::once(("b".to_owned(), first)), 0, basis);
         listings.keep(of.clone(), made, &with(3, Some(1)), Listing::default());
         assert!(listings.fresh(&of, &with(3, Some(1)), made + 2 * LISTING_REUSE_TIME).is_some());
         for other in [with(4, Some(1)), with(3, Some(2)), with(3, None)] {

@@ -15,7 +15,7 @@ use std::ops::Range;
 const GAP_BYTES_MAX: u64 = 256 << 10;
 
 /// A piece of a requested range, short enough to be one cache entry.
-struct Part {
+struct Fetched {
     bytes: Bytes,
     is_cached: bool,
     /// The key under which to cache the bytes once they are verified, or `None` if they are not to be cached.
@@ -115,7 +115,7 @@ impl QueryStore {
         }
     }
 
-    async fn keep(&self, parts: Vec<Part>) {
+    async fn keep(&self, parts: Vec<Fetched>) {
         let Some(cache) = &self.shared.ranges else { return };
         for part in parts {
             if let Some(key) = part.key {
@@ -124,12 +124,17 @@ impl QueryStore {
         }
     }
 
-    async fn read_part(&self, object: &ObjectMeta, range: Range<u64>, uses_cache: bool) -> object_store::Result<Part> {
+    async fn read_part(
+        &self,
+        object: &ObjectMeta,
+        range: Range<u64>,
+        uses_cache: bool,
+    ) -> object_store::Result<Fetched> {
         let cache = self.shared.ranges.as_ref().filter(|_| uses_cache).map(|cache| (cache, cache::key(object, &range)));
         if let Some((cache, key)) = cache
             && let Some(bytes) = cache.get(key).await
         {
-            return Ok(Part { bytes, is_cached: true, key: None });
+            return Ok(Fetched { bytes, is_cached: true, key: None });
         }
         let length = range.end - range.start;
         let request = async {
@@ -144,7 +149,7 @@ impl QueryStore {
         if bytes.len() as u64 != length {
             return Err(failure(format!("{} ends after {} of {length} bytes", object.location, bytes.len())));
         }
-        Ok(Part { bytes, is_cached: false, key: cache.filter(|_| is_listed_version).map(|(_, key)| key) })
+        Ok(Fetched { bytes, is_cached: false, key: cache.filter(|_| is_listed_version).map(|(_, key)| key) })
     }
 
     /// Finds out why bytes do not match checksums that were read earlier. The object's last block is read again. If

@@ -26,9 +26,9 @@ use std::collections::{HashMap, HashSet};
 const MARGIN_NANOS: u64 = 24 * HOUR_NANOS;
 const HOUR_NANOS: u64 = 3_600 * 1_000_000_000;
 
-/// A search for the newest traces goes back in windows of these lengths, and then through the rest of the range, until
+/// A search for the newest traces goes back in stretches of these lengths, and then through the rest of the range, until
 /// the page is full.
-const WINDOW_NANOS: [u64; 3] = [HOUR_NANOS / 12, 2 * HOUR_NANOS, 24 * HOUR_NANOS];
+const STRETCH_NANOS: [u64; 3] = [HOUR_NANOS / 12, 2 * HOUR_NANOS, 24 * HOUR_NANOS];
 
 /// Up to this many spans with the wanted tags are ranked in this process, which saves planning a query.
 const FEW_SPANS_MAX: usize = 2_000;
@@ -232,26 +232,26 @@ impl Search {
         format!("select {ranked} order by 2, 1 limit {}", self.end())
     }
 
-    /// Splits the time range into windows to search in turn, newest first. Only a search for the newest traces gets
-    /// more than one. A trace found in one window ranks before every trace that only later windows find, so the search
+    /// Splits the time range into stretches to search in turn, newest first. Only a search for the newest traces gets
+    /// more than one. A trace found in one stretch ranks before every trace that only later stretches find, so the search
     /// can stop once the page is full.
-    fn windows(&self) -> Vec<(u64, u64)> {
-        let mut windows = Vec::new();
+    fn stretches(&self) -> Vec<(u64, u64)> {
+        let mut stretches = Vec::new();
         let mut until = self.until;
         if self.order == Order::Newest && !self.has_trace_duration() {
-            for nanos in WINDOW_NANOS {
-                // Spans are stored by the hour. Long windows begin at whole hours, so that no object is read for two
-                // windows.
+            for nanos in STRETCH_NANOS {
+                // Spans are stored by the hour. Long stretches begin at whole hours, so that no object is read for two
+                // stretches.
                 let from = until.saturating_sub(nanos);
                 let from = if nanos > HOUR_NANOS { from - from % HOUR_NANOS } else { from };
                 if from > self.from.saturating_add(nanos) {
-                    windows.push((from, until));
+                    stretches.push((from, until));
                     until = from - 1;
                 }
             }
         }
-        windows.push((self.from, until));
-        windows
+        stretches.push((self.from, until));
+        stretches
     }
 }
 
@@ -286,20 +286,20 @@ impl Traces {
     pub async fn search(&self, search: &Search) -> Result<(Vec<TraceId>, Option<String>), Error> {
         let mut ranks = HashMap::new();
         let mut partial = None;
-        for (from, until) in search.windows() {
-            let window = Search { from, until, ..search.clone() };
+        for (from, until) in search.stretches() {
+            let stretch = Search { from, until, ..search.clone() };
             // Try the three methods of the module's comment in order. Each gives rows with a trace id, and a `column`
             // that becomes the rank when multiplied by `sign`.
-            let (found, column, sign) = match self.few_matches(&window).await? {
+            let (found, column, sign) = match self.few_matches(&stretch).await? {
                 Some(spans) => (spans, "start_unix_nanos", if search.order == Order::Newest { -1 } else { 1 }),
                 None => {
-                    let halves_matter = window.needs_durations() || !window.tags.is_empty();
-                    let has_halves = halves_matter && self.has_halves(&window).await?;
-                    let summaries = window.summaries_around(has_halves);
-                    let window = if has_halves { tags::across_halves(window) } else { window };
-                    match self.newest_matches(&window).await? {
+                    let halves_matter = stretch.needs_durations() || !stretch.tags.is_empty();
+                    let has_halves = halves_matter && self.has_halves(&stretch).await?;
+                    let summaries = stretch.summaries_around(has_halves);
+                    let stretch = if has_halves { tags::across_halves(stretch) } else { stretch };
+                    match self.newest_matches(&stretch).await? {
                         Some(spans) => (spans, "start_unix_nanos", -1),
-                        None => (self.in_passes(1, |of_pass| window.sql(&summaries, of_pass)).await?, "rank", 1),
+                        None => (self.in_passes(1, |of_pass| stretch.sql(&summaries, of_pass)).await?, "rank", 1),
                     }
                 }
             };

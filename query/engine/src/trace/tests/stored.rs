@@ -84,9 +84,9 @@ async fn attributes_of_events_are_found() {
 }
 
 /// Guarantees: the pages of a search over a long range follow one consistent order, even for a trace with spans in
-/// several search windows.
+/// several search stretches.
 #[tokio::test]
-async fn the_newest_traces_are_found_window_by_window() {
+async fn the_newest_traces_are_found_stretch_by_stretch() {
     const HOUR: u64 = 3_600_000_000_000;
     let of =
         |(trace, hour): (u128, u64)| Span { trace_id: TraceId(trace), ..at(hour + 1, 0, hour * HOUR, hour * HOUR) };

@@ -1,6 +1,6 @@
-//! The steps that the compactor takes for one hour, in order. The steps run within a *round*, the work on a day that
+//! The steps that the compactor takes for one hour, in order. The steps run within a *cycle*, the work on a day that
 //! leads to one commit of its manifest. If a step needs that commit before work can go on, the hour's later steps wait
-//! for the next round:
+//! for the next cycle:
 //!
 //! 1. Compare the listing with the manifest, and heal damaged objects where possible.
 //! 2. Finish replacing the inputs of merged objects, delete objects that no reader uses, or remove rows that have
@@ -29,7 +29,7 @@ use object_store::path::Path;
 use std::collections::BTreeMap;
 
 impl DayJob<'_> {
-    /// Lists an hour. `absent_at` is the time at which this round found that the hour has no directory. If that time is
+    /// Lists an hour. `absent_at` is the time at which this cycle found that the hour has no directory. If that time is
     /// given, an empty listing is returned without a request.
     pub(super) async fn list(&mut self, hour: Hour, absent_at: Option<i64>) -> Result<Listing> {
         let mut listing =
@@ -130,7 +130,7 @@ impl DayJob<'_> {
     }
 
     /// Runs the steps of [`DayJob::plan_hour`] that follow merging, for an hour that has nothing left to merge.
-    /// `version` is the version of the manifest that this round will commit.
+    /// `version` is the version of the manifest that this cycle will commit.
     pub(super) async fn conclude(
         &mut self,
         state: &mut HourState,

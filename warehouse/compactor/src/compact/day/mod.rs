@@ -1,4 +1,4 @@
-//! The work on one day of a table. The work is done in *rounds*, each of which has these steps:
+//! The work on one day of a table. The work is done in *cycles*, each of which has these steps:
 //!
 //! 1. Read the day's newest manifest.
 //! 2. List and plan the hours, and run their merge jobs.
@@ -6,13 +6,13 @@
 //! 4. Take the objects that step 5 deletes out of the *export*, the Iceberg metadata that other engines read.
 //! 5. Act: replace or delete objects in the table.
 //!
-//! A round's decisions rest on listings made after step 1, and the commit fails if another compactor has committed
-//! since. An hour that was acted on is planned again in the next round, until nothing is left to do. For an hour that
+//! A cycle's decisions rest on listings made after step 1, and the commit fails if another compactor has committed
+//! since. An hour that was acted on is planned again in the next cycle, until nothing is left to do. For an hour that
 //! has expired:
 //!
 //! ```text
-//! round 1    list web-7 and web-8, commit that the hour has expired, delete both objects
-//! round 2    list nothing, commit that the hour is empty
+//! cycle 1    list web-7 and web-8, commit that the hour has expired, delete both objects
+//! cycle 2    list nothing, commit that the hour is empty
 //! ```
 //!
 //! A *pass* is one run of the compactor over all tables and days. A *background* pass is one that runs periodically, as
@@ -23,11 +23,11 @@
 //! the table. An original that appears after an hour's first listing is left to the next pass. Listeners that store
 //! late rows would otherwise keep the hour from ever being finished.
 //!
-//! `hour` has the order of the steps for one hour, `preview` has the same steps for a dry run, and `parts` constructs
+//! `hour` has the order of the steps for one hour, `preview` has the same steps for a dry run, and `components` constructs
 //! the helpers that carry out the steps, each with the state that it needs.
+mod components;
 mod describe;
 mod hour;
-mod parts;
 mod preview;
 
 use super::Compactor;
@@ -48,12 +48,12 @@ use metlog_model::time::{Hour, SECOND};
 use object_store::path::Path;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A round starts no further work after this many µs, which bounds the work that a kill or a conflict wastes.
-const ROUND_MICROS: i64 = 30 * SECOND;
-/// A round also ends when its actions name this many objects, which bounds memory.
-const ROUND_OBJECTS_MAX: usize = 50_000;
-/// A round plans no further hour once it has this many jobs.
-const ROUND_JOBS: usize = 64;
+/// A cycle starts no further work after this many µs, which bounds the work that a kill or a conflict wastes.
+const CYCLE_MICROS: i64 = 30 * SECOND;
+/// A cycle also ends when its actions name this many objects, which bounds memory.
+const CYCLE_OBJECTS_MAX: usize = 50_000;
+/// A cycle plans no further hour once it has this many jobs.
+const CYCLE_JOBS: usize = 64;
 /// The pass abandons a day after more than this many conflicts.
 const CONFLICTS_MAX: usize = 8;
 /// The pass also abandons a day after more than this many actions on one hour.
@@ -62,7 +62,7 @@ const ACTIONS_MAX: usize = 12;
 /// erased.
 const HOLD_MICROS: i64 = 15 * 60 * SECOND;
 
-/// Runs the rounds for one day of a table.
+/// Runs the cycles for one day of a table.
 pub(super) struct DayJob<'j> {
     compactor: &'j mut Compactor,
     task: &'j Task<'j>,
@@ -78,9 +78,9 @@ pub(super) struct DayJob<'j> {
     /// The number and size of the expired objects that this job has deleted, and not yet added to the manifest's
     /// totals.
     expired: Expired,
-    /// The copies written in this round.
+    /// The copies written in this cycle.
     uncommitted: Vec<UncommittedCopy>,
-    /// The day's copies, summaries and rollups at the start of this round, with their sizes.
+    /// The day's copies, summaries and rollups at the start of this cycle, with their sizes.
     copies: BTreeMap<Path, u64>,
     /// The hour that is being planned or acted on.
     current_hour: Option<Hour>,
@@ -89,7 +89,7 @@ pub(super) struct DayJob<'j> {
     may_describe: bool,
     /// When this job started, in µs.
     started_at: i64,
-    /// True if the last round ran out of time before all due merges were done.
+    /// True if the last cycle ran out of time before all due merges were done.
     is_behind: bool,
 }
 
@@ -123,11 +123,11 @@ impl<'j> DayJob<'j> {
     /// Works on the day until nothing is left to do. `exists` tells whether the table has a directory for the day.
     pub(super) async fn run(mut self, versions: &Versions, exists: bool) -> Result<()> {
         // Boxed, like other large futures, to spare the stack.
-        match Box::pin(self.run_rounds(versions, exists)).await {
+        match Box::pin(self.run_cycles(versions, exists)).await {
             Err(Error::DamagedManifest(key)) if self.task.mode != Mode::DryRun => {
                 tracing::warn!("warehouse: {key} is damaged, so it is rebuilt from the objects");
                 let versions = catalog::rebuild(&self.compactor.context.storage, self.table, self.day).await?;
-                Box::pin(self.run_rounds(&versions, exists)).await?;
+                Box::pin(self.run_cycles(&versions, exists)).await?;
             }
             other => other?,
         }
@@ -143,8 +143,8 @@ impl<'j> DayJob<'j> {
         losses.next().map_or(Ok(()), |loss| Err(Error::Lost(loss)))
     }
 
-    /// Finds the hours that need work, and runs rounds until all are finished or the day has to be abandoned.
-    async fn run_rounds(&mut self, versions: &Versions, exists: bool) -> Result<()> {
+    /// Finds the hours that need work, and runs cycles until all are finished or the day has to be abandoned.
+    async fn run_cycles(&mut self, versions: &Versions, exists: bool) -> Result<()> {
         let key = (self.table, self.day);
         // A large manifest should also be stored as a *split*, from which readers can fetch single hours. The split is
         // missing if an earlier release committed the manifest, if the compactor was killed after the commit, or if the
@@ -156,7 +156,7 @@ impl<'j> DayJob<'j> {
         self.compactor.outlines.refresh(&self.compactor.context.storage, self.table, self.day, versions).await?;
         let outline = self.compactor.outlines.days.get(&key).cloned().unwrap_or_default();
         let is_empty = |hour| !outline.head.hour(hour).expects_objects() && outline.head.hour(hour).summary_bytes == 0;
-        // A day whose objects are all gone needs no round. Its manifest is kept, so that the day's version numbers are
+        // A day whose objects are all gone needs no cycle. Its manifest is kept, so that the day's version numbers are
         // never used twice.
         let is_gone = !exists && self.markers.is_empty() && self.day.hours().all(is_empty);
         let age_max = self.compactor.pace.listing_age_max();
@@ -176,16 +176,16 @@ impl<'j> DayJob<'j> {
         let mut actions = BTreeMap::<Hour, usize>::new();
         while !queue.is_empty() {
             let counts = (self.report.replaced, self.report.expired, self.report.erased_rows);
-            let outcome = self.round(&mut queue).await;
+            let outcome = self.cycle(&mut queue).await;
             if outcome.is_err() && self.task.mode == Mode::DryRun {
-                // Undo this round's counts, because the next round counts the same hours again.
+                // Undo this cycle's counts, because the next cycle counts the same hours again.
                 (self.report.replaced, self.report.expired, self.report.erased_rows) = counts;
             }
             self.compactor.crashes.step(None);
             match (outcome, self.current_hour.take()) {
                 (Ok(acted), _) => {
                     // `ACTIONS_MAX` is only meant to stop an hour that makes no progress. Removing rows is progress, so
-                    // count this round's actions only if the round has removed no rows.
+                    // count this cycle's actions only if the cycle has removed no rows.
                     let cost = usize::from(self.report.erased_rows == counts.2);
                     acted.into_iter().for_each(|hour| *actions.entry(hour).or_default() += cost);
                 }
@@ -299,8 +299,8 @@ impl<'j> DayJob<'j> {
         }
     }
 
-    /// Runs one round. Removes the finished hours from `queue`, and returns the hours that were acted on.
-    async fn round(&mut self, queue: &mut BTreeSet<Hour>) -> Result<Vec<Hour>> {
+    /// Runs one cycle. Removes the finished hours from `queue`, and returns the hours that were acted on.
+    async fn cycle(&mut self, queue: &mut BTreeSet<Hour>) -> Result<Vec<Hour>> {
         let storage = self.compactor.context.storage.clone();
         let versions = Versions::list(&storage, self.table).await?;
         let mut manifest = catalog::load(&storage, versions.newest(self.day)).await?;
@@ -389,12 +389,12 @@ impl<'j> DayJob<'j> {
         self.compactor.crashes.step(Some(Step::new(self.table, hour)));
     }
 
-    /// True if this round has written a copy that leaves out rows.
+    /// True if this cycle has written a copy that leaves out rows.
     fn has_filtered(&self) -> bool {
         self.uncommitted.iter().any(|copy| matches!(copy, UncommittedCopy::Filtered { .. }))
     }
 
-    /// Plans hours, newest first, until the round reaches one of its limits, and runs their merge jobs. Returns the
+    /// Plans hours, newest first, until the cycle reaches one of its limits, and runs their merge jobs. Returns the
     /// finished hours, and the actions that other hours need.
     async fn plan_hours(
         &mut self,
@@ -420,8 +420,8 @@ impl<'j> DayJob<'j> {
         let mut outcomes = Vec::new();
         let mut jobs = Vec::new();
         let mut objects = 0;
-        // A dry run does all hours in one round, because it commits nothing that another round could start from.
-        let deadline = if self.task.mode == Mode::DryRun { i64::MAX } else { started + ROUND_MICROS };
+        // A dry run does all hours in one cycle, because it commits nothing that another cycle could start from.
+        let deadline = if self.task.mode == Mode::DryRun { i64::MAX } else { started + CYCLE_MICROS };
         for hour in queue.iter().copied().rev() {
             let now = self.compactor.context.now();
             self.compactor.lease.renew(&storage, now).await?;
@@ -443,8 +443,8 @@ impl<'j> DayJob<'j> {
             let is_cramped =
                 self.task.mode != Mode::DryRun && self.has_filtered() && self.compactor.context.is_low_on_disk();
             if is_cramped
-                || objects >= ROUND_OBJECTS_MAX
-                || jobs.len() >= ROUND_JOBS
+                || objects >= CYCLE_OBJECTS_MAX
+                || jobs.len() >= CYCLE_JOBS
                 || self.compactor.context.now() >= deadline
             {
                 break;
@@ -463,7 +463,7 @@ impl<'j> DayJob<'j> {
                 let state = manifest.hour_mut(hour);
                 let unreadable = self.report.unreadable.len();
                 let has_more = self.merger().enter(state, &listing, &merges, &mut results).await?;
-                // If a job has found an unreadable object, leave the hour to the next round, which records the damage.
+                // If a job has found an unreadable object, leave the hour to the next cycle, which records the damage.
                 if has_more || self.report.unreadable.len() > unreadable {
                     continue;
                 }

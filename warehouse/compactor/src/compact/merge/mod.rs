@@ -8,9 +8,9 @@
 //! after     copy B of web-7 to web-10; A has left the hour's state
 //! ```
 //!
-//! A *round*, the work on a day that leads to one commit, uses the [`HourMerger`] in three steps: `plan_merges` for
+//! A *cycle*, the work on a day that leads to one commit, uses the [`HourMerger`] in three steps: `plan_merges` for
 //! each hour, `run_jobs` for the jobs of all hours together, and `enter` for each hour again. Readers see a copy only
-//! once the round has committed.
+//! once the cycle has committed.
 pub(super) mod sides;
 
 use super::backlog::Pace;
@@ -80,7 +80,7 @@ pub(super) struct HourMerger<'a> {
     /// Reduced job sizes, for the tables whose copies turned out much larger than their originals.
     pub(super) table_job_bytes: &'a mut BTreeMap<Table, u64>,
     pub(super) pace: &'a mut Pace,
-    /// The copies written in this round.
+    /// The copies written in this cycle.
     pub(super) uncommitted: &'a mut Vec<UncommittedCopy>,
     pub(super) report: &'a mut Report,
 }
@@ -184,7 +184,7 @@ impl HourMerger<'_> {
         Ok(merges)
     }
 
-    /// Runs the jobs. A job that has not started by `deadline`, in µs, is left to the next round, and its result is
+    /// Runs the jobs. A job that has not started by `deadline`, in µs, is left to the next cycle, and its result is
     /// `None`.
     pub(super) async fn run_jobs(&mut self, jobs: &[Job], deadline: i64) -> Result<Vec<Option<JobResult>>> {
         if self.task.builds_objects(&self.context.settings) {

@@ -1,6 +1,6 @@
 //! The files through which one server shares its merge jobs with other servers.
 //!
-//! The *planner* is the server that has planned a *round*: a batch of jobs whose results go into one commit of the
+//! The *planner* is the server that has planned a *cycle*: a batch of jobs whose results go into one commit of the
 //! catalog. The planner lists the jobs in an *offer*, and idle servers help by running some of them. The servers
 //! communicate only through these files in the store:
 //!
@@ -11,7 +11,7 @@
 //! | `….<job>.result` | a helping server, after its upload | the job's result |
 //!
 //! Only the planner commits, and results that arrive too late are left out. The name of an offer is never used again,
-//! so a late result cannot be mistaken for the result of another round.
+//! so a late result cannot be mistaken for the result of another cycle.
 use super::job::{Job, JobResult};
 use crate::compact::garbage::GRACE_MICROS;
 use crate::error::{Error, Result};
@@ -39,7 +39,7 @@ pub(crate) struct Patience {
 /// The default wait of 30 s, which is several times as long as a job takes.
 pub(crate) const PATIENCE: Patience = Patience { polls: 120, pause: Duration::from_millis(250) };
 
-/// A handle to the files of one round's jobs, for the planner or for a helping server.
+/// A handle to the files of one cycle's jobs, for the planner or for a helping server.
 pub(crate) struct Offer {
     storage: Storage,
     name: String,

@@ -15,7 +15,7 @@
 //! dictionary then holds short *stand-ins* that give the same outcome. For `payload like '%refused%'`, every payload
 //! that has the word can be replaced by `refused`, and every other payload by the empty text. Whether a stand-in is
 //! valid depends on the pattern, so these searches have to be recognised specially.
-use crate::scan::predicate::pattern::{Needle, Part};
+use crate::scan::predicate::pattern::{Element, Needle};
 use crate::scan::predicate::{Op, Predicate, Subject, physical};
 use crate::walk::Walk;
 use arrow::array::{Array, ArrayRef, AsArray, Float64Array, RecordBatch};
@@ -134,7 +134,7 @@ impl Input {
             Predicate::Test(Subject::Column(column), op) => (column, op),
             _ => return None,
         };
-        let anywhere = |text: String| vec![Part::AnyText, Part::Literal(text), Part::AnyText];
+        let anywhere = |text: String| vec![Element::AnyText, Element::Literal(text), Element::AnyText];
         let (parts, ignores_case, starts_word) = match op {
             Op::Like { parts, ignores_case, .. } => (parts.clone(), *ignores_case, false),
             Op::Regex { pattern, ignores_case: false } => {
@@ -145,12 +145,12 @@ impl Input {
             _ => return None,
         };
         let fits_shapes = parts.iter().all(|part| match part {
-            Part::Literal(literal) => shape::preserves(literal),
-            Part::AnyText => true,
-            Part::AnyCharacter => false,
+            Element::Literal(literal) => shape::preserves(literal),
+            Element::AnyText => true,
+            Element::AnyCharacter => false,
         });
         let needle = match parts.as_slice() {
-            [Part::AnyText, Part::Literal(part), Part::AnyText] if !part.is_empty() => {
+            [Element::AnyText, Element::Literal(part), Element::AnyText] if !part.is_empty() => {
                 Some(Needle { text: part.clone(), ignores_case, starts_word })
             }
             _ => None,

@@ -8,7 +8,7 @@
 //! keys: logger, fields['app'], and periods of one minute
 //! ```
 use super::condition::{Expression, Input};
-use super::times::Window;
+use super::times::Interval;
 use crate::functions::duration::DURATION_BUCKET;
 use arrow::datatypes::{DataType, Schema, TimeUnit};
 use datafusion::common::ScalarValue;
@@ -128,7 +128,7 @@ impl Keys {
             // aligned.
             self.grain = Some(greatest_common_divisor(length, self.grain.unwrap_or(FIRST_MONDAY)));
         } else if expr.downcast_ref::<BinaryExpr>().is_some_and(|comparison| is_time(comparison.left())) {
-            self.cuts.extend(Window::from_condition(expr, TIME).cuts()?);
+            self.cuts.extend(Interval::from_condition(expr, TIME).cuts()?);
         } else {
             return expr.children().into_iter().try_for_each(|operand| self.add(operand, table));
         }

@@ -199,7 +199,7 @@ impl ObjectSearch {
             let test = depends_only_on_row(expr).then(|| Test::from_expr(expr, &table, labels)).flatten();
             let uses_time = collect_columns(expr).iter().any(|column| Some(column.name()) == time);
             let is_settled_by_time = time.filter(|_| uses_time).is_some_and(|time| match snapshot_generation(expr) {
-                0 => times::Window::from_condition(expr, time).is_exact,
+                0 => times::Interval::from_condition(expr, time).is_exact,
                 _ => scan.reading.newest_rows > 0,
             });
             Condition {
@@ -273,7 +273,7 @@ impl ObjectSearch {
         let totals = self.totals;
         let latest = partition.scan.reading.latest_times.get(&piece.object.path);
         let reader = Arc::new(Reader::new(Arc::clone(self), Arc::clone(partition), piece));
-        if latest.is_some_and(|latest| reader.window().starts_after(*latest)) {
+        if latest.is_some_and(|latest| reader.interval().starts_after(*latest)) {
             return stream::empty().boxed();
         }
         let row_ranges = stream::once(Arc::clone(&reader).row_ranges());

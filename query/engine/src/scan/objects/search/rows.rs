@@ -237,8 +237,8 @@ impl Reader {
 
     /// Searches one range, and streams the output for the matching rows.
     pub(super) async fn read(self: Arc<Self>, mut row_range: RowRange) -> Result<Rows> {
-        let window = self.window();
-        let overlap = self.overlap(&row_range, window).await?;
+        let interval = self.interval();
+        let overlap = self.overlap(&row_range, interval).await?;
         if overlap == Overlap::None {
             self.search.counters.groups_pruned.add(1);
             return Ok(stream::empty().boxed());
@@ -252,14 +252,14 @@ impl Reader {
             return Ok(tallied);
         }
         // Narrow the selection by the index, and then by each row's time if the range is only partly in the time
-        // window.
+        // interval.
         let mut selection = self.candidates(&row_range).await?;
         row_range.is_chosen_by_time = overlap == Overlap::Whole;
         if overlap == Overlap::Part
             && selection.bits.has_true()
             && let Some(timed) = self.timed(&row_range, &selection).await?
         {
-            let before = std::mem::replace(&mut selection, timed.within(window)).count();
+            let before = std::mem::replace(&mut selection, timed.within(interval)).count();
             self.search.counters.rows_pruned_values.add(before - selection.count());
             self.search.counters.groups_searched.add(usize::from(!selection.bits.has_true()));
             row_range.is_chosen_by_time = true;
@@ -320,12 +320,12 @@ impl Reader {
         let Some(timed) = self.timed_for_sort(&row_range, &selection).await? else {
             return self.decode(&row_range, selection, parquet_filters, output).await;
         };
-        // The query wants the newest rows, so decode in rounds, newest rows first. The sort tightens its dynamic filter
-        // after each round, and a round is skipped if the filter by then excludes all of its rows.
-        let rounds = stream::iter(timed.rounds(self.partition.scan.reading.newest_rows));
+        // The query wants the newest rows, so decode in waves, newest rows first. The sort tightens its dynamic filter
+        // after each wave, and a wave is skipped if the filter by then excludes all of its rows.
+        let waves = stream::iter(timed.waves(self.partition.scan.reading.newest_rows));
         let row_range = Arc::new(row_range);
-        let decode = move |round| {
-            let selection = timed.of_round(round, self.window());
+        let decode = move |wave| {
+            let selection = timed.of_wave(wave, self.interval());
             let reader = Arc::clone(&self);
             let row_range = Arc::clone(&row_range);
             let conditions = parquet_filters.clone();
@@ -337,7 +337,7 @@ impl Reader {
                 }
             }
         };
-        Ok(rounds.then(decode).try_flatten().boxed())
+        Ok(waves.then(decode).try_flatten().boxed())
     }
 
     fn reads_map(&self, condition: &Expression) -> bool {

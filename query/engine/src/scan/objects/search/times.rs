@@ -5,8 +5,8 @@
 //! range are removed from the *selection*, the set of rows that may still match.
 //!
 //! The same times speed up `order by timestamp desc limit n`. Such a sort gives the scan a filter on the time, and
-//! tightens that filter as it finds newer rows. The selected rows are decoded in up to three *rounds*, newest first, so
-//! that the filter can exclude the later rounds before they are decoded.
+//! tightens that filter as it finds newer rows. The selected rows are decoded in up to three *waves*, newest first, so
+//! that the filter can exclude the later waves before they are decoded.
 use super::condition::Expression;
 use super::decode;
 use super::rows::{Reader, RowRange};
@@ -25,64 +25,64 @@ use parquet::basic::ConvertedType;
 use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use std::sync::Arc;
 
-/// The first round takes at least this many rows, which is enough for a page of the web UI.
+/// The first wave takes at least this many rows, which is enough for a page of the web UI.
 const NEWEST_ROWS: usize = 256;
 
 /// The inclusive range of times, in µs, that a condition allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Window {
+pub(super) struct Interval {
     first: i64,
     last: i64,
     /// Whether every row in the range passes the condition.
     pub(super) is_exact: bool,
 }
 
-impl Window {
-    const ALL: Window = Window { first: i64::MIN, last: i64::MAX, is_exact: true };
-    const NONE: Window = Window { first: i64::MAX, last: i64::MIN, is_exact: true };
-    const UNKNOWN: Window = Window { is_exact: false, ..Window::ALL };
+impl Interval {
+    const ALL: Interval = Interval { first: i64::MIN, last: i64::MAX, is_exact: true };
+    const NONE: Interval = Interval { first: i64::MAX, last: i64::MIN, is_exact: true };
+    const UNKNOWN: Interval = Interval { is_exact: false, ..Interval::ALL };
 
-    /// Returns the window that `condition` currently allows. If the condition is a sort's filter, the window may shrink
+    /// Returns the interval that `condition` currently allows. If the condition is a sort's filter, the interval may shrink
     /// later. The column `time` must have no nulls.
-    pub(super) fn from_condition(condition: &Expression, time: &str) -> Window {
+    pub(super) fn from_condition(condition: &Expression, time: &str) -> Interval {
         snapshot_physical_expr(Arc::clone(condition))
-            .map_or(Window::UNKNOWN, |current| Window::of_fixed(&current, time))
+            .map_or(Interval::UNKNOWN, |current| Interval::of_fixed(&current, time))
     }
 
-    fn of_fixed(condition: &Expression, time: &str) -> Window {
+    fn of_fixed(condition: &Expression, time: &str) -> Interval {
         let is_time = |expr: &Expression| expr.downcast_ref::<Column>().is_some_and(|column| column.name() == time);
         if condition.downcast_ref::<IsNullExpr>().is_some_and(|test| is_time(test.arg())) {
-            return Window::NONE;
+            return Interval::NONE;
         }
-        let Some(binary) = condition.downcast_ref::<BinaryExpr>() else { return Window::UNKNOWN };
-        let sides = || [binary.left(), binary.right()].map(|side| Window::of_fixed(side, time));
+        let Some(binary) = condition.downcast_ref::<BinaryExpr>() else { return Interval::UNKNOWN };
+        let sides = || [binary.left(), binary.right()].map(|side| Interval::of_fixed(side, time));
         let micros = match binary.right().downcast_ref::<Literal>().map(Literal::value) {
             Some(ScalarValue::TimestampMicrosecond(micros, _)) if is_time(binary.left()) => *micros,
             _ => None,
         };
-        let from = |first: Option<i64>| first.map_or(Window::NONE, |first| Window { first, ..Window::ALL });
-        let until = |last: Option<i64>| last.map_or(Window::NONE, |last| Window { last, ..Window::ALL });
+        let from = |first: Option<i64>| first.map_or(Interval::NONE, |first| Interval { first, ..Interval::ALL });
+        let until = |last: Option<i64>| last.map_or(Interval::NONE, |last| Interval { last, ..Interval::ALL });
         match (binary.op(), micros) {
-            (Operator::And, _) => sides().into_iter().fold(Window::ALL, Window::and),
+            (Operator::And, _) => sides().into_iter().fold(Interval::ALL, Interval::and),
             (Operator::Or, _) => {
                 let [a, b] = sides();
-                Window { first: a.first.min(b.first), last: a.last.max(b.last), is_exact: false }
+                Interval { first: a.first.min(b.first), last: a.last.max(b.last), is_exact: false }
             }
-            (Operator::Eq, Some(micros)) => Window { first: micros, last: micros, is_exact: true },
+            (Operator::Eq, Some(micros)) => Interval { first: micros, last: micros, is_exact: true },
             (Operator::GtEq, Some(micros)) => from(Some(micros)),
             (Operator::Gt, Some(micros)) => from(micros.checked_add(1)),
             (Operator::LtEq, Some(micros)) => until(Some(micros)),
             (Operator::Lt, Some(micros)) => until(micros.checked_sub(1)),
-            _ => Window::UNKNOWN,
+            _ => Interval::UNKNOWN,
         }
     }
 
-    fn and(self, other: Window) -> Window {
+    fn and(self, other: Interval) -> Interval {
         let is_exact = self.is_exact && other.is_exact;
-        Window { first: self.first.max(other.first), last: self.last.min(other.last), is_exact }
+        Interval { first: self.first.max(other.first), last: self.last.min(other.last), is_exact }
     }
 
-    /// Returns the times at which the condition's outcome changes, or `None` if the window is not exact.
+    /// Returns the times at which the condition's outcome changes, or `None` if the interval is not exact.
     pub(super) fn cuts(self) -> Option<impl Iterator<Item = i64>> {
         self.is_exact.then(|| [Some(self.first), self.last.checked_add(1)].into_iter().flatten())
     }
@@ -100,7 +100,7 @@ impl Window {
     }
 }
 
-/// How many rows of a range are within a window, according to the footer.
+/// How many rows of a range are within an interval, according to the footer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Overlap {
     None,
@@ -115,35 +115,35 @@ pub(super) struct Timed {
 }
 
 impl Timed {
-    /// Returns the selected rows whose time is in `window`.
-    pub(super) fn within(&self, window: Window) -> Selection {
+    /// Returns the selected rows whose time is in `interval`.
+    pub(super) fn within(&self, interval: Interval) -> Selection {
         let mut bits = BooleanBufferBuilder::new(self.rows.bits.len());
         bits.append_n(self.rows.bits.len(), false);
         let rows = self.rows.bits.set_indices().zip(&self.times);
-        rows.filter(|(_, time)| window.contains(**time)).for_each(|(row, _)| bits.set_bit(row, true));
+        rows.filter(|(_, time)| interval.contains(**time)).for_each(|(row, _)| bits.set_bit(row, true));
         Selection { first: self.rows.first, bits: bits.finish() }
     }
 
-    /// Divides the rows into up to three windows, newest first, to be decoded in turn. After the first window, a sort
-    /// for the newest `wanted` rows has usually tightened its filter enough to exclude the other windows.
-    pub(super) fn rounds(&self, wanted: usize) -> Vec<Window> {
+    /// Divides the rows into up to three intervals, newest first, to be decoded in turn. After the first interval, a sort
+    /// for the newest `wanted` rows has usually tightened its filter enough to exclude the other intervals.
+    pub(super) fn waves(&self, wanted: usize) -> Vec<Interval> {
         let mut times = self.times.clone();
-        let mut rounds = Vec::new();
+        let mut waves = Vec::new();
         let mut last = Some(i64::MAX);
         let first_rows = wanted.max(NEWEST_ROWS);
         for rows in [first_rows, 16 * first_rows] {
             let Some(at) = times.len().checked_sub(rows) else { break };
             let first = *times.select_nth_unstable(at).1;
-            rounds.extend(last.map(|last| Window { first, last, is_exact: true }));
+            waves.extend(last.map(|last| Interval { first, last, is_exact: true }));
             last = first.checked_sub(1);
         }
-        rounds.extend(last.map(|last| Window { last, ..Window::ALL }));
-        rounds
+        waves.extend(last.map(|last| Interval { last, ..Interval::ALL }));
+        waves
     }
 
-    /// Returns the rows in both `round` and `allowed`, the window that the conditions currently allow.
-    pub(super) fn of_round(&self, round: Window, allowed: Window) -> Selection {
-        self.within(round.and(allowed))
+    /// Returns the rows in both `wave` and `allowed`, the interval that the conditions currently allow.
+    pub(super) fn of_wave(&self, wave: Interval, allowed: Interval) -> Selection {
+        self.within(wave.and(allowed))
     }
 }
 
@@ -165,23 +165,23 @@ fn is_in_micros(footer: &ParquetMetaData, time: &str) -> bool {
 }
 
 impl Reader {
-    /// Returns the window that all conditions together currently allow.
-    pub(super) fn window(&self) -> Window {
-        let Some(time) = self.search.time else { return Window::ALL };
+    /// Returns the interval that all conditions together currently allow.
+    pub(super) fn interval(&self) -> Interval {
+        let Some(time) = self.search.time else { return Interval::ALL };
         let of_time = self.search.conditions.iter().filter(|condition| condition.uses_time);
-        of_time.map(|condition| Window::from_condition(&condition.expr, time)).fold(Window::ALL, Window::and)
+        of_time.map(|condition| Interval::from_condition(&condition.expr, time)).fold(Interval::ALL, Interval::and)
     }
 
-    /// Compares `window` with the footer's earliest and latest time for the row groups of a range.
-    pub(super) async fn overlap(&self, row_range: &RowRange, window: Window) -> Result<Overlap> {
-        let Some(time) = self.search.time.filter(|_| !window.is_unbounded()) else { return Ok(Overlap::Whole) };
+    /// Compares `interval` with the footer's earliest and latest time for the row groups of a range.
+    pub(super) async fn overlap(&self, row_range: &RowRange, interval: Interval) -> Result<Overlap> {
+        let Some(time) = self.search.time.filter(|_| !interval.is_unbounded()) else { return Ok(Overlap::Whole) };
         let footer = self.footer(None).await?;
         let is_in_micros = is_in_micros(&footer, time);
         let own =
             groups(&footer).filter(|(_, rows)| rows.start < row_range.rows.end && row_range.rows.start < rows.end);
         let overlaps = own.map(|(group, _)| match footers::bounds(group, time).filter(|_| is_in_micros) {
-            Some((first, last)) if last < window.first || window.last < first => Overlap::None,
-            Some((first, last)) if window.contains(first) && window.contains(last) => Overlap::Whole,
+            Some((first, last)) if last < interval.first || interval.last < first => Overlap::None,
+            Some((first, last)) if interval.contains(first) && interval.contains(last) => Overlap::Whole,
             _ => Overlap::Part,
         });
         Ok(overlaps.reduce(|a, b| if a == b { a } else { Overlap::Part }).unwrap_or(Overlap::Part))

@@ -31,7 +31,7 @@ pub(crate) enum Subject {
     /// short time, by queries with the same [`Request::progress`].
     Recent(usize),
     /// The objects of some partitions, identified by a digest. The queries of a [`crate::Round`] reuse the result for
-    /// as long as they share a *view*, a snapshot of the unstored rows of the *listeners*, the servers that receive
+    /// as long as they share a *basis*, a snapshot of the unstored rows of the *listeners*, the servers that receive
     /// rows.
     InRound(Key),
 }
@@ -93,7 +93,7 @@ pub(crate) trait ListingServer: Send + Sync {
     async fn deliver(&self, delivery: Delivery);
 }
 
-/// The latest attempt to list each subject. The server has one instance for recent listings, and one for each view of a
+/// The latest attempt to list each subject. The server has one instance for recent listings, and one for each basis of a
 /// round.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct SharedListings(Arc<Mutex<HashMap<Subject, Attempt>>>);

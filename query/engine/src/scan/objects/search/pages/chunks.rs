@@ -24,7 +24,7 @@ const NULL: u32 = u32::MAX;
 const UNDEFINED: u32 = NULL - 1;
 
 /// Consecutive pages of a column chunk, which holds one column of one row group.
-pub(super) struct Part<'f> {
+pub(super) struct PageRun<'f> {
     pub(super) chunk: &'f ColumnChunkMetaData,
     /// The rows that the pages cover, or `None` for the dictionary page, which comes before the chunk's other parts.
     pub(super) rows: Option<Range<usize>>,
@@ -33,12 +33,12 @@ pub(super) struct Part<'f> {
 
 /// Returns the parts of a *leaf* (a column as Parquet stores it, such as a map's keys) that hold the selected rows.
 /// Without Parquet's page index, which says where each page is, the parts are whole chunks.
-pub(super) fn parts<'f>(footer: &'f ParquetMetaData, leaf: usize, selection: &Selection) -> Option<Vec<Part<'f>>> {
-    let mut parts: Vec<Part<'f>> = Vec::new();
+pub(super) fn parts<'f>(footer: &'f ParquetMetaData, leaf: usize, selection: &Selection) -> Option<Vec<PageRun<'f>>> {
+    let mut parts: Vec<PageRun<'f>> = Vec::new();
     for (at, (group, rows)) in groups(footer).enumerate().filter(|(_, (_, rows))| selection.has_any(rows)) {
         let chunk = group.columns().get(leaf)?;
         let [dictionary, data] = dictionary_and_data(chunk);
-        parts.extend((!dictionary.is_empty()).then_some(Part { chunk, rows: None, bytes: dictionary }));
+        parts.extend((!dictionary.is_empty()).then_some(PageRun { chunk, rows: None, bytes: dictionary }));
         let first_part = parts.len();
         let pages =
             page_rows(footer, at, leaf).unwrap_or_else(|| vec![PageExtent { rows: 0..rows.len(), bytes: data }]);
@@ -46,11 +46,11 @@ pub(super) fn parts<'f>(footer: &'f ParquetMetaData, leaf: usize, selection: &Se
             let rows = rows.start + of_page.start..rows.start + of_page.end;
             match parts[first_part..].last_mut() {
                 _ if !selection.has_any(&rows) => (),
-                Some(Part { rows: Some(last), bytes: last_bytes, .. }) if last_bytes.end == bytes.start => {
+                Some(PageRun { rows: Some(last), bytes: last_bytes, .. }) if last_bytes.end == bytes.start => {
                     last.end = rows.end;
                     last_bytes.end = bytes.end;
                 }
-                _ => parts.push(Part { chunk, rows: Some(rows), bytes }),
+                _ => parts.push(PageRun { chunk, rows: Some(rows), bytes }),
             }
         }
     }
@@ -99,7 +99,7 @@ impl<D> Page<'_, D> {
 /// Calls `visit` for each data page in `parts`. A dictionary is decompressed, and passed to `of_dictionary`, only when
 /// a page refers to the dictionary.
 pub(super) fn read<D>(
-    parts: Vec<(Part<'_>, Bytes)>,
+    parts: Vec<(PageRun<'_>, Bytes)>,
     mut of_dictionary: impl FnMut(&Bytes) -> Option<D>,
     mut visit: impl FnMut(Page<'_, D>) -> Option<()>,
 ) -> Option<()> {
@@ -157,7 +157,7 @@ pub(super) fn read<D>(
     Some(())
 }
 
-pub(super) fn decompress_dictionary((part, bytes): &(Part<'_>, Bytes)) -> Option<Bytes> {
+pub(super) fn decompress_dictionary((part, bytes): &(PageRun<'_>, Bytes)) -> Option<Bytes> {
     match pages(part.chunk, bytes.clone()).ok()?.next()?.ok()? {
         StoredPage::DictionaryPage { encoding: Encoding::PLAIN, buf, .. } => Some(buf),
         _ => None,

@@ -22,7 +22,7 @@ use super::selection::Selection;
 use crate::scan::predicate::pattern::Needle;
 use arrow::array::{ArrayBuilder, ArrayRef, BinaryBuilder, BooleanArray, Int32Builder, StringArray};
 use bytes::Bytes;
-use chunks::{Page, Part, Values, decompress_dictionary, next_text, read};
+use chunks::{Page, PageRun, Values, decompress_dictionary, next_text, read};
 use fields::Wanted;
 use memchr::memmem::Finder;
 use metlog_catalog::search::Column;
@@ -44,7 +44,7 @@ const LIST_DEFINITIONS: i16 = 2;
 
 /// The fetched pages of one leaf column, as runs of consecutive pages with their bytes. Parquet stores a map as two
 /// *leaf* columns, the keys and the values, and a list or a plain column as one.
-type Fetched<'f> = Vec<(Part<'f>, Bytes)>;
+type Fetched<'f> = Vec<(PageRun<'f>, Bytes)>;
 
 /// What to take from the pages of a column.
 pub(super) enum Request<'i> {
@@ -114,13 +114,14 @@ pub(super) async fn keys(
     let of_map = parts(footer, column, &Request::Fields(Wanted::Exceptions), selection);
     let Some(mut parts) = of_map.and_then(|leaves| leaves.into_iter().next()) else { return Ok(None) };
     parts.dedup_by(|later, first| std::ptr::eq(later.chunk, first.chunk));
-    let is_all_coded =
-        |part: &Part<'_>| part.chunk.page_encoding_stats_mask().is_some_and(|it| it.is_only(Encoding::RLE_DICTIONARY));
+    let is_all_coded = |part: &PageRun<'_>| {
+        part.chunk.page_encoding_stats_mask().is_some_and(|it| it.is_only(Encoding::RLE_DICTIONARY))
+    };
     if !parts.iter().all(|part| part.rows.is_none() && is_all_coded(part)) {
         return Ok(None);
     }
     let bytes = file.get_byte_ranges(parts.iter().map(|part| part.bytes.clone()).collect()).await?;
-    let keys = |part: (Part<'_>, Bytes)| {
+    let keys = |part: (PageRun<'_>, Bytes)| {
         map_texts(&decompress_dictionary(&part)?, |key| String::from_utf8_lossy(key).into_owned())
     };
     let keys: Option<Vec<_>> = parts.into_iter().zip(bytes).map(keys).collect();
@@ -133,7 +134,7 @@ fn parts<'f>(
     column: &str,
     request: &Request<'_>,
     selection: &Selection,
-) -> Option<Vec<Vec<Part<'f>>>> {
+) -> Option<Vec<Vec<PageRun<'f>>>> {
     let is_map = matches!(request, Request::Fields(_) | Request::Value(_));
     let is_list = matches!(request, Request::Lists);
     let physical = if let Request::Labels { is_text: false } = request { Type::INT32 } else { Type::BYTE_ARRAY };

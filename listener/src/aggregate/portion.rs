@@ -1,6 +1,6 @@
-//! A *part* of a statsd window: the aggregate of each series that had values during a stretch of the window.
+//! A *portion* of a statsd window: the aggregate of each series that had values during a stretch of the window.
 //!
-//! The open window is a list of parts. Each new journal segment starts a new part. The earlier parts are then
+//! The open window is a list of portions. Each new journal segment starts a new portion. The earlier portions are then
 //! immutable, so they can be saved as the segment's start state while the window keeps filling.
 use super::identity::Identity;
 use super::timer::Samples;
@@ -10,7 +10,7 @@ use metlog_model::window::MetricData;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// A series' aggregate within a part.
+/// A series' aggregate within a portion.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Data {
     Counter(f64),
@@ -19,7 +19,7 @@ pub enum Data {
     Set(HashSet<Box<[u8]>>),
 }
 
-/// Approximate fixed size of a series in a part.
+/// Approximate fixed size of a series in a portion.
 pub const SLOT_BYTES: usize = 96;
 /// Approximate overhead of a set member, excluding its text.
 pub const MEMBER_BYTES: usize = 32;
@@ -94,14 +94,14 @@ impl Data {
 
 /// The series that had values, in order of first appearance.
 #[derive(Debug, Default)]
-pub struct Part {
+pub struct Portion {
     /// One *slot* for each series: its identity and its aggregate.
     pub slots: Vec<(Arc<Identity>, Data)>,
     /// Approximate memory use.
     pub bytes: usize,
 }
 
-impl Part {
+impl Portion {
     /// Adds a slot and returns its index.
     pub fn push(&mut self, identity: Arc<Identity>) -> u32 {
         let data = Data::new(identity.kind);
@@ -110,16 +110,16 @@ impl Part {
         (self.slots.len() - 1) as u32
     }
 
-    /// Merges consecutive parts, keeping each series' values in order.
-    pub fn merged(parts: &[Arc<Part>]) -> Vec<(Arc<Identity>, Data)> {
-        let Some((first, later)) = parts.split_first() else { return Vec::new() };
+    /// Merges consecutive portions, keeping each series' values in order.
+    pub fn merged(portions: &[Arc<Portion>]) -> Vec<(Arc<Identity>, Data)> {
+        let Some((first, later)) = portions.split_first() else { return Vec::new() };
         let mut merged = first.slots.clone();
         if later.is_empty() {
             return merged;
         }
         let mut indices: HashMap<Arc<Identity>, usize> =
             merged.iter().enumerate().map(|(index, (identity, _))| (identity.clone(), index)).collect();
-        for (identity, data) in later.iter().flat_map(|part| &part.slots) {
+        for (identity, data) in later.iter().flat_map(|portion| &portion.slots) {
             match indices.get(identity) {
                 Some(index) => {
                     let (_, earlier) = &mut merged[*index];
@@ -134,16 +134,16 @@ impl Part {
         merged
     }
 
-    /// Merges consecutive parts, and consumes them. A single part that nothing else refers to is moved, and not copied.
-    pub fn into_merged(mut parts: Vec<Arc<Part>>) -> Vec<(Arc<Identity>, Data)> {
-        if parts.len() == 1
-            && let Some(only) = parts.pop()
+    /// Merges consecutive portions, and consumes them. A single portion that nothing else refers to is moved, and not copied.
+    pub fn into_merged(mut portions: Vec<Arc<Portion>>) -> Vec<(Arc<Identity>, Data)> {
+        if portions.len() == 1
+            && let Some(only) = portions.pop()
         {
             return match Arc::try_unwrap(only) {
-                Ok(part) => part.slots,
+                Ok(portion) => portion.slots,
                 Err(shared) => shared.slots.clone(),
             };
         }
-        Part::merged(&parts)
+        Portion::merged(&portions)
     }
 }

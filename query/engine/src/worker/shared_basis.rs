@@ -1,4 +1,4 @@
-//! Holds the *view* that a group of queries, such as those of one web page, share (see [`super::Round`]). The view has
+//! Holds the *basis* that a group of queries, such as those of one web page, share (see [`super::Round`]). The basis has
 //! their listings of the object store, and one snapshot of the rows that other servers, the *peers*, have received but
 //! not stored yet.
 //!
@@ -21,26 +21,26 @@ use tokio::time::Instant;
 /// new for the query.
 const RECENT: i64 = 10 * MINUTE;
 
-pub(crate) struct SharedView {
-    /// Identifies the view to workers, which tag their cached listings with this number.
+pub(crate) struct SharedBasis {
+    /// Identifies the basis to workers, which tag their cached listings with this number.
     pub(super) number: u64,
     pub(super) began: Instant,
     pub(super) listings: SharedListings,
     snapshot: OnceCell<PeerSnapshot>,
 }
 
-impl SharedView {
-    pub(super) fn new() -> SharedView {
-        static VIEWS: AtomicU64 = AtomicU64::new(0);
-        SharedView {
-            number: VIEWS.fetch_add(1, Ordering::Relaxed),
+impl SharedBasis {
+    pub(super) fn new() -> SharedBasis {
+        static BASES: AtomicU64 = AtomicU64::new(0);
+        SharedBasis {
+            number: BASES.fetch_add(1, Ordering::Relaxed),
             began: Instant::now(),
             listings: SharedListings::default(),
             snapshot: OnceCell::new(),
         }
     }
 
-    /// Like [`Peers::snapshot`], but shared between the view's queries. A user who may see only some rows gets a
+    /// Like [`Peers::snapshot`], but shared between the basis's queries. A user who may see only some rows gets a
     /// separate snapshot, because a snapshot is tied to the permissions with which it was taken.
     pub(super) async fn snapshot(
         &self,
@@ -55,11 +55,11 @@ impl SharedView {
     }
 }
 
-/// The snapshot is set only once, so a panic cannot leave a view half changed. This keeps [`super::Query`] unwind safe.
-impl std::panic::RefUnwindSafe for SharedView {}
+/// The snapshot is set only once, so a panic cannot leave a basis half changed. This keeps [`super::Query`] unwind safe.
+impl std::panic::RefUnwindSafe for SharedBasis {}
 
-impl fmt::Debug for SharedView {
+impl fmt::Debug for SharedBasis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("SharedView").field(&self.number).finish()
+        f.debug_tuple("SharedBasis").field(&self.number).finish()
     }
 }
