@@ -5,7 +5,7 @@
 //!
 //! Checksums cannot replace this check. They show that a file is unchanged since it was written, but not that the file
 //! has the right content.
-use super::hour::only;
+use super::partition::only;
 use super::remedy::Fix;
 use super::{Inspector, Problem, hours_of};
 use crate::catalog::{Defect, HourState, Manifest};

@@ -11,10 +11,14 @@
 //! 4. A second inspection shows which problems are left.
 mod content;
 mod counts;
+mod doubles;
 mod hour;
+mod losses;
+mod partition;
 mod records;
 mod remedy;
 mod trace_index;
+mod unpartitioned;
 
 use super::Compactor;
 use super::context::Context;
@@ -225,7 +229,7 @@ impl Compactor {
             self.backlog().publish_losses().await;
         }
         for (key, reason) in self.context.refusals.all() {
-            let hours = ObjectPath::parse(&key).and_then(|path| path.partition.hour()).map(hour::only);
+            let hours = ObjectPath::parse(&key).and_then(|path| path.partition.hour()).map(partition::only);
             let outcome = FindingOutcome::Skipped;
             on_event(Event::Finding(Finding { key, defect: Defect::Refused, reason, hours, rows: None, outcome }));
         }

@@ -60,7 +60,7 @@ impl Inspector<'_> {
             let Some(content) = self.context.get_unless_refused(&meta.location).await? else { continue };
             if history::is_damaged(meta.location.filename().unwrap_or_default(), &content) {
                 let reason = "it does not match its checksum";
-                let hours = partition.hour().map(super::hour::only);
+                let hours = partition.hour().map(super::partition::only);
                 problems.push(Problem::new(storage.key(&meta.location), Defect::Damaged, reason, hours, Fix::Delete));
             }
         }

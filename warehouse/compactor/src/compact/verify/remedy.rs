@@ -9,7 +9,7 @@
 //! found     a copy of web-7 and web-8; web-7 is intact, and web-8 is missing
 //! repair    store the copy's rows, less those of web-7, as a merged object that replaces web-8
 //! ```
-use super::hour::Inspection;
+use super::partition::Inspection;
 use super::{ATTEMPTS_MAX, Problem, Verifier};
 use crate::catalog::{Cover, Defect, HourState, Manifest, Merged, State};
 use crate::codec::{Remains, Rewritten, RowFilter};
