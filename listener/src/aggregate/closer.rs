@@ -5,8 +5,8 @@
 //! were taken.
 //!
 //! A *window* is one flush interval, and a *series* is a metric's kind, name and tags. The aggregator collects a
-//! window's values in *portions*, and begins a new portion at each cut. A cut is taken whenever a *segment* of the journal
-//! begins, so that a replay can start there.
+//! window's values in *portions*, and begins a new portion at each cut. A cut is taken whenever a *segment* of the
+//! journal begins, so that a replay can start there.
 use super::identity::Identity;
 use super::index::is_unset;
 use super::portion::{Data, Portion};

@@ -227,7 +227,8 @@ impl Aggregator {
     fn put_gauge(&mut self, at: u32, value: f64) {
         self.index.prolong(at, self.open.end);
         let series = self.index.at(at);
-        // The epoch numbers the current portion of the window. A series with another epoch has no entry (slot) there yet.
+        // The epoch numbers the current portion of the window. A series with another epoch has no entry (slot) there
+        // yet.
         if series.epoch != self.epoch {
             series.slot = self.portion.push(series.identity.clone());
             series.epoch = self.epoch;

@@ -55,8 +55,8 @@ pub struct Series {
     pub last_value: i64,
     /// A gauge's value, or [`UNSET`]. Meaningless until [`Index::revive`] or [`Index::restore`] has set it.
     pub gauge: f64,
-    /// The position of the series' data in the current [portion](super::portion) of the open window. Valid only if `epoch` is
-    /// current.
+    /// The position of the series' data in the current [portion](super::portion) of the open window. Valid only if
+    /// `epoch` is current.
     pub slot: u32,
     /// The number of the portion in which the series last had a value.
     pub epoch: u32,

@@ -14,8 +14,8 @@
 //! as an immutable *portion* of the window, and later values go into a new portion.
 //!
 //! A *series* is a metric's kind, name and tags. The aggregator's index gives each series a position, called `at`. A
-//! series *expires* when it has had no value for `idle_after`. Within a portion, each series that has values has a *slot*
-//! for its aggregate, and the portion's number is its *epoch*.
+//! series *expires* when it has had no value for `idle_after`. Within a portion, each series that has values has a
+//! *slot* for its aggregate, and the portion's number is its *epoch*.
 mod census;
 mod closer;
 mod constants;

@@ -134,7 +134,8 @@ impl Portion {
         merged
     }
 
-    /// Merges consecutive portions, and consumes them. A single portion that nothing else refers to is moved, and not copied.
+    /// Merges consecutive portions, and consumes them. A single portion that nothing else refers to is moved, and not
+    /// copied.
     pub fn into_merged(mut portions: Vec<Arc<Portion>>) -> Vec<(Arc<Identity>, Data)> {
         if portions.len() == 1
             && let Some(only) = portions.pop()

@@ -1,8 +1,8 @@
 //! The receive loop of a datagram socket: reads datagrams in batches, and passes each batch straight to the pipeline,
 //! which writes it to the journal as one or more records.
 //!
-//! One system call fills a *batch* of buffers, the *slots*. Each filled slot is a `FilledSlot`: one datagram, or several that
-//! the kernel has coalesced. The batch's parts are then grouped into records.
+//! One system call fills a *batch* of buffers, the *slots*. Each filled slot is a `FilledSlot`: one datagram, or
+//! several that the kernel has coalesced. The batch's parts are then grouped into records.
 //!
 //! A stopping listener signals to the loop through an `Ending`, in two stages:
 //!

@@ -21,9 +21,9 @@
 //! The median and percentile statistics, such as `mean_90` and `upper_90`, cannot be merged exactly: see
 //! `docs/reference/graphite.md`.
 //!
-//! Different series can get the same Graphite path, as `a..b` and `a.b` do, or series that differ in omitted tags. Their
-//! rows merge in the same way, except that the values of different gauges or sets add up. The Graphite sink does the
-//! same.
+//! Different series can get the same Graphite path, as `a..b` and `a.b` do, or series that differ in omitted tags.
+//! Their rows merge in the same way, except that the values of different gauges or sets add up. The Graphite sink does
+//! the same.
 use super::names::key_of;
 use super::rows::{MetricSource, list_of, quoted, text_of};
 use super::tree::{Leaf, Wanted};

@@ -234,7 +234,8 @@ impl Hosts {
         }
         let usually_stored = listeners.now - listeners.usual_wait_micros;
         let is_stored = !selected.is_empty() && selected.iter().all(|hostname| is_past_range(hostname));
-        // Without a fleet, no listener can be asked. Assume that the rows of the last `usual_wait_micros` are not stored yet.
+        // Without a fleet, no listener can be asked. Assume that the rows of the last `usual_wait_micros` are not
+        // stored yet.
         if listeners.known.is_none() && usually_stored < options.to && !is_stored {
             hosts.withholding.push(("the listeners".to_owned(), usually_stored));
         }

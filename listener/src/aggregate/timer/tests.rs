@@ -234,7 +234,8 @@ fn any_sample() -> impl Strategy<Value = (f64, f64)> {
     (value, prop_oneof![prop::sample::select(vec![1.0, 0.7, 0.4, 0.1, 0.003]), 0.001..1.0])
 }
 
-/// The samples of one portion of a window. Some portions have a single rate, and some are long enough to be sorted early.
+/// The samples of one portion of a window. Some portions have a single rate, and some are long enough to be sorted
+/// early.
 fn any_portion() -> impl Strategy<Value = Vec<(f64, f64)>> {
     let samples =
         prop_oneof![9 => prop::collection::vec(any_sample(), 1..30), 1 => prop::collection::vec(any_sample(), 1_100)];
@@ -244,8 +245,9 @@ fn any_portion() -> impl Strategy<Value = Vec<(f64, f64)>> {
     })
 }
 
-/// Sends the portions of one window, and returns the window's timer. The window is cut after each portion. If the portion's flag
-/// is set, the aggregator then restarts from a state file. `line` formats a value and a rate as a statsd line.
+/// Sends the portions of one window, and returns the window's timer. The window is cut after each portion. If the
+/// portion's flag is set, the aggregator then restarts from a state file. `line` formats a value and a rate as a statsd
+/// line.
 fn timer_from_portions(portions: &[(Vec<(f64, f64)>, bool)], line: impl Fn(f64, f64) -> String) -> Timer {
     let mut open = new_windows(State::default());
     for (samples, restarts) in portions {

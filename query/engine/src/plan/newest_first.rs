@@ -8,8 +8,8 @@
 //! boundaries affect only the cost.
 //!
 //! Rows that are not stored yet are read with the first stretch. Some are held by other servers, the *peers*. The first
-//! stretch asks each peer for only its newest rows. If those turn out not to be enough, an extra stretch, which covers no
-//! stored hours, fetches the rest.
+//! stretch asks each peer for only its newest rows. If those turn out not to be enough, an extra stretch, which covers
+//! no stored hours, fetches the rest.
 use crate::plan::{distribution, spilling};
 use crate::scan::forward::forward_scan;
 use crate::scan::partition::{HourStretch, Hours, Pruning, WantedRows};
@@ -48,12 +48,12 @@ use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// The highest `LIMIT` that is rewritten. The rows are sorted twice, in each stretch and again above all stretches. With a
-/// higher limit, that costs more than skipping hours saves.
+/// The highest `LIMIT` that is rewritten. The rows are sorted twice, in each stretch and again above all stretches.
+/// With a higher limit, that costs more than skipping hours saves.
 const LIMIT_MAX: usize = 100_000;
 
-/// For this many of the newest days, the store is asked which hours have rows, so that the first stretches are not empty.
-/// An older day is never split between stretches.
+/// For this many of the newest days, the store is asked which hours have rows, so that the first stretches are not
+/// empty. An older day is never split between stretches.
 const DAYS_BY_HOUR: usize = 2;
 
 /// Matches may come in bursts, so growth is limited. A stretch has at most this multiple of the hours of all earlier

@@ -1,6 +1,6 @@
-//! Holds the *basis* that a group of queries, such as those of one web page, share (see [`super::Round`]). The basis has
-//! their listings of the object store, and one snapshot of the rows that other servers, the *peers*, have received but
-//! not stored yet.
+//! Holds the *basis* that a group of queries, such as those of one web page, share (see [`super::Round`]). The basis
+//! has their listings of the object store, and one snapshot of the rows that other servers, the *peers*, have received
+//! but not stored yet.
 //!
 //! A query reads the snapshot's rows from the peers, and all older rows from the store, so its listing must have every
 //! object that was stored before the snapshot. With many peers, new objects appear all the time, so each new snapshot
@@ -55,7 +55,8 @@ impl SharedBasis {
     }
 }
 
-/// The snapshot is set only once, so a panic cannot leave a basis half changed. This keeps [`super::Query`] unwind safe.
+/// The snapshot is set only once, so a panic cannot leave a basis half changed. This keeps [`super::Query`] unwind
+/// safe.
 impl std::panic::RefUnwindSafe for SharedBasis {}
 
 impl fmt::Debug for SharedBasis {

@@ -6,8 +6,8 @@
 //! One rule holds for every receiver: a batch that was written whole and closed in order is not sent again. Some
 //! receivers never close a connection. Their parcels count as delivered once written, but remain *unconfirmed*.
 //!
-//! `Sender` makes the connections and judges their closing. `Spool` is the queue's directory, and knows which parcels are
-//! in the current batch.
+//! `Sender` makes the connections and judges their closing. `Spool` is the queue's directory, and knows which parcels
+//! are in the current batch.
 use super::Queue;
 use super::spool::Spool;
 use crate::graphite::config::Protocol;
@@ -72,8 +72,8 @@ impl Delivery<'_> {
     /// Sends a batch, and returns once the receiver has closed a connection in good order.
     async fn send_until_closed(&self, sender: &mut Sender) -> Result<(), SinkError> {
         loop {
-            // If earlier parcels are unconfirmed, send a test instead of new parcels. A passed test queues the unconfirmed
-            // parcels again, and they must reach carbon before the new ones.
+            // If earlier parcels are unconfirmed, send a test instead of new parcels. A passed test queues the
+            // unconfirmed parcels again, and they must reach carbon before the new ones.
             let is_test = self.queue.summary().written.is_some();
             let mut connection = sender.connect().await?;
             if !is_test {

@@ -1,5 +1,5 @@
-//! The file names of the Graphite queue. A file holds one *parcel*: the points of a statsd window, or some of the points
-//! of a large window. The name has all that the queue needs to know without reading the file:
+//! The file names of the Graphite queue. A file holds one *parcel*: the points of a statsd window, or some of the
+//! points of a large window. The name has all that the queue needs to know without reading the file:
 //!
 //! ```text
 //! <stage>_<ID>_<segment>_<first time>_<last time>_<bytes>_<values>.v1.zst
@@ -48,11 +48,11 @@ pub enum Stage {
     Waiting,
     /// The parcel is in the current batch.
     Sending,
-    /// The parcel was sent to a receiver that never closes. The parcel counts as delivered, with a warning that carbon may
-    /// lack it, and is sent again if the receiver ever confirms a batch.
+    /// The parcel was sent to a receiver that never closes. The parcel counts as delivered, with a warning that carbon
+    /// may lack it, and is sent again if the receiver ever confirms a batch.
     Written,
-    /// Carbon has read the parcel, or the parcel is noted as in doubt. The file is kept only while a restart could replay
-    /// the parcel's window from the journal, so that the window is not queued twice.
+    /// Carbon has read the parcel, or the parcel is noted as in doubt. The file is kept only while a restart could
+    /// replay the parcel's window from the journal, so that the window is not queued twice.
     Read,
 }
 
@@ -87,7 +87,8 @@ impl Label {
         format!("{state}_{id}_{segment}_{first}_{last}_{bytes}_{values}{EXTENSION}")
     }
 
-    /// Parses a file name into the label, the parcel's ID and its stage. Returns `None` for a file that is not a parcel.
+    /// Parses a file name into the label, the parcel's ID and its stage. Returns `None` for a file that is not a
+    /// parcel.
     pub fn from_file_name(name: &str) -> Option<(Label, u64, Stage)> {
         let fields: Vec<&str> = name.strip_suffix(EXTENSION)?.split('_').collect();
         let [state, id, segment, first, last, bytes, values] = fields[..] else { return None };

@@ -79,8 +79,8 @@ pub struct Queue {
 impl std::panic::RefUnwindSafe for Queue {}
 
 impl Queue {
-    /// Opens the queue in `directory`, with any parcels that an earlier process left. The parcels may take `bytes_max` of
-    /// disk space.
+    /// Opens the queue in `directory`, with any parcels that an earlier process left. The parcels may take `bytes_max`
+    /// of disk space.
     pub(super) fn open(
         directory: PathBuf,
         bytes_max: u64,
@@ -138,7 +138,8 @@ impl Queue {
             .map_err(|error| self.disk_error(error))
     }
 
-    /// Waits until each queued parcel is on disk, delivered or given up. The journal may then delete the parcels' segments.
+    /// Waits until each queued parcel is on disk, delivered or given up. The journal may then delete the parcels'
+    /// segments.
     pub(super) async fn save(&self) {
         let mut outage = Outage::default();
         // The inner error is the disk's.

@@ -16,12 +16,13 @@
 //!
 //! The *batch* is the set of parcels that are `Sending`: `next_lines` adds a parcel to the batch, and `finish_batch` or
 //! `fail_batch` ends the batch. Carbon *confirms* a batch by closing the connection. `Stage::is_waiting` is true of
-//! `Waiting` and `Sending` parcels, and the other parcels count as *delivered*. A `Read` parcel is kept while a restart could
-//! replay its window from the listener's journal, and a `Written` parcel is kept in case it must be sent again.
+//! `Waiting` and `Sending` parcels, and the other parcels count as *delivered*. A `Read` parcel is kept while a restart
+//! could replay its window from the listener's journal, and a `Written` parcel is kept in case it must be sent again.
 //!
-//! A parcel's `Label` is stored in its file's name. The label has the *segment* (the journal's file) that the parcel came
-//! from, the range of the points' times (`Times`), the size of the lines, and the number of statsd values in the parcel.
-//! A *held* count is a statsd count with its own timestamp, which waits in the totals for its counter's next window.
+//! A parcel's `Label` is stored in its file's name. The label has the *segment* (the journal's file) that the parcel
+//! came from, the range of the points' times (`Times`), the size of the lines, and the number of statsd values in the
+//! parcel. A *held* count is a statsd count with its own timestamp, which waits in the totals for its counter's next
+//! window.
 use super::label::{Label, Stage, Times};
 use super::notes::{Note, Notes};
 use super::write;
@@ -59,7 +60,8 @@ struct Parcel {
     /// When the values of that segment were queued.
     queued_at: SystemTime,
     disk_bytes: u64,
-    /// The content of the parcel's file, until the file is written. If the disk is full, the parcel is sent from memory.
+    /// The content of the parcel's file, until the file is written. If the disk is full, the parcel is sent from
+    /// memory.
     unsaved: Option<Vec<u8>>,
 }
 
@@ -90,8 +92,8 @@ pub struct Spool {
     /// The parcels by ID. IDs give the order in which the parcels were queued, and in which they are sent.
     parcels: BTreeMap<u64, Parcel>,
     next_id: u64,
-    /// How many parcels the previous process left, by segment and time range. After a crash, the windows of the journal's
-    /// last segment are replayed, and their parcels must not be queued a second time.
+    /// How many parcels the previous process left, by segment and time range. After a crash, the windows of the
+    /// journal's last segment are replayed, and their parcels must not be queued a second time.
     inherited: BTreeMap<(u64, Times), usize>,
     totals: Totals,
     /// Lasts while `totals` cannot be saved.
@@ -162,7 +164,8 @@ impl Spool {
         Ok(spool)
     }
 
-    /// Cancels the parcels of a release that a crash has interrupted. Their counts are still held, and would count twice.
+    /// Cancels the parcels of a release that a crash has interrupted. Their counts are still held, and would count
+    /// twice.
     fn undo_interrupted_release(&mut self) {
         let (Some(first), Some(segment)) = (self.totals.first_released_part.take(), self.totals.held_segment()) else {
             return;
@@ -248,7 +251,8 @@ impl Spool {
     /// *Releases* the held counts, which means queuing them without a window. `now` is in µs.
     pub fn release(&mut self, now: i64) -> io::Result<()> {
         let Some((segment, _)) = self.state.held else { return Ok(()) };
-        // The parcels and the totals cannot be written in one step, so first record which parcels a restart must cancel.
+        // The parcels and the totals cannot be written in one step, so first record which parcels a restart must
+        // cancel.
         self.totals.first_released_part = Some(self.next_id);
         self.totals.is_unsaved = true;
         let _ = self.save();
@@ -327,8 +331,8 @@ impl Spool {
     }
 
     /// Adds the oldest waiting parcel to the current batch, and returns the parcel's lines. Returns `None` if no parcel
-    /// waits, or if the parcel comes from a segment after `last_segment`. Damaged parcels are given up, and so are points
-    /// that are too old for the receiver at the time `now`, which is in µs.
+    /// waits, or if the parcel comes from a segment after `last_segment`. Damaged parcels are given up, and so are
+    /// points that are too old for the receiver at the time `now`, which is in µs.
     pub fn next_lines(&mut self, last_segment: u64, now: i64) -> io::Result<Option<Vec<u8>>> {
         let earliest = self.receiver.earliest_sent(now);
         self.remove(&self.ids(|parcel| parcel.stage == Stage::Waiting && parcel.label.times.last < earliest), TOO_OLD);
@@ -359,8 +363,8 @@ impl Spool {
         Ok(None)
     }
 
-    /// Gives up the points before the time `earliest`, and returns the lines of the others. Only a parcel of values with
-    /// their own timestamps has points of several times.
+    /// Gives up the points before the time `earliest`, and returns the lines of the others. Only a parcel of values
+    /// with their own timestamps has points of several times.
     fn without_old_points(&mut self, lines: &[u8], earliest: i64) -> Vec<u8> {
         let (old, recent): (Vec<_>, Vec<_>) = from_plaintext(lines).into_iter().partition(|point| point.at < earliest);
         self.give_up(Times::from_seconds(old.iter().map(|point| point.at)), TOO_OLD);

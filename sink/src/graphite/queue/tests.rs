@@ -99,8 +99,8 @@ fn files_of_format_version_1_are_read_in_every_stage() {
         let directory = tempfile::tempdir().unwrap();
         let write = |name: &str, content: &[u8]| fs::write(directory.path().join(name), content).unwrap();
         let compressed = |text: &str| zstd::encode_all(text.as_bytes(), 1).unwrap();
-        // A parcel's name has its stage, ID, segment, first and last time, bytes, and number of statsd values. The stages
-        // `repeat` and `written` both mean that the parcel was sent but not confirmed.
+        // A parcel's name has its stage, ID, segment, first and last time, bytes, and number of statsd values. The
+        // stages `repeat` and `written` both mean that the parcel was sent but not confirmed.
         for (stage, at) in [("read", 50), ("repeat", 60), ("written", 70), ("waiting", 80)] {
             write(&format!("{stage}_{at}_42_{at}_{at}_7_3.v1.zst"), &compressed(&format!("a 1 {at}\n")));
         }
@@ -142,8 +142,8 @@ fn a_full_queue_gives_up_the_oldest_windows_and_reports_them_after_a_restart() {
     assert_eq!(noted(&spool, Note::GivenUp), times(20, 30));
 }
 
-/// `excess` takes the disk's free bytes, and returns the IDs of the parcels that must be removed. While carbon fails, the
-/// queue may take only half of the sum of the free space and its own size.
+/// `excess` takes the disk's free bytes, and returns the IDs of the parcels that must be removed. While carbon fails,
+/// the queue may take only half of the sum of the free space and its own size.
 #[test]
 fn a_dead_carbon_leaves_half_of_a_small_disk_to_the_journal() {
     let directory = tempfile::tempdir().unwrap();

@@ -1,4 +1,5 @@
-//! The [`Context`] that all components of a compactor share: the store, the codec, the clock, the settings and the limits.
+//! The [`Context`] that all components of a compactor share: the store, the codec, the clock, the settings and the
+//! limits.
 //!
 //! A context remembers nothing about the warehouse's contents, except which objects the store refuses to deliver. This
 //! module also has the reads and checks that several components need.

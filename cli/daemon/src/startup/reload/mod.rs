@@ -126,8 +126,8 @@ impl Reloader {
         }))
     }
 
-    /// Adds a component: a function that prepares a change, or returns `None` if the component is unaffected. Changes are applied
-    /// in the order in which the components were added.
+    /// Adds a component: a function that prepares a change, or returns `None` if the component is unaffected. Changes
+    /// are applied in the order in which the components were added.
     pub fn add(&self, component: impl Fn(&Change<'_>) -> Result<Option<Apply>, Failure> + Send + 'static) {
         self.running.lock().components.push(Box::new(component));
     }

@@ -2,8 +2,8 @@
 //! each span's caller with a hash join.
 //!
 //! A span is stored as a hash of its trace and span ID, and a `u32` of its service number and flags. The hash assigns
-//! the span to one of several *shards*. A span that has a parent is stored a second time, as a child, under its parent's
-//! hash. That entry lands in the same shard as the parent, so each shard can be joined separately.
+//! the span to one of several *shards*. A span that has a parent is stored a second time, as a child, under its
+//! parent's hash. That entry lands in the same shard as the parent, so each shard can be joined separately.
 //!
 //! ```text
 //! span           stored in the shard of hash(1)    stored in the shard of hash(2)

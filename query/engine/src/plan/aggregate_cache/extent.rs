@@ -1,7 +1,7 @@
 //! Divides a scan into *extents*, the smallest units whose partial aggregates can be cached.
 //!
-//! A scan reads *objects*, which are stored Parquet files. An extent is a small object, or one piece of a large object. A
-//! *piece* is a stretch of a few MiB, with the row groups that start in it.
+//! A scan reads *objects*, which are stored Parquet files. An extent is a small object, or one piece of a large object.
+//! A *piece* is a stretch of a few MiB, with the row groups that start in it.
 //!
 //! A time range keeps an extent whole, cuts through it, or leaves it out. Because large objects have several extents, a
 //! query whose range begins within a large object rereads only the piece in which the range begins.
@@ -32,9 +32,9 @@ impl Extent {
         for (place, object) in scan.objects().iter().enumerate() {
             let extent = |pieces| Extent { object: Arc::clone(object), place, pieces };
             let count = count_pieces(object);
-            // An object with a separate search index stays one extent. Its rows are divided among the pieces by sections
-            // of the index, not by row groups. An extent's time range is taken from its row groups, and so would not match
-            // the rows that the extent reads.
+            // An object with a separate search index stays one extent. Its rows are divided among the pieces by
+            // sections of the index, not by row groups. An extent's time range is taken from its row groups, and so
+            // would not match the rows that the extent reads.
             if is_cut && count > WHOLE_PIECES_MAX && object.side(Side::Search).is_none() {
                 extents.extend((0..count).map(|piece| extent(piece..piece + 1)));
             } else {

@@ -5,8 +5,8 @@
 //! outputs *states*, such as a sum and a count for each group of an average. Where the input is a scan of stored
 //! objects, this module cuts the scan into [chunks](chunk) of neighbouring objects, and caches each chunk's states.
 //!
-//! A chunk consists of [extents](extent), each a small object or a stretch of a large one. When a time range slides, only
-//! the extents at its two ends must be aggregated again: see [`source`].
+//! A chunk consists of [extents](extent), each a small object or a stretch of a large one. When a time range slides,
+//! only the extents at its two ends must be aggregated again: see [`source`].
 //!
 //! A chunk that is not cached yet is computed with a shortcut where possible. Rows that the query does not tell apart
 //! are read as one row with a count: see [`weighted`].

@@ -2,8 +2,8 @@
 //!
 //! A key covers a run of [extents](super::extent), which are small objects (stored Parquet files) or stretches of large
 //! ones. If the key always included the query's time range, a range that slides would never find an entry again. So a
-//! key includes an end of the range only if that end cuts through the key's extents. For example, extents with rows from
-//! 10:00 to 11:00 have the same key for a range from 09:00 as for a range from 09:05. The same holds for any other
+//! key includes an end of the range only if that end cuts through the key's extents. For example, extents with rows
+//! from 10:00 to 11:00 have the same key for a range from 09:00 as for a range from 09:05. The same holds for any other
 //! comparison with the time column.
 //!
 //! An extent's own time range is learned from the object's footer when the extent is first read.
@@ -48,8 +48,8 @@ impl Source {
     /// Returns how the query's time range overlaps each extent.
     ///
     /// An extent that was never read is assumed to lie within the range, as most do. A wrong guess only affects how the
-    /// extents are grouped. It cannot give a wrong result, because the key of an extent with unknown times includes both
-    /// ends of the query's range.
+    /// extents are grouped. It cannot give a wrong result, because the key of an extent with unknown times includes
+    /// both ends of the query's range.
     pub(super) fn overlaps(&self) -> Vec<Overlap> {
         let overlap =
             |extent| self.known_times(extent).map_or(Overlap::All, |times| self.times.time_range.overlap(times));
@@ -87,8 +87,8 @@ impl Source {
     /// Returns the key for what was just computed from `extents`, whose times are now known from the footers.
     ///
     /// Returns `None` if the next query would not ask for this key, so that nothing is cached. That query will know the
-    /// extents' times. It skips the extents outside its time range, and groups extents only if the range overlaps them all in
-    /// the same way.
+    /// extents' times. It skips the extents outside its time range, and groups extents only if the range overlaps them
+    /// all in the same way.
     pub(super) fn key_after_reading(&self, extents: Range<usize>) -> Option<Key> {
         let overlap = |extent| self.times.time_range.overlap(self.known_times(extent).unwrap_or(TimeRange::ALWAYS));
         let overlaps: Vec<Overlap> = self.extents[extents.clone()].iter().map(overlap).collect();

@@ -66,7 +66,8 @@ pub(super) fn keep_clauses(step: &mut Cte) -> Result<(), Error> {
     Ok(())
 }
 
-/// True if the recursion plainly never ends, because each row of an iteration is sure to make a row of the next iteration.
+/// True if the recursion plainly never ends, because each row of an iteration is sure to make a row of the next
+/// iteration.
 fn is_endless(step: &Cte) -> bool {
     let Some((_, next)) = sides(step) else { return false };
     let keeps_duplicates = matches!(*step.query.body, SetExpr::SetOperation { set_quantifier: SetQuantifier::All, .. });
@@ -100,8 +101,8 @@ fn stays_true(condition: &Expr, step: &Cte) -> bool {
     }
 }
 
-/// Returns how a positive value of the step's column `at` compares with its value of the iteration before: `Greater` for
-/// `n + 1` and `n * 2`, and `Less` for `n - 1`. Returns `None` if the expression is not that simple.
+/// Returns how a positive value of the step's column `at` compares with its value of the iteration before: `Greater`
+/// for `n + 1` and `n * 2`, and `Less` for `n - 1`. Returns `None` if the expression is not that simple.
 fn trend(step: &Cte, at: usize) -> Option<Ordering> {
     let next_value = leading_columns(&sides(step)?.1.projection).nth(at)?;
     let Expr::BinaryOp { left, op, right } = next_value else { return None };

@@ -50,16 +50,16 @@ enum Stretch {
     Spilled(SpillManager, Arc<dyn SpillFile>),
 }
 
-/// A future for the next stretch, which gives `None` after the last. Any reader that waits for a stretch also drives the
-/// plan, so no reader depends on another being polled.
+/// A future for the next stretch, which gives `None` after the last. Any reader that waits for a stretch also drives
+/// the plan, so no reader depends on another being polled.
 type NextStretch = Shared<BoxFuture<'static, Result<Option<Stretch>, Arc<DataFusionError>>>>;
 
 /// The rows of one step.
 pub(super) struct Rows {
     plan: Plan,
     metrics: ExecutionPlanMetricsSet,
-    /// The stretches so far, in order. A stretch is added only once the previous one is complete, so only one future at a time
-    /// uses `producer`.
+    /// The stretches so far, in order. A stretch is added only once the previous one is complete, so only one future at
+    /// a time uses `producer`.
     stretches: Mutex<Vec<NextStretch>>,
     producer: Arc<tokio::sync::Mutex<Option<Producer>>>,
     /// Set by the first [`StepExec`] that is created for these rows.

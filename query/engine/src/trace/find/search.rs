@@ -26,8 +26,8 @@ use std::collections::{HashMap, HashSet};
 const MARGIN_NANOS: u64 = 24 * HOUR_NANOS;
 const HOUR_NANOS: u64 = 3_600 * 1_000_000_000;
 
-/// A search for the newest traces goes back in stretches of these lengths, and then through the rest of the range, until
-/// the page is full.
+/// A search for the newest traces goes back in stretches of these lengths, and then through the rest of the range,
+/// until the page is full.
 const STRETCH_NANOS: [u64; 3] = [HOUR_NANOS / 12, 2 * HOUR_NANOS, 24 * HOUR_NANOS];
 
 /// Up to this many spans with the wanted tags are ranked in this process, which saves planning a query.
@@ -233,8 +233,8 @@ impl Search {
     }
 
     /// Splits the time range into stretches to search in turn, newest first. Only a search for the newest traces gets
-    /// more than one. A trace found in one stretch ranks before every trace that only later stretches find, so the search
-    /// can stop once the page is full.
+    /// more than one. A trace found in one stretch ranks before every trace that only later stretches find, so the
+    /// search can stop once the page is full.
     fn stretches(&self) -> Vec<(u64, u64)> {
         let mut stretches = Vec::new();
         let mut until = self.until;

@@ -23,8 +23,8 @@
 //! the table. An original that appears after an hour's first listing is left to the next pass. Listeners that store
 //! late rows would otherwise keep the hour from ever being finished.
 //!
-//! `hour` has the order of the steps for one hour, `preview` has the same steps for a dry run, and `components` constructs
-//! the helpers that carry out the steps, each with the state that it needs.
+//! `hour` has the order of the steps for one hour, `preview` has the same steps for a dry run, and `components`
+//! constructs the helpers that carry out the steps, each with the state that it needs.
 mod components;
 mod describe;
 mod hour;

@@ -114,8 +114,8 @@ impl Condition {
         self.test.iter().flat_map(Test::leaves)
     }
 
-    /// Ranks the condition by its most costly input, from 0 for labels to 3 for all fields. Returns `None` if the condition
-    /// cannot be tested on dictionaries.
+    /// Ranks the condition by its most costly input, from 0 for labels to 3 for all fields. Returns `None` if the
+    /// condition cannot be tested on dictionaries.
     fn cost(&self) -> Option<u8> {
         let cost = |leaf: &Leaf| match leaf.input {
             Input::Label { .. } | Input::Derived { .. } => 0,

@@ -42,8 +42,8 @@ impl Interval {
     const NONE: Interval = Interval { first: i64::MAX, last: i64::MIN, is_exact: true };
     const UNKNOWN: Interval = Interval { is_exact: false, ..Interval::ALL };
 
-    /// Returns the interval that `condition` currently allows. If the condition is a sort's filter, the interval may shrink
-    /// later. The column `time` must have no nulls.
+    /// Returns the interval that `condition` currently allows. If the condition is a sort's filter, the interval may
+    /// shrink later. The column `time` must have no nulls.
     pub(super) fn from_condition(condition: &Expression, time: &str) -> Interval {
         snapshot_physical_expr(Arc::clone(condition))
             .map_or(Interval::UNKNOWN, |current| Interval::of_fixed(&current, time))
@@ -124,8 +124,8 @@ impl Timed {
         Selection { first: self.rows.first, bits: bits.finish() }
     }
 
-    /// Divides the rows into up to three intervals, newest first, to be decoded in turn. After the first interval, a sort
-    /// for the newest `wanted` rows has usually tightened its filter enough to exclude the other intervals.
+    /// Divides the rows into up to three intervals, newest first, to be decoded in turn. After the first interval, a
+    /// sort for the newest `wanted` rows has usually tightened its filter enough to exclude the other intervals.
     pub(super) fn waves(&self, wanted: usize) -> Vec<Interval> {
         let mut times = self.times.clone();
         let mut waves = Vec::new();

@@ -93,8 +93,8 @@ pub(crate) trait ListingServer: Send + Sync {
     async fn deliver(&self, delivery: Delivery);
 }
 
-/// The latest attempt to list each subject. The server has one instance for recent listings, and one for each basis of a
-/// round.
+/// The latest attempt to list each subject. The server has one instance for recent listings, and one for each basis of
+/// a round.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct SharedListings(Arc<Mutex<HashMap<Subject, Attempt>>>);
 
