@@ -2,7 +2,7 @@
 //!
 //! The size of an input says little: an empty log record has 2 bytes on the wire and 60 as a row, and every row may
 //! repeat its resource. Each format therefore *weighs* its datagrams on a [`Scale`], which adds up their items and the
-//! *parts* of each item, such as attributes and events.
+//! parts of each item, such as attributes and events.
 //!
 //! Some formats take about as long to weigh exactly as to decode. Those give the likely cost, and their *doubt*: how
 //! much more the worst input of that size could take. They are weighed exactly only if the doubt could change a

@@ -1,8 +1,6 @@
 //! The output of decoding, and the [`InOrder`] interface to the listener's state that decoding updates.
 //!
-//! The output is rows, counts, examples of refused input, and metric values for the *open window*, which is the
-//! interval whose values the listener is aggregating now. A journal *record* is a batch of datagrams that were written
-//! to the journal together.
+//! The output is rows, counts, examples of refused input, and metric values for the open window.
 //!
 //! Decoding has three phases. [`Format::enter`](crate::Format::enter) runs in journal order, and updates the
 //! [`InOrder`] state. [`Format::decode`](crate::Format::decode) runs in any order, and fills a [`Decoded`].
@@ -127,8 +125,7 @@ pub trait InOrder {
     }
 
     /// Records the latest total from one writer of a cumulative series, and returns the increase since that writer's
-    /// previous total. A *writer* is one process that reports the series; writers are distinguished by their start
-    /// times. This follows the rules of [`super::Revision::Second`].
+    /// previous total. This follows the rules of [`super::Revision::Second`].
     ///
     /// # Errors
     /// The refusal reason: the total is not newer than the previous one, or there are too many series.
@@ -192,7 +189,7 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// Counts one accepted message (a *fact*), which became a row or a value of the window.
+    /// Counts one accepted message, which became a row or a value of the window.
     #[inline(always)]
     pub fn fact(&mut self) {
         self.received += 1;

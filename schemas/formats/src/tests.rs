@@ -1,7 +1,7 @@
 //! Tests of the registry functions, such as `decode`, `count` and `redact`, which pass a datagram to its format.
 //!
-//! A journal *record* is a batch of datagrams with one *code*. The code `METLOG` covers two formats: the binary *wire*
-//! format and Metlog JSON. `counts.facts` is the number of accepted messages and metric values.
+//! The code `METLOG` covers two formats: the binary wire format and Metlog JSON. `counts.facts` is the number of
+//! accepted messages and metric values.
 use super::*;
 use crate::sample::Sample;
 use metlog_model::rows::MessageRows;

@@ -4,7 +4,7 @@ use libfuzzer_sys::fuzz_target;
 use metlog_schemas::format::otlp::{self, Signal, json};
 use metlog_schemas::format::{self, AcceptAll, Decoded, Entry, Scratch};
 
-/// Decodes a protobuf request, and checks that the counts add up and that each accepted item (a *fact*) is a row.
+/// Decodes a protobuf request, and checks that the counts add up and that each accepted item is a row.
 fn check(signal: Signal, request: &[u8]) {
     let mut scratch = Scratch::default();
     let mut out = Decoded::default();

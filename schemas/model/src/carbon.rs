@@ -5,11 +5,8 @@
 //! timer db         stats.timers.db.mean, stats.timers.db.upper, ...
 //! ```
 //!
-//! The sink that writes to carbon, Graphite's storage daemon, and the Graphite API that reads the `metrics` table both
-//! use this file. The names follow etsy's statsd (`backends/graphite.js`).
-//!
-//! A *series* is a metric's name, kind and tags, and a *window* is one flush interval, over which its values are
-//! aggregated.
+//! The sink that writes to carbon and the Graphite API that reads the `metrics` table both use this file. The names
+//! follow etsy's statsd (`backends/graphite.js`).
 use crate::window::MetricKind;
 
 /// How names are built.

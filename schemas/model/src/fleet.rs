@@ -1,12 +1,9 @@
-//! The status of a *fleet*, the processes that share a warehouse. `/api/fleet`, the table `listeners` and the overview
-//! show the listeners, and `/api/fleet/servers` shows the servers.
+//! The status of a fleet. `/api/fleet`, the table `listeners` and the overview show the listeners, and
+//! `/api/fleet/servers` shows the servers.
 //!
 //! The field names are a stable API. A missing field reads as its default, so that versions can be mixed.
 //!
-//! A *listener* receives messages, keeps them in a journal on its own disk, and later *stores* them in the warehouse.
-//! The journal consists of files called *segments*, each of which is *sealed* once nothing more is written to it. Rows
-//! that are only in a journal are *unstored*, so a query can get them only from their listener. A *server* answers
-//! queries, and may spread a query over other servers.
+//! Rows that are only in a journal are unstored, so a query can get them only from their listener.
 use crate::status::Ledger;
 use crate::table::timestamp_type;
 use crate::time::SECOND;
@@ -15,8 +12,8 @@ use arrow::error::ArrowError;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// The directory in the warehouse where each listener stores its *announcement*, a JSON file that tells its peers about
-/// it. The directory is beside the tables, where other query engines do not look.
+/// The directory in the warehouse where each listener stores its announcement. The directory is beside the tables,
+/// where other query engines do not look.
 #[doc(hidden)]
 pub const ANNOUNCEMENTS: &str = "listeners";
 /// How late a row may arrive at a listener, in µs, without the listener having to store a new announcement.

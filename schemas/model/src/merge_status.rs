@@ -1,10 +1,6 @@
 //! Whether merging keeps up, and which objects are lost. Compactors publish this status, and the server, the web UI and
 //! `metlog status` show it.
 //!
-//! An *original* is an object that a listener wrote, as opposed to a merged object.
-//!
-//! A *compactor* is the task that merges many small originals into fewer large objects.
-//!
 //! A table's *backlog* is its originals that wait to be merged. Several methods also take a `WarehouseStatus`, which
 //! holds each table's size and the time since which its originals have been waiting.
 use crate::time::SECOND;

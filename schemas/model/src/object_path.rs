@@ -13,9 +13,8 @@ pub const LISTENER_BYTES_MAX: usize = 64;
 #[doc(hidden)]
 pub const MERGED: &str = "metlog.merged";
 
-/// The names that stand in place of a listener's name in the keys of *guards*. A guard is an object that exists while
-/// merged objects are replacing their inputs. One name sorts first and the other last, so a listing that runs during a
-/// replacement sees at least one guard.
+/// The names that stand in place of a listener's name in the keys of guards. One name sorts first and the other last,
+/// so a listing that runs during a replacement sees at least one guard.
 #[doc(hidden)]
 pub const GUARDS: [&str; 2] = ["0.metlog.guard", "zzzz.metlog.guard"];
 

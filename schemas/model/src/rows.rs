@@ -3,9 +3,7 @@
 //! A caller starts a row with `MessageRows::begin`, fills it in any order, and commits it. The values go into the
 //! columns at once. If a row is never committed, its values are removed when the next row begins.
 //!
-//! A row's *fields* are its key-value pairs. Fields that many rows share, such as a pod's labels, form a *stream*,
-//! which is held once for the batch. *Constants* are fields that the listener is configured to add to every row. A
-//! *journal record* is a group of inputs that the listener wrote to its journal together.
+//! Besides its own fields, a row has those of its [stream](crate::streams), and the listener's constant fields.
 use crate::column::timestamp_type;
 use crate::packed::{KeySet, Packed, last_end, list, map, take_values};
 use crate::streams::{StreamColumn, StreamId, batch_with_types};
@@ -270,7 +268,7 @@ impl Row<'_> {
         self.rows.values.push(value);
     }
 
-    /// Gives the row a *stream*, a set of fields that many rows share. The stream's fields come after the row's own.
+    /// Gives the row a stream. The stream's fields come after the row's own.
     #[doc(hidden)]
     #[inline]
     pub fn share(&mut self, stream: StreamId) {

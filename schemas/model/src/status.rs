@@ -10,8 +10,7 @@
 //! read.
 //!
 //! `SinkRow` describes one output of the listener, `JournalRow` the journal in which messages wait on disk, and
-//! `SenderRow` one process that sends to the listener. A *segment* is one file of the journal, and is *sealed* once
-//! nothing more is written to it.
+//! `SenderRow` one process that sends to the listener.
 use arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
 use arrow::error::ArrowError;
 use serde::{Deserialize, Serialize};

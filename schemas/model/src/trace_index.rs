@@ -7,7 +7,7 @@
 //! many segments exist, and a trace can always be found. A reader whose listing has both the inputs and the result uses
 //! [`current`] to skip the inputs.
 //!
-//! In a fleet, a compactor merges the listeners' objects into *shards*. Their names begin with `metlog.shard`, and they
+//! In a fleet, a compactor merges the listeners' objects into shards. Their names begin with `metlog.shard`, and they
 //! have a fourth column, `listener`.
 //!
 //! The index is not a SQL table, because other engines would see rows twice during a merge.

@@ -1,7 +1,5 @@
 //! What the warehouse holds. The compactor measures this status, and the server, the web UI and `metlog status` show
 //! it.
-//!
-//! An *original* is an object that a listener wrote. A *copy* is a merged object whose originals still exist.
 use crate::time::SECOND;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 //! `broken_rule` lists, and the `CREATE` statements for each SQL *dialect* (Hive, Spark, DuckDB and so on) must declare
 //! the definition's columns.
 //!
-//! A *leaf* is a primitive part of a column's type, such as a map's keys. `Column::lays` has one encoding per leaf.
+//! `Column::lays` has one encoding per leaf.
 use crate::random_table;
 
 use arrow::datatypes::{DataType, Field, TimeUnit};

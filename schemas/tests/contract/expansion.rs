@@ -1,9 +1,8 @@
 //! Tests the limits on flattening the `fields` of a Metlog JSON message: a row is never much larger than its message,
 //! and no value is lost.
 //!
-//! A *member* is one key of `fields` with its value. *Flattening* turns the member `"a": [1, 2]` into the fields `a[0]`
-//! and `a[1]`, and so repeats the key. A member that would grow too much is kept as one field of JSON text instead.
-//! Members beyond `FIELDS_MAX` are kept together, as the JSON text of the field `REST`.
+//! A member that would grow too much is kept as one field of JSON text instead. Members beyond `FIELDS_MAX` are kept
+//! together, as the JSON text of the field `REST`.
 use metlog_schemas::metlog_json::{Decoder, EXPANSION_BYTES, FIELDS_MAX, REST};
 use metlog_schemas::rows::MessageRows;
 use proptest::prelude::*;

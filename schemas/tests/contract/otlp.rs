@@ -1,8 +1,7 @@
 //! Tests the decoding of OTLP requests with traces, logs and metrics, in protobuf and in JSON. Valid data must be
 //! stored faithfully, invalid data must be refused and counted, and privacy rules must reach every part of a request.
 //!
-//! A request has *resources* (the senders), each resource has *scopes* (the libraries), and each scope has *items*:
-//! spans, log records, or metrics with data points. `counts.facts` is the number of accepted items.
+//! `counts.facts` is the number of accepted items.
 use crate::any_trace;
 
 use any_trace::{flat, traces};

@@ -1,8 +1,6 @@
 //! Tests unusual and invalid values in the JSON requests of OTLP and Zipkin. An unusual value, such as half a surrogate
 //! pair or an integer beyond 64 bits, must be kept. An invalid value must reject only the items that it belongs to, and
 //! the rejected items must be counted.
-//!
-//! An *item* is a span, a log record or a data point. Items belong to a *scope*, and scopes to a *resource*.
 
 use metlog_schemas::format::otlp::{Signal, json};
 use metlog_schemas::format::{self, AcceptAll, Decoded, Entry, Redactor, Scratch, zipkin};

@@ -1,8 +1,8 @@
 //! Checks that the wire v1 example files with mesh results are what the encoder writes. An encoder in any other
 //! language must produce the same bytes.
 //!
-//! The *mesh* is metlog's network prober. A *result* is either a `Ping`, which sums up the probes between two nodes in
-//! one interval, or a single `Probe`. `schemas/wire.v1.md` gives the layout of their frames.
+//! A result is either a `Ping`, which sums up the probes between two nodes in one interval, or a single `Probe`.
+//! `schemas/wire.v1.md` gives the layout of their frames.
 //!
 //! `METLOG_WRITE_EXAMPLES=1 cargo test -p metlog-schemas --test contract ping_examples` writes the files.
 use crate::wire_example::{self, edit_frame, offset_of};

@@ -1,5 +1,5 @@
-//! Tests the decoding of the results of the *mesh*, metlog's network prober. A `Ping` sums up the probes between a pair
-//! of nodes in one interval, and becomes a row of `pings`. A single `Probe` becomes a row of `probes`.
+//! Tests the decoding of the results of the mesh. A `Ping` sums up the probes between a pair of nodes in one interval,
+//! and becomes a row of `pings`. A single `Probe` becomes a row of `probes`.
 use arrow::array::{Array, AsArray};
 use arrow::datatypes::{Float64Type, Int64Type};
 use metlog_schemas::format::{self, Decoded, Entry, Scratch};

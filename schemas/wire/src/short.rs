@@ -88,8 +88,8 @@ pub fn repeat_tail<T: Copy>(items: &mut Vec<T>, start: usize, times: usize) {
     }
 }
 
-/// The position of the first byte that `matches` selects. `matches` gets eight bytes as a little-endian word, and
-/// *marks* a byte by setting that byte's high bit in the result. Build it from [`is_byte`] and [`is_below`]:
+/// The position of the first byte that `matches` selects. `matches` gets eight bytes as a little-endian word, and marks
+/// a byte by setting that byte's high bit in the result. Build it from [`is_byte`] and [`is_below`]:
 ///
 /// ```text
 /// find(b"hits:1|c", |word| is_byte(word, b':') | is_byte(word, b'|'))   returns Some(4)

@@ -12,7 +12,7 @@
 //! message    flags, time, type, [logger], [hostname, pid], [envelope version], tokens, payload, fields
 //! ```
 //!
-//! The parts in brackets are present only if a flag says so. The *mesh* is metlog's network prober.
+//! The parts in brackets are present only if a flag says so.
 //!
 //! ```
 //! use metlog_wire::v1::{Datagram, Draft, Encoder};

@@ -1,7 +1,7 @@
 //! Decodes Jaeger's Thrift `Batch` straight into the columns of `spans`.
 //!
-//! A batch has a list of spans, and the *process* that sent them: a service name and tags. The process becomes the
-//! rows' *resource*, a span's tags become attributes, and its logs become events.
+//! A batch has a list of spans, and the process that sent them: a service name and tags. The process becomes the rows'
+//! resource, a span's tags become attributes, and its logs become events.
 //!
 //! A [`Protocol`] is a reader of one of Thrift's two encodings. Its `field` returns the next field's id and type, or
 //! `None` at the end of a struct. That method needs `last_field_id`, because the compact encoding writes each id as the

@@ -1,8 +1,8 @@
 //! Decodes the Jaeger collector's protobuf `PostSpansRequest` into rows of `spans`. The field numbers are those in
 //! jaeger-idl, proto/api_v2/{collector,model}.proto.
 //!
-//! A request has batches, and a batch has spans and the *process* that sent them: a service name and tags. The process
-//! becomes the rows' *resource*, a span's tags become attributes, and its logs become events.
+//! A request has batches, each with spans and the process that sent them. The process becomes the rows' resource, a
+//! span's tags become attributes, and its logs become events.
 //!
 //! A [`Cursor`] returns the number and value of each field of a message. If a single-valued field is repeated, protobuf
 //! uses the last value, hence `each(…).last()`. `out.reject` takes the reason, the number of refused spans, and the

@@ -1,5 +1,5 @@
 //! Reads what a Jaeger client reports about its own losses: batch sequence numbers, and counts of dropped spans. The
-//! listener adds these to its ledger, the counts of what was received, stored and lost.
+//! listener adds these to its ledger.
 //!
 //! Clients that number their batches have a `client-uuid` process tag. A batch with a repeated number affects the
 //! counts but is not refused, because forked processes share the tag, and every process's spans must be stored.

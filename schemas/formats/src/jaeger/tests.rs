@@ -1,7 +1,7 @@
 //! Tests of Jaeger's decoder: the rows that Thrift and protobuf batches give, the losses that a client reports, and
 //! input that is truncated or claims lengths that it does not have.
 //!
-//! A *batch* is a list of spans with the *process* that sent them. `counts.facts` is the number of accepted spans.
+//! `counts.facts` is the number of accepted spans.
 use super::fields::{batch_field, call_field, process_field, span_field, stats_field, tag_field, tag_type};
 use super::*;
 use crate::thrift::write::{Writer, call, code};

@@ -69,7 +69,7 @@ impl Reading {
         };
         let value = value.ok_or("bad_value")?;
         let mut reading = Reading { module, metric: name, kind, value, tags: tags(metric.labels)? };
-        // The statsd rules sort the tags and make them valid for carbon, Graphite's storage daemon.
+        // The statsd rules sort the tags and make them valid for carbon.
         let (_, canonical_tags) = canonical(reading.series().as_bytes(), b"").map_err(|refused| refused.reason())?;
         reading.tags = canonical_tags;
         Ok(reading)

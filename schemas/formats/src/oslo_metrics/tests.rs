@@ -1,5 +1,5 @@
 //! Tests of the oslo.metrics decoder: datagrams from OpenStack's own client, unusual labels, invalid datagrams, and
-//! privacy rules. A *series* is a metric's name with its tags, written as `name;key=value`.
+//! privacy rules. A series is written as `name;key=value`.
 use super::*;
 
 /// The datagrams, one on each line, that oslo.messaging 18.3.1 sends for a call, a cast, and a call that raises.

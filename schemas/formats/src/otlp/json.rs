@@ -11,9 +11,9 @@
 //! spoilt part is deliberately written as invalid protobuf, so that the decoder rejects and counts the part's items.
 //! For example, a span with `"traceId": "xyz"` is rejected, and the other spans of the request are stored.
 //!
-//! An *item* is a span, a log record or a data point. A `Message` is the schema of a protobuf message, and a `Field` is
-//! one field of a schema. Methods read JSON from the parser and append protobuf to `to`; `peek` is the kind of the next
-//! JSON value, and `depth` is the number of enclosing messages.
+//! A `Message` is the schema of a protobuf message, and a `Field` is one field of a schema. Methods read JSON from the
+//! parser and append protobuf to `to`; `peek` is the kind of the next JSON value, and `depth` is the number of
+//! enclosing messages.
 use super::DEPTH_MAX;
 use super::fields::{any_field, metric_field, number_field};
 use super::messages::{Field, METRIC, Message, ProtoType, RESOURCE, SCOPE};

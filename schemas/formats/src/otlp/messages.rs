@@ -24,8 +24,8 @@ pub struct Field {
 }
 
 impl Field {
-    /// True if each value of the field is an *item*: a span, a log record or a data point. The listener counts each
-    /// item as one accepted or refused message.
+    /// True if each value of the field is an [item](super). The listener counts each item as one accepted or refused
+    /// message.
     pub(super) fn is_item(&self) -> bool {
         matches!(self.name, "spans" | "logRecords" | "dataPoints")
     }

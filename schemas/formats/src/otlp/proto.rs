@@ -2,7 +2,7 @@
 use metlog_wire::varint;
 pub use metlog_wire::varint::put as put_varint;
 
-/// A field starts with a *tag*, a varint. The tag's low bits are the wire type, and the other bits the field's number.
+/// A field starts with a tag, a varint. The tag's low bits are the wire type, and the other bits the field's number.
 pub(super) const WIRE_TYPE_BITS: u32 = 3;
 const WIRE_TYPE_MASK: u64 = (1 << WIRE_TYPE_BITS) - 1;
 

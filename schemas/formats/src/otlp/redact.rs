@@ -18,8 +18,7 @@
 //!   does not reach the resource or the scope, because spans or records of other types share those.
 //! - A protobuf field that is not in the schemas of `messages.rs` is left out, because no rule could inspect the field.
 //!
-//! An *item* is a span, a log record or a data point. An item that cannot be redacted is left out and counted as
-//! refused, and the rest of the request is kept.
+//! An item that cannot be redacted is left out and counted as refused, and the rest of the request is kept.
 //!
 //! A span or log record is read twice. The first pass gives all of its attributes to the rules together, and
 //! keeps the results in the `Context`. The second pass writes the copy: it looks each attribute up in those results.

@@ -1,12 +1,12 @@
 //! Decodes the log records of an OTLP request into rows of `messages`.
 //!
 //! A request nests resources, scopes and log records. The attributes of a resource and scope apply to all of their
-//! records, so those attributes are parsed once and attached to each row as a *stream* of shared fields.
+//! records, so those attributes are parsed once and attached to each row as a stream.
 //!
 //! `entry` holds the request's place in its journal record and its time of receipt. `out` collects the rows, and counts
-//! each log record as accepted (a *fact*) or refused. `each(message, number, visit)` calls `visit` with every value of
-//! one protobuf field. A `pair` is an encoded `KeyValue`, and `Value::Nested` holds an encoded list or map, which
-//! `flatten` turns into fields such as `user.id`.
+//! each log record as accepted or refused. `each(message, number, visit)` calls `visit` with every value of one
+//! protobuf field. A `pair` is an encoded `KeyValue`, and `Value::Nested` holds an encoded list or map, which `flatten`
+//! turns into fields such as `user.id`.
 use super::super::otlp::cost::{DESCRIPTION_BYTES_MAX, check_copies};
 use super::super::otlp::fields::{log_field, request_field, resource_group_field, scope_group_field};
 use super::super::otlp::proto::{Cursor, Malformed, Value as Field};

@@ -1,7 +1,7 @@
 //! Decodes the data points of an OTLP request into rows of `metrics`.
 //!
-//! A *cumulative* point reports the total since its series started, but a row stores the increase since the previous
-//! point. The listener's state (`InOrder`) remembers each series' last total:
+//! A row stores the increase since the previous point, and not a cumulative point's total. The listener's state
+//! (`InOrder`) remembers each series' last total:
 //!
 //! ```text
 //! totals in the points    10   14   15
@@ -17,7 +17,7 @@
 //!   total, and its `Link` says how: by adding the increase to the previous row's total (the default), by taking the
 //!   increase as the total (`Restart`), or by reading a stored total. The module `keep` builds this data.
 //! - `entry` holds the request's place in its journal record and its time of receipt. `out` collects the rows, and
-//!   counts each point as accepted (a *fact*) or refused.
+//!   counts each point as accepted or refused.
 use super::super::decoded::in_range;
 use super::super::otlp::cost::{DESCRIPTION_BYTES_MAX, check_copies};
 use super::super::otlp::fields::{data_field, metric_field, request_field, resource_group_field, scope_group_field};

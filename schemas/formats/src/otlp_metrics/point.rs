@@ -1,5 +1,4 @@
-//! Parses and validates OTLP data points, and converts histograms to sketches. A *sketch* is a DDSketch, the mergeable
-//! summary from which queries estimate a timer's percentiles.
+//! Parses and validates OTLP data points, and converts histograms to sketches.
 //!
 //! A gauge or a sum has *number points*, each with one value. The other kinds have a count and a sum of samples:
 //!
@@ -7,7 +6,7 @@
 //!   above.
 //! - An *exponential histogram* derives its bounds from a scale. At scale 0, bucket 3 spans 8 to 16. Negative values
 //!   and zero have buckets of their own.
-//! - A *summary* has quantiles instead of buckets. A quantile's *rank* is a fraction, such as 0.99.
+//! - A summary has quantiles instead of buckets. A quantile's rank is a fraction, such as 0.99.
 //!
 //! A *cumulative* point reports totals since its series started. The decoder calls `read` and `check`, exchanges a
 //! cumulative point's `total` for the increase with `replace_total`, and then calls `sketch`.

@@ -4,8 +4,8 @@
 //! that result. A `Set` is the builder of the resource or the scope that the following rows share.
 //!
 //! `entry` holds the request's place in its journal record and its time of receipt. `out` collects the rows, and counts
-//! each span as accepted (a *fact*) or refused. `each(message, number, visit)` calls `visit` with every value of one
-//! protobuf field.
+//! each span as accepted or refused. `each(message, number, visit)` calls `visit` with every value of one protobuf
+//! field.
 //!
 //! The rows keep enough to rebuild the request: `absent` records that a resource or scope was left out, and `present`
 //! records that an empty part, such as a status, was sent.

@@ -11,8 +11,7 @@
 //! A series can be read in two depths. `Series` parses and checks the labels. `Outline` leaves the labels as bytes,
 //! which is enough to recognise a series that an earlier request has already had.
 //!
-//! A *staleness marker* is a sample that says that its series has ended. *Exemplars* (references to traces) and *native
-//! histograms* (a whole histogram in one sample) are only counted.
+//! *Exemplars* (references to traces) and *native histograms* (a whole histogram in one sample) are only counted.
 use crate::otlp::proto::{Cursor, Malformed, Value, put_bytes, put_fixed64, put_message, put_number};
 use metlog_model::time::{TIMESTAMP_END, TIMESTAMP_MIN};
 use std::convert::Infallible;

@@ -3,8 +3,8 @@
 //! The valid series of a request are rewritten as a request of version 1.0, and the rest are counted by rejection
 //! reason. So the journal has only one format, and a replay does not need to know the limits.
 //!
-//! A series is a set of labels with samples. A *staleness marker* is a sample that says that its series has ended. The
-//! caller's `Receiver` decides which series to accept, for example under a limit on their number.
+//! A series is a set of labels with samples. The caller's `Receiver` decides which series to accept, for example under
+//! a limit on their number.
 //!
 //! A sender repeats the same series in every request, so there are two paths:
 //!

@@ -1,8 +1,5 @@
 //! Tests of Prometheus's remote write 1.0 and 2.0. Each test encodes a request, validates it with `prepare`, and checks
 //! the rejections, or the rows that the kept part decodes to.
-//!
-//! In version 1.0 a series holds the texts of its labels. In version 2.0 the request has a table of *symbols*, and a
-//! series has *references*, which are indexes into that table.
 use super::*;
 use crate::otlp::proto::{put_bytes, put_fixed64, put_number, put_varint};
 use crate::{Decoded, Entry, Scratch};

@@ -1,11 +1,11 @@
 //! Decodes journaled remote write, which is requests of version 1.0 that [`super::prometheus::prepare`] has written.
 //! Samples become rows of `samples`, and metadata becomes rows of `sample_metadata`.
 //!
-//! *Constant fields* are keys and values that the listener adds to everything in a journal record. Each becomes a label
-//! of every series that lacks such a label. A sample without a value is a *staleness marker*, which ends its series.
+//! Each of the record's constant fields becomes a label of every series that lacks such a label. A sample without a
+//! value is a staleness marker.
 //!
 //! `at` holds the request's place in its journal record and its time of receipt. `out` collects the rows, and counts
-//! each sample as accepted (a *fact*) or refused.
+//! each sample as accepted or refused.
 use super::otlp::each;
 use super::otlp::proto::Malformed;
 use super::prometheus::messages::{METADATA, Metadata, NAME, SERIES, Series, each_sample, encoded_labels};

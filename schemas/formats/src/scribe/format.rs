@@ -10,7 +10,7 @@
 //! ```
 //!
 //! The type `Entry`, in the argument `at`, is something else: the datagram's place in its journal record, and its time
-//! of receipt. `out` collects the rows, and counts each message as accepted (a *fact*) or refused.
+//! of receipt. `out` collects the rows, and counts each message as accepted or refused.
 use super::milo;
 use crate::cost::{MESSAGE_BYTES, SPAN_BYTES, Scale};
 use crate::thrift::write::{Writer, code};

@@ -15,8 +15,7 @@
 //! call, by server   SERVER_RECV at 15, SERVER_SEND at 35   15 to 35
 //! ```
 //!
-//! `entry` holds the message's time of receipt. `out` collects the rows, and counts each span as accepted (a *fact*) or
-//! refused. A row's *extras* hold data that OTLP has no field for.
+//! `entry` holds the message's time of receipt. `out` collects the rows, and counts each span as accepted or refused.
 use crate::cost::{SPAN_BYTES, Scale};
 use crate::thrift::{Binary, FieldType, Protocol, Result};
 use crate::{Decoded, Entry};

@@ -1,7 +1,6 @@
-//! Tests of Scribe's decoder. A log *entry* has a category and a message, and the category says what the message holds:
+//! Tests of Scribe's decoder. A log entry has a category and a message, and the category says what the message holds:
 //! Milo spans, a Zipkin span in base64, or plain text.
 //!
-//! Milo is a tracing framework. Its messages are series of *frames*, each a magic number, a length and one Thrift span.
 //! `counts.facts` is the number of accepted spans and messages.
 use super::*;
 use crate::thrift::write::{Writer, code};

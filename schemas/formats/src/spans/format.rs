@@ -1,10 +1,9 @@
 //! The [`Format`] implementation that decodes redacted spans from the journal.
 //!
 //! A datagram is an `Item`, a protobuf list of spans. Each `Span` holds the span as OTLP, the name of the format that
-//! the span arrived in, and *extras*: keys and values that OTLP has no field for, such as `jaeger.flags`.
+//! the span arrived in, and its extras.
 //!
-//! `entry` holds the datagram's time of receipt. `out` collects the rows, and counts each span as accepted (a *fact*)
-//! or refused.
+//! `entry` holds the datagram's time of receipt. `out` collects the rows, and counts each span as accepted or refused.
 use super::{Span, each_span};
 use crate::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket};
 use metlog_model::span::proto::{self, AnyValue, KeyValue, any_value};

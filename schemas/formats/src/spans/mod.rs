@@ -1,8 +1,7 @@
 //! The journal format for Jaeger, Zipkin and Milo spans after privacy rules have been applied.
 //!
 //! Redaction does not rewrite the original bytes. It decodes the spans, and writes them in this format: OTLP, plus
-//! *extras*, the format-specific data that OTLP has no field for. One implementation can then redact all three formats,
-//! and data that no rule covers is unchanged.
+//! extras. One implementation can then redact all three formats, and data that no rule covers is unchanged.
 //!
 //! This module also describes datagrams of those formats, for an operator.
 mod format;
@@ -96,8 +95,8 @@ pub(crate) fn edit(datagram: &[u8], judge: Judge<'_>) -> Redacted {
     }
 }
 
-/// Like OTLP's [`each_slice`](super::otlp::slices::each_slice), for a datagram of this format. Concatenated slices are a
-/// datagram again.
+/// Like OTLP's [`each_slice`](super::otlp::slices::each_slice), for a datagram of this format. Concatenated slices are
+/// a datagram again.
 ///
 /// # Errors
 /// If the datagram is not a list, or `visit` fails.

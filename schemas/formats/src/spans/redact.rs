@@ -1,7 +1,6 @@
 //! Applies privacy rules to Jaeger, Zipkin and Scribe datagrams: to their spans, and to Scribe's plain messages.
 //!
-//! The datagram is decoded into rows, the rules are applied to each row, and the results are encoded for the journal. A
-//! span's *extras* are its format-specific data that OTLP has no field for, such as `zipkin.remote`.
+//! The datagram is decoded into rows, the rules are applied to each row, and the results are encoded for the journal.
 use super::{Extra, Item, Span, decoded, format};
 use crate::{Format, Redacted, Redactor, metlog_json};
 use arrow::array::{AsArray, RecordBatch};

@@ -82,7 +82,7 @@ fn spans_that_no_rule_matches_are_unchanged() {
     }
 }
 
-/// An *extra* is data that OTLP has no field for. The extra `zipkin.remote` has a copy of the attribute `net.peer.ip`.
+/// The extra `zipkin.remote` has a copy of the attribute `net.peer.ip`.
 #[test]
 fn rules_mask_names_attributes_and_events_and_remove_extras_with_copies() {
     let rules = Rules { masked_keys: &["user", "net.peer.ip", "host.ip"], ..Rules::default() };

@@ -1,6 +1,6 @@
 //! The `Format` implementation for statsd, which decides where each parsed line goes.
 //!
-//! - A value is added to the *open window*, the interval that the listener is aggregating now.
+//! - A value is added to the open window.
 //! - A counter or gauge with its own timestamp becomes a row of `metrics` directly.
 //! - An event or a service check becomes a row of `messages`.
 //!
@@ -8,7 +8,7 @@
 //! `count`, `LineSink` for decoding, and `Described` for `describe`.
 //!
 //! `state` is the part of the listener that is updated in journal order, and holds the window. `entry` holds the
-//! datagram's time of receipt. `out` collects the rows, and counts each message as accepted (a *fact*) or refused.
+//! datagram's time of receipt. `out` collects the rows, and counts each message as accepted or refused.
 use super::{
     Annotation, COLON_IN_NAME, GaugeDeltas, Lines, MetricKind, Reason, Sample, Value, canonical, parse, parse_in,
     redact,

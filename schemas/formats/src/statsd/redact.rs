@@ -15,8 +15,7 @@
 //! the timestamp are kept.
 //!
 //! The result, a `Redacted`, has three parts: `datagram` holds the new lines, `moved` holds the events and service
-//! checks as Metlog JSON, and `rejected` counts what was refused. A rule *covers* a tag if the rule would change or
-//! remove the tag.
+//! checks as Metlog JSON, and `rejected` counts what was refused.
 use super::series::{Parts, parts};
 use super::{Annotation, COLON_IN_NAME, Lines, MetricKind, Reason, Sample, Value, canonical, parse};
 use crate::{Revision, metlog_json};

@@ -12,7 +12,7 @@ use crate::Revision;
 use metlog_model::carbon::sanitise;
 use std::collections::HashSet;
 
-/// The value that a tag without a value gets, because carbon, Graphite's storage daemon, refuses empty values.
+/// The value that a tag without a value gets, because carbon refuses empty values.
 const PRESENT: &str = "true";
 
 /// Returns the canonical name and tags for the raw `name` and `tags` of a [`super::Sample`].

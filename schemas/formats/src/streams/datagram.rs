@@ -1,4 +1,4 @@
-//! Reads and writes a datagram with streams. A *stream* is a set of fields that several messages share.
+//! Reads and writes a datagram with streams.
 //!
 //! The datagram is [`MAGIC`] and three parts, each preceded by its length as a varint:
 //!
@@ -9,9 +9,9 @@
 //! messages         four messages                a wire datagram, with only the messages' own fields
 //! ```
 //!
-//! A *wire datagram* is Metlog's binary format: a header with the sender's host name, process ID and logger, followed
-//! by messages, which inherit those values unless they have their own. A `MessageView` is a message read from such a
-//! datagram, and a `Draft` is a message to be written by an `Encoder`, without its tokens and fields.
+//! A wire datagram's messages inherit the host name, process ID and logger of its header, unless they have their own. A
+//! `MessageView` is a message read from such a datagram, and a `Draft` is a message to be written by an `Encoder`,
+//! without its tokens and fields.
 use metlog_wire::v1::{Datagram, DoesNotFit, Draft, Encoder, MessageView, Refusal};
 use prost::encoding::{decode_varint, encode_varint};
 use std::collections::HashMap;

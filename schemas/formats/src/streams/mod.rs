@@ -1,11 +1,11 @@
 //! The journal format for messages that a listener parses from logs. Fields that the messages share, such as the labels
-//! of a pod, are stored once per datagram, as a *stream*.
+//! of a pod, are stored once per datagram, as a stream.
 //!
 //! Only the listener writes these datagrams. Records with this code may also hold plain wire datagrams, when no message
 //! shares a field, and Metlog JSON, for counters and timers.
 //!
-//! A *wire datagram* is Metlog's binary format. A method that reads a datagram finds its `Kind`, and leaves the other
-//! two kinds to their own formats. `out` collects the rows, and counts each message as accepted (a *fact*) or refused.
+//! A method that reads a datagram finds its `Kind`, and leaves the other two kinds to their own formats. `out` collects
+//! the rows, and counts each message as accepted or refused.
 mod datagram;
 mod redact;
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Applies privacy rules to messages with *streams*, which are fields that several messages share, such as a pod's
-//! labels. The result is the same as if each message had its own copy of the stream's fields.
+//! Applies privacy rules to messages with streams. The result is the same as if each message had its own copy of the
+//! stream's fields.
 //!
 //! A stream cannot always be redacted separately from its messages: a value that a rule masks in a shared label must
 //! also be masked in the log line, and vice versa. So there are two paths:

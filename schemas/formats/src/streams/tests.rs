@@ -1,4 +1,4 @@
-//! Tests of datagrams with *streams*: fields that several messages share, such as a pod's labels, stored only once.
+//! Tests of datagrams with streams.
 //!
 //! *Flattening* gives a plain wire datagram, in which each message has a copy of its stream's fields. Both forms must
 //! decode and redact to the same rows. `counts.facts` is the number of accepted messages.

@@ -1,6 +1,5 @@
 //! Tests of the syslog parser, on messages as real senders write them and with random damage, and of the *framer*,
-//! which splits a connection's bytes into messages (*frames*). A message ends with a newline or NUL, or begins with its
-//! length. `<13>` at the start of a message is its *priority*, which encodes a facility and a severity.
+//! which splits a connection's bytes into messages. A message ends with a newline or NUL, or begins with its length.
 use super::*;
 use metlog_model::time::rfc3339;
 use proptest::prelude::*;

@@ -1,8 +1,7 @@
 //! Thrift's compact protocol. Source: thrift/doc/specs/thrift-compact-protocol.md.
 //!
-//! Integers and lengths are *varints*, which have seven bits in each byte and so are short for small numbers. The
-//! header of a field or list usually fits in one byte: `0x15` is a field whose id is the previous id plus 1, of type 5
-//! (`i32`).
+//! Integers and lengths are varints. The header of a field or list usually fits in one byte: `0x15` is a field whose id
+//! is the previous id plus 1, of type 5 (`i32`).
 use super::{Call, Error, FieldType, Protocol, Result, array, take};
 use metlog_wire::varint;
 

@@ -1,5 +1,4 @@
-//! Removes or replaces frames of a wire datagram for the listener's rules, and leaves all other bytes unchanged. A
-//! *frame* is one message, span or mesh result in the datagram.
+//! Removes or replaces frames of a wire datagram for the listener's rules, and leaves all other bytes unchanged.
 use super::span::Rewritten;
 use crate::Redacted;
 use crate::fate::{Fate, Judge};

@@ -1,11 +1,7 @@
 //! The `Format` implementation for wire v1, the binary format that metlog's own clients send. The bytes are parsed by
 //! `metlog_wire::v1`; this module checks sequence numbers and signatures, and turns the datagram's frames into rows.
 //!
-//! A datagram has a header, which names its sender and sequence number, and then *frames*. Each frame is one message,
-//! span, ping or probe; the last two are results of metlog's network prober. A *heartbeat* is a datagram that only
-//! reports how many datagrams a sender has sent, so that the loss of the last ones is noticed.
-//!
-//! The listener writes datagrams to its journal in groups called *records*, and decodes each record in two phases:
+//! The listener decodes each journal record in two phases:
 //!
 //! - `enter` runs in journal order, and gives each datagram a *verdict* on its sequence number: new, late, a repeat or
 //!   implausible.

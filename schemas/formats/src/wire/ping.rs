@@ -1,5 +1,5 @@
 //! Converts the mesh's results in wire datagrams to rows, and to JSON for operators and for the examples in
-//! `schemas/examples`. The *mesh* is metlog's network prober, in which nodes send probes to each other.
+//! `schemas/examples`.
 use super::super::decoded::in_range;
 use metlog_model::table::{pings, probes};
 use metlog_wire::v1::{Pair, Ping, Probe};

@@ -6,7 +6,7 @@
 //! encoded attributes, events and links, and `Rewritten::draft` combines those with the rest of the view.
 //!
 //! Two kinds of rule change spans. Privacy rules are applied to the view directly, by `Rewritten::new`. The listener's
-//! rules work on OTLP, OpenTelemetry's form of a span, and `Rewritten::from_otlp` takes their result.
+//! rules work on OTLP's form of a span, and `Rewritten::from_otlp` takes their result.
 use metlog_model::span::proto::{KeyValue, TracesData, any_value};
 use metlog_model::span::redact::{Change, SpanRules, redact_trace_state};
 use metlog_model::span::{Refusal, SpanRows, Value, hex};

@@ -9,8 +9,7 @@
 //! debug, shared, whole endpoints   extras
 //! ```
 //!
-//! An *extra* is an entry of the column `extras`, which keeps what has no column of its own, so that the span can be
-//! returned as Zipkin sent it.
+//! The column `extras` keeps what has no column of its own, so that the span can be returned as Zipkin sent it.
 use crate::{Decoded, Entry};
 use metlog_model::span::{Refusal, SpanKind, SpanRow, SpanRows, Status, Value};
 use serde_json::json;
@@ -80,8 +79,8 @@ pub(super) struct Span<'a> {
 }
 
 impl Span<'_> {
-    /// Writes the span as a row of `out` and counts it as accepted (a *fact*), or counts its refusal. `entry` holds the
-    /// time of receipt, and `bytes` is the original input, which is reported with a refusal.
+    /// Writes the span as a row of `out` and counts it as accepted, or counts its refusal. `entry` holds the time of
+    /// receipt, and `bytes` is the original input, which is reported with a refusal.
     pub fn write(&self, entry: Entry, out: &mut Decoded, bytes: &[u8]) {
         let rows = out.rows.of::<SpanRows>();
         // Nanosecond timestamps overflow in 2554.

@@ -1,5 +1,5 @@
 //! Tests of Zipkin's decoder: the rows that a list of spans gives in JSON, Thrift and protobuf, and the input that is
-//! refused. `counts.facts` is the number of accepted spans, and a row's *extras* hold data that has no column.
+//! refused. `counts.facts` is the number of accepted spans.
 //!
 //! Version 1 of Zipkin's model marks times with annotations: `cs` and `cr` (client send and receive), `sr` and `ss`
 //! (server receive and send), `wr` and `mr` (wire and message receive). The tag `sa` gives the server's address.

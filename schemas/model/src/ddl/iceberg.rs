@@ -1,5 +1,4 @@
-//! The location of the Iceberg export, and the statements that declare the export to other engines. The *export* is
-//! Iceberg metadata that the compactor writes for the warehouse's Parquet files.
+//! The location of the Iceberg export, and the statements that declare the export to other engines.
 use super::{Engine, decoded, hadoop_location, hadoop_url, local_or_url};
 use crate::sql;
 use crate::table::Table;

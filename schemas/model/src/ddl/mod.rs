@@ -3,9 +3,9 @@
 //! The statements are generated from [`Table::schema`] and [`PARTITION_COLUMNS`], so that they match the files. No
 //! statement modifies a file: tables are external, and existing definitions are left alone, except for views.
 //!
-//! A *warehouse* is a folder with a subfolder for each table, whose Parquet files (*objects*) are partitioned by date
-//! and hour, as in `messages/dt=2025-03-01/hour=14/`. The partition columns `dt` and `hour` exist only in those paths.
-//! An object with rows from many hours lies in the *unknown partition*, where both columns are null.
+//! A warehouse has a folder for each table, whose objects are partitioned by date and hour, as in
+//! `messages/dt=2025-03-01/hour=14/`. The partition columns `dt` and `hour` exist only in those paths. An object with
+//! rows from many hours lies in the unknown partition, where both columns are null.
 //!
 //! `TableDdl` has a method for each engine, which takes the URL of the table's folder and returns the statements.
 mod engine;

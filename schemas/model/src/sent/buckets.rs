@@ -10,8 +10,8 @@
 //! double    the bytes 00 02 ac 02 01, two bytes of padding, and HIGH_BYTE
 //! ```
 //!
-//! A *sketch* is the column that summarises a row's values, by counting them in narrow ranges called *bins*. An
-//! exponential histogram's *scale* sets the width of its buckets: each step up halves the width on a logarithmic axis.
+//! An exponential histogram's *scale* sets the width of its buckets: each step up halves the width on a logarithmic
+//! axis.
 use super::sketch::Bins;
 use crate::wire::varint;
 use std::collections::BTreeMap;

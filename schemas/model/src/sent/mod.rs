@@ -1,9 +1,9 @@
 //! Extra data in a row of `metrics` from which PromQL restores what the sender originally sent.
 //!
-//! A *point* is one measurement of a series in OTLP, OpenTelemetry's protocol. A *cumulative* point reports a running
-//! total, but its row's columns hold only the increase since the previous point. The rest is stored in the map column
-//! `percentiles`, under keys that start with [`PREFIX`]. The first such key is always the series' [`Description`].
-//! Three successive points of a counter are stored like this:
+//! A *point* is one measurement of a series in OTLP. A cumulative point reports a running total, but its row's columns
+//! hold only the increase since the previous point. The rest is stored in the map column `percentiles`, under keys that
+//! start with [`PREFIX`]. The first such key is always the series' [`Description`]. Three successive points of a
+//! counter are stored like this:
 //!
 //! ```text
 //! sent total   column count   entries in percentiles, after the description
@@ -12,8 +12,7 @@
 //! 15           1              otlp.total = 15     stored because a new TOTALS_PERIOD has begun
 //! ```
 //!
-//! A *writer* is one process that reports a series. Each writer has its own totals, and is identified by its start
-//! time.
+//! Each writer, a process that reports the series, has its own totals, and is identified by its start time.
 //!
 //! | key | value |
 //! |---|---|
@@ -23,8 +22,7 @@
 //! | `otlp.total_buckets.N` | the point's buckets as sent, packed into doubles |
 //! | `otlp.buckets.N` | the buckets of the increase, packed, if they cannot be recovered from the sketch |
 //!
-//! The map's values are doubles, so a histogram's bucket counts are *packed* into several doubles, numbered by `N`. A
-//! row's *sketch* is the column that summarises the distribution of its values.
+//! The map's values are doubles, so a histogram's bucket counts are *packed* into several doubles, numbered by `N`.
 //!
 //! A statsd timer's row has none of these keys, and records only its [`TimerTypes`], inside its sketch.
 //! `docs/internals/design.md` explains why none of this data has columns of its own.

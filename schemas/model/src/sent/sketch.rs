@@ -1,8 +1,9 @@
 //! Reads the bins of a stored DDSketch, and records in a sketch which statsd types a timer's values were sent as.
 //!
-//! A DDSketch summarises a timer's values by counting them in *bins*, whose bounds grow exponentially. The library that
-//! builds metlog's sketches does not expose the bins, so this file parses the bytes. The encoding is that of
-//! sketches-java: a series of blocks, each starting with a flag byte. Only the blocks that metlog writes are read:
+//! A *sketch*, or DDSketch, summarises a timer's values by counting them in *bins*, whose bounds grow exponentially.
+//! The library that builds metlog's sketches does not expose the bins, so this file parses the bytes. The encoding is
+//! that of sketches-java: a series of blocks, each starting with a flag byte. Only the blocks that metlog writes are
+//! read:
 //!
 //! ```text
 //! COUNT, SUM, MIN, MAX   the exact statistics of all values

@@ -11,8 +11,8 @@
 //! types  "siI"
 //! ```
 //!
-//! `AnyValue` is the protobuf message in which OTLP, OpenTelemetry's protocol, sends an attribute's value. A *nested*
-//! value is one that its text cannot restore, such as a list or a map, so its encoded `AnyValue` is kept as well.
+//! `AnyValue` is the protobuf message in which OTLP sends an attribute's value. A *nested* value is one that its text
+//! cannot restore, such as a list or a map, so its encoded `AnyValue` is kept as well.
 use super::{Value, text};
 use crate::column::list_of;
 use crate::packed::{KeySet, Packed, last_end, list, map, repeat_ends};
@@ -48,7 +48,7 @@ pub(super) mod letter {
     pub const MISSING: u8 = b'n';
 }
 
-/// Attribute sets, stored contiguously. Attributes are added to the *open* set, until [`Attributes::close`] ends that
+/// Attribute sets, stored contiguously. Attributes are added to the open set, until [`Attributes::close`] ends that
 /// set.
 #[derive(Debug, Default)]
 pub(super) struct Attributes {

@@ -1,8 +1,7 @@
 //! Converts rows of `spans` to OTLP. Spans that arrived as OTLP round-trip exactly.
 //!
-//! OTLP, OpenTelemetry's protocol, groups spans by *resource* (the process that sent them) and then by *scope* (the
-//! library that made them), whereas each row has its own resource and scope. `read::Span` is a row, and the plain
-//! `Span` is OTLP's message.
+//! OTLP groups spans by resource and then by scope, whereas each row has its own resource and scope. `read::Span` is a
+//! row, and the plain `Span` is OTLP's message.
 //!
 //! OTLP also tells an absent part from an empty one. A row's `presence` bits record that difference: `NO_RESOURCE` and
 //! `NO_SCOPE` mark absent parts, `STATUS` an empty status, and `ZERO_PARENT` a parent id that was sent as eight zeros.

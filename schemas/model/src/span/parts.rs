@@ -34,7 +34,7 @@ pub(crate) fn link_fields() -> Fields {
     ])
 }
 
-/// The columns of a batch's events, or of its links. A *part* is one event or one link.
+/// The columns of a batch's events, or of its links.
 #[derive(Debug, Default)]
 pub(super) struct Parts {
     /// For each span, the index after its last part.

@@ -426,7 +426,7 @@ impl<'b> Span<'b> {
         self.spans.probability.is_valid(self.row).then(|| self.spans.probability.value(self.row))
     }
 
-    /// Looks up an *extra*: data of the span's input format that has no column of its own, such as `zipkin.shared`.
+    /// Looks up an extra, such as `zipkin.shared`.
     pub fn extra(self, key: &str) -> Option<&'b str> {
         self.extras().find(|(known, _)| *known == key).map(|(_, value)| value)
     }

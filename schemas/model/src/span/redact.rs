@@ -10,7 +10,7 @@
 //!
 //! A span is redacted in two passes. `SpanRules::begin` shows all of the span's attributes to the rules, and remembers
 //! the results. The caller then walks the span, and calls `value` or `field` for each attribute and `text` for each
-//! free-form text. `SpanRules::span` does both passes for a span in OTLP, OpenTelemetry's protobuf form.
+//! free-form text. `SpanRules::span` does both passes for a span in OTLP.
 use super::copies::Copies;
 use super::proto::{AnyValue, KeyValue, Resource, TracesData, any_value};
 use super::{Value, probability_of_trace_state, text};

@@ -4,9 +4,8 @@
 //! committed rows, `rows.timestamp.len()`, because only `commit` appends a timestamp. Setters never fail: a problem is
 //! remembered, and `commit` then refuses the span and removes its values.
 //!
-//! A span's *parts* are its attributes, events, links and *extras*, which are data of the input format that has no
-//! column of its own. A span's resource and instrumentation scope are *shared* with other spans, and are set on the
-//! builder.
+//! Besides attributes, events and links, a span has *extras*: data of the input format that has no column of its own. A
+//! span's resource and instrumentation scope are shared with other spans, and are set on the builder.
 use super::id::write_hex;
 use super::rows::{Number, OWN_NUMBERS, OWN_TEXTS, SpanRows, Text};
 use super::shared::Shared;

@@ -1,8 +1,8 @@
 //! Rows of `spans`, built column by column straight from the input bytes. A resource and scope are set once and apply
 //! to all following spans; a span is started, filled in any order, and committed or discarded.
 //!
-//! The *resource* is the process that sent a span, and the *scope* is the library that made it. Both are *shared* by
-//! many spans, so their columns are filled late, for a whole run of rows at once:
+//! The *resource* is the process that sent a span, and the *scope* is the library that made it. Both are shared by many
+//! spans, so their columns are filled late, for a whole run of rows at once:
 //!
 //! ```text
 //! resource()        sets resource A
@@ -12,7 +12,7 @@
 //! ```
 //!
 //! A new scope and the end of the batch fill those columns too. Each set of attributes becomes three columns: a map of
-//! texts, a string with a letter for each value's type, and the *nested* values, which their text cannot restore.
+//! texts, a string with a letter for each value's type, and the nested values.
 use super::attributes::Attributes;
 use super::parts::{Parts, event_fields, link_fields};
 use super::row::SpanRow;

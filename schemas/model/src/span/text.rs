@@ -8,8 +8,8 @@
 //! nested   [1,"a"]     compact JSON
 //! ```
 //!
-//! A *nested* value, such as a list or a map, arrives as an encoded `AnyValue`, the protobuf message that OpenTelemetry
-//! uses for values. The second half of this file converts those bytes straight to JSON, and thereby validates them.
+//! A nested value arrives as an encoded `AnyValue`. The second half of this file converts those bytes straight to JSON,
+//! and thereby validates them.
 use super::{NESTING_MAX, Value};
 use crate::wire::varint;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, NO_PAD, STANDARD};

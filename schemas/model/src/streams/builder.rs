@@ -1,8 +1,7 @@
-//! Builds the [streams](super) of a batch, and records which stream each row has. A *stream* is a set of fields that
-//! many rows share. *Constants* are fields that the listener is configured to add to every row; they are stored as part
-//! of each stream.
+//! Builds the [streams](super) of a batch, and records which stream each row has. The listener's constant fields are
+//! stored as part of each stream.
 //!
-//! The fields of all streams are stored one after the other, and each stream has a range of those *entries*:
+//! The fields of all streams are stored one after the other, and each stream has a range of those entries:
 //!
 //! ```text
 //! keys          pod    zone   pod
@@ -11,9 +10,8 @@
 //! row_streams   1, 1, 0, 2        the third row has no stream
 //! ```
 //!
-//! A row's *own* fields are those that it does not share. A row can use a stream only if no key would then occur twice,
-//! so `StreamColumn::share` compares the keys for every row. The finished column is *compact*: it holds each stream
-//! once, and an index for each row.
+//! A row can use a stream only if no key would then occur twice, so `StreamColumn::share` compares the keys for every
+//! row. The finished column is compact: it holds each stream once, and an index for each row.
 use crate::packed::{Packed, map, take_values};
 use arrow::array::{Array, ArrayRef, AsArray, DictionaryArray, MapArray, StructArray, UInt32Array};
 use arrow::datatypes::Field;

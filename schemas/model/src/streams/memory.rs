@@ -1,5 +1,5 @@
-//! Measures the memory of batches that may be *compact*, which means that their rows share texts through Arrow
-//! dictionaries. Arrow's own measure would count a dictionary once for each batch that uses it.
+//! Measures the memory of [compact](super) batches, whose rows share texts through Arrow dictionaries. Arrow's own
+//! measure would count a dictionary once for each batch that uses it.
 use super::texts::TextColumn;
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::UInt32Type;

@@ -1,7 +1,7 @@
-//! Streams: fields that many rows share, such as the labels of a pod, held once for all rows of a batch.
+//! *Streams*: fields that many rows share, such as the labels of a pod, held once for all rows of a batch.
 //!
-//! A message's fields are its own fields followed by its stream's, and no key occurs in both. In a *compact* batch, the
-//! column `fields` is a struct of the two, and [`expand`] converts that struct to the table's map:
+//! A message's fields are its *own* fields followed by its stream's, and no key occurs in both. In a *compact* batch,
+//! the column `fields` is a struct of the two, and [`expand`] converts that struct to the table's map:
 //!
 //! ```text
 //! own            stream            expanded

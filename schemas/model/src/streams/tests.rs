@@ -1,5 +1,5 @@
-//! Tests of *streams*: fields that many rows share, such as a pod's labels or a span's resource. A *compact* batch
-//! holds each stream once. It must save memory, and must expand to the same rows as if each row had its own copy.
+//! Tests of streams. A compact batch must save memory, and must expand to the same rows as if each row had its own
+//! copy.
 use super::*;
 use crate::rows::MessageRows;
 use crate::span::{SpanRows, Value};
@@ -131,7 +131,6 @@ fn a_resource_is_held_once() {
     assert_eq!(shared_bytes(&batch), 1_000 * LABEL_COPY_BYTES);
 }
 
-/// *Constants* are fields that the listener adds to all rows of a journal record.
 #[test]
 fn a_constant_is_added_unless_the_row_or_its_stream_has_the_key() {
     let mut rows = MessageRows::default();

@@ -1,8 +1,7 @@
 //! Row builders that produce batches, one per table.
 //!
-//! A *journal record* is a group of inputs that the listener wrote to its journal together. A [compact](crate::streams)
-//! batch holds the values that many rows share only once, so some of its columns have other types than in the table's
-//! schema.
+//! A [compact](crate::streams) batch holds the values that many rows share only once, so some of its columns have other
+//! types than in the table's schema.
 use super::{Table, TableMap};
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;

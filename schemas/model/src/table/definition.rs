@@ -1,8 +1,7 @@
 //! The definition of a table: columns with their descriptions and encodings, and the order of rows.
 //!
-//! The *ledger* is the listener's count of the messages that it has received and stored, and a definition says how the
-//! table's rows enter that count. A Parquet *leaf* is a column of primitive values: a map of strings, for example, has
-//! one leaf for its keys and one for its values.
+//! A definition also says how the table's rows enter the ledger. A Parquet *leaf* is a column of primitive values: a
+//! map of strings, for example, has one leaf for its keys and one for its values.
 use arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef};
 use std::sync::Arc;
 
@@ -82,8 +81,8 @@ pub struct Definition {
     pub key: &'static [&'static str],
     /// The timestamp column whose hour determines a row's partition.
     pub time: &'static str,
-    /// True if the ledger counts each row as one accepted message (a *fact*); false if some rows aggregate values that
-    /// are counted elsewhere.
+    /// True if the ledger counts each row as one accepted message; false if some rows aggregate values that are counted
+    /// elsewhere.
     pub rows_are_facts: bool,
     /// Who owns each row. If unknown, the table is visible only to unrestricted users.
     pub owner: Option<Owner>,

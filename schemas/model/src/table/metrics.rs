@@ -2,10 +2,10 @@
 //!
 //! Rows come from two sources:
 //!
-//! - A *window* holds the statsd values that the listener aggregated during one flush interval. `push_window` appends a
-//!   row for each series that is *fresh*, which means that it received a value in that window.
-//! - A `Row` was aggregated by its sender, as is a *point*, one measurement in OpenTelemetry's protocol OTLP.
-//!   `push_point` appends such a row, and `push_row` and `push_with_quantiles` are short forms of that method.
+//! - For a window, `push_window` appends a row for each series that is *fresh*, which means that it received a value in
+//!   that window.
+//! - A `Row` was aggregated by its sender, as is a point of OTLP. `push_point` appends such a row, and `push_row` and
+//!   `push_with_quantiles` are short forms of that method.
 //!
 //! The map column `percentiles` serves both sources. Besides a timer's percentiles, it holds the details from which an
 //! OTLP point can be restored as it was sent, under keys that start with `otlp.`.
@@ -364,7 +364,7 @@ impl MetricRows {
         !names.is_empty()
     }
 
-    /// Stores the details of an OTLP point in the `percentiles` map. The first key is a *description* of the series,
+    /// Stores the details of an OTLP point in the `percentiles` map. The first key is a description of the series,
     /// which records the metric's type and the part of the request that each tag came from.
     ///
     /// `sent_tags` are the point's tags, and `point.tags` are their sources. `stored` also includes the listener's

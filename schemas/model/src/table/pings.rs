@@ -1,5 +1,5 @@
-//! The `pings` table, with the results of the *mesh*, metlog's network prober. A row summarises the probes of one kind
-//! that one node sent to another during one interval.
+//! The `pings` table, with the results of the mesh. A row summarises the probes of one kind that one node sent to
+//! another during one interval.
 //!
 //! A `Ping` is such a row as it arrives in a datagram, and its `Pair` names the two nodes and the kind of probe. `rtt`
 //! stands for round-trip time.

@@ -1,5 +1,4 @@
-//! The `probes` table, with individual probes of the *mesh*, metlog's network prober: all probes that had a problem,
-//! and a sample of the others.
+//! The `probes` table, with individual probes of the mesh: all probes that had a problem, and a sample of the others.
 //!
 //! These rows have their own table, because sums over `pings` would otherwise count the probes twice.
 use super::pings::{Pairs, pair_columns, signed, times};

@@ -1,8 +1,8 @@
 //! The `samples` table: one row per sample of Prometheus's remote write, as it was sent.
 //!
-//! A *series* is a metric's name and labels, which are the same in many rows. The builder therefore keeps each series'
-//! texts in a cache that outlives the batch. A caller looks up a series by a *key* of its own choice, such as the
-//! labels' bytes in the request, and has to parse the labels only if the series is not found.
+//! A series' name and labels are the same in many rows. The builder therefore keeps each series' texts in a cache that
+//! outlives the batch. A caller looks up a series by a key of its own choice, such as the labels' bytes in the request,
+//! and has to parse the labels only if the series is not found.
 mod cache;
 
 use super::{Column, ColumnEncoding, Definition, Owner, RowBuilder, Table, TableRows, timestamp_type};

@@ -5,7 +5,7 @@ use crate::window::{Metric, MetricData, Percentile, Timer, Window};
 use arrow::array::AsArray;
 use arrow::datatypes::{DataType, Float64Type};
 
-/// The number of primitive columns (*leaves*) in which Parquet stores a type.
+/// The number of leaves in which Parquet stores a type.
 fn leaves(data_type: &DataType) -> usize {
     match data_type {
         DataType::List(item) | DataType::Map(item, _) => leaves(item.data_type()),

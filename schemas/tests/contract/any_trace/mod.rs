@@ -1,7 +1,5 @@
 //! Helpers for property tests of spans: `traces` generates random OTLP traces, `write` turns traces into rows of
 //! `spans`, and `flat` gives traces a form in which they can be compared.
-//!
-//! OTLP groups spans by *resource* (the process that sent them) and then by *scope* (the library that made them).
 #![allow(dead_code)]
 use metlog_schemas::span::proto::{
     AnyValue, ArrayValue, Event, InstrumentationScope, KeyValue, KeyValueList, Link, Resource, ResourceSpans,

@@ -1,8 +1,8 @@
 //! Generates tables for property tests: [`definition`] gives a table that may use any supported type, [`rows`] fills
 //! the table, and [`cell`] reads a value back for comparison. The Parquet sink's tests also include this file.
 //!
-//! A *plain* type is a primitive one. The *leaves* of a column are the plain types within its type, such as a map's
-//! keys and values, and each leaf has its own encoding.
+//! A plain type is a primitive one. The leaves of a column are the plain types within its type, such as a map's keys
+//! and values, and each leaf has its own encoding.
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, BooleanArray, Date32Array, Float64Array, Int32Array, Int64Array, ListArray,
     MapArray, RecordBatch, StringArray, StructArray, TimestampMicrosecondArray,

@@ -10,8 +10,7 @@
 //!
 //! `sender` identifies the process, `sequence` numbers its datagrams, and `dropped` counts the messages that the
 //! process has dropped. The times in frames are relative to `opened_at`, the time at which the first frame was added. A
-//! signed number is *zigzag*-encoded, so that a number near zero takes few bytes. The *mesh* is metlog's network
-//! prober.
+//! signed number is *zigzag*-encoded, so that a number near zero takes few bytes.
 //!
 //! A `push` method adds a frame in two steps. A `put` method first writes the frame into the free space. Only if the
 //! whole frame fits does `body_end` move past it, so a frame that does not fit needs no undoing.
@@ -359,7 +358,7 @@ impl<'a> Room<'a> {
         Some(())
     }
 
-    /// Writes a *varint*: seven bits to a byte, lowest first, with the high bit set in every byte but the last.
+    /// Writes a varint: seven bits to a byte, lowest first, with the high bit set in every byte but the last.
     #[inline]
     pub(super) fn varint(&mut self, mut value: u64) -> Option<()> {
         while value >= 0x80 {

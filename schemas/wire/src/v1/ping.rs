@@ -1,5 +1,5 @@
-//! The frames in which the *mesh*, metlog's network prober, sends its results. A `Ping` summarises the probes between a
-//! pair of nodes during one interval, and a `Probe` describes a single probe.
+//! The frames in which the mesh sends its results. A `Ping` summarises the probes between a pair of nodes during one
+//! interval, and a `Probe` describes a single probe.
 //!
 //! Both types borrow their strings, so the same types serve for encoding and for decoding.
 //!

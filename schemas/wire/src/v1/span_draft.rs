@@ -1,8 +1,8 @@
 //! Encodes spans for a wire datagram. Attributes, events and links are encoded as they are added, into an `Encoded`.
 //! When the span ends, a `SpanDraft` assembles those bytes into the span's frame.
 //!
-//! `span` decodes the frame, and defines its flags and the bytes (`TEXT`, `INT`, …) that give an attribute's type. A
-//! signed number is *zigzag*-encoded, so that a number near zero makes a short varint.
+//! `span` decodes the frame, and defines its flags and the bytes (`TEXT`, `INT`, …) that give an attribute's type.
+//! Signed numbers are zigzag-encoded.
 use super::span::{
     BYTES, DOUBLE, FALSE, FRAME_SPAN, INT, NESTED, SPAN_RESOURCE, SPAN_SERVICE, STATUS_PROBABILITY, TEXT, TRUE,
 };

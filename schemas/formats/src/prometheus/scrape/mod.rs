@@ -4,9 +4,8 @@
 //!
 //! Only the request is journaled, so a replay never scrapes, and needs nothing of the previous page.
 //!
-//! A *staleness marker* is a sample that says that its series has ended. Here a series is identified by `labels`, the
-//! protobuf encoding of its sorted labels. The `Receiver` decides which series to accept, and limits their number.
-//! `Prepared` holds the request and the counts of rejected samples.
+//! Here a series is identified by `labels`, the protobuf encoding of its sorted labels. The `Receiver` decides which
+//! series to accept, and limits their number. `Prepared` holds the request and the counts of rejected samples.
 mod page;
 #[cfg(all(test, feature = "samples"))]
 mod tests;

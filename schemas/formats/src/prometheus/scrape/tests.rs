@@ -1,7 +1,7 @@
-//! Tests of scraping: how a *page*, the text that a Prometheus exporter serves, becomes the samples that are journaled.
+//! Tests of scraping: how a page becomes the samples that are journaled.
 //!
 //! Expected samples are written as `name label=value… value@time`, with the time in ms. The value `stale` is a
-//! *staleness marker*, which says that a series has ended.
+//! staleness marker.
 use super::*;
 use crate::prometheus::messages::SERIES;
 use proptest::prelude::*;
