@@ -4,10 +4,6 @@
 //! Memory for data that is already accepted is **measured** or **charged**, which cannot fail but leaves less to
 //! reserve. Each use that clients can increase is limited to a [share](Budget::share), so that no use starves the
 //! others.
-//!
-//! Some uses are named after the stages of a listener's data. Accepted rows are appended to a *segment*, one file of
-//! the journal on disk. A finished segment is *sealed*, and *sinks* then write it to their destinations. A *window*
-//! holds the statsd values of one flush interval.
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
