@@ -1,9 +1,9 @@
 //! `Client`, the handle through which an application sends with one configuration. The crate's free functions offer the
 //! same calls for the process-wide client.
 //!
-//! Each call goes to the client's `Emitter`, which holds the settings and the *pipes*. A pipe is a queue with its
-//! sender thread, and `pipes.current()` is the calling process's pipe. The last argument of the statsd calls is the
-//! text of the tags, which is empty here; [`Client::with_tags`] adds tags.
+//! Each call goes to the client's `Emitter`, which holds the settings and the pipes. `pipes.current()` is the calling
+//! process's pipe. The last argument of the statsd calls is the text of the tags, which is empty here;
+//! [`Client::with_tags`] adds tags.
 use crate::config::{Config, ConfigError};
 use crate::emitter::Emitter;
 use crate::message::MessageBuilder;
@@ -108,7 +108,7 @@ impl Client {
         ClientRef::Client(Arc::downgrade(self.emitter()))
     }
 
-    /// Sends a summary of network probes for the *mesh*, metlog's network prober. The message filters do not apply.
+    /// Sends a summary of network probes for the mesh. The message filters do not apply.
     pub fn ping(&self, ping: &Ping<'_>) -> Outcome {
         self.emitter().pipes.current().push_ping(ping)
     }

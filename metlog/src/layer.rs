@@ -108,7 +108,7 @@ impl<S: Subscriber> tracing_subscriber::Layer<S> for Layer {
     fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, context: Context<'_, S>) {
         self.scopes.begin(attributes, id);
         let Some(spans) = &self.spans else { return };
-        // A *contextual* span names no parent, and belongs to the thread's current span.
+        // A span that names no parent belongs to the thread's current span.
         let parent = match attributes.parent() {
             Some(parent) => Some(parent.clone()),
             None if attributes.is_contextual() => context.current_span().id().cloned(),

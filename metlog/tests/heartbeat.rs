@@ -1,8 +1,7 @@
 //! Tests the heartbeats that a client sends, by receiving them on a UDP socket.
 //!
-//! A listener notices a lost datagram by a gap in the sequence numbers, so it would miss the loss of the last ones.
-//! Therefore a client that is idle, flushed or closed sends *heartbeats*. A heartbeat has `next`, the sequence number
-//! of the client's next datagram, and `dropped`, the number of messages that the client has dropped.
+//! A client sends heartbeats when it is idle, flushed or closed. A heartbeat has `next`, the sequence number of the
+//! client's next datagram, and `dropped`, the number of messages that the client has dropped.
 #![allow(clippy::unwrap_used)]
 use metlog::{Client, Config, Outcome};
 use metlog_wire::v1::{Datagram, Heartbeat};

@@ -1,5 +1,5 @@
-//! Tests valid and invalid configurations, from TOML and from environment variables. *Vectors* are the test cases in
-//! `schemas/examples`, which the clients in all languages share.
+//! Tests valid and invalid configurations, from TOML and from environment variables. The vectors in `schemas/examples`
+//! are shared by the clients in all languages.
 use super::*;
 
 impl Config {

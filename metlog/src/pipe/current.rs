@@ -1,7 +1,7 @@
-//! Finds the calling process's *pipe*, which is a client's queue together with its sender thread.
+//! Finds the calling process's pipe.
 //!
 //! A forked child inherits the parent's queue but not the sender thread. So the child's first call starts a new pipe.
-//! Each pipe records the *fork generation* in which it was made (see `fork.rs`), which shows whether it is inherited.
+//! Each pipe records the generation in which it was made (see `fork.rs`), which shows whether it is inherited.
 use super::{Pipe, fork};
 use crate::config::Settings;
 use crate::slot::Slot;

@@ -1,7 +1,7 @@
-//! The sender thread, which takes datagrams out of the queue (the *pipe*), numbers them and sends them.
+//! The sender thread, which takes datagrams out of the pipe, numbers them and sends them.
 //!
-//! The thread works in rounds, called *ticks*. Messages and statsd lines each have their own *lane*, a pool of
-//! datagrams that callers fill (see `lane.rs`). In each tick, the thread does this for both lanes:
+//! The thread works in *ticks*. Messages and statsd lines each have their own lane. In each tick, the thread does this
+//! for both lanes:
 //!
 //! ```text
 //! 1. locked     swap the half-filled datagram for an empty spare, and count the full ones
@@ -12,8 +12,7 @@
 //!
 //! Then the thread sends a heartbeat if one is due, and sleeps for 1 to 20 ms: the more traffic, the shorter.
 //!
-//! A *heartbeat* tells the listener how many datagrams have been sent, so that the listener notices if the last ones
-//! were lost. Each header also carries the running total of items that the client has *dropped*.
+//! Each header carries the running total of items that the client has dropped.
 //!
 //! The [`Sender`] has a [`Drain`] for each lane, which takes the datagrams out. The drain's [`Output`] numbers them,
 //! and passes them to an [`Outlet`] for each destination, which owns the socket. An [`Encoder`] is a datagram of

@@ -12,8 +12,8 @@
 //! destination's first, the item is dropped at once.
 //!
 //! Messages and statsd lines each have their own pool, called a [`Lane`]. An [`Encoder`] is a datagram of messages, and
-//! [`Lines`] is a datagram of statsd lines. A *frame* is one item in an `Encoder`: a message, a span, or a result of
-//! the *mesh*, metlog's network prober. A *draft* is a message or span that borrows its text and is not encoded yet.
+//! [`Lines`] is a datagram of statsd lines. An `Encoder` has one frame for each message, span or result of the mesh. A
+//! *draft* is a message or span that borrows its text and is not encoded yet.
 mod current;
 mod drain;
 mod fork;

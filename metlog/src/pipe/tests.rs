@@ -1,5 +1,5 @@
-//! Tests the pipe, which is a client's queue and its sender thread, without a `Client`. A *stalled* pipe is one whose
-//! sender thread has not started, so that nothing is taken out of the queue.
+//! Tests the pipe without a `Client`. A stalled pipe is one whose sender thread has not started, so that nothing is
+//! taken out of the queue.
 use super::*;
 use crate::config::Config;
 use crate::destination::Destination;

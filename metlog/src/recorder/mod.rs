@@ -1,9 +1,9 @@
 //! A recorder for the `metrics` crate, which sends that crate's counters, gauges and histograms as statsd values (cargo
 //! feature `metrics`).
 //!
-//! A *series* is a name with its labels. Each use of a macro such as `counter!` asks the recorder for a *handle* to its
-//! series, so the recorder caches the handles. Each cache is a `Table` of fixed size. When a table is full, its
-//! `get_or_insert` returns the new value as `Err`, without storing it.
+//! Each use of a macro such as `counter!` asks the recorder for a *handle* to its series, so the recorder caches the
+//! handles. Each cache is a `Table` of fixed size. When a table is full, its `get_or_insert` returns the new value as
+//! `Err`, without storing it.
 mod series;
 mod table;
 

@@ -1,8 +1,8 @@
 //! The handles behind the `metrics` crate's `Counter`, `Gauge` and `Histogram`. Each call on a handle sends one statsd
 //! value.
 //!
-//! A *series* is a name with its labels. Each series has a [`LineSender`], which holds the text that all of the series'
-//! statsd lines have in common: `logins:` and `|#region:eu` in the line `logins:1|c|#region:eu`.
+//! Each series has a [`LineSender`], which holds the text that all of the series' statsd lines have in common:
+//! `logins:` and `|#region:eu` in the line `logins:1|c|#region:eu`.
 use crate::outcome::Outcome;
 use crate::statsd::{Form, Quantity, clean};
 use crate::trace::ClientRef;

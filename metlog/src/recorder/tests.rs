@@ -1,7 +1,7 @@
 //! Tests the statsd lines that `Recorder` sends for the counters, gauges and histograms of the `metrics` crate.
 //!
 //! A line is `name:value|kind`, and then `|#key:value,…` if the metric has labels. The kind is `c` for a counter, `g`
-//! for a gauge, `ms` for a timer, and `h` for any other histogram. A *series* is a name with its labels.
+//! for a gauge, `ms` for a timer, and `h` for any other histogram.
 use super::*;
 use crate::{Captured, Config, Destination};
 use metrics::{Label, counter, describe_histogram, gauge, histogram, with_local_recorder};

@@ -1,7 +1,6 @@
 //! Tests the spans, statsd lines and trace headers that the `tower` layers produce, also with real axum and hyper.
 //!
-//! The status 499 stands for a request that was abandoned before its response had ended. *Vectors* are the test cases
-//! in `schemas/examples`, which the clients in all languages share.
+//! The status 499 stands for a request that was abandoned before its response had ended.
 use super::*;
 use crate::{Captured, CapturedSpan, Client, Config, Destination, Format, Sampling, SpanKind, Status};
 use axum::extract::{MatchedPath, Path};

@@ -96,8 +96,8 @@ impl Span {
         Span::start_with(client, parent, Vec::new(), name)
     }
 
-    /// Starts a child of `parent`, or else the root of a new trace. *Baggage* is key-value pairs that travel with a
-    /// trace. A root span gets `baggage`, and a child gets its parent's baggage instead.
+    /// Starts a child of `parent`, or else the root of a new trace. A root span gets `baggage`, and a child gets its
+    /// parent's baggage instead.
     pub(crate) fn start_with(client: ClientRef, parent: Option<&Context>, baggage: Vec<Item>, name: &str) -> Span {
         // `sampling` is `None` if no client exists. Nothing is recorded then, and an undecided trace is not sampled.
         let sampling = client.with(|emitter| emitter.settings.sampling);

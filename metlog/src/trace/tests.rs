@@ -1,7 +1,7 @@
 //! Tests tracing: how contexts are read from and written to headers, how spans nest, sampling, and the size limits.
 //!
-//! *Vectors* are the test cases in `schemas/examples`, which the clients in all languages share. The W3C header
-//! `traceparent` is `00-<trace id>-<span id>-<flags>`, where the flags `01` mean that the trace is sampled.
+//! The W3C header `traceparent` is `00-<trace id>-<span id>-<flags>`, where the flags `01` mean that the trace is
+//! sampled.
 use super::baggage::Item;
 use super::*;
 use crate::{CapturedSpan, Client, Config, Destination, Outcome, Sampling, SpanKind, Status};
