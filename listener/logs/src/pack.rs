@@ -131,7 +131,7 @@ pub struct Bulk {
     origin: Origin,
     datagrams: Vec<Vec<u8>>,
     bytes: usize,
-    /// Whether fields that records share are written once per datagram, as a *stream*, instead of in each message.
+    /// Whether fields that records share are written once per datagram, as a stream.
     has_streams: bool,
     /// The last record's shared fields, and the number of their stream in the open datagram.
     last_stream: Option<(Arc<Fields>, usize)>,

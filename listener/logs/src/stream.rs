@@ -1,9 +1,9 @@
-//! Reads one source from its start to its end, without keeping positions. The source is a *log*, such as a file or a
-//! pipe, or the body of a *request*.
+//! Reads one source from its start to its end, without keeping positions. The source is a log, such as a file or a
+//! pipe, or the body of a request.
 //!
 //! Each line goes to a planner, whose joiner groups the lines into messages. For a log, the planner also holds back
-//! samples of lines to make a *plan*: where the time and the level are in an unknown format. If the lines have only
-//! times of day, a *calendar* finds their dates by reading the file a second time.
+//! samples of lines to make a plan. If the lines have only times of day, a calendar finds their dates by reading the
+//! file a second time.
 use crate::files::{Extent, Identity};
 use crate::lines::{Encoding, Lines};
 use crate::parse::{Joiner, Parsed, Parser, Plan, Planner, Previous, Progress, Settled};
@@ -16,7 +16,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Reads the messages of one source. The name is part of the released API, and has nothing to do with a *stream* of
+/// Reads the messages of one source. The name is part of the released API, and has nothing to do with a stream of
 /// fields that many messages share.
 pub struct Stream {
     lines: Lines,

@@ -8,8 +8,7 @@
 //!                                                    ^ offset
 //! ```
 //!
-//! A [`Sample`] has the head and the tail themselves, and a [`Mark`] is the checksum of either. The *framing* of a file
-//! says what ends its lines: a newline, a carriage return, or the end of an object in a JSON array.
+//! A [`Sample`] has the head and the tail themselves, and a [`Mark`] is the checksum of either.
 use super::run::Run;
 use crate::framing::Framing;
 use crate::lines::{Encoding, Line, Lines, Source, decompress, is_compressed, peek_framing, refuse_archive};
@@ -216,8 +215,8 @@ impl Reader {
         self.sample.is_compressed
     }
 
-    /// Reads a *run*: the next whole lines, up to `bytes_max`, in one buffer. Before the position advances, `inspect`
-    /// is called with the run and the sample at its start. Returns `None` if the next line needs [`Reader::read`].
+    /// Reads a run: the next whole lines, up to `bytes_max`, in one buffer. Before the position advances, `inspect` is
+    /// called with the run and the sample at its start. Returns `None` if the next line needs [`Reader::read`].
     pub(super) fn read_run(&mut self, bytes_max: usize, inspect: impl FnOnce(&Run, &Sample)) -> Option<Run> {
         let mut run = Run { text: String::new(), start: self.sample.offset };
         if self.is_at_line_start() {

@@ -1,8 +1,6 @@
 //! The state that a follower keeps for each file.
 //!
-//! A *log* is a path such as `app.log`, and has many files over time: the current one and its rotations. A *scan*
-//! matches the files on disk with the entries, and then each file with new lines is read in its *turn*. A [`Stamp`] is
-//! a file's size and modification time.
+//! A [`Stamp`] is a file's size and modification time.
 use super::content::Position;
 use super::listing::{Candidate, FileId, Log, Stamp};
 use crate::parse::{Calendar, Plan, Previous, Progress, Seen, Tally};
@@ -53,7 +51,7 @@ pub(super) struct Entry {
     /// The header of the table that continues at `position`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub header: Option<String>,
-    /// The log's *plan* at `position`: where its lines have their time, level and text, as learnt from samples.
+    /// The log's plan at `position`.
     #[serde(default, skip_serializing_if = "Plan::is_empty")]
     pub plan: Plan,
     /// How far the planning of the file has come.

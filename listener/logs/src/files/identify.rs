@@ -10,14 +10,14 @@
 //! counts only once the original is gone, because different logs can be identical.
 //!
 //! **The rule.** A file that a path or pattern matches belongs to another log only if its inode or content was seen
-//! under that log's path, if that log has `missed` the file, or if the file extends the name of a live log beside it and
-//! is no newer. Any other such file is a log of its own.
+//! under that log's path, if that log has `missed` the file, or if the file extends the name of a live log beside it
+//! and is no newer. Any other such file is a log of its own.
 //!
-//! An [`Entry`] records a file from earlier scans, and a [`Candidate`] is a file that this scan found. A *log* is a
-//! watched path, given by its index. The file at that path is *named*, and also *live* unless it is named like another
-//! log's rotation. The entry whose file was at that path in the last scan is *current*. A log's *family* is the entries
-//! that are read for that log. A [`Stamp`] is a file's size and modification time. A [`Sample`] is a file's first bytes
-//! and the bytes before an offset; a [`Position`] is an offset with the checksums of that sample.
+//! An [`Entry`] records a file from earlier scans, and a [`Candidate`] is a file that this scan found. A log is given
+//! by its index. The file at that path is *named*, and also *live* unless it is named like another log's rotation. The
+//! entry whose file was at that path in the last scan is *current*. A log's *family* is the entries that are read for
+//! that log. A [`Stamp`] is a file's size and modification time. A [`Sample`] is a file's first bytes and the bytes
+//! before an offset; a [`Position`] is an offset with the checksums of that sample.
 mod roles;
 
 use super::content::{Position, Sample, is_start_of};

@@ -1,6 +1,6 @@
 //! Follows log files through rotations, and yields each message once.
 //!
-//! A *log* is a path such as `app.log`. Over time a log has many files: the current one, and its *rotations* such as
+//! A *log* is a path such as `app.log`. Over time a log has many files: the current one, and its rotations such as
 //! `app.log.1` and `app.log.2.gz`.
 //!
 //! A *scan* expands the patterns (`inputs`), finds each path's name and settings (`naming`), lists the files that may
@@ -11,8 +11,8 @@
 //! `table` reads the same files for a query, without positions.
 //!
 //! An *input* is a group of paths and patterns with the same settings. An *entry* is the tracked state of one file,
-//! including its *position*: how far the file has been read. A file is *unsettled* if it moved during a scan, which
-//! then cannot identify it. *Keys* say under which names structured lines have their time, severity and text.
+//! including its *position*: how far the file has been read. *Keys* say under which names structured lines have their
+//! time, severity and text.
 mod catch_up;
 mod changes;
 mod compat;

@@ -1,8 +1,5 @@
 //! Gives a [`Planner`] what it needs from disk: the plan of the log's previous file, the lines of its open samples, and
 //! the calendar of a file that has only times of day.
-//!
-//! A *plan* says where a log's lines have their time, level and text. The planner learns it by surveying *samples* of
-//! consecutive lines. A sample is *open* until it has all its lines. A *calendar* supplies the dates that lines omit.
 use super::content::{Reader, Sample};
 use super::entry::Entry;
 use crate::lines::Encoding;

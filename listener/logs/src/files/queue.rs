@@ -1,9 +1,7 @@
 //! After a scan, decides which files are read and in what order, and which stay open.
 //!
-//! An *entry* is the state of one file. A log's *current* file is the one at the log's path; the others are rotations.
-//! An *unsettled* file moved during the scan, and waits for the next one. A *plan* says where a log's lines have their
-//! time, level and text, and is handed on within a *series*: the files of one log, or of logs whose names differ only
-//! in a date or a counter at the end.
+//! A plan is handed on within a *series*: the files of one log, or of logs whose names differ only in a date or a
+//! counter at the end.
 use super::Follower;
 use super::entry::{Entry, Role};
 use super::identify::Scope;

@@ -1,18 +1,17 @@
 //! Reads the files that a scan has queued, one line or one run of lines at a time, and advances their positions.
 //!
-//! A file is read during its *turn*, which ends at the size that the scan found, or after [`TURN_BYTES`]. A *run* is a
-//! block of whole lines in one buffer, which is cheaper to parse than single lines. Each line takes this way:
+//! A file is read during its *turn*, which ends at the size that the scan found, or after [`TURN_BYTES`]. A run is
+//! cheaper to parse than single lines. Each line takes this way:
 //!
 //! ```text
 //! Reader -> Planner -> Joiner -> Parser -> the caller's `each`
 //! ```
 //!
-//! The planner learns the *plan*: where the log's lines have their time, level and text. The joiner combines a message
-//! with its stack trace, and the parts of a container's long line (*partial lines*). Both *hold* lines until later
-//! lines have been seen. The stored position stays before any held line, so that a restart reads that line again.
+//! The planner learns the log's plan. The joiner combines a message with its stack trace, and the parts of a
+//! container's long line (*partial lines*). Both *hold* lines until later lines have been seen. The stored position
+//! stays before any held line, so that a restart reads that line again.
 //!
-//! An [`Entry`] is the state of one file, and `at` is always an entry's index. An entry's `previous` is what earlier
-//! lines hand to later ones, such as their time. An *input* is a group of logs with the same settings and parser.
+//! `at` is always an entry's index. An entry's `previous` is what earlier lines hand to later ones, such as their time.
 use super::Follower;
 use super::content::{Changed, Position, Reader, Unterminated};
 use super::entry::Entry;
@@ -256,9 +255,8 @@ impl Follower {
         } else {
             planner.activate(parser, position.offset, plan, progress);
         }
-        // A *calendar* dates the lines that have only a time of day, and is made by reading the rest of the file. So a
-        // calendar is kept between turns for a *backlog*: more unread content than one turn takes. A compressed file's
-        // end is `u64::MAX`.
+        // A calendar is made by reading the rest of the file. So a calendar is kept between turns for a backlog: more
+        // unread content than one turn takes. A compressed file's end is `u64::MAX`.
         let is_backlog = |end: u64| self.options.follow && end != u64::MAX && end > position.offset + TURN_BYTES;
         let (calendar, end) = match calendar {
             Some((calendar, end)) if is_backlog(*end) => (calendar.clone(), *end),
@@ -391,7 +389,7 @@ impl Follower {
             entry.heritage = Plan::default();
         }
         entry.position = planner.held_from().unwrap_or(reader.position);
-        // A line is *split* if its start was read without a newline, and more was appended later. The jump below also
+        // A line is split if its start was read without a newline, and more was appended later. The jump below also
         // lands in the middle of a line, but that line is skipped, and so is not worth a notice.
         if entry.previous.skipped.is_some_and(|skip| reader.start < skip.until) {
             reader.has_split_a_line = false;

@@ -10,8 +10,6 @@
 //!
 //! Numbers cannot show such a copy, so each file also keeps a [`Run`] for each boot: the boot's first entry, and the
 //! [`Place`] of the last entry that was read. Runs in different files are copies if their first entries are the same.
-//!
-//! A *cursor* is the text with which `journalctl` names an entry.
 use super::directory::Header;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;

@@ -9,10 +9,9 @@
 //! take_changes                  the positions, to be stored with the messages
 //! ```
 //!
-//! A file's [`Position`] says how far it was read, and is stored under the file's *key*. Each entry has a number within
-//! a *sequence*, which continues from one file to the next, and a *cursor*, by which `journalctl` names the entry. An
-//! *archived* file is no longer written. A *held* entry was read, but its message waits for more lines, such as a stack
-//! trace; after a restart, held entries are read again.
+//! A file's [`Position`] says how far it was read, and is stored under the file's key. Each entry has a number within a
+//! *sequence*, which continues from one file to the next, and a *cursor*, by which `journalctl` names the entry. An
+//! *archived* file is no longer written. After a restart, held entries are read again.
 //!
 //! journald copies entries from the *volatile* journal in `/run` to the disk, under new numbers. To skip such copies, a
 //! position has a [`Run`] for each boot: the boot's first entry in the file, and how far its entries were read.

@@ -1,9 +1,9 @@
 //! Tests the reading of systemd's journal from the output of `journalctl --output=export`: decoding, selecting entries,
 //! and resuming after a kill, also while a stack trace is being joined.
 //!
-//! A *cursor* such as `s=1;i=7;b=2;m=7;t=7;x=0` names an entry by its sequence (`s`), number (`i`), boot (`b`),
-//! uptime (`m`), time (`t`) and hash (`x`). Priorities and severities are syslog's numbers: 0 is the most urgent,
-//! 3 is error, 4 warning and 6 info.
+//! A cursor such as `s=1;i=7;b=2;m=7;t=7;x=0` names an entry by its sequence (`s`), number (`i`), boot (`b`), uptime
+//! (`m`), time (`t`) and hash (`x`). Priorities and severities are syslog's numbers: 0 is the most urgent, 3 is error,
+//! 4 warning and 6 info.
 use super::*;
 use crate::lines::LINE_BYTES_MAX;
 use crate::parse::Parsed;

@@ -4,7 +4,7 @@
 //! Held lines are never persisted, because privacy rules have not been applied to them yet. A file's position lists the
 //! numbers of the held entries instead, so that they are read again after a restart.
 //!
-//! A [`Joiner`] takes one text line after another, *holds* lines that may be continued, and yields each joined text. A
+//! A [`Joiner`] takes one text line after another, holds lines that may be continued, and yields each joined text. A
 //! joiner knows only the texts, so each writer keeps the records of the held lines beside its joiner.
 use super::messages::{CONTAINER_FIELDS, Kind};
 use crate::lines::{LINE_BYTES_MAX, Line};

@@ -9,8 +9,7 @@
 //! ```
 //!
 //! The columns here are those of the table `messages`. A *scale* maps numeric levels to severities: 30 is info for
-//! pino, a logger of Node.js, but a warning for Python. A file's *plan* holds what samples of its lines have shown,
-//! such as their scale. A *shipper* is a program that forwards lines, such as Fluent Bit.
+//! pino, a logger of Node.js, but a warning for Python. A file's plan may give the scale.
 mod template;
 mod times;
 

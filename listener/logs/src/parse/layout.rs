@@ -4,9 +4,9 @@
 //! [2025-03-04 05:06:07] shop.ERROR: failed     Monolog: Time, "] ", NameBefore('.'), Capitals, ":"
 //! ```
 //!
-//! A log's *plan*, which is learned from samples of its lines, also says where the time and the level are. The plan
-//! cannot replace this table: a line from the network has no plan, and a plan does not say which lines continue a
-//! message in a container's mixed output. A format that only occurs in files needs no layout.
+//! A log's plan also says where the time and the level are. The plan cannot replace this table: a line from the network
+//! has no plan, and a plan does not say which lines continue a message in a container's mixed output. A format that
+//! only occurs in files needs no layout.
 use Continuation::{Certain, Never, Possible};
 use Element::*;
 use metlog_model::wire::Severity;

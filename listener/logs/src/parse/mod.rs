@@ -3,8 +3,8 @@
 //! A [`Joiner`] decides which lines belong together. A [`Parser`] then reads the first line of each group: as Metlog
 //! JSON, by the user's pattern, as a row of a table, or in one of the [`Format`]s. No line is rejected; what cannot be
 //! read is counted. Facts that no single line shows, such as the order of day and month, come from the log's `plan`,
-//! which a [`Planner`] makes by *surveying* samples of the lines. A *head* is the time and severity that begin a text
-//! line. A message is *passed on* when it is given to the caller. Times are in µs since 1970 UTC.
+//! which a [`Planner`] makes by *surveying* samples of the lines. A message is *passed on* when it is given to the
+//! caller. Times are in µs since 1970 UTC.
 mod access;
 pub(crate) mod columns;
 mod compose;
@@ -168,7 +168,7 @@ impl Output<'_> {
     }
 }
 
-/// A message that has *stalled*: it was not passed on, because a survey of the following lines may help to read it.
+/// A message that has stalled.
 struct Stall {
     /// A checksum of what looks like a time or a level in the message, but could not be read as one.
     clue: u32,

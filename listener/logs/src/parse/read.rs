@@ -1,12 +1,8 @@
 //! Fills a parser's record from text that is not Metlog JSON. Tries the user's `pattern`, then the current table, then
 //! the allowed `formats`, and finally keeps the text as it is (`plain`).
 //!
-//! Terms:
-//! - The *head* is the time and severity at the start of a text line. A head is found by the *layout* of a known
-//!   logger, or is *placed*: found at a position that the log's plan gives.
-//! - The *plan* is what surveys of samples have learned about the log, such as the order of day and month.
-//! - A *clock* is a time of day without a date.
-//! - The *joiner* has grouped the lines into messages before they arrive here.
+//! - A head is found by a layout, or is *placed*: found at a position that the log's plan gives. The joiner has grouped
+//!   the lines into messages before they arrive here.
 //!
 //! The parser's `counts` and `more` count the lines with each problem. `counts.without_time` counts times that cannot
 //! be read, and `counts.without_severity` counts unknown severities. If a later step finds a time after all, that step

@@ -9,13 +9,6 @@
 //! ValueError: no card                   Raised
 //! 05:06:08 INFO retrying                starts a new record
 //! ```
-//!
-//! Terms:
-//! - A *record* is the lines that are joined into one message.
-//! - A line's *head* is the time and severity at its start. A head is found by the *layout* of a known logger, or is
-//!   *placed*: found at a position where the file's other lines have theirs. A *bare* head is only a severity.
-//! - A *clock* is a time of day anywhere near the start of a line, which suggests that the line is a new message.
-//! - A line is joined *on a guess* if nothing in the line itself shows that it continues the record.
 use super::head::{Head, has_clock};
 use super::layout::Continuation;
 use super::time::{TimeReader, Zone};

@@ -5,9 +5,8 @@
 //! labels {app="cart", env="prod"}, line "started"   =>   logger cart, fields {env: prod}
 //! ```
 //!
-//! A *column* is a fixed part of a message, such as the logger, the host or the severity. Labels come from two sources:
-//! a single line, and the *stream* of lines that the shipper sends with the same labels. The stream's labels become
-//! *shared* fields, of which all its records use one copy.
+//! Labels come from two sources: a single line, and the stream of lines that the shipper sends with the same labels.
+//! The stream's labels become shared fields, of which all its records use one copy.
 use crate::parse::columns::{COLUMNS, Column, column_of, id};
 use crate::parse::{severity, short};
 use crate::record::{Fields, Record};

@@ -231,7 +231,7 @@ impl Relay {
         read
     }
 
-    /// Whether the record was read from a *wrapper*: an object in which a shipper has wrapped an unparsed line.
+    /// Whether the record was read from a wrapper.
     fn is_wrapper(&self, text: &str, read: Read) -> bool {
         // A wrapper is a JSON object with a message. One with a severity, or Metlog JSON, is a program's own line.
         if !text.starts_with('{') || read.is_whole || read.has_severity || read.is_metlog {

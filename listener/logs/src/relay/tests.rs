@@ -1,7 +1,6 @@
 //! Tests that a line from a log shipper gives the same message as in a file, and what the shipper's metadata adds.
 //!
-//! A shipper sends either a line with a time and *labels*, as for Loki, or a JSON *document*, as for Elasticsearch. A
-//! *wrapper* is a JSON object such as `{"log":"…"}` that holds the real line. A *local* time is one without a zone.
+//! A shipper sends either a line with a time and labels, as for Loki, or a JSON document, as for Elasticsearch.
 //! Severities are syslog's numbers: 3 is error, 4 warning and 6 info.
 use super::*;
 use crate::lines::Encoding;

@@ -1,5 +1,5 @@
-//! The shipper's state file, which holds the position in each log (`tracked`) and the *window*: the numbered batches of
-//! records that the server has not confirmed yet. Each save replaces the whole file.
+//! The shipper's state file, which holds the position in each log (`tracked`) and the window that the server has not
+//! confirmed yet. Each save replaces the whole file.
 use super::Window;
 use crate::files::{FileV1, Tracked};
 use metlog_runtime::atomic_file::{self, Readers};

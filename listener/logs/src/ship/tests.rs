@@ -1,7 +1,5 @@
 //! Tests that a [`Shipper`] delivers each line once through rotations and restarts, and reads older state files. Also
 //! has the [`Harness`] that the randomised test in `model.rs` shares.
-//!
-//! A *window* is the numbered batches that are sent together, and are sent again until the server has confirmed them.
 use super::*;
 use crate::lines::tests::gzip;
 use crate::parse::{self, Format};

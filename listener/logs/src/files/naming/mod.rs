@@ -1,8 +1,8 @@
 //! Says what the messages of the log at a path are called, and with which settings the log is read.
 //!
-//! A log has its own name and the settings of the first *input*, a group of configured paths and patterns, that matches
-//! it. A name such as `worker-1.log` changes neither, and only brings the log under the masks of `worker.log`. A file
-//! such as `app.log.1` has the name and the settings of a live `app.log` beside it, unless the file is newer.
+//! A log has its own name and the settings of the first input that matches it. A name such as `worker-1.log` changes
+//! neither, and only brings the log under the masks of `worker.log`. A file such as `app.log.1` has the name and the
+//! settings of a live `app.log` beside it, unless the file is newer.
 #[cfg(test)]
 mod tests;
 
@@ -98,8 +98,8 @@ impl Naming {
         }
     }
 
-    /// The identity of a `rotation` of the live log `owner`. If the input that matches the rotation itself names another
-    /// logger, that logger's masks apply too.
+    /// The identity of a `rotation` of the live log `owner`. If the input that matches the rotation itself names
+    /// another logger, that logger's masks apply too.
     pub(super) fn identify_rotation(&self, rotation: &Log, owner: &Log) -> Identity {
         let mut identity = self.identify_resolved(owner);
         let logger_of = |input: Option<usize>| self.inputs[input?].parse.logger.clone();

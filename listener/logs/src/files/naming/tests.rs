@@ -88,7 +88,7 @@ fn the_name_of_a_log_may_stand_for_its_rotations() {
     }
 }
 
-/// The files of one *series* share what has been learnt about their format.
+/// The files of one series share what has been learnt about their format.
 #[test]
 fn only_a_date_or_a_counter_at_the_end_makes_files_one_series() {
     let series = |name: &str| series_of(&Path::new("/nowhere").join(name));

@@ -17,7 +17,7 @@ const DAY_SECONDS: i64 = 86_400;
 const OFFSETS: RangeInclusive<i64> = -12 * 3_600..=14 * 3_600;
 /// How many seconds after its time a line may reach the file. Some logs omit the seconds.
 const DELAYS: RangeInclusive<i64> = -5..=65;
-/// A file that changes at least this often, in seconds, is *busy*. Its last message may still be held, but the message
+/// A file that changes at least this often, in seconds, is busy. Its last message may still be held, but the message
 /// before that is about as recent, and is compared instead.
 const BUSY_SECONDS: i64 = 10;
 

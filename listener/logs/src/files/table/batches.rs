@@ -2,9 +2,8 @@
 //! order. A block whose guess was wrong is parsed again from the true state. A worker guesses by parsing the block's
 //! *lead-in*: the last lines of the block before.
 //!
-//! A *block* is a range of lines of one file. A [`State`] is everything that earlier lines hand to later ones, such as
-//! an unfinished message, and the *plan*: where the lines have their time, level and text. A file may inherit its plan
-//! from its *predecessor*, the file that was written before it.
+//! A [`State`] is everything that earlier lines hand to later ones, such as an unfinished message, and the plan. A file
+//! may inherit its plan from its *predecessor*, the file that was written before it.
 use super::block::{Block, Outcome, State};
 use super::columns::{Selection, received_from};
 use super::cutter::{Cutter, RUN_BYTES};

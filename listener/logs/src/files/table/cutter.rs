@@ -1,8 +1,6 @@
 //! Reads one file from its start, and cuts it into blocks.
 //!
-//! A *block* is the lines that one thread parses, and consists of *pieces*: the result of one read each. A piece is a
-//! single line, the end of the file, or a *run* of whole lines in one buffer. A block's *lead-in* is the last pieces of
-//! the block before, from which a thread guesses the parser's state. The table's *follower* opens the files, and
+//! Each piece of a block is a single line, the end of the file, or a run. The table's follower opens the files, and
 //! collects their problems.
 use super::block::{Block, Content, Piece, State};
 use super::files::{Files, spanning};

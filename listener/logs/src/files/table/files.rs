@@ -1,7 +1,6 @@
 //! The state that all scans of a table share: the table's files, and the counts and problems found in them.
 //!
-//! An *entry* is the follower's state for one file. A file's *plan* says where its lines have their time, level and
-//! text. The *time of reading* is the time that a line gets if it states none.
+//! The *time of reading* is the time that a line gets if it states none.
 use crate::files::Follower;
 use crate::parse::{Parser, Plan, Seen, Tally};
 use metlog_model::time::SECOND;

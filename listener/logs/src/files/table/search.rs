@@ -14,9 +14,9 @@
 //!
 //! **Invariant.** The rows are those of the ordinary scan, in every column.
 //!
-//! A file's *plan* says where its lines have their time, level and text. A [`Cutter`] reads a file in blocks of lines,
-//! a [`LoneParser`] parses a line without the lines before it, and a [`Collector`] turns messages into rows. Skipped
-//! messages are counted too, because a row's `received_at` grows by 1 µs with each message.
+//! A [`Cutter`] reads a file in blocks of lines, a [`LoneParser`] parses a line without the lines before it, and a
+//! [`Collector`] turns messages into rows. Skipped messages are counted too, because a row's `received_at` grows by 1
+//! µs with each message.
 #[cfg(test)]
 mod tests;
 
@@ -35,7 +35,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// The size of a file's head is that of a block divided by this, which is more than a sample for a plan. The rest of
-/// the file is read in *parts* of the same size, which stay in the processor's cache while they are searched.
+/// the file is read in parts of the same size, which stay in the processor's cache while they are searched.
 const PART_FRACTION: usize = 4;
 /// How many parts make a batch of rows. A batch has a cost even if it is empty.
 const PARTS_PER_BATCH: usize = 16;

@@ -1,7 +1,7 @@
 //! Tests that a scan of a [`FileTable`] gives the same rows and summaries as a [`Follower`] that reads line by line.
 //!
-//! A scan cuts a file into *blocks*, and *guesses* the parser's state at the start of each, so that blocks can be
-//! parsed in parallel. A follower can read a *run* of several lines at once. Neither size may affect the result.
+//! A scan cuts a file into blocks, and a follower can read a run of several lines at once. Neither size may affect the
+//! result.
 use super::*;
 use crate::lines::tests::gzip;
 use crate::parse::{self, Format, Parsed};

@@ -1,8 +1,7 @@
 //! Tests that a [`Follower`] yields each message once, through kills, rotations and half-written lines. Also has the
 //! [`Harness`] that the submodules share.
 //!
-//! A *scan* looks for files with new lines, and a *step* reads one line. A message is *held* while a later line, such
-//! as a stack frame, may still continue it. Severities are syslog's numbers: 3 is error, 4 warning and 6 info.
+//! A step reads one line. Severities are syslog's numbers: 3 is error, 4 warning and 6 info.
 mod identity;
 mod plans;
 mod starts;

@@ -1,8 +1,7 @@
 //! Tests that a log gets a plan as it grows, and keeps the plan through restarts and rotations.
 //!
-//! A *plan* says where lines in no known layout have their time and level. The follower learns the plan from *samples*
-//! of up to 256 lines: one at the start of a file, and one wherever a new format seems to begin. So a test that writes
-//! 300 lines has filled the first sample.
+//! The follower learns the plan from samples of up to 256 lines: one at the start of a file, and one wherever a new
+//! format seems to begin. So a test that writes 300 lines has filled the first sample.
 use super::*;
 
 const ERROR: u8 = 3;

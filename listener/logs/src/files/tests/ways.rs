@@ -1,7 +1,7 @@
 //! Tests that a log gives the same rows however it is read: by a follower that is killed at random, in a single run, as
 //! a [`FileTable`], or as a [`Stream`]. The log grows, is rotated and compressed, and changes its format.
 //!
-//! An *event* is the row that a generated line must give. A *plan* says where a log's lines have their time and level.
+//! An *event* is the row that a generated line must give.
 use super::*;
 use crate::lines::tests::gzip;
 use crate::stream::Stream;

@@ -5,10 +5,10 @@
 //! ^^^^^^^^^^^^^^^^^^^ time             ^^^^ severity
 //! ```
 //!
-//! A line is first matched against the known *layouts*, each a sequence of [`Element`]s such as a time, a space and a
-//! level. The line is then searched at its file's *places*: the positions of the time and level that a sample of the
-//! file agreed on, as stored in the file's *plan*. A *column* is a word or a group in brackets, and a *level* is a
-//! severity as a line spells it. `lines` is always the text of one message, which may have several lines.
+//! A line is first matched against the known layouts, each a sequence of [`Element`]s such as a time, a space and a
+//! level. The line is then searched at the places in its file's plan. A *column* is a word or a group in brackets, and
+//! a *level* is a severity as a line spells it. `lines` is always the text of one message, which may have several
+//! lines.
 //!
 //! A level may be only a word of a sentence, as in `TIME got ERROR from peer`. So a [`Head`] records how doubtful its
 //! level is, and [`Shown`] weighs that against the file's earlier lines.

@@ -11,9 +11,9 @@
 //! which.
 //!
 //! A *record* is the lines of one message, and its [`Trace`] says which part of a stack trace those lines have reached.
-//! An [`Envelope`] is what a container runtime adds to a line: a time, the stream, and whether the line is *partial*. A
-//! line's [`Head`] is its leading time and level, and an [`Opening`] is a line with its head. A *request* is a line of
-//! an access log. To *pass on* a record is to parse it, and to give the message to the [`Output`].
+//! An [`Envelope`] is what a container runtime adds to a line: a time, the stream, and whether the line is *partial*.
+//! An [`Opening`] is a line with its [`Head`]. A request is a line of an access log. To *pass on* a record is to parse
+//! it, and to give the message to the [`Output`].
 mod pass;
 mod tables;
 

@@ -2,8 +2,7 @@
 //! restart does not change the plan.
 //!
 //! A survey extends the plan from a *sample* of up to 256 lines. One sample begins at the start of the file. Another
-//! begins at each message with a new *clue*: a checksum of something in the message that looks like a time or a level,
-//! but that the plan does not cover.
+//! begins at each message with a new clue.
 //!
 //! A sample is *open* while the file has too few lines to fill it. The conclusions from an open sample are provisional.
 //! When the file grows, the plan goes back to its `base`, and the sample is surveyed again:

@@ -1,5 +1,5 @@
-//! Notices the messages from which a log's *plan* could learn something. The plan says how to read lines in no known
-//! format, and is extended by a *survey* of a sample of lines, which begins at a message with a new clue.
+//! Notices the messages from which a log's plan could learn something. The plan is extended by a survey of a sample of
+//! lines, which begins at a message with a new clue.
 //!
 //! A message has a *clue* if it lacks a time or a level, and yet contains something that looks like one. The clue is a
 //! checksum of that text's key or position. So all lines of one format have the same clue, and one survey of a sample

@@ -1,8 +1,8 @@
-//! Extracts the *columns* of a structured line, such as the time, the severity and the text, from the line's fields.
+//! Extracts the columns of a structured line, such as the time, the severity and the text, from the line's fields.
 //!
 //! The keys that the user has named come first, then the usual keys such as `ts` and `level`, and then the keys in the
-//! log's *plan*. The plan holds what a *survey* of sample lines has learned. During a survey, the parser's `observed`
-//! is set, and its last entry records how the current line was read.
+//! log's plan. During a survey, the parser's `observed` is set, and its last entry records how the current line was
+//! read.
 //!
 //! A line `is_dated` if a container's runtime or a shipper has given it a time. The plan's keys do not replace that
 //! time.

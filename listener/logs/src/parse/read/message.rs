@@ -11,13 +11,11 @@ use crate::record::{RECORD_BYTES_MAX, Record, SOURCE_FIELDS_BYTES};
 use metlog_model::wire::limits::NAME_BYTES_MAX;
 
 impl Parser {
-    /// Parses joined lines as Metlog JSON, or else as any other text. `watch` is set if the file gets a *plan*, which
-    /// surveys of sample lines extend. `watch` then holds the progress of those surveys, and the offset at which the
-    /// lines end.
+    /// Parses joined lines as Metlog JSON, or else as any other text. `watch` is set if the file gets a plan. `watch`
+    /// then holds the progress of its surveys, and the offset at which the lines end.
     ///
     /// # Errors
-    /// Returns the message's *clue* if the message should wait for a survey. A clue is a checksum of something that
-    /// looks like a time or a level, but that the plan does not cover.
+    /// Returns the message's clue if the message should wait for a survey.
     pub(in crate::parse) fn parse<'p>(
         &'p mut self,
         text: &'p Text,

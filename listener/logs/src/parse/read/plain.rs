@@ -6,8 +6,7 @@
 //! panic: no cart                    a failure without a head: inherits the time, and is at least an error
 //! ```
 //!
-//! The *head* is the time and severity at the start of a line. An *inner line* is another program's line that follows a
-//! time or a header. `previous` holds what a line inherits from the messages before it.
+//! `previous` holds what a line inherits from the messages before it.
 use super::inner::Outer;
 use crate::parse::head::Head;
 use crate::parse::time::Stamp;

@@ -6,8 +6,7 @@
 //! assumed: times without a zone are in UTC (--time-zone)
 //! ```
 //!
-//! A *plan* says how to read one log, and is made from a sample of the log's messages. Each [`Observed`] records how
-//! one of those messages was parsed:
+//! Each [`Observed`] records how one message of the plan's sample was parsed:
 //! - `format` is the name of the message's format. The format of the user's pattern is named after its option,
 //!   `--line-regex`.
 //! - `keyed` is set for a structured line, such as JSON or a row. It holds the fields, and the keys that supplied the
@@ -15,7 +14,7 @@
 //! - `pairs` holds the `key=TIME` pairs of a text line that has no other time.
 //! - `head` is the time and level that were found near the start of a text line.
 //!
-//! In this file, a *place* is a phrase for the user, such as `in "level"` or `after column 2`.
+//! In this file, a place is a phrase for the user, such as `in "level"` or `after column 2`.
 use super::grouped;
 use crate::parse::head::examined;
 use crate::parse::plan::Plan;

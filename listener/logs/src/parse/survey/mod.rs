@@ -9,12 +9,8 @@
 //! web2 mail 2025-03-04 05:06:08 W slow     and then on a letter for the level, so the plan gets both places.
 //! ```
 //!
-//! Terms:
-//! - A *place* is the position of the time or the level in a text line.
 //! - The *order* says whether a date such as `03/04/25` begins with the month, the day or the year.
-//! - The *scale* says what numeric levels mean: 30 is a warning in Python, but information in pino.
 //! - A *banner* is the messages without a time that precede a file's first time.
-//! - A *clock* is a time of day without a date.
 mod dates;
 mod describe;
 mod keys;

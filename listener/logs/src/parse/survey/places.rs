@@ -6,10 +6,10 @@
 //!      ^ the line's time   ^ its level      ^ follows a preposition, so it is some other time
 //! ```
 //!
-//! Such a position is called a *place*, and is stored in the log's plan. Each [`Observed`] is one message of the
-//! sample, as the plan so far parses it. The message's `head` is the time and level that were found at its start.
-//! Places refer to the `examined` text: the start of a line, without padding and colours. The [`Timekeeper`] reads a
-//! text as a time, whatever the order of its day and month.
+//! Such a place is stored in the log's plan. Each [`Observed`] is one message of the sample, as the plan so far parses
+//! it. The message's `head` is the time and level that were found at its start. Places refer to the `examined` text:
+//! the start of a line, without padding and colours. The [`Timekeeper`] reads a text as a time, whatever the order of
+//! its day and month.
 use super::{Timekeeper, add_choices, are_in_order, grouped, names};
 use crate::parse::head::examined;
 use crate::parse::head::places::{self, Level, LevelPlace, Places, TimePlace};

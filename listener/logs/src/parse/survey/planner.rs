@@ -1,12 +1,10 @@
 //! Decides when a file is surveyed, and passes its lines to a [`Joiner`] once the plan for them is made.
 //!
-//! The *plan* says how to read the file's lines, and a *survey* extends the plan from a sample of lines. The joiner
-//! groups lines into messages: it *holds* a message's lines until the message is complete, and then *passes on* the
-//! parsed message to the output.
+//! The joiner holds a message's lines until the message is complete, and then passes the parsed message on.
 //!
-//! A sample begins at the start of the file, and at each message with a new *clue*: something that looks like a time or
-//! a level, but that the plan does not cover. Such a message *stalls* instead of being passed on. The planner takes it
-//! back from the joiner, collects the lines that follow, and extends the plan before going on:
+//! A sample begins at the start of the file, and at each message with a new clue. Such a message stalls instead of
+//! being passed on. The planner takes it back from the joiner, collects the lines that follow, and extends the plan
+//! before going on:
 //!
 //! ```text
 //! {"msg":"table 7"}                 passed on at once
@@ -15,7 +13,7 @@
 //! ```
 //!
 //! No line waits for lines that are yet to be written. A sample that the end of the file cuts short is surveyed as it
-//! is, but stays *open*, and is surveyed again when the file has grown. [`Progress`] tracks this:
+//! is, but stays open, and is surveyed again when the file has grown. [`Progress`] tracks this:
 //! - `open` has the start offsets of the open samples, oldest first.
 //! - `included` is how many of the open samples the current plan includes.
 //! - `base` is the plan without any open sample, from which a repeated survey starts.

@@ -1,8 +1,7 @@
 //! Tests that access logs of any layout give their status and duration.
 //!
-//! A *pattern* is the built-in description of one server's access log. In `fixtures/patterns.txt`, `== NAME` starts the
-//! samples of a pattern. Each sample is a line `@@ key=value …` with some expected fields, followed by the message. An
-//! empty value means that the field is absent or empty.
+//! In `fixtures/patterns.txt`, `== NAME` starts the samples of a pattern. Each sample is a line `@@ key=value …` with
+//! some expected fields, followed by the message. An empty value means that the field is absent or empty.
 use super::*;
 use crate::parse::access::patterns::PATTERNS;
 

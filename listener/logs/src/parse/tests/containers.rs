@@ -1,5 +1,5 @@
 //! Tests the logs of containers, from Kubernetes, Docker and `docker compose logs`: which logger and host a message
-//! gets, and which partial lines are joined. A *run* is a container's life from one start to its exit.
+//! gets, and which partial lines are joined. A run is a container's life from one start to its exit.
 use super::*;
 use serde_json::json;
 

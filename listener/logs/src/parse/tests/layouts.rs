@@ -1,5 +1,4 @@
-//! Tests the parser on the logs of known programs. A *layout* is a built-in way in which a text line begins with its
-//! time and severity.
+//! Tests the parser on the logs of known programs.
 //!
 //! In `fixtures/layouts.txt`, `== NAME` starts a file. A line `@@ SEVERITY TIME LAYOUT` says what is expected of the
 //! message below it, in which `␛` stands for the escape character. `LAYOUT` is empty if none matches. `TIME` is one of:

@@ -1,7 +1,6 @@
 //! Tests the parser with a user's pattern and on verbatim lines, and has the helpers that the submodules share.
 //!
-//! A message's *columns* are its fixed parts, such as the time, the severity and the payload. Everything else that a
-//! line states becomes a *field*. A *remark* tells the user how many lines had some problem.
+//! A *remark* tells the user how many lines had some problem.
 mod access;
 mod allocations;
 mod columns;

@@ -1,5 +1,5 @@
-//! Tests a file's *plan*, which the parser learns from a sample of the lines: where the time and level are, the order
-//! of day and month, and the scale of numeric levels. Also tests JSON after a header, and lines with several messages.
+//! Tests a file's plan: where the time and level are, the order of day and month, and the scale of numeric levels. Also
+//! tests JSON after a header, and lines with several messages.
 //!
 //! In `fixtures/plans.txt`, `==` starts a file. Each line is preceded by its expected severity, or by `+` if it
 //! continues the previous line. All lines have the time [`TIME`], which is also when their file was last written.

@@ -1,4 +1,4 @@
-//! Tests *tables*: CSV, TSV and W3C files, in which a header names the columns of the rows below it.
+//! Tests tables: CSV, TSV and W3C files, in which a header names the columns of the rows below it.
 //!
 //! Expected rows are written as `SECONDS SEVERITY PAYLOAD FIELDS`. So `1 4 slow user=ann` is a warning one second after
 //! [`TIME`], with the payload `slow` and one field. The severity 3 is an error, and 6 is info.

@@ -1,4 +1,4 @@
-//! Finds the dates of a log whose lines have only a *clock*: a time of day.
+//! Finds the dates of a log whose lines have only a time of day.
 //!
 //! The last line was written at the file's last change, and a day begins wherever the clock wraps:
 //!

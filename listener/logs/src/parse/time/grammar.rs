@@ -4,10 +4,10 @@
 //! time = [zone] [weekday] date [zone] clock [am | pm] [zone] [year] [zone]  |  clock [zone] [date]
 //! ```
 //!
-//! A *clock* is a time of day. The grammar only finds the parts and the length of a timestamp. `TimeReader` checks
-//! whether the date exists. Each method of `Scanner` in this file scans one element, and returns `None` if the text
-//! does not continue with that element. `attempt` undoes a failed scan, `number(1..=2)` scans one or two digits, and
-//! a call whose result is ignored, such as `self.byte(b',');`, skips something optional.
+//! The grammar only finds the parts and the length of a timestamp. `TimeReader` checks whether the date exists. Each
+//! method of `Scanner` in this file scans one element, and returns `None` if the text does not continue with that
+//! element. `attempt` undoes a failed scan, `number(1..=2)` scans one or two digits, and a call whose result is
+//! ignored, such as `self.byte(b',');`, skips something optional.
 use super::order::{Unordered, with_century};
 use super::scanner::Scanner;
 use metlog_formats::syslog::zones;

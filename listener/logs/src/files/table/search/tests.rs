@@ -1,7 +1,7 @@
 //! Tests that a search, which skips lines, gives the same rows as a full scan that is filtered afterwards.
 //!
-//! A search parses a file's *head*, which is the first quarter of a block, in full. After the head, the search can skip
-//! only *lone* lines: those that are a whole message, whatever the lines around them are.
+//! A search parses a file's head, the first quarter of a block, in full. After the head, the search can skip only lone
+//! lines.
 use crate::files::{FileTable, Input};
 use crate::lines::tests::gzip;
 use crate::parse::tests::NOW;
