@@ -1,7 +1,7 @@
 //! Collects the messages of one request, and enforces the limits on a request's size.
 //!
-//! An *item* is a line or a document of the request. An invalid item is *rejected* and counted, while the other items
-//! are accepted. An [`Error`] refuses the whole request. A *stream* is a run of lines that have the same labels.
+//! An *item* is a line or a document of the request. An invalid item is rejected and counted, while the other items are
+//! accepted. An [`Error`] refuses the whole request.
 use metlog_logs::pack::Bulk;
 use metlog_logs::parse::Parsed;
 use metlog_logs::record::Fields;

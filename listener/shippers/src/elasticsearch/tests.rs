@@ -1,7 +1,7 @@
 //! Tests Elasticsearch's `_bulk` request, the loggers that are derived from index names, and unsupported calls.
 //!
-//! An *item* of a request is an action line, such as `{"create":{}}`, and the document on the next line. The response
-//! has a *result* for each item: the status 201 if the document became a message, or 400 if the item was rejected.
+//! An item of a request is an action line, such as `{"create":{}}`, and the document on the next line. The response has
+//! a result for each item: the status 201 if the document became a message, or 400 if the item was rejected.
 use super::*;
 use crate::Error;
 use crate::testing::{DecodedRequest, NOW, damaged, decode};

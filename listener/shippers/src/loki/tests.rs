@@ -1,9 +1,8 @@
 //! Tests Loki's push request in JSON and in protobuf: both encodings give the same messages, and invalid or damaged
 //! input is refused or counted.
 //!
-//! A request has *streams*. A stream has labels and *entries*, and an entry is one log line with its time. An invalid
-//! entry is *rejected* alone, while an unreadable request is *refused* as a whole. The structs below are Loki's
-//! protobuf messages, so that prost can serve as an independent encoder and decoder.
+//! An invalid entry is rejected alone, while an unreadable request is *refused* as a whole. The structs below are
+//! Loki's protobuf messages, so that prost can serve as an independent encoder and decoder.
 use super::*;
 use crate::testing::{DecodedRequest, NOW, damaged, decode, fields};
 use proptest::prelude::*;
