@@ -1,8 +1,8 @@
 //! Checkpoints, which keep a restored listener from storing the same log lines twice.
 //!
 //! A *checkpoint* says how far each log had been read at the end of a journal segment. The checkpoint is saved in the
-//! warehouse (the *store*) together with the segment's rows. If the data directory is later restored from a backup, its
-//! journal has older positions than the store, so reading resumes from the checkpoint instead:
+//! warehouse together with the segment's rows. If the data directory is later restored from a backup, its journal has
+//! older positions than the store, so reading resumes from the checkpoint instead:
 //!
 //! ```text
 //! segment 7   app.log is read up to byte 1000   a backup of the data directory is made
@@ -124,8 +124,8 @@ impl Checkpoints {
         !known.is_empty()
     }
 
-    /// Notes that a *twin*, a restored or cloned copy of the data directory, was discovered while this process ran.
-    /// Sets `may_repeat_lines` unless a checkpoint was received at start-up.
+    /// Notes that a twin was discovered while this process ran. Sets `may_repeat_lines` unless a checkpoint was
+    /// received at start-up.
     pub fn note_twin(&self) {
         if self.stored_positions.get().is_none_or(Vec::is_empty) {
             self.may_repeat_lines.store(true, Ordering::Relaxed);

@@ -3,10 +3,9 @@
 //! Each journal record holds messages together with the read positions after those messages, so that a crash neither
 //! loses nor repeats a line. Unlike sockets, files can wait, so they are not read while the journal is short of room.
 //!
-//! An *input* is one entry of `[[listener.files]]`, and is identified by its index. Its *constant fields* are
-//! configured keys and values that all of its rows get. The thread repeats these steps:
+//! An input is one entry of `[[listener.files]]`, and is identified by its index. The thread repeats these steps:
 //!
-//! 1. *Scan*: the `Follower` looks for files with new lines.
+//! 1. Scan: the `Follower` looks for files with new lines.
 //! 2. Read those lines into a `Bulk`, which packs messages into datagrams, and journal them one record at a time.
 //! 3. Publish the status, and rest until the next scan.
 //!

@@ -81,8 +81,8 @@ pub fn bind_http(addresses: &[SocketAddr]) -> io::Result<Vec<(SocketAddr, TcpLis
 }
 
 impl Listener {
-    /// Replaces who may post over HTTP, and the hosts that may use this listener as a *gateway*, which writes to the
-    /// warehouse on their behalf. Takes effect with the next request.
+    /// Replaces who may post over HTTP, and the hosts that may use this listener as a gateway. Takes effect with the
+    /// next request.
     pub fn replace_tokens(&self, submit: SubmitConfig, gateway_tokens: Vec<SubmitToken>) {
         let Inner { inputs, gateway, pipeline, .. } = &*self.inner;
         if submit.is_on() && pipeline.config.http.is_empty() {

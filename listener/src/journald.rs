@@ -3,9 +3,6 @@
 //!
 //! As with log files, each record holds messages together with the read positions after those messages, and reading
 //! pauses while metlog's journal is short of room.
-//!
-//! A *scan* finds the files that have new entries. A *position* is the journal cursor up to which one file has been
-//! read.
 use crate::config::JournaldConfig;
 use crate::pipeline::{Inlet, Pipeline};
 use crate::positions::Positions;

@@ -1,4 +1,4 @@
-//! The *ledger*: the listener's account of what became of every message. Each message is in exactly one column:
+//! The counts behind the ledger. Each message is in exactly one column:
 //!
 //! ```text
 //! received = rejected + filtered + dropped + stored + set_aside + held
@@ -32,7 +32,7 @@ pub struct Totals {
     pub rejected: BTreeMap<Cow<'static, str>, u64>,
     /// Messages lost because the disk or the journal's budget refused them.
     pub dropped: u64,
-    /// Accepted messages, called *facts*: each became a row, or a value in a window.
+    /// Facts: each became a row, or a value in a window.
     pub facts: u64,
     /// The number of datagrams and socket reads that carried the messages.
     pub datagrams: u64,

@@ -1,17 +1,18 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
-//! The listener: receives messages and metrics, writes them to disk, and delivers them to sinks.
+//! The *listener*: the process that receives messages and metrics, writes them to disk, and delivers them to sinks.
 //!
 //! `intake` passes what arrives to the `pipeline`, which writes it to the `journal`, and decodes it into rows and into
 //! the statsd windows of `aggregate`. `delivery` hands sealed segments and closed windows to the sinks. `recovery`
 //! reads the data directory at start-up, and `status` reports on the listener. `start` and `stop` have the order of
 //! start-up and shutdown. `gateway` stores the segments of other listeners.
 //!
-//! These terms are used throughout the crate:
+//! Windows are defined in `metlog_model::window`, and the ledger in `metlog_model::status`. These terms are used
+//! throughout the crate, and by the sinks and formats:
 //!
 //! - The *journal* is the write-ahead log. Its files are *segments*, and a segment is *sealed* once it is complete.
-//! - A *window* aggregates the statsd values of one flush interval.
-//! - The *store* is the one sink that keeps the data for queries, in the *warehouse* of Parquet files.
-//! - The *ledger* counts what became of every message. An accepted message is called a *fact*.
+//! - A sink's *receipt* is the number of the last segment that the sink has taken.
+//! - The *store* is the one sink that keeps the data for queries, in the warehouse of Parquet files.
+//! - An accepted message is called a *fact*.
 //! - Data is *set aside* if it cannot be read or delivered, and is then kept on disk for an operator.
 //! - *Constant fields* are configured keys and values that every row of an input gets.
 pub mod aggregate;

@@ -13,7 +13,7 @@
 //! A *sender* is one client in one process. Its data can go missing in two ways, which are counted separately:
 //!
 //! - *Lost* datagrams were sent, but never arrived. A gap shows only when a later number arrives, so an idle sender
-//!   sends *heartbeats*, which say how many datagrams it has sent.
+//!   sends heartbeats.
 //! - *Dropped* messages were never sent, for example because the sender's queue was full. Each datagram's header has
 //!   the sender's running total of these.
 use metlog_formats::Verdict;

@@ -1,12 +1,9 @@
 //! Starts a listener: opens the data directory and the sockets, builds the pipeline, and starts the threads and tasks.
 //!
-//! Terms used here:
-//!
-//! - The *pipeline* writes input to the journal, and turns the input into rows. Its *outbox* holds the finished parts
-//!   of the journal until the sinks have them.
-//! - A *sink* is a destination for rows. Exactly one sink is the *store*. A *delivery* is the task that feeds one sink.
-//! - A *gateway* takes the data of other listeners over HTTP, and writes it to this listener's store.
-//! - A *worker* is a thread that takes input. The pipeline keeps buffers for each worker, by number.
+//! - The pipeline writes input to the journal, and turns the input into rows. Its outbox holds the finished segments
+//!   until the sinks have them.
+//! - Exactly one sink is the store. A *delivery* is the task that feeds one sink.
+//! - The pipeline keeps buffers for each worker, by number.
 //! - [`Inner`] is the running listener's state, which all clones of the [`Listener`] share.
 use crate::clock::{self, SystemClock};
 use crate::config::{Config, Options};

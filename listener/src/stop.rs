@@ -11,13 +11,7 @@
 //!
 //! [`Listener::stop`] is the simpler way, in one call, which closes all inputs before it waits for the sinks.
 //!
-//! Terms used here:
-//!
-//! - The journal consists of numbered *segments*. Input goes to the *active* segment. *Sealing* ends that segment and
-//!   begins the next one. Sinks get only sealed segments, which wait in the *outbox*.
-//! - A *window* is an interval over which statsd values are aggregated. Its values become rows only when it ends.
-//! - A sink may have a *queue*, which takes windows from the sealed segments, and sends them later.
-//! - The *intake* is every input except datagram sockets.
+//! - The intake here is every input except datagram sockets.
 use crate::journal::ordered::Ordered;
 use crate::{Inner, Listener, TICK};
 use std::time::Duration;

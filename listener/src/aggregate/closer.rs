@@ -1,12 +1,9 @@
 //! Builds the rows of a finished statsd window, and the aggregation state that is saved at the start of a segment.
 //!
 //! This is the expensive half of aggregation. It needs no lock, so intake fills the next window in the meantime.
-//! Finished windows and *cuts* (snapshots of the open window) must be passed to the `Closer` in the order in which they
-//! were taken.
+//! Finished windows and cuts must be passed to the `Closer` in the order in which they were taken.
 //!
-//! A *window* is one flush interval, and a *series* is a metric's kind, name and tags. The aggregator collects a
-//! window's values in *portions*, and begins a new portion at each cut. A cut is taken whenever a *segment* of the
-//! journal begins, so that a replay can start there.
+//! A cut is taken whenever a segment begins, so that a replay can start there.
 use super::identity::Identity;
 use super::index::is_unset;
 use super::portion::{Data, Portion};
@@ -77,7 +74,7 @@ impl Closer {
     /// `None` if there is nothing to report.
     pub(crate) fn close_with_ends(&mut self, closing: Closing, percentiles: &[f64]) -> Option<Closed> {
         let Closing { open, portions, expired_until, set_back } = closing;
-        // The *fresh* series are those that had values in the window. All other known series are *idle*.
+        // The fresh series had values in the window. All other known series are idle.
         let fresh = Portion::into_merged(portions);
         // Forget the series that have been idle for so long that they have expired.
         self.known.retain(|_, known| known.last_value > expired_until);

@@ -1,5 +1,4 @@
-//! Adds an input's *constant fields* as tags to its statsd series. Constant fields are keys and values from the
-//! configuration that every message of the input gets:
+//! Adds an input's constant fields as tags to its statsd series:
 //!
 //! ```text
 //! constant fields   env=prod

@@ -9,14 +9,14 @@
 //! The value of an expired series is *saved* under a hash of the series. Alternatively, if `repeats` is set, the
 //! gauge is *repeated*: its value is written into a new window, so that the series does not expire.
 //!
-//! When the constant fields (configured tags) of an input change, each of the input's gauges becomes another series.
-//! With its first value, the new series takes over the value of the former series, which ends.
+//! When the constant fields of an input change, each of the input's gauges becomes another series. With its first
+//! value, the new series takes over the value of the former series, which ends.
 //!
 //! All of this follows from the journal alone, so a replay gives the same rows.
 //!
-//! A *window* is one flush interval, and is identified by its end. A series' `last_value` is the end of the last window
-//! in which the series had a value. An *input* is a configured source of statsd lines, and `at` is the position of a
-//! series in the aggregator's index. A gauge whose value is [`UNSET`] is new, or has ended.
+//! A window is identified by its end. A series' `last_value` is the end of the last window in which the series had a
+//! value. `at` is the position of a series in the aggregator's index. A gauge whose value is [`UNSET`] is new, or has
+//! ended.
 use super::Aggregator;
 use super::identity::Identity;
 use super::index::{UNSET, is_unset};

@@ -10,9 +10,9 @@
 //!
 //! Hashes are stored so that growing the table does not rehash every name while intake waits.
 //!
-//! A *window* is one flush interval, and is identified by its end in µs. A series' [`Identity`] is its kind with its
-//! sanitised name and tags, and `at` is always a position in the list of series. A [`Load`] is the number and size of
-//! some series, and the [`Census`] adds up the load of the live ones.
+//! A window is identified by its end in µs. A series' [`Identity`] is its kind with its sanitised name and tags, and
+//! `at` is always a position in the list of series. A [`Load`] is the number and size of some series, and the
+//! [`Census`] adds up the load of the live ones.
 use super::Refused;
 use super::census::{Census, Load};
 use super::identity::{Identity, is_too_long};

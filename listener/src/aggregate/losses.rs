@@ -2,8 +2,7 @@
 //! so that losses can be charted over time.
 //!
 //! The counts follow from the journal's datagrams, so a replay makes the same rows. No client sent these counters, so
-//! the ledger (the listener's account of its messages) does not count them. Otherwise the counters are ordinary series,
-//! within the same limits.
+//! the ledger does not count them. Otherwise the counters are ordinary series, within the same limits.
 use super::identity::Identity;
 use super::{Aggregator, Refused, count_overflow};
 use metlog_formats::Revision;

@@ -1,4 +1,4 @@
-//! Aggregates statsd values into *windows*, one for each flush interval, and turns each closed window into rows.
+//! Aggregates statsd values into windows, one for each flush interval, and turns each closed window into rows.
 //!
 //! ```text
 //! 10:00:01  hits:1|c
@@ -11,7 +11,7 @@
 //!
 //! Exactly one window is open at any moment. A *cut* is a snapshot of that window, taken when a journal segment begins.
 //! The cut is saved as a [`State`], so a window survives a restart partway through. Each cut freezes the values so far
-//! as an immutable *portion* of the window, and later values go into a new portion.
+//! as an immutable portion of the window, and later values go into a new portion.
 //!
 //! A *series* is a metric's kind, name and tags. The aggregator's index gives each series a position, called `at`. A
 //! series *expires* when it has had no value for `idle_after`. Within a portion, each series that has values has a
@@ -321,7 +321,7 @@ impl Aggregator {
         admitted
     }
 
-    /// Gives a series an entry (a *slot*) in the current portion, for its first value there.
+    /// Gives a series a slot in the current portion, for its first value there.
     fn add_slot(&mut self, at: u32) -> Result<(), Refused> {
         let end = self.open.end;
         let expired_until = self.expired_until();

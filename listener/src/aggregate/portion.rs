@@ -95,7 +95,7 @@ impl Data {
 /// The series that had values, in order of first appearance.
 #[derive(Debug, Default)]
 pub struct Portion {
-    /// One *slot* for each series: its identity and its aggregate.
+    /// One slot for each series: its identity and its aggregate.
     pub slots: Vec<(Arc<Identity>, Data)>,
     /// Approximate memory use.
     pub bytes: usize,

@@ -1,5 +1,5 @@
 //! The aggregation state that is saved at the start of each segment of the journal: the live statsd series, and the
-//! values so far of the *open window*, which is the current flush interval.
+//! values so far of the open window.
 use super::identity::Identity;
 use super::portion::Data;
 use super::{Gauges, Open, Weights};

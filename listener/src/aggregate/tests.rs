@@ -1,8 +1,5 @@
 //! Tests the aggregation of statsd lines: the rows that Etsy's statsd would give, the limits on series and memory, and
 //! a comparison with a naive model.
-//!
-//! A *window* is one flush interval, and a *series* is a metric's kind, name and tags. A series' row is *fresh* if the
-//! series had a value in the window. A *spelling* is a name and tags as they were sent, before they are sanitised.
 use super::*;
 use crate::journal::state_file::{self, StateAt};
 use metlog_formats::statsd::{Annotation, Lines, canonical, parse};

@@ -4,8 +4,7 @@
 //! therefore depends on the number of distinct values, and not on the number of samples. Sums are taken over the sorted
 //! values, so they do not depend on the order of arrival.
 //!
-//! As in Etsy's statsd, sample rates change only `count`. The sketch (a DDSketch, from which queries estimate
-//! percentiles) weighs each sample by its own rate.
+//! As in Etsy's statsd, sample rates change only `count`. The sketch weighs each sample by its own rate.
 //!
 //! A sample's *weight* is the number of events that it stands for: 1 / rate. A timer stores one *usual* weight, and
 //! lists only the samples with another weight as *exceptions*.

@@ -1,11 +1,11 @@
-//! Delivery for a host that forwards its data to *gateways*, other listeners that write to the warehouse on its behalf.
+//! Delivery for a host that forwards its data to gateways.
 //!
-//! A segment is sent in the journal's own encoding, packed into an *envelope* (see `journal::envelope`). The host
-//! decodes a segment only if a gateway cannot decode it, or counts a different number of messages.
+//! A segment is sent in the journal's own encoding, packed into an envelope (see `journal::envelope`). The host decodes
+//! a segment only if a gateway cannot decode it, or counts a different number of messages.
 //!
 //! The `Outbox` holds the journal's sealed segments, and knows how many messages were counted in each (`expected`). A
-//! segment is *acknowledged* there once the host is done with it. If the gateways refuse the segment permanently, or
-//! some of its messages are unreadable, the segment is first *set aside*: kept for an operator.
+//! segment is acknowledged there once the host is done with it. If the gateways refuse the segment permanently, or some
+//! of its messages are unreadable, the segment is first set aside.
 //!
 //! `send` packs the envelope, and `offer` retries that envelope. The envelope includes the host's name and the number
 //! of messages, so `send` packs it again if either changes.

@@ -1,17 +1,17 @@
 //! Delivers the journal's sealed segments to the sinks. Each sink has a task of its own, and goes at its own pace.
 //!
 //! A segment is retried until the sink has it or refuses it permanently, and the journal keeps the segment until then.
-//! A segment that is refused or unreadable is *set aside*: kept in the directory `set_aside` with a note of the reason,
-//! until an operator runs `metlog recover`.
+//! A segment that is refused or unreadable is set aside with a note of the reason, until an operator runs `metlog
+//! recover`.
 //!
-//! A *segment* is one file of the journal, and is *sealed* once nothing more is written to it. The `Outbox` holds the
-//! sealed segments, and knows how many messages were counted in each (`expected`). A task *acknowledges* a segment once
-//! it is done with it, and the outbox deletes the segments that all sinks have acknowledged.
+//! The `Outbox` holds the sealed segments, and knows how many messages were counted in each (`expected`). A task
+//! *acknowledges* a segment once it is done with it, and the outbox deletes the segments that all sinks have
+//! acknowledged.
 //!
 //! A sink has one of three roles:
-//! - The *store* writes segments to the warehouse, directly or through gateways.
+//! - The store writes segments to the warehouse, directly or through gateways.
 //! - A *copy sink*, such as HTTP or Kafka, gets the same segments as an extra copy.
-//! - A *sink of windows*, such as Graphite, gets statsd's aggregation windows as they close. If the sink has a *queue*,
+//! - A *sink of windows*, such as Graphite, gets statsd's aggregation windows as they close. If the sink has a queue,
 //!   it adds the windows to that queue on disk, which sends them on by itself.
 mod forward;
 mod probe;
@@ -115,7 +115,7 @@ async fn from_journal(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: Box<dy
     let mut cursor = (0, 0);
     let mut probe = Probe::new();
     let mut disk_outage = Outage::default();
-    // An idle store regularly looks for a *twin*, another copy of this data directory: see `store`.
+    // An idle store regularly looks for a twin: see `store`.
     let twin_check_interval = match sink.destination() {
         Destination::Parquet(store) => Some(store::twin_check_interval(store)),
         Destination::Gateways(_) | Destination::Other => None,

@@ -1,5 +1,5 @@
-//! Sends the status of a host that forwards its data through gateways. Other listeners (the *fleet*) cannot connect to
-//! such a host, so the host periodically sends its ledger (its counts of messages) to a gateway, which publishes it.
+//! Sends the status of a host that forwards its data through gateways. Other listeners cannot connect to such a host,
+//! so the host periodically sends its ledger to a gateway, which publishes it.
 use crate::losses::Losses;
 use crate::pipeline::Pipeline;
 use metlog_model::fleet::Report;

@@ -1,10 +1,9 @@
 //! Decodes a forwarded segment into rows, within the request's memory reservation. The segment carries its own decoding
 //! settings, so the gateway's configuration does not affect the result.
 //!
-//! A host sends an *envelope* with three parts. The *segment* is one file of its journal. The *start state* is the
-//! state of aggregation when that segment began. The *label* has the host's name, the segment's number, and the sizes
-//! and count of messages. Decoding is a *replay*: the segment's records are applied to the start state, and a
-//! `Collector` receives the rows.
+//! A host sends an envelope with three things: a segment, the segment's start state, and a label with the host's name,
+//! the segment's number, and the sizes and count of messages. Decoding is a *replay*: the segment's records are applied
+//! to the start state, and a `Collector` receives the rows.
 use super::memory::Room;
 use super::refusal::Refusal;
 use crate::journal::envelope::{Label, Opened};
@@ -79,7 +78,7 @@ pub fn decode(
         return Err(refusal);
     }
     let unreadable = |error: io::Error| Refusal::Unreadable(error.to_string());
-    // A replay calls the messages that it accepted *facts*.
+    // The replay's facts are the messages that it accepted.
     let Replayed { facts: messages, left_out, .. } = replayed.map_err(unreadable)?;
     if messages != label.messages {
         // A record that was left out is a reason to refuse the segment, unless the host has left it out too.

@@ -1,12 +1,12 @@
-//! The gateway: stores data for *forwarding hosts*, listeners that have no credentials for the warehouse. The gateway
-//! stores each journal segment under its host's name, and responds only afterwards.
+//! The *gateway*: a listener that stores data for *forwarding hosts*, listeners that have no credentials for the
+//! warehouse. The gateway stores each journal segment under its host's name, and responds only afterwards.
 //!
 //! Forwarded messages pass through neither the gateway's journal nor its ledger. They stay in the host's journal until
 //! the gateway responds, so a gateway has nothing to lose, and any other gateway can take over.
 //!
 //! Names: a host has a configured name, and its data directory has an ID. `Host` holds both. `listener` is the name
-//! that a segment is stored under. That is either the configured name, which one data directory must first *claim* in
-//! the warehouse, or a name that ends in the host's ID, which needs no claim.
+//! that a segment is stored under. That is either the configured name, which one data directory must first claim in the
+//! warehouse, or a name that ends in the host's ID, which needs no claim.
 mod decode;
 mod memory;
 mod refusal;

@@ -1,7 +1,6 @@
 //! A gateway's routes on `listener.http`. The token is checked before any of the body is read.
 //!
-//! A *gateway* writes to the warehouse on behalf of *hosts*, listeners that have no credentials for it. In a path,
-//! `name` is the host's configured name, and `id` identifies its data directory. The actions are:
+//! In a path, `name` is the host's configured name, and `id` identifies its data directory. The actions are:
 //!
 //! ```text
 //! segment      store a segment of the host's journal

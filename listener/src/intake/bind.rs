@@ -1,7 +1,7 @@
 //! Creates and binds sockets, sets their options, and reads back the buffer size and drop count from the kernel.
 //!
-//! An *inherited* socket is one that systemd has bound and passed to this process. systemd keeps the socket open during
-//! a restart, so an inherited socket is always preferred to a new one.
+//! An inherited socket is one that systemd has bound and passed to this process. systemd keeps the socket open during a
+//! restart, so an inherited socket is always preferred to a new one.
 pub mod inherited;
 
 use super::permissions;

@@ -1,5 +1,4 @@
-//! Ends the old series of OTLP gauges after a reload has changed the *constant fields*, the configured keys and values
-//! that every row of an input gets.
+//! Ends the old series of OTLP gauges after a reload has changed the constant fields.
 //!
 //! Constant fields are labels, so changing them starts new series. PromQL would keep seeing each old series beside its
 //! successor for five minutes, and a sum would be doubled. The listener does not remember the old series, so it derives

@@ -1,8 +1,8 @@
 //! The receive loop of a datagram socket: reads datagrams in batches, and passes each batch straight to the pipeline,
 //! which writes it to the journal as one or more records.
 //!
-//! One system call fills a *batch* of buffers, the *slots*. Each filled slot is a `FilledSlot`: one datagram, or
-//! several that the kernel has coalesced. The batch's parts are then grouped into records.
+//! One system call fills a *batch* of buffers, the *slots*. A `FilledSlot` has one datagram, or several that the kernel
+//! has coalesced. The filled slots are then grouped into records.
 //!
 //! A stopping listener signals to the loop through an `Ending`, in two stages:
 //!
@@ -10,9 +10,8 @@
 //!    The loop reports that with `caught_up` once it finds the socket empty, and then goes on reading.
 //! 2. `is_due` becomes true: the loop reads what is left, and returns.
 //!
-//! statsd values are aggregated in *windows* of time. While the process is suspended, datagrams queue up in the socket.
-//! The loop then *reads late*: it asks the kernel when each datagram arrived, so that each value gets into the window
-//! of that time.
+//! While the process is suspended, datagrams queue up in the socket. The loop then *reads late*: it asks the kernel
+//! when each datagram arrived, so that each value gets into the window of that time.
 use super::bind::{self, Bound};
 use super::ending::Ending;
 use super::syslog::Collector;
@@ -67,7 +66,7 @@ pub struct SocketState {
 
 /// One part of a batch: a single datagram, or several of one sender that the kernel has coalesced (UDP GRO).
 struct FilledSlot {
-    /// The index of the *slot*, the buffer of [`DATAGRAM_BYTES`], that holds the part.
+    /// The index of the buffer of [`DATAGRAM_BYTES`] that holds the datagrams.
     slot: usize,
     /// The part's length.
     bytes: usize,

@@ -1,5 +1,5 @@
 //! Cold segments: journal segments whose rows are not in memory, and so must be decoded from disk. Decoding needs the
-//! segment's file and its *start state*, which is the aggregation state at the moment when the segment began.
+//! segment's file and its start state.
 //!
 //! [`Cold`] holds the files of the segment and of its start state open, so they stay readable after being deleted.
 //! [`decode_segment`] turns their bytes into rows, possibly in another process.

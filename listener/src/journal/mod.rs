@@ -1,7 +1,7 @@
 //! The journal: writes received input to disk before any later step can fail.
 //!
-//! A **segment** is a file of records. The newest segment is being written; older ones are *sealed* and wait for the
-//! sinks. A segment starts with counts and decoding settings (`begin`), and its start state is in a file next to it
+//! A segment is a file of records. The newest segment is being written; older ones are sealed and wait for the sinks. A
+//! segment starts with counts and decoding settings (`begin`), and its start state is in a file next to it
 //! (`state_file`), so each segment can be read without its predecessors. This module owns the files; `record` owns
 //! their format; `replay` interprets the records; `v01` reads the data of version 0.1.
 //!
@@ -185,9 +185,8 @@ impl Journal {
         self.position
     }
 
-    /// Records the start of a statsd *window*, the period over which values are aggregated, so that a replay puts each
-    /// value into the same window. `end` and `now` are in µs since 1970, and `serial` numbers the windows. If the write
-    /// fails, it is retried before the next append.
+    /// Records the start of a statsd window, so that a replay puts each value into the same window. `end` and `now` are
+    /// in µs since 1970, and `serial` numbers the windows. If the write fails, it is retried before the next append.
     pub fn window_began(&mut self, end: i64, serial: u64, now: i64) {
         self.unrecorded_windows.push((end, serial));
         let _ = self.write_windows(now);

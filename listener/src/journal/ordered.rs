@@ -5,9 +5,6 @@
 //! therefore applied in three phases. [`enter`] updates that state in journal order, [`decode`] builds rows in any
 //! order, and [`settle`] adds the values that decoding found to the open window.
 //!
-//! Terms:
-//! - A *window* is the period over which metric values are aggregated, and a *series* is one metric with its tags.
-//! - *Constant fields* are configured keys and values that all rows of a record get.
 //! - `Decoded` collects the output of the phases: rows, counts and metric values. `Scratch` holds the decoders'
 //!   settings and buffers, and carries what a decoder learns in the first phase over to the second.
 use crate::aggregate::Aggregator;

@@ -38,10 +38,10 @@ pub mod code {
     /// Datagrams made from log files, which have no sender. The first datagram holds no message, but the positions, if
     /// any, up to which the logs were read for this record.
     pub const FILES: u8 = 8;
-    /// Datagrams made from logs, after a first one with the read positions. *Streams* may hold values that lines share.
+    /// Datagrams made from logs, after a first one with the read positions. Streams may hold values that lines share.
     pub const LOGS: u8 = 9;
-    /// Wraps a record of datagrams whose rows all get the same *constant fields*, configured keys and values. The first
-    /// datagram holds the code of the wrapped record and the fields.
+    /// Wraps a record of datagrams whose rows all get the same constant fields. The first datagram holds the code of
+    /// the wrapped record and the fields.
     pub const CONSTANTS: u8 = 10;
 }
 

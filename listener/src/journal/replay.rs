@@ -1,10 +1,9 @@
 //! Replays a journal segment, record by record, to rebuild its rows and statsd windows. A replay begins from the
-//! segment's *start state* (see `state_file`), and gives the same rows as the live pipeline did.
+//! segment's start state (see `state_file`), and gives the same rows as the live pipeline did.
 //!
-//! A *window* is the period over which statsd values are aggregated. Windows and segments do not line up: a window's
-//! rows belong to the segment in which the window closes. The start state has the values of the window that was open
-//! when the segment began. A segment is *sealed* when the next one begins, and the next one's first record says which
-//! window was open then:
+//! Windows and segments do not line up: a window's rows belong to the segment in which the window closes. The start
+//! state has the values of the window that was open when the segment began. The first record of the next segment says
+//! which window was open when a segment was sealed:
 //!
 //! ```text
 //! segment 7   BEGIN (window 40)   values   WINDOW 41   values
@@ -160,7 +159,7 @@ pub struct Replayed {
     pub closer: Closer,
     /// The counts of everything up to the segment's end.
     pub totals: Totals,
-    /// The number of *facts* (accepted messages): the segment's rows, plus the values in windows that closed in it.
+    /// The number of facts: the segment's rows, plus the values in windows that closed in it.
     pub facts: u64,
     /// The number of messages in the records that were left out. `totals` counts them as facts, and `facts` does not.
     pub left_out: u64,

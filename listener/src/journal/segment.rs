@@ -1,17 +1,15 @@
 //! The in-memory list of journal segments: their decoded contents, which sinks still need them, and which rows are not
 //! in the store yet.
 //!
-//! A *segment* is one file of the journal. It goes through these stages:
+//! A segment goes through these stages:
 //!
 //! 1. *Active*: records are appended to it.
-//! 2. *Sealed*: the next segment has begun. The rows of its statsd *windows*, the periods over which values are
-//!    aggregated, may still be being built.
-//! 3. *Whole*: all rows are built, so sinks can take it. A sink's *receipt* is the last segment that the sink has
-//!    taken.
+//! 2. Sealed: the next segment has begun. The rows of its windows may still be being built.
+//! 3. *Whole*: all rows are built, so sinks can take it.
 //! 4. *Retired*: every sink has it, and its files are deleted.
 //!
 //! A segment's rows are *resident* (in memory) until they are *evicted* to save memory. Evicted rows are decoded again
-//! from the file, which needs the segment's *start state*: the state of aggregation when the segment began.
+//! from the file, which needs the segment's start state.
 use super::state_file;
 use crate::journal::replay::{Collector, Sealed};
 use crate::ledger::Receipts;
@@ -31,8 +29,7 @@ pub struct Content {
     pub rows: Option<TableMap<Vec<RecordBatch>>>,
     /// The windows that closed in the segment, for window sinks; `None` if they are only in the journal.
     pub windows: Option<Vec<Arc<Window>>>,
-    /// The number of *facts* (accepted messages): rows plus the values in windows. Also known for content that is not
-    /// in memory.
+    /// The number of facts: rows plus the values in windows. Also known for content that is not in memory.
     pub facts: u64,
     /// Approximate total memory use.
     pub memory_bytes: usize,
@@ -225,7 +222,7 @@ pub struct Segments {
     pub list: VecDeque<Segment>,
     /// The sinks' progress.
     pub receipts: Receipts,
-    /// The name of the *store*: the sink whose receipt marks a message as stored.
+    /// The name of the store: the sink whose receipt marks a message as stored.
     pub store: &'static str,
 }
 

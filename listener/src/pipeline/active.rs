@@ -3,7 +3,6 @@
 //!
 //! - A *worker* is a thread that takes input. Its *slot* holds its buffers and the rows that it has decoded, until
 //!   those rows are *flushed* into the active segment.
-//! - The *window* aggregates the statsd values of one interval, and becomes rows when it closes.
 //! - The *gate* is a read-write lock. Workers hold the gate shared during a batch. Closing a window or sealing a
 //!   segment holds the gate exclusively, and so never sees half a batch.
 //! - A *timed reader* reads a socket whose datagrams have arrival times. After a pause of the process, those times

@@ -2,12 +2,11 @@
 //! states of new segments, in order. The other writes files, so that a slow disk delays no window. Simulation tests run
 //! both step by step.
 //!
-//! A segment's *start state* is what a replay needs in order to decode the segment without the earlier ones. The
-//! *spare* is the next segment's file, which is created in advance.
+//! The *spare* is the next segment's file, which is created in advance.
 //!
 //! A state file takes three jobs: the state is built, then written, and then *confirmed* once the segment's first
 //! record is synced too. Only a confirmed state allows the previous segment to be deleted. Files are written through
-//! the *reserve*, disk space that is set free if a write finds the disk full.
+//! the reserve, whose space is set free if a write finds the disk full.
 use super::failure::Failure;
 use super::lock::{Rank, Ranked};
 use super::outbox::Outbox;

@@ -10,11 +10,7 @@
 //! offer_files    lines of logs       are offered again, together with their read positions
 //! ```
 //!
-//! - A *code* is the byte with which the journal notes the format of a record's datagrams.
-//! - An *inlet* says which worker handles a batch, and which *constant fields* (configured keys and values) its rows
-//!   get.
-//! - A *slot* holds one worker's buffers and decoded rows.
-//! - The *gate* is the lock that keeps a segment from being sealed in the middle of a batch.
+//! - An *inlet* says which worker handles a batch, and which constant fields its rows get.
 //! - `unrecorded` counts the messages that get into no journal record: those that are rejected before the journal,
 //!   filtered out by rules, or dropped. A replay cannot count such messages, so `journal_counts` saves their counts.
 mod append;

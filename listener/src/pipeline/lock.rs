@@ -11,14 +11,14 @@ pub enum Rank {
     Background,
     /// Held while receipts are written, which takes as long as the disk does.
     Acknowledging,
-    /// The *gate*, a read-write lock. Held shared from before an append until the record is fully applied, and
+    /// The gate, a read-write lock. Held shared from before an append until the record is fully applied, and
     /// exclusively while closing a window or sealing a segment.
     Gate,
     /// Segments and receipts.
     Segments,
     /// The next segment's file.
     Spare,
-    /// A worker's *slot*: its buffers and decoded rows. No worker locks another slot while it holds its own.
+    /// A worker's slot: its buffers and decoded rows. No worker locks another slot while it holds its own.
     Slot,
     /// The journal.
     Journal,

@@ -60,8 +60,8 @@ use writer::Writer;
 
 /// Without input, memory is measured and a failed journal is tried again this often.
 const REST_MAX: Duration = Duration::from_millis(500);
-/// Input smaller than 1/n of a segment, and than `LIGHT_BYTES_MAX`, is *light*: it does not wake the resting
-/// clock thread, which calls `tick`.
+/// Input smaller than 1/n of a segment, and than `LIGHT_BYTES_MAX`, is light: it does not wake the resting clock
+/// thread, which calls `tick`.
 const LIGHT_FRACTION: u64 = 64;
 const LIGHT_BYTES_MAX: u64 = 512 << 10;
 /// A segment is long-lived if it may stay active for this multiple of `REST_MAX`.

@@ -1,12 +1,10 @@
 //! The outbox: hands sealed journal segments and closed statsd windows to the sinks, and deletes the segments that
-//! every sink has. A sink's *receipt* is the number of the last segment that the sink has taken. The *store* is the
-//! sink that writes to the warehouse.
+//! every sink has.
 //!
-//! - A segment is *whole* once it is sealed and the rows of all its windows are built.
 //! - A segment's rows may be evicted from memory. The segment is then *read back*: decoded from its journal file again.
-//! - A segment is *set aside* for an operator if a sink refuses it, or if it cannot be read back.
-//! - A sink may have a *queue* on disk, as Graphite's has. The queue takes over a segment's windows, so that the
-//!   segment can be deleted before the windows are delivered.
+//! - A segment is set aside if a sink refuses it, or if it cannot be read back.
+//! - A sink may have a queue on disk, as Graphite's has. The queue takes over a segment's windows, so that the segment
+//!   can be deleted before the windows are delivered.
 use super::lock::{Rank, Ranked};
 use super::quota::SetAsideQuota;
 use super::writer::Writer;
@@ -116,7 +114,7 @@ impl Outbox {
     /// those rows twice.
     pub fn rename(&self, name: &str) {
         self.name.send_replace(name.into());
-        // A rename means that a restored or cloned copy of the data directory (a *twin*) uses the former name.
+        // A rename means that a twin uses the former name.
         self.checkpoints.note_twin();
     }
 
@@ -165,8 +163,7 @@ impl Outbox {
         self.segments.lock().list.len() as u64
     }
 
-    /// The next segment for a sink that takes whole segments, once that segment is *whole*: sealed, with all rows
-    /// built.
+    /// The next segment for a sink that takes whole segments, once that segment is whole.
     pub fn next_segment(&self, sink: &str) -> Option<u64> {
         let segments = self.segments.lock();
         let first = segments.first_without(sink);
@@ -359,7 +356,7 @@ impl Outbox {
         self.segments.lock().get(number).map_or(0, |segment| segment.bytes)
     }
 
-    /// True for the sink whose receipt makes a message *stored*.
+    /// True for the sink whose receipt makes a message stored.
     pub fn is_store(&self, sink: &str) -> bool {
         self.segments.lock().store == sink
     }

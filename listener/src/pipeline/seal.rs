@@ -124,11 +124,11 @@ impl Sealer {
         sealed
     }
 
-    /// Performs the seal. Fails with `WouldBlock` if the next segment's file, the *spare*, has not been created yet.
+    /// Performs the seal. Fails with `WouldBlock` if the spare has not been created yet.
     fn switch(&self) -> io::Result<()> {
         let Active { gate, clock, writer, outbox, background, .. } = &*self.active;
         // The gate keeps workers out, so that every journaled record is applied. First complete the old segment: close
-        // the statsd window if it is due, and collect the rows from the workers' buffers (*slots*).
+        // the statsd window if it is due, and collect the rows from the workers' slots.
         let _gate = gate.exclusive();
         let now = clock.now();
         self.active.close_window_gated(now);

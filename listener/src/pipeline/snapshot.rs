@@ -1,5 +1,4 @@
-//! Consistent snapshots across the parts of the pipeline: the *hot* rows (those not yet stored), the ledger, and the
-//! current problems.
+//! Consistent snapshots across the parts of the pipeline: the hot rows, the ledger, and the current problems.
 use super::Pipeline;
 use super::failure::Failure;
 use crate::journal::cold::Cold;

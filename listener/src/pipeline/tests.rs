@@ -1,8 +1,6 @@
 //! Tests the pipeline on real files: syncs and their failures, the limits on memory, and reading segments back.
 //!
-//! The journal is a series of *segments*. The active segment takes new records until it is *sealed*, and then waits for
-//! the *store*, the sink that keeps the rows. A *position* says how far the journal has been appended to. A *fact* is
-//! an accepted message. Most tests start no threads, and do the background threads' work themselves.
+//! Most tests start no threads, and do the background threads' work themselves.
 use super::*;
 use crate::Listener;
 use crate::clock::{Clock, Now, SystemClock};

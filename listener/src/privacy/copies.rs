@@ -9,8 +9,7 @@
 //! original   level=info email=ann@example.org   level=info email=***     changed by this module
 //! ```
 //!
-//! A rule *covers* the keys and values that it matches. A copy can be in any field and any format, so each of the
-//! message's texts is searched in two ways:
+//! A copy can be in any field and any format, so each of the message's texts is searched in two ways:
 //!
 //! - By key: for logfmt's `key=value` and JSON's `"key":value` with a covered key.
 //! - By value: for the values that the rule has found in the message, here `ann@example.org`. A short value such as

@@ -9,12 +9,11 @@
 //! write. `values` applies a pattern to every value, `scan` applies the rules to log files that a query reads, and
 //! `selection` says which messages a rule is for.
 //!
-//! A message has a *payload* (its text), *fields* (keys and values) and *tokens* (a list of strings). Any of these can
-//! hold JSON, which `nested::rewritten` walks: a visitor (`nested::Taken`) says which values are covered and what to
-//! put in their place, and the result is `None` if the text is not a JSON object or array.
+//! A message's payload, fields and tokens can all hold JSON, which `nested::rewritten` walks: a visitor
+//! (`nested::Taken`) says which values are covered and what to put in their place, and the result is `None` if the text
+//! is not a JSON object or array.
 //!
-//! A *rotation* is a renamed log file, such as `app.log.1` for the log `app.log`. An error of the type `&'static str`
-//! is the reason under which a refused message is counted.
+//! An error of the type `&'static str` is the reason under which a refused message is counted.
 mod copies;
 mod members;
 mod pattern;

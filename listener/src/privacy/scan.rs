@@ -4,8 +4,8 @@
 //! could change a wanted part, or refuse the message. With a rule that masks `client`, a count by `status` then needs
 //! no rewriting, unless a status contains the client's address.
 //!
-//! A *record* is a parsed line, and its *texts* are its payload and the values of its fields. A rule changes the texts
-//! that it *covers*, and may also change a *copy* of a covered value in another text. A text is *plain* if it holds no
+//! A record is a parsed line, and its *texts* are its payload and the values of its fields. A rule changes the texts
+//! that it covers, and may also change a copy of a covered value in another text. A text is *plain* if it holds no
 //! JSON, whole or broken.
 //!
 //! **Invariant.** The screen *passes* a record only if the rules leave its wanted parts as they are. The screen
@@ -133,7 +133,7 @@ impl<'r> Screen<'r> {
         // A rule sees what the earlier rules have left, so the texts that it takes values from must stay unchanged too.
         // The rules are checked from the last to the first, and each adds such texts for the rules before it.
         let mut must_not_change = shape.wanted;
-        // The payload may be the *source* that fields were parsed from. Those fields change with the payload.
+        // The payload may be the source that fields were parsed from. Those fields change with the payload.
         let wants_fields = shape.wanted & !PAYLOAD != 0;
         let may_be_source = wants_fields && (with_json_chars & PAYLOAD != 0 || ends_with_pair(&record.payload));
         let source = payload_if(may_be_source);

@@ -1,8 +1,5 @@
 //! Tests privacy rules on datagrams of the wire format, Metlog JSON and statsd: the redacted datagram, which goes into
 //! the journal, has nothing that a rule removed, and keeps everything else.
-//!
-//! A *rotation* is a renamed log file, such as `app.log.1` for the log `app.log`. A *stream* is a set of fields that
-//! several messages of a datagram share.
 mod copies;
 mod damaged;
 mod forms;

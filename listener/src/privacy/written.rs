@@ -12,7 +12,7 @@
 //!
 //! - A *row* is a message that borrows its texts. Its fields are its `own`, or `shared` with other rows.
 //! - A *secret* is a written value that a privacy rule covers, together with its replacement.
-//! - A *line* is a text that has a secret among other text, like the payload above.
+//! - A line is a text that has a secret among other text, like the payload above.
 //!
 //! A hash must be the same wherever a value appears, so no value may be hashed twice. But an intake rule can extract a
 //! hash that a privacy rule made on arrival. Several functions therefore recognise such hashes, and skip or undo the

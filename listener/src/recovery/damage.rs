@@ -39,9 +39,9 @@ pub fn log_gaps(numbers: &[u64], receipts: &Receipts, store: &str) {
     }
 }
 
-/// Makes the ledger (the listener's counts of messages) balance again, whatever happened to the disk. Received messages
-/// that cannot be found are counted as missing, and messages found but not counted are counted now. `open_values` is
-/// the number of values in the open statsd window, and `healed` is [`Damage::healed`].
+/// Makes the ledger balance again, whatever happened to the disk. Received messages that cannot be found are counted as
+/// missing, and messages found but not counted are counted now. `open_values` is the number of values in the open
+/// statsd window, and `healed` is [`Damage::healed`].
 pub fn reconcile(totals: &mut Totals, open_values: u64, healed: u64, segments: &mut Segments) {
     totals.corrupt_records += healed;
     totals.received += healed;

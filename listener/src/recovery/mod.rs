@@ -4,14 +4,11 @@
 //! Anything missing or damaged is logged with its name and count, and never prevents start-up. Messages that were
 //! counted but cannot be found on disk appear as *missing* in the ledger.
 //!
-//! - A sink's *receipt* is the number of the last segment that the sink has. The *store* is the sink that writes to the
-//!   warehouse.
 //! - A segment's *first record* (`Begin`, and `Head` once read) holds the counts of everything before the segment, and
-//!   describes the statsd window that was open then. So the record also says how the previous segment was *sealed*.
-//! - A segment's *start state* (`StateAt`) holds the series and the senders, and is in a file of its own.
-//! - *Facts* are accepted messages, including statsd values.
+//!   describes the statsd window that was open then. So the record also says how the previous segment was sealed.
+//! - A segment's start state (`StateAt`) holds the series and the senders, and is in a file of its own.
 //! - A record is *torn* if its write was cut short. A segment is *healed* if its unreadable first record is rebuilt.
-//! - The *reserve* is a file that only takes up space. `reserve.with` deletes that file if a write finds the disk full.
+//! - `reserve.with` deletes the reserve if a write finds the disk full.
 mod damage;
 mod redeliver;
 mod watch;
@@ -42,7 +39,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use watch::Watched;
 
-/// The size of a *spare* file: a segment's file that was created in advance, and has a header but no records.
+/// The size of a spare, which has a header but no records.
 const SPARE_BYTES: u64 = 16;
 
 /// Locks the data folder for as long as the returned file is open.

@@ -1,12 +1,12 @@
 //! `metlog recover`: offers the data in the directory `set_aside`, which could not be read or delivered earlier, to the
-//! sinks again. The *store* is the sink that writes to the warehouse. The directory holds:
+//! sinks again. The directory holds:
 //!
-//! - Journal segments (`.mlj`). Each has its start state, and usually a *note*: a JSON file that says which sinks lack
+//! - Journal segments (`.mlj`). Each has its start state, and usually a note: a JSON file that says which sinks lack
 //!   the segment, and how the ledger has counted its messages.
 //! - Records of a newer version of metlog (`.mlj.newer`), which an older version could not read.
 //! - Subdirectories with documents that a sink has set aside itself.
 //!
-//! The *receipts* hold the ledger's counts of stored and set-aside messages, which a redelivery corrects.
+//! The receipts hold the ledger's counts of stored and set-aside messages, which a redelivery corrects.
 //!
 //! A segment is stored under its own number, so any part that is already stored is overwritten. Three kinds of data are
 //! instead stored under the listener's name plus `.recovered`: records of a newer version, the rest of a segment whose

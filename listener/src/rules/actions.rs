@@ -1,15 +1,15 @@
 //! Applies the actions of rules to a single row. The row keeps borrowing its texts from the datagram or from a rule, so
 //! nothing is copied.
 //!
-//! A row has its `own` fields, and `shared` fields that it has in common with other rows of the same *stream*, such as
+//! A row has its `own` fields, and `shared` fields that it has in common with other rows of the same stream, such as
 //! the lines of one log file.
 //!
 //! The log parser joins an exception or a crash to the line before it, so one row can hold an ordinary line and a
 //! *failure* in its later lines. A rule that drops the ordinary line spares the failure: the row is cut down to the
 //! failure instead of being dropped.
 //!
-//! Privacy rules have run before these rules, and *cover* the data that they hide. A field that a rule writes may have
-//! a covered key, so the privacy rules are applied to such fields again.
+//! Privacy rules have run before these rules, and cover the data that they hide. A field that a rule writes may have a
+//! covered key, so the privacy rules are applied to such fields again.
 use super::{Rule, Rules, TimeField, headers, joined};
 use crate::privacy::{Former, LINE_TYPE, Scope, Written};
 use metlog_filter::row::{Row, RowFilter};
@@ -142,7 +142,8 @@ impl Rules {
         self.cover_new_columns(verdict, row, former)
     }
 
-    /// Applies the privacy rules again if rules have given the row another logger or service, or a payload from a field.
+    /// Applies the privacy rules again if rules have given the row another logger or service, or a payload from a
+    /// field.
     fn cover_new_columns<'r>(&self, verdict: Verdict<'r>, row: &Row<'_>, former: Former<'_>) -> Verdict<'r> {
         // A part of the original payload has already been through the privacy rules for payloads.
         let has_new_payload = !former.payload.contains(row.payload);

@@ -1,9 +1,8 @@
 //! Applies the rules to the messages of a datagram or of a batch of rows, and encodes the messages that remain.
 //!
-//! The output is usually in the format `streams`, in which the fields that many messages share (a *stream*) are written
-//! only once.
+//! The output is usually in the format `streams`.
 //!
-//! Messages arrive in three forms: a datagram in the clients' *wire* format (`rewrite_wire`), a datagram of the format
+//! Messages arrive in three forms: a datagram in the clients' wire format (`rewrite_wire`), a datagram of the format
 //! `streams` (`rewrite_streams`), and an Arrow batch that was decoded from any other format (`rewrite_rows`). Each
 //! message is loaded into one reused `Row`, and `Rules::judge` returns a verdict on that row.
 //!
@@ -49,8 +48,8 @@ impl<'r> Rewriter<'r> {
         }
         let mut row = self.row();
         let mut rejected = Vec::new();
-        // A datagram is a header followed by *frames*, one for each message or span. `splice` keeps each frame unless
-        // the closure cuts it.
+        // A datagram is a header followed by frames, one for each message or span. `splice` keeps each frame unless the
+        // closure cuts it.
         let edited = edit::splice(datagram, |header, frame, splice| {
             let Frame::Message(view) = frame else { return };
             fill(&mut row, &view, &[]);

@@ -1,6 +1,5 @@
-//! Intake rules, which drop and change messages and spans. This module also holds the *constant fields*: configured
-//! keys and values that every row of the listener, or of one input, gets. Rules run before the journal, so a replay
-//! does not need them.
+//! Intake rules, which drop and change messages and spans. This module also holds the constant fields of the listener
+//! and of each input. Rules run before the journal, so a replay does not need them.
 //!
 //! Privacy rules come first, so a rule's condition sees a row as a query would. Privacy rules are applied again to each
 //! field that a rule writes (`privacy::written`).

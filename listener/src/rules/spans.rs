@@ -123,8 +123,8 @@ impl<'r> Rewriter<'r> {
         rewritten
     }
 
-    /// Runs the next `rules` until one of them replaces a span, and returns each span's *fate*: whether the span is
-    /// kept, dropped or replaced. The spans that privacy rules refuse are dropped, and added to `rejected`.
+    /// Runs the next `rules` until one of them replaces a span, and returns each span's fate. The spans that privacy
+    /// rules refuse are dropped, and added to `rejected`.
     fn decide_fates(
         &mut self,
         rules: &mut std::slice::Iter<'r, (Rule, privacy::Rules)>,

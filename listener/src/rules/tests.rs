@@ -1,8 +1,6 @@
 //! Tests intake rules: their actions, how they combine with privacy rules, and the datagrams that they rewrite.
 //!
-//! A *rule* is an intake rule, which drops or changes the messages that its filter selects. A *privacy rule* drops,
-//! masks or hashes the data that it *covers*, and no rule may bring that data back. A *failure* is a stack trace or a
-//! crash report that the log parser has *joined* to the line before it.
+//! No rule may bring back the data that a privacy rule covers.
 use super::*;
 use crate::privacy::{Action, Target};
 use metlog_formats::streams::{self, Reader, Writer};
@@ -193,8 +191,8 @@ fn an_extracted_secret_is_hashed_even_if_it_looks_like_a_hash() {
     assert!(!format!("{found:?}").contains(secret), "{found:?}");
 }
 
-/// Scenario: 40 messages alternate between two *streams* (sets of shared fields), for the pods `a` and `b`. Rules drop
-/// message 2, and add so much to the messages of `b` that one datagram is no longer enough.
+/// Scenario: 40 messages alternate between two streams, for the pods `a` and `b`. Rules drop message 2, and add so much
+/// to the messages of `b` that one datagram is no longer enough.
 #[test]
 fn rows_that_outgrow_their_datagram_stay_in_order_with_their_streams() {
     let mut writer = Writer::new(Encoder::new(4_096, 0, 0, "host", "", None));

@@ -78,7 +78,7 @@ impl Listener {
         text.finish() + &self.inner.gateway.as_ref().map(|gateway| gateway.metrics_text()).unwrap_or_default()
     }
 
-    /// Adds the counts of the *ledger*, which accounts for what became of every message.
+    /// Adds the counts of the ledger.
     fn ledger_metrics(&self, text: &mut Exposition) {
         let ledger = self.ledger();
         text.value(Metric::Received, ledger.received);

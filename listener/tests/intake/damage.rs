@@ -1,7 +1,7 @@
 //! Tests the journal and the delivery under faults: kills, corrupt records, a full journal, a changed configuration
 //! and failing sinks. Every accepted message is stored once, or else is counted as set aside.
 //!
-//! A segment's *checkpoint* is its first record. The *receipts* say which segments each sink has received.
+//! A segment's checkpoint is its first record.
 use super::*;
 use std::io::Write;
 use std::net::TcpStream;

@@ -35,7 +35,7 @@ fn masking(data: &Path, key: &SigningKey) -> Config {
     }
 }
 
-/// A file's *position* says how far the file has been read, and is journaled together with the lines.
+/// A file's position says how far the file has been read, and is journaled together with the lines.
 #[tokio::test(flavor = "multi_thread")]
 async fn positions_survive_a_kill_and_the_removal_of_their_segment() {
     let folder = tempfile::tempdir().unwrap();

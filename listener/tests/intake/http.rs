@@ -1,6 +1,6 @@
-//! Tests `POST /api/messages`. Each *item* (message) of a request is accepted or rejected by itself, and an
-//! acknowledged item is stored exactly once, even after a kill. With the parameter `format`, the body holds log lines
-//! instead of metlog's own JSON.
+//! Tests `POST /api/messages`. Each message of a request is accepted or rejected by itself, and an acknowledged message
+//! is stored exactly once, even after a kill. With the parameter `format`, the body holds log lines instead of metlog's
+//! own JSON.
 use super::damage::answered_over_kills;
 use super::*;
 use metlog_listener::privacy::{Action, Rule, Target};

@@ -1,11 +1,6 @@
 //! Tests a complete listener, with real sockets and an in-memory store. This file has the shared helpers, and the basic
-//! tests of datagrams. The words that all modules use:
+//! tests of datagrams.
 //!
-//! - The *journal* keeps accepted input on disk, in files called *segments*. A segment is *sealed* when it is large or
-//!   old enough, and is then delivered to the *sinks*. The *store* is the sink that stands for the warehouse.
-//! - The *ledger* counts what became of each message. A message is *held* while it is in the journal but not in the
-//!   store, and *set aside* if it cannot be stored. The ledger is *balanced* if its counts add up to `received`.
-//! - A *window* is the aggregate of the statsd values of one interval.
 //! - A *kill* is simulated by copying a running listener's data folder, and starting a new listener on the copy.
 #![allow(clippy::unwrap_used)]
 mod compression;
@@ -220,7 +215,7 @@ fn now() -> i64 {
     std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_micros() as i64
 }
 
-/// A datagram with one message in the clients' binary *wire* format, signed if there is a key. Each sender numbers its
+/// A datagram with one message in the clients' binary wire format, signed if there is a key. Each sender numbers its
 /// datagrams from 0, and `sequence` is that number.
 fn wire(sender: u64, sequence: u64, payload: &str, key: Option<SigningKey>) -> Vec<u8> {
     let mut encoder = Encoder::new(1_432, sender, 1, "h", "l", key);
@@ -322,7 +317,7 @@ async fn valid_input_from_udp_tcp_and_unix_sockets_is_stored_and_the_rest_is_rej
     assert_eq!((sender.lost, sender.dropped), (0, DROPPED_BY_CLIENT));
 }
 
-/// The number of messages in a *cold* segment, whose rows must be read back from the journal.
+/// The number of messages in a cold segment.
 fn messages_in_cold_segment(segment: &dyn ColdSegment) -> usize {
     let mut bytes = vec![0; segment.bytes().unwrap() as usize];
     let mut read = 0;
@@ -333,7 +328,7 @@ fn messages_in_cold_segment(segment: &dyn ColdSegment) -> usize {
     rows[Table::Messages].iter().map(RecordBatch::num_rows).sum()
 }
 
-/// The number of messages that a query would see: the listener's *hot* rows, which it still holds in memory or in cold
+/// The number of messages that a query would see: the listener's hot rows, which it still holds in memory or in cold
 /// segments, and the stored rows of all earlier segments.
 fn visible_messages(listener: &Listener, store: &Store) -> usize {
     let hot = listener.hot();

@@ -1,5 +1,5 @@
-//! Tests the *probe*: the check that a listener makes of each sink at start-up. A failed probe is reported as a problem
-//! of health, and no probe holds up the intake or the other sinks.
+//! Tests the probe of each sink at start-up. A failed probe is reported as a problem of health, and no probe holds up
+//! the intake or the other sinks.
 use super::*;
 
 /// How a sink's probe behaves.

@@ -166,7 +166,7 @@ async fn refused_segment_is_redelivered_to_every_sink_that_lacks_it() {
     }
 }
 
-/// Reduces the *note* (a JSON file) of each set-aside segment to the keys that older versions wrote.
+/// Reduces the note of each set-aside segment to the keys that older versions wrote.
 fn make_notes_old(data: &Path) {
     const OLD_KEYS: [&str; 5] = ["sink", "messages", "stored", "sealed", "why"];
     for entry in std::fs::read_dir(data.join("set_aside")).unwrap() {

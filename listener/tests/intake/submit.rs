@@ -1,7 +1,7 @@
 //! Tests `POST /submit/{logger}` and `POST /submit/{logger}/{id}`: authorisation, responses, limits and retries.
 //!
-//! A *document* is the body of one request: a JSON message, an array of messages, or one message per line. The status
-//! 201 means that the document is on disk. A document that is posted again with the same id is stored only once.
+//! A document is a JSON message, an array of messages, or one message per line. The status 201 means that the document
+//! is on disk. A document that is posted again with the same id is stored only once.
 use super::damage::answered_over_kills;
 use super::*;
 use metlog_listener::{LoggerPattern, SubmitConfig, SubmitToken};

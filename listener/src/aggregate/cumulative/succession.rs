@@ -1,5 +1,4 @@
-//! Decides whether the first total of a new writer continues the previous writer's total. A *writer* is a series
-//! together with a start time.
+//! Decides whether the first total of a new writer continues the previous writer's total.
 //!
 //! A new start time begins a new count, unless the series may be *relayed*: reported by a collector for another
 //! process. Then either that process has started and counts from zero, or the collector has restarted and goes on

@@ -1,9 +1,8 @@
 //! Tests the conversion of cumulative totals into increases, with examples and against a model of many processes.
 //!
-//! A *writer* is a series together with a start time, which usually means one process. A *baseline* is a writer's first
-//! total if that total counts as no increase. A total is *rebuildable* if a query gets the exact total by adding the
-//! increase to the previous row's total. [`Totals::advance`] has the current rules, and [`Totals::increase`] has those
-//! of the journal's second revision.
+//! A *baseline* is a writer's first total if that total counts as no increase. A total is *rebuildable* if a query gets
+//! the exact total by adding the increase to the previous row's total. [`Totals::advance`] has the current rules, and
+//! [`Totals::increase`] has those of the journal's second revision.
 use super::*;
 use metlog_formats::otlp::proto::put_bytes;
 use rand::rngs::StdRng;
@@ -76,7 +75,8 @@ fn counts_each_writers_increase_once() {
 const RECEIVER: (&str, &str) =
     ("otel.scope.name", "github.com/open-telemetry/opentelemetry-collector-contrib/receiver/redisreceiver");
 
-/// The increase that each point of a relayed sum is counted as. A point is `(start, time, total)`, with times in seconds.
+/// The increase that each point of a relayed sum is counted as. A point is `(start, time, total)`, with times in
+/// seconds.
 fn increases(points: &[(u64, u64, f64)]) -> Vec<f64> {
     increases_with_tags(&[RECEIVER], points)
 }

@@ -1,8 +1,6 @@
 //! Tests that a statsd gauge keeps its value across idle periods, restarts and changes of the constant fields.
 //!
-//! A *window* is one flush interval; time passes only when a test closes a window. A *change* is a relative value, such
-//! as `pool:-1|g`. An idle gauge either *expires*, and has its value saved, or is *repeated* in later windows.
-//! *Constant fields* are the tags that are configured for an *input*, which is a source of statsd lines.
+//! Time passes only when a test closes a window. A *change* is a relative value, such as `pool:-1|g`.
 use crate::aggregate::{State, Windows};
 use crate::config::WindowConfig;
 use crate::journal::state_file::{self, StateAt};

@@ -1,8 +1,4 @@
 //! Tests a statsd timer's statistics and sketch, against known results and against plain lists of samples.
-//!
-//! A sample that is sent with the rate 0.1 stands for ten events, which is the sample's *weight*. The *sketch* is a
-//! DDSketch: each of its *bins* has the total weight of the samples within about 1% of one value. A *cut* is a snapshot
-//! of the open window; later samples go into a new *portion* of the window.
 use super::*;
 use crate::aggregate::{State, Windows};
 use crate::config::WindowConfig;

@@ -1,7 +1,6 @@
 //! Tests `POST /submit/{logger}/{id}`: how the path is parsed, and how its logger and id are added to each message.
 //!
-//! An *item* is the JSON text of one message. The *ending* is the text that replaces an item's closing brace, such as
-//! `"logger":"shop","submit_id":"7"}`.
+//! The *ending* is the text that replaces an item's closing brace, such as `"logger":"shop","submit_id":"7"}`.
 use super::*;
 use metlog_model::rows::MessageRows;
 use proptest::prelude::*;

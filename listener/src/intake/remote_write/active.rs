@@ -5,7 +5,6 @@
 //! does not need it.
 //!
 //! Terms:
-//! - A *staleness marker* is the special sample with which a sender ends a series.
 //! - A series is *active* from a recent sample until its staleness marker, or until it has been idle for
 //!   `ACTIVE_MINUTES`. Samples that are older than that on arrival are *history*, and make no series active.
 //! - A series is *rewritten* if privacy rules cover one of its labels. With a rule that masks `user`, both

@@ -1,7 +1,6 @@
 //! Fetches the page of a scrape target, within the job's timeout and size limit, and within the memory for requests.
 //!
-//! A *page* is the text with a target's metrics. Its memory is reserved as a `Room`, which `Submit` grants from the
-//! same pool as for incoming requests.
+//! The page's memory is reserved as a `Room`, which `Submit` grants from the same pool as for incoming requests.
 use super::names::Names;
 use super::tls;
 use crate::config::ScrapeJob;

@@ -1,5 +1,5 @@
 //! Prometheus scraping: runs a task for each target, and collects the targets' problems. When a series disappears from
-//! a target's page, the task stores a *staleness marker*, a special sample that ends the series.
+//! a target's page, the task stores a staleness marker.
 //!
 //! A target is identified by its labels, so a target keeps its series when its address or settings change.
 //!

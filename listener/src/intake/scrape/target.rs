@@ -1,9 +1,9 @@
 //! The task for one scrape target: schedules the scrapes, and journals their samples. A series that has disappeared
-//! from the page gets a *staleness marker*, the sample with which Prometheus ends a series.
+//! from the page gets a staleness marker.
 //!
-//! A *page* is the target's response to a scrape, and `Page` holds its parsed samples. The task keeps the previous page
-//! to see which series have disappeared. Each scrape also stores a `Report` about itself: whether the target was up,
-//! and how long the scrape took. Times are in ms since 1970.
+//! `Page` holds the parsed samples of a scrape. The task keeps the previous page to see which series have disappeared.
+//! Each scrape also stores a `Report` about itself: whether the target was up, and how long the scrape took. Times are
+//! in ms since 1970.
 //!
 //! Memory is counted in three ways:
 //! - A `Room` covers one scrape, from fetching the page until its samples are on disk.

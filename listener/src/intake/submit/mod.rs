@@ -13,7 +13,7 @@
 //!
 //! A request that cannot be accepted now is refused with a retry delay. The submodules hold shared state: `uploads`
 //! limits the memory of unfinished bodies, `turns` queues requests that wait for memory, `storing` lets requests wait
-//! for the *store* (the warehouse), and `refusals` counts and logs the requests that were refused.
+//! for the store, and `refusals` counts and logs the requests that were refused.
 mod refusals;
 mod storing;
 pub(super) mod turns;
@@ -179,7 +179,7 @@ pub struct Submit {
     /// The first worker that serves requests.
     first_worker: usize,
     next_worker: Arc<AtomicUsize>,
-    /// The input's key in `[listener]`, which selects its *constant fields*: configured values that all its rows get.
+    /// The input's key in `[listener]`, which selects its constant fields.
     input: Option<&'static str>,
     /// If set, the constant fields to use in place of the currently configured ones.
     constants: Option<Arc<[(String, String)]>>,

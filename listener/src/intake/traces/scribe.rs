@@ -44,7 +44,7 @@ const LOG_ENTRIES: i16 = 1;
 const RETURN_VALUE: i16 = 0;
 const EXCEPTION_MESSAGE: i16 = 1;
 const EXCEPTION_KIND: i16 = 2;
-/// The bit that is set in the first byte of a call with a *strict* header, which starts with the protocol's version.
+/// The bit that is set in the first byte of a call with a strict header, which starts with the protocol's version.
 const STRICT_BIT: u8 = 0x80;
 
 /// The size of the length that precedes each frame.

@@ -1,5 +1,5 @@
-//! Appends the records of a batch to the journal, and decodes them into the worker's buffers (its *slot*). A batch
-//! usually has one record. Messages that rules have *moved* to another format need further records.
+//! Appends the records of a batch to the journal, and decodes them into the worker's slot. A batch usually has one
+//! record. Messages that rules have *moved* to another format need further records.
 //!
 //! Two sets of counts describe a batch. `slot.decoded.counts` covers the journaled records, and its `facts` are the
 //! accepted messages. `unrecorded` covers the messages that get into no record, and that a replay of the records would

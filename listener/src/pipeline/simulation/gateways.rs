@@ -3,7 +3,7 @@
 //! Requests are lost, damaged or delayed until after their retry, responses are lost, and gateways die with part of a
 //! segment stored. In the end, each segment's objects must hold exactly the rows that a gateway acknowledged.
 //!
-//! The *host* is the simulated listener (`World`). The host sends each sealed segment's files in an *envelope* to any
+//! The host is the simulated listener (`World`). The host sends each sealed segment's files in an envelope to any
 //! gateway, which decodes the files and writes their rows to the warehouse. `Stored` holds each segment's payloads and
 //! its sum of the counter `hits`. A `Fault` is a deliberate mistake, which the audit must find.
 use super::{Delivery, Fault, Stored, World, contents, run_with, seeds};

@@ -2,10 +2,9 @@
 //!
 //! `metlog_lost_datagrams` counts the gaps in each sender's sequence numbers. `metlog_dropped_by_clients` counts the
 //! messages that senders report as dropped. The counters' rows must be the same after a replay, and must not count as
-//! messages in the *ledger*, the listener's account of all its input.
+//! messages in the ledger.
 //!
-//! A *heartbeat* is a datagram in which a sender only reports its numbers. The clock starts at 1,000 seconds. A window
-//! lasts one second, and a segment is sealed after three.
+//! The clock starts at 1,000 seconds. A window lasts one second, and a segment is sealed after three.
 use super::{SimulatedClock, open};
 use crate::pipeline::tests::{finish_background_work, record_stored};
 use crate::pipeline::{IngestOutcome, Pipeline};

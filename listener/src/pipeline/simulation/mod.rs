@@ -7,9 +7,8 @@
 //! backups and clones.
 //!
 //! A *kill* loses the process's memory, and a *power cut* also loses the journal's unsynced bytes. A sender is
-//! *acknowledged* once its messages are synced. A *receipt* is the listener's record that the store has a segment. Each
-//! message has a unique payload, and statsd values add to the counter `hits`, so the audit can find any loss or
-//! repetition.
+//! acknowledged once its messages are synced. Each message has a unique payload, and statsd values add to the counter
+//! `hits`, so the audit can find any loss or repetition.
 mod gateways;
 mod losses;
 mod restores;

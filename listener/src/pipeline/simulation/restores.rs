@@ -1,13 +1,11 @@
 //! Simulates backups, restores and clones of a listener's data directory, with the real store and a simple compactor.
 //! In the end, the warehouse must have each row once, if the row was ever stored or is in a journal that still exists.
 //!
-//! - An *original* is an object as a listener stored it. A *pass* of the compactor merges originals into new objects.
-//! - A *twin* is another copy of a data directory, with the same listener name and segment numbers.
-//! - The *register* is the warehouse's list of the segment numbers that have been used under a name.
-//! - A directory that finds a twin takes a new name. Its segments from before the rename are *inherited*: the twin may
+//! - A pass of the compactor merges originals into new objects.
+//! - A directory that finds a twin takes a new name. Its segments from before the rename are inherited: the twin may
 //!   store the same rows.
-//! - *Hot rows* are a listener's rows that are not stored yet. A query that reads hot rows skips the objects that have
-//!   the listener's name, from the number of the first hot segment on.
+//! - A query that reads hot rows skips the objects that have the listener's name, from the number of the first hot
+//!   segment on.
 //!
 //! Each machine is a `World`, the simulated listener of the parent module, and `at` is a machine's index.
 use super::{Delivery, Fault, SECOND, World, contents, seeds};

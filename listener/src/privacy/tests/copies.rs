@@ -1,7 +1,6 @@
 //! Tests that a privacy rule also removes a value from the copies of a log line, and leaves other text alone.
 //!
-//! Log shippers often parse a line into fields, and also keep the original line in the payload or in another field.
-//! That text is a *copy*. A rule that masks the field `password` must also mask the copy `login password=s3cret`.
+//! A rule that masks the field `password` must also mask the copy `login password=s3cret`.
 use super::*;
 use metlog_formats::otlp::json::to_protobuf;
 use metlog_formats::otlp::messages::{LOGS_REQUEST, TRACES_REQUEST};

@@ -1,6 +1,6 @@
-//! Tests privacy rules on *damaged* JSON, which is cut off or otherwise invalid, and so is stored as a payload of text.
+//! Tests privacy rules on damaged JSON, which is cut off or otherwise invalid, and so is stored as a payload of text.
 //!
-//! A rule must still find each *member*, which is a key with its value, that it would cover in the intact JSON.
+//! A rule must still find each member that it would cover in the intact JSON.
 use super::*;
 use proptest::prelude::*;
 

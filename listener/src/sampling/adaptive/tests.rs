@@ -2,7 +2,7 @@
 //! the target.
 //!
 //! *Traffic* is the requests per second of the operation `GET /cart` of the service `shop`. Each process of the service
-//! polls for its sampling probability once a minute. The probabilities are adjusted once in each *step*.
+//! polls for its sampling probability once a minute. The probabilities are adjusted once in each step.
 use super::*;
 use std::ops::Range;
 
