@@ -1,22 +1,21 @@
-//! Sinks: the destinations of a listener's data. A sink knows its own destination and nothing of the journal, SQL or
-//! other sinks.
+//! Sinks: the destinations of a listener's data. A sink knows its own destination and the numbers of the journal's
+//! segments, but nothing of SQL. The forward sink also sends segments in the journal's encoding, and shares names and
+//! announcements with the Parquet sink. [`Sink`] names three types of particular sinks, for what only those can do:
+//! Graphite's queue, forwarding, and a gateway's relay.
 //!
 //! `parquet`, `forward`, `graphite`, `http` and `kafka` are sinks; `probe` checks them before the first batch; `fail`
 //! injects failures; `conformance` checks that a sink keeps the contract of [`Sink`].
 //!
-//! A listener first writes its input to a *journal* on disk, in numbered files called *segments*. It gives each sink
-//! one segment at a time, as a [`Batch`], and keeps the segment until the sink has returned a [`Receipt`]. After an
-//! error or a crash, the listener sends the same batch again. So a sink needs no queue of its own, but must be able to
-//! repeat a write. Only the Graphite sink has a queue, because it needs only a small part of each segment.
-//!
-//! A statsd *window* holds the aggregates of one flush interval. A *gateway* is a listener that stores the segments of
-//! hosts that have no credentials for the warehouse.
+//! A listener gives each sink one segment of its journal at a time, as a [`Batch`], and keeps the segment until the
+//! sink has returned a [`Receipt`]. After an error or a crash, the listener sends the same batch again. So a sink needs
+//! no queue of its own, but must be able to repeat a write. Only the Graphite sink has a queue, because it needs only a
+//! small part of each segment.
 //!
 //! # Invariants
 //!
 //! - A batch is identified by its listener and segment, and always has the same content.
 //! - `Ok` means that the whole batch is delivered, except for what the destination refused permanently. That part is
-//!   *set aside*: saved in a local folder for an operator.
+//!   set aside.
 //! - Writing a batch again is safe, however far the earlier attempt got.
 //!
 //! # Example
@@ -55,8 +54,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The names of the sinks that can be a listener's *store*, the one sink that keeps its data for queries. If the
-/// configuration switches between these sinks, the new store continues where the old one left off.
+/// The names of the sinks that can be a listener's store. If the configuration switches between these sinks, the new
+/// store continues where the old one left off.
 pub const STORES: &[&str] = &["parquet", forward::NAME];
 
 /// The content of one journal segment. The same listener and segment always give the same content.
@@ -80,9 +79,9 @@ impl Batch {
         self.rows[table].iter().map(|rows| rows.num_rows() as u64).sum()
     }
 
-    /// The number of rows that the ledger, the listener's account of its messages, counts as messages. Rows built from
-    /// windows are excluded, because the ledger counts the windows' statsd values instead. A metric point with its own
-    /// timestamp does count, although it is in the same table.
+    /// The number of rows that the ledger counts as messages. Rows built from windows are excluded, because the ledger
+    /// counts the windows' statsd values instead. A metric point with its own timestamp does count, although it is in
+    /// the same table.
     pub fn fact_rows(&self) -> u64 {
         // `counted` gives 0 for a table of metadata.
         let rows: u64 = Table::ALL.into_iter().map(|table| table.definition().counted(self.row_count(table))).sum();
@@ -141,8 +140,7 @@ pub struct Receipt {
 /// Which batches a sink is given, and what its receipt means.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// The sink gets whole segments, and its receipt means that a message is *stored*. A listener has exactly one
-    /// store.
+    /// The sink gets whole segments, and its receipt means that a message is stored. A listener has exactly one store.
     Store,
     /// The sink gets whole segments, as an extra copy beside the store.
     Copy,

@@ -1,5 +1,4 @@
-//! A host's HTTP connections to its gateways, which are the listeners that write the host's segments to the warehouse.
-//! Each request is tried on one gateway after another, until one succeeds.
+//! A host's HTTP connections to its gateways. Each request is tried on one gateway after another, until one succeeds.
 //!
 //! A request goes to `<gateway><PATH>/<name>/<id>/<action>`. `name` is the host's configured name, and `id` is the
 //! random ID of its data directory. A gateway responds with a `Done`, or with an error that has a `Kind`. The requests

@@ -1,15 +1,14 @@
 //! The forward sink, which stores the data of a host that has no credentials for the warehouse.
 //!
-//! The sink sends sealed journal segments to *gateways*: other listeners that do have credentials. A gateway writes a
-//! segment's objects under the host's name and the segment's number before it responds, so a retry through any gateway
-//! overwrites what an earlier attempt left.
+//! The sink sends sealed journal segments to gateways. A gateway writes a segment's objects under the host's name and
+//! the segment's number before it responds, so a retry through any gateway overwrites what an earlier attempt left.
 //!
 //! Gateways refuse a segment number that is already used for other rows. That happens if the host's data directory has
-//! a *twin*: a restored or cloned copy with the same name. The host then takes a new name.
+//! a twin. The host then takes a new name.
 //!
-//! A data directory's name is *settled* at start-up: the directory claims the configured name, or else appends its
-//! random ID to that name. `Owner` holds the name and the ID. The sink also sends *reports* on the host's status, which
-//! a gateway writes to the warehouse as the host's *announcement* to other listeners.
+//! A data directory's name is settled at start-up: the directory claims the configured name, or else appends its random
+//! ID to that name. `Owner` holds the name and the ID. The sink also sends reports on the host's status, which a
+//! gateway writes to the warehouse as the host's announcement to other listeners.
 mod gateways;
 #[doc(hidden)]
 pub mod protocol;
@@ -258,7 +257,7 @@ impl Sink for Forward {
     }
 }
 
-/// Sends a host's status reports to its gateways, which announce the host to the other listeners (the *fleet*).
+/// Sends a host's status reports to its gateways, which announce the host to the fleet.
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct Reporter {

@@ -1,6 +1,5 @@
 //! The Graphite sink: sends statsd metrics to carbon, Graphite's receiver, using the plaintext or pickle protocol. The
-//! sink takes *windows* (the aggregates of one flush interval) and statsd values that have their own timestamp. It
-//! ignores messages.
+//! sink takes windows and statsd values that have their own timestamp. It ignores messages.
 //!
 //! `points` converts metrics to carbon's points. `merge` and `totals` combine values that would overwrite each other in
 //! carbon. `sender` writes a batch and decides whether carbon has read it. `receiver` knows which points are too old.

@@ -1,5 +1,5 @@
-//! Converts windows (the statsd aggregates of one flush interval) to Graphite's points, and encodes points for carbon.
-//! Values follow Etsy's statsd (`lib/process_metrics.js`), as do the names built by `metlog_model::carbon`.
+//! Converts windows to Graphite's points, and encodes points for carbon. Values follow Etsy's statsd
+//! (`lib/process_metrics.js`), as do the names built by `metlog_model::carbon`.
 //!
 //! statsd's `statsd.timestamp_lag` and `processing_time` are deliberately left out. Those metrics describe statsd's
 //! flush timer and thread, and metlog's windows are aligned to the clock instead.

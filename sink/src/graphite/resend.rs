@@ -1,9 +1,9 @@
 //! Sends statsd windows from the warehouse to carbon again, for `metlog resend`. Points are formatted and batches are
 //! confirmed in the same way as in a listener.
 //!
-//! The input is *windows* (the aggregates of one flush interval) and values that have their own timestamp. Carbon keeps
-//! only the last point of a path and interval, so an interval's input is collected and combined first. The points then
-//! join a *batch*, which is sent over one connection, and which carbon *confirms* by closing the connection.
+//! The input is windows and values that have their own timestamp. Carbon keeps only the last point of a path and
+//! interval, so an interval's input is collected and combined first. The points then join a batch, which is sent over
+//! one connection, and which carbon confirms by closing the connection.
 use super::merge::{Point, stored_path};
 use super::omit;
 use super::points::{PARCEL_POINTS_MAX, Share, WindowPoints, encode, shares, window_points};

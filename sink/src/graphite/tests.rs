@@ -1,8 +1,8 @@
 //! Tests the Graphite sink: its names and values against those of Etsy's statsd, and its connection against a fake of
-//! *carbon*, Graphite's receiver. `sink/tests/peers/carbon.rs` tests against the real carbon.
+//! carbon. `sink/tests/peers/carbon.rs` tests against the real carbon.
 //!
-//! A *window* holds the statsd aggregates of one flush interval. The sink sends a window as lines of the form
-//! `path value time`. The sample window lasts ten seconds, and ends at the time 1767322810.
+//! The sink sends a window as lines of the form `path value time`. The sample window lasts ten seconds, and ends at the
+//! time 1767322810.
 use super::merge::Point;
 use super::points::{pickles, plaintext};
 use super::*;
@@ -200,7 +200,7 @@ fn numbers_are_printed_as_javascript_does() {
     }
 }
 
-/// Carbon's pickle protocol sends *frames*: a big-endian `u32` length, and a list of points as a Python pickle.
+/// Carbon's pickle protocol sends frames: a big-endian `u32` length, and a list of points as a Python pickle.
 /// Guarantees: no frame reaches carbon's limit of 1 MiB, and together the frames hold every point once, in order.
 #[test]
 fn pickles_are_split_below_carbons_limit() {

@@ -10,9 +10,8 @@
 //! - Any other value keeps its own time. An interval's values may arrive in several journal segments, so each point is
 //!   sent as the total so far: the sum of the counts, or of each gauge's latest value.
 //!
-//! A *window* holds the aggregates of one flush interval, and its points have the time of its end. A `Share` is what
-//! one value with a timestamp contributes to one point. A *segment* is one numbered file of the listener's journal, and
-//! is replayed after a crash. `stored_path` gives a path in the form in which carbon stores it.
+//! A `Share` is what one value with a timestamp contributes to one point. `stored_path` gives a path in the form in
+//! which carbon stores it.
 //!
 //! # Example
 //!

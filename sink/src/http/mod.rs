@@ -1,7 +1,7 @@
 //! The HTTP sink: posts messages to a server, as Mozilla's Bagheera expects them. The sink ignores statsd metrics.
 //!
-//! A batch's messages are split into *documents*. A document is a JSON array of messages, and is posted to a URL that
-//! contains the document's UUID. For example, with the default of 100 messages per document:
+//! A batch's messages are split into documents. Each document is posted to a URL that contains the document's UUID. For
+//! example, with the default of 100 messages per document:
 //!
 //! ```text
 //! a batch of 250 messages  ->  POST /submit/<UUID 1>    messages 1 to 100
@@ -9,8 +9,7 @@
 //!                              POST /submit/<UUID 3>    messages 201 to 250
 //! ```
 //!
-//! The server's response decides what happens to each document. To *set aside* a document is to save it in a local
-//! folder, from where an operator can send it again.
+//! The server's response decides what happens to each document.
 //!
 //! | response | action |
 //! |---|---|

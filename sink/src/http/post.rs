@@ -1,8 +1,7 @@
 //! Posts one document and returns the outcome.
 //!
-//! A *document* is the JSON array of messages that one request carries. A response that is about the document itself
-//! gives a `PostOutcome`. Any other failure is an error, and the caller retries. A secret that is *registered* is
-//! masked by `redact`, which `SinkError::retry` applies to its message.
+//! A response that is about the document itself gives a `PostOutcome`. Any other failure is an error, and the caller
+//! retries. A secret that is *registered* is masked by `redact`, which `SinkError::retry` applies to its message.
 use super::config::Config;
 use super::documents::Document;
 use crate::{Next, SinkError};

@@ -1,5 +1,5 @@
-//! Posts the documents that the server once refused, and that were saved on disk (*set aside*), again. Each document
-//! keeps its original UUID, and is sent with the current configuration.
+//! Posts the documents again that the server once refused, and that were set aside. Each document keeps its original
+//! UUID, and is sent with the current configuration.
 use super::config::Config;
 use super::post::{PostOutcome, Poster};
 use crate::set_aside::{Redelivery, to_redeliver};

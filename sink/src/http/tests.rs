@@ -1,8 +1,5 @@
 //! Tests the HTTP sink against a local server that behaves like Mozilla's Bagheera.
 //!
-//! A *document* is the JSON array of messages that one request carries. A document that the server refuses permanently
-//! is *set aside*: saved in a local folder.
-//!
 //! The tests write `sample_batch`, whose six messages make two documents by default: first one with the two messages of
 //! the logger `web`, and then one with the four messages that have no logger.
 use super::post::retry_after;

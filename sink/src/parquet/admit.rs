@@ -5,11 +5,11 @@
 //! cloned has a *twin* that uses the same name and numbers: either another directory, or the same directory as it was
 //! before the restore. The local disk may show no sign of a twin, so the check uses the warehouse.
 //!
-//! In the warehouse, each name has a *register* with an entry for each recent segment: the segment's number, and a
+//! In the warehouse, each name has a register with an entry for each recent segment: the segment's number, and a
 //! fingerprint of its journal file. A writer adds its entry, and then lists the register again. Of two writers with the
 //! same number, at least the later one sees the other's entry, and continues under a new name.
 //!
-//! For an ordinary segment (not one that was *set aside* as damaged or unstorable), the register decides like this:
+//! For an ordinary segment (not one that was set aside as damaged or unstorable), the register decides like this:
 //!
 //! | for the segment's number, the register has | which means | so the segment is |
 //! |---|---|---|
@@ -21,7 +21,7 @@
 //!
 //! A new segment is also refused if its keys already hold other rows, since earlier releases made no entries.
 //!
-//! A fingerprint has a *salt*, which is random for each journal file, and the file's length and checksum. *Copies* of a
+//! A fingerprint has a salt, which is random for each journal file, and the file's length and checksum. Copies of a
 //! file have the same salt, even if one copy has grown since. An entry with `is_elsewhere` is the note in the table's
 //! last row, and does not use up its number. Entries far below the highest number are *pruned* (deleted).
 //!

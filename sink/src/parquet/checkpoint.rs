@@ -1,5 +1,5 @@
-//! Stores *checkpoints*, which record how far a listener had read its logs in the stored segments. A restored data
-//! directory resumes reading from its checkpoint. This module treats a checkpoint as opaque text.
+//! Stores the listener's checkpoints. A restored data directory resumes reading from its checkpoint. This module treats
+//! a checkpoint as opaque text.
 //!
 //! Each data directory's newest checkpoint is written to a file in the warehouse, after the segment's objects. A backup
 //! of a local warehouse may copy that file at another moment than the objects, so in a local warehouse the objects also

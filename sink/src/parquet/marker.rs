@@ -1,6 +1,5 @@
-//! Writes *markers*: empty objects in the warehouse whose keys tell compactors something. A marker says that the
-//! warehouse is new, that an object was stored long after its hour (is *late*; see `metlog_store::late`), or which
-//! objects a segment has (see `metlog_store::stored`).
+//! Writes markers, whose keys tell compactors something. A marker says that the warehouse is new, that an object is
+//! late (see `metlog_store::late`), or which objects a segment has (see `metlog_store::stored`).
 use super::put::ObjectWriter;
 use crate::SinkError;
 use bytes::Bytes;

@@ -7,19 +7,15 @@
 //! infer the table's columns from the files.
 //!
 //! A listener calls [`Parquet::store`] instead of `write`. That method first checks that the segment would not
-//! overwrite the rows of a *twin*: a restored or cloned data directory with the same name (see `admit`).
+//! overwrite the rows of a twin (see `admit`).
 //!
 //! `Ok` means that every object is complete and, in a local folder, synced to the disk.
 //!
-//! A *segment* is one numbered file of the listener's journal. Besides the objects with a segment's rows, the sink
-//! writes:
+//! Besides the objects with a segment's rows, the sink writes:
 //!
-//! - for spans, the *trace index*, which says which objects hold each trace, and *summaries* of the traces, which save
-//!   queries from computing them;
-//! - *markers*: empty objects whose keys tell compactors that the warehouse is new, that an object was stored long
-//!   after its hour, or which objects a segment has;
-//! - the *checkpoint*, which says how far the listener had read its logs, so that a restored data directory can resume
-//!   there.
+//! - for spans, the trace index, and summaries of the traces, which save queries from computing them;
+//! - markers, for compactors;
+//! - the checkpoint, so that a restored data directory can resume reading its logs.
 mod admit;
 pub(crate) mod checkpoint;
 mod marker;

@@ -6,9 +6,8 @@
 //!
 //! Invariant: the same batch always produces the same keys, with the same rows under each.
 //!
-//! A *partition* is a table's folder for one hour; the *unknown* partition takes rows of any hour. Sorting copies no
-//! rows: an object's order is a list of *runs*, each a range of rows in one record batch. A `Definition` gives a
-//! table's schema, its time column and its sort columns.
+//! Sorting copies no rows: an object's order is a list of runs. A `Definition` gives a table's schema, its time column
+//! and its sort columns.
 use crate::Batch;
 use arrow::array::{AsArray, RecordBatch};
 use arrow::error::ArrowError;

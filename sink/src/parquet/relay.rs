@@ -1,11 +1,10 @@
-//! A gateway's access to its warehouse. A *gateway* is a listener that stores data for *forwarding hosts*, which have
-//! no credentials of their own. The gateway claims a host's name, stores the host's batches, and announces the host's
-//! status to the other listeners (the *fleet*).
+//! A gateway's access to its warehouse. The gateway claims a host's name, stores the host's batches, and announces the
+//! host's status to the fleet.
 //!
 //! The gateway keeps no state about a host, because the host's next request may go to another gateway. An attempt that
 //! the host has abandoned may also still be running on another gateway.
 //!
-//! A host stores under its configured name if it holds the *claim* to that name, which only one data directory can.
+//! A host stores under its configured name if it holds the claim to that name, which only one data directory can.
 //! Otherwise the host appends its data directory's random ID, as in `web.3f9a0c51b7e2`. Either name may have a suffix
 //! for segments that were recovered after damage.
 use super::owner::{Claim, ClaimError, Stored, is_id, unique_name, visible_to_hive};

@@ -7,16 +7,15 @@
 //!
 //! The comparison has three steps:
 //!
-//! 1. `candidates` lists the objects that may hold the batch's rows. Those are *compacted* objects, which a compactor
+//! 1. `candidates` lists the objects that may hold the batch's rows. Those are compacted objects, which a compactor
 //!    wrote from the objects of listeners, and objects that have the batch's segment number.
 //! 2. `match_objects` reads the candidates, and subtracts their rows from the tally.
 //! 3. `Tally::unmatched` picks the remaining rows out of the batch.
 //!
 //! Objects are read one row group at a time, and only where their times overlap the batch's.
 //!
-//! A *segment* is one numbered file of a listener's journal. An object's key has a table, a *partition* (an hour, or
-//! *unknown* for rows of any hour), a listener's name and a segment. A batch's `HOURS_MAX` largest hours always get an
-//! object each, and its other hours may share one in the unknown partition.
+//! An object's key has a table, a partition, a listener's name and a segment. A batch's `HOURS_MAX` largest hours
+//! always get an object each, and its other hours may share one in the unknown partition.
 use super::objects::HOURS_MAX;
 use super::put::ObjectWriter;
 use crate::{Batch, SinkError, in_background};
@@ -157,8 +156,8 @@ async fn candidates(
                 continue;
             }
             if GUARDS.contains(&path.listener.as_str()) {
-                // A *guard* is a marker that the partition's objects are being replaced. The listing may then miss both
-                // the old and the new objects, so also list the partition's directory under `COPIES`.
+                // A guard says that the partition's objects are being replaced. The listing may then miss both the old
+                // and the new objects, so also list the partition's directory under `COPIES`.
                 let is_first_guard = guarded_partitions.insert(path.partition);
                 if is_first_guard {
                     directories.push(format!("{COPIES}/{}", directory(path.partition)));
@@ -351,8 +350,7 @@ struct Tally {
 impl Tally {
     fn new(definition: &'static Definition, batches: &[RecordBatch], matching: Match) -> Result<Tally, ArrowError> {
         let mut columns: Vec<String> = definition.schema().fields().iter().map(|field| field.name().clone()).collect();
-        // A *fact* is a row that stands for one message. To match aggregates by series, compare only the columns that
-        // identify the series and the window.
+        // To match aggregates by series, compare only the columns that identify the series and the window.
         let has_aggregates = !definition.rows_are_facts;
         if matching == Match::Series && has_aggregates {
             columns.retain(|name| name == TAGS || definition.key.contains(&name.as_str()));

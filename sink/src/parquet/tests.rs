@@ -1,8 +1,7 @@
 //! Tests the objects that the Parquet sink writes, by reading them back with the `parquet` crate. Also has the helpers
 //! that the submodules share.
 //!
-//! An *object* is a file in the warehouse, and its *key* is its path there. The *probe* is the sink's start-up check,
-//! which writes, lists, reads and deletes a small object.
+//! The probe is the sink's start-up check, which writes, lists, reads and deletes a small object.
 pub(super) mod faulty;
 mod permissions;
 mod random;

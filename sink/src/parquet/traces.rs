@@ -12,8 +12,8 @@
 //! level 1:  segments 1 to 16                        the same entries, merged into one object
 //! ```
 //!
-//! Once the object of level 1 exists, it is *current*, and the objects that it covers are *obsolete*: readers skip
-//! them, and they are deleted. `to_merge` chooses the objects to merge, and `current` separates the two kinds.
+//! Once the object of level 1 exists, it is current, and the objects that it covers are *obsolete*: readers skip them,
+//! and they are deleted. `to_merge` chooses the objects to merge, and `current` separates the two kinds.
 use super::in_background;
 use super::objects::OrderedRows;
 use super::put::ObjectWriter;

@@ -1,5 +1,5 @@
-//! Tests the Graphite sink against a real carbon, Graphite's storage daemon. The points that the sink sends, in either
-//! protocol, are read back from carbon's database files (*whisper* files).
+//! Tests the Graphite sink against a real carbon. The points that the sink sends, in either protocol, are read back
+//! from carbon's database files (*whisper* files).
 //!
 //! Needs a Python environment with the packages `carbon` and `whisper`, whose folder is in `METLOG_TEST_VENV`;
 //! `cargo xtask setup` makes one. Run these tests with `--ignored`.

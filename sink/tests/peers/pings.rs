@@ -1,8 +1,8 @@
 //! Tests how many bytes of Parquet the mesh's network measurements take.
 //!
-//! In each interval, an agent sends a few *probes* to every other node, its *targets*. The probes of one interval,
-//! target and protocol are a *train*, and become one row of the table `pings`. A lost probe also gets its own row in
-//! the table `probes`.
+//! In each interval, an agent sends a few probes to every other node, its targets. The probes of one interval, target
+//! and protocol are a train, and become one row of the table `pings`. A lost probe also gets its own row in the table
+//! `probes`.
 use metlog_model::table::{RowBuilder, Table, TableMap, pings, probes};
 use metlog_model::wire::v1::{Pair, Ping, Probe};
 use metlog_sink::Batch;

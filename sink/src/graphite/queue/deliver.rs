@@ -1,7 +1,7 @@
 //! The task that sends the Graphite queue to carbon, one batch after another, and records each batch's outcome.
 //!
-//! A batch consists of *parcels*, the queue's files. A receiver *confirms* a batch by closing the connection promptly
-//! (see `sender`). A *test* is an empty batch, which shows whether the receiver is working without risking any points.
+//! A receiver confirms a batch by closing the connection promptly (see `sender`). A test is an empty batch, which shows
+//! whether the receiver is working without risking any points.
 //!
 //! One rule holds for every receiver: a batch that was written whole and closed in order is not sent again. Some
 //! receivers never close a connection. Their parcels count as delivered once written, but remain *unconfirmed*.

@@ -1,5 +1,4 @@
-//! The file names of the Graphite queue. A file holds one *parcel*: the points of a statsd window, or some of the
-//! points of a large window. The name has all that the queue needs to know without reading the file:
+//! The file names of the Graphite queue. A parcel's name has all that the queue needs to know without reading the file:
 //!
 //! ```text
 //! <stage>_<ID>_<segment>_<first time>_<last time>_<bytes>_<values>.v1.zst

@@ -3,13 +3,11 @@
 //!
 //! A window's lines are queued as one or more *parcels*, each in a file. `label` names the files, `spool` manages the
 //! directory, `deliver` sends the parcels, and `notes` keeps what `status` must name. A window is *given up* if it is
-//! dropped unsent, because the queue is full or damaged, or because the window is too old. A window is *in doubt* if
-//! carbon has not confirmed it. A *summing receiver*, such as carbon-aggregator, adds up points of the same path and
-//! time, where carbon keeps the last.
+//! dropped unsent, because the queue is full or damaged, or because the window is too old. A window is in doubt if
+//! carbon has not confirmed it.
 //!
-//! A *window* holds the statsd aggregates of one flush interval, and comes from a *segment*, one file of the listener's
-//! journal. Carbon *confirms* a batch of parcels by closing the connection. The `Spool` blocks on the disk, so every
-//! change goes through `with_spool`, and readers use the `Summary` that is published after each change.
+//! Carbon confirms a batch of parcels by closing the connection. The `Spool` blocks on the disk, so every change goes
+//! through `with_spool`, and readers use the `Summary` that is published after each change.
 //!
 //! # Invariants
 //!
@@ -152,7 +150,7 @@ impl Queue {
 
     /// The segment of the oldest window that is not delivered, and when that window was queued.
     pub fn oldest(&self) -> Option<(u64, SystemTime)> {
-        // A *held* count has its own timestamp, and waits outside any parcel for its counter's next window.
+        // A held count waits outside any parcel.
         let Summary { oldest, held, .. } = self.summary();
         // Take the older of the oldest parcel and the oldest held count. Either may be absent.
         oldest.into_iter().chain(held).min()
@@ -234,8 +232,7 @@ impl Queue {
         tokio::join!(deliver::deliver(self, &report), self.release_held_counts());
     }
 
-    /// Queues held counts if no window arrives in time, as on an idle listener. A *held* count has its own timestamp,
-    /// and waits to be added to its counter's next window (see `totals`).
+    /// Queues held counts if no window arrives in time, as on an idle listener.
     async fn release_held_counts(&self) {
         let interval_micros = self.receiver.interval_micros;
         let mut summaries = self.summary.subscribe();

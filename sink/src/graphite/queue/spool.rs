@@ -1,8 +1,7 @@
 //! The directory of the Graphite queue. All methods block on the disk.
 //!
-//! The directory has a file for each *parcel* (the lines of a statsd window, or some of a large window's lines), a file
-//! with the running totals (see `totals`), and the `notes` about windows that `status` must name. A parcel's file is
-//! renamed as the parcel moves through these stages:
+//! The directory has a file for each parcel, a file with the running totals (see `totals`), and the `notes` about
+//! windows that `status` must name. A parcel's file is renamed as the parcel moves through these stages:
 //!
 //! ```text
 //! Waiting -> Sending -> Read       carbon confirmed the batch, or closed late, so the parcel is noted as "in doubt"
@@ -10,19 +9,16 @@
 //!                    -> Waiting    the batch failed, so the parcel is noted as repeated
 //! ```
 //!
-//! A *summing* receiver, such as carbon-aggregator, must get no parcel twice (see `receiver`). Each of its unconfirmed
-//! parcels therefore becomes `Read` and is in doubt. Points that are too old for it are *given up*, which means dropped
-//! unsent.
+//! A summing receiver, such as carbon-aggregator, must get no parcel twice (see `receiver`). Each of its unconfirmed
+//! parcels therefore becomes `Read` and is in doubt. Points that are too old for it are given up.
 //!
 //! The *batch* is the set of parcels that are `Sending`: `next_lines` adds a parcel to the batch, and `finish_batch` or
-//! `fail_batch` ends the batch. Carbon *confirms* a batch by closing the connection. `Stage::is_waiting` is true of
-//! `Waiting` and `Sending` parcels, and the other parcels count as *delivered*. A `Read` parcel is kept while a restart
-//! could replay its window from the listener's journal, and a `Written` parcel is kept in case it must be sent again.
+//! `fail_batch` ends the batch. `Stage::is_waiting` is true of `Waiting` and `Sending` parcels, and the other parcels
+//! count as *delivered*. A `Read` parcel is kept while a restart could replay its window from the listener's journal,
+//! and a `Written` parcel is kept in case it must be sent again.
 //!
-//! A parcel's `Label` is stored in its file's name. The label has the *segment* (the journal's file) that the parcel
-//! came from, the range of the points' times (`Times`), the size of the lines, and the number of statsd values in the
-//! parcel. A *held* count is a statsd count with its own timestamp, which waits in the totals for its counter's next
-//! window.
+//! A parcel's `Label` is stored in its file's name. The label has the segment that the parcel came from, the range of
+//! the points' times (`Times`), the size of the lines, and the number of statsd values in the parcel.
 use super::label::{Label, Stage, Times};
 use super::notes::{Note, Notes};
 use super::write;
@@ -248,7 +244,7 @@ impl Spool {
         Ok(bytes)
     }
 
-    /// *Releases* the held counts, which means queuing them without a window. `now` is in µs.
+    /// Releases the held counts. `now` is in µs.
     pub fn release(&mut self, now: i64) -> io::Result<()> {
         let Some((segment, _)) = self.state.held else { return Ok(()) };
         // The parcels and the totals cannot be written in one step, so first record which parcels a restart must

@@ -1,10 +1,8 @@
 //! Tests the files and limits of the Graphite queue, through its `Spool`. `tests/pipeline/test_sink_faults.py` tests
 //! the whole sink under random faults.
 //!
-//! A *window* holds the statsd aggregates of ten seconds, and is queued as a file called a *parcel*. A *count* is a
-//! counter's value that has its own timestamp. Both come from a numbered *segment* of the listener's journal, which is
-//! replayed after a crash. A window is *given up* if it is dropped unsent, and *in doubt* if it was sent but not
-//! confirmed.
+//! A *count* is a counter's value that has its own timestamp. Windows and counts come from a segment, which is replayed
+//! after a crash.
 //!
 //! Times are in seconds. Opening a directory a second time stands for a restart of the listener.
 use super::label::Times;

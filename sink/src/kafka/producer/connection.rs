@@ -1,7 +1,7 @@
 //! One Kafka producer session: connecting, transactions and acknowledgements. Every call blocks, at most until a
 //! deadline.
 //!
-//! Each transaction also commits the topic's *progress*, which records the rows that the topic has (see `progress`).
+//! Each transaction also commits the topic's progress, which records the rows that the topic has (see `progress`).
 //!
 //! Kafka stores the progress as the metadata of a consumer group's offset, although the group consumes nothing. The
 //! group and the transactions have the same ID, which contains the listener's name. A new session with that ID *fences*

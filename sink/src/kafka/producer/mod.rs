@@ -4,10 +4,8 @@
 //! is discarded. The next connection fences the old one and reads the progress back, so a retry and a restart run the
 //! same code.
 //!
-//! A batch has the rows of one numbered *segment* of the listener's journal, and each topic gets the rows of one table.
-//! A topic's `Progress` has a `Position` for each recent segment: how many of the segment's rows are done, and how many
-//! of those were *set aside*, which means saved in a local folder because they are too large for Kafka. To *fence* a
-//! connection is to make Kafka abort its open transaction and refuse its further writes.
+//! Each topic gets the rows of one table. A topic's `Progress` has a `Position` for each recent segment: how many of
+//! the segment's rows are done, and how many of those were set aside because they are too large for Kafka.
 mod connection;
 mod progress;
 mod properties;

@@ -35,8 +35,8 @@ pub struct Record {
 }
 
 impl Record {
-    /// Rebuilds the record of a row that was *set aside*: saved in a local file because it was too large. Only the
-    /// value was kept, so the key is derived from the value.
+    /// Rebuilds the record of a row that was set aside because it was too large. Only the value was kept, so the key is
+    /// derived from the value.
     pub fn restore(topic: &Topic, listener: &str, value: Vec<u8>) -> Result<Record, ArrowError> {
         let key = match topic.format {
             Format::Arrow => Some(listener.to_owned()),

@@ -1,5 +1,4 @@
-//! Resends the rows that were too large for a Kafka record and were saved on disk (*set aside*). Each row keeps its
-//! original ID and key.
+//! Resends the rows that were too large for a Kafka record and were set aside. Each row keeps its original ID and key.
 use super::connection::Connection;
 use super::records::Record;
 use super::{Worker, check_size};

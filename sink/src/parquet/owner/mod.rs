@@ -1,16 +1,15 @@
 //! Chooses the name under which a data directory stores its objects, so that no two directories use the same name.
 //!
-//! Objects are named after a listener and a *segment*, one numbered file of its journal. Queries hide a listener's
-//! objects while they read the same rows from the listener itself. Two journals under one name would therefore
-//! overwrite and hide each other's rows.
+//! Objects are named after a listener and a segment. Queries hide a listener's objects while they read the same rows
+//! from the listener itself. Two journals under one name would therefore overwrite and hide each other's rows.
 //!
 //! The first directory to claim a name such as `web` in the warehouse owns it permanently. Every other directory
 //! appends its own random ID, as in `web.3f9a0c51b7e2`, which needs no claim. A second listener and a replaced disk are
 //! therefore the same case, and nothing depends on leases, clocks or knowing whether the owner is alive.
 //!
-//! The name is settled before intake starts. It changes later only if the warehouse shows that a *twin*, a copy of the
-//! directory with the same ID, has used this directory's segment numbers. That happens after a restore, after a revert
-//! to a snapshot, or on a cloned disk.
+//! The name is settled before intake starts. It changes later only if the warehouse shows that a twin, which has the
+//! same ID, has used this directory's segment numbers. That happens after a restore, after a revert to a snapshot, or
+//! on a cloned disk.
 //!
 //! The `Record`, a file in the data directory, keeps the directory's `id`, its current `name`, the `warehouse` that
 //! granted that name, and the `former` names that were given up to twins. A `Registry` handles claims, and is either
@@ -72,9 +71,9 @@ impl Owner {
         found.record.name == name || found.record.name == unique_name(&name, &found.record.id)
     }
 
-    /// Decides (*settles*) the name of the data directory `data`, whose listener is configured as `name`. The caller
-    /// must hold the directory's lock. `last_segment` is the newest segment in the journal, which may have been written
-    /// by a release that recorded no owner.
+    /// Settles the name of the data directory `data`, whose listener is configured as `name`. The caller must hold the
+    /// directory's lock. `last_segment` is the newest segment in the journal, which may have been written by a release
+    /// that recorded no owner.
     ///
     /// The store need not be available.
     ///

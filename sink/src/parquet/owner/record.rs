@@ -41,7 +41,7 @@ pub struct FoundRecord {
     pub may_be_copy: bool,
 }
 
-/// A name that the data directory gave up, because a *twin* (a restored or cloned copy) also used it.
+/// A name that the data directory gave up, because a twin also used it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Former {
     pub name: String,

@@ -1,8 +1,7 @@
 //! The trait through which a data directory claims the name in its object keys, and its implementation for direct
 //! access to the store. A host without access claims its name through a gateway instead.
 //!
-//! A *twin* is another copy of the same data directory, which a restore or a clone has made, and which stores objects
-//! under the same name. A name's [`Register`] lists the segments that were stored under it, and so reveals a twin.
+//! A name's [`Register`] lists the segments that were stored under it, and so reveals a twin.
 use super::claim::{Claim, ClaimError, Stored};
 use crate::parquet::put::ObjectWriter;
 use crate::parquet::register::{Register, highest};

@@ -1,7 +1,7 @@
 //! Tests which name a data directory stores its objects under, and that no two directories get the same name.
 //!
-//! The first directory to *claim* a name such as `web` in the warehouse keeps that name. Any other directory gets a
-//! *unique* name, `web.<its ID>`. A directory keeps its ID and its name in its *record*, the file `owner.json`.
+//! The first directory to claim a name such as `web` in the warehouse keeps that name. Any other directory gets a
+//! unique name, `web.<its ID>`. A directory keeps its ID and its name in its record, the file `owner.json`.
 use super::*;
 use crate::conformance::sample_batch;
 use crate::parquet::tests::faulty::{Fault, Faulty, Request};
@@ -48,8 +48,8 @@ fn directories<const N: usize>() -> [TempDir; N] {
     std::array::from_fn(|_| tempdir().unwrap())
 }
 
-/// Guarantees: the *announcement* of `web`, its status in the warehouse, is deleted when the owner of `web` is given
-/// another name, but not when a directory that merely wanted `web` is.
+/// Guarantees: the announcement of `web` is deleted when the owner of `web` is given another name, but not when a
+/// directory that merely wanted `web` is.
 #[tokio::test]
 async fn a_renamed_listener_deletes_only_its_own_announcement() {
     let store = Faulty::default();

@@ -76,8 +76,8 @@ async fn failed_and_abandoned_uploads_are_aborted() {
     }
 }
 
-/// Guarantees: an object that is stored long after its hour (is *late*) gets a marker for compactors, even if this
-/// host's clock is slow and only the store's clock shows the delay.
+/// Guarantees: a late object gets a marker for compactors, even if this host's clock is slow and only the store's clock
+/// shows the delay.
 #[tokio::test]
 async fn an_object_that_is_late_by_the_clock_of_the_store_gets_a_marker() {
     for (hours_ahead, markers) in [(0, 0), (2, 1)] {

@@ -1,9 +1,8 @@
 //! Property tests with random table definitions and rows. The rows must read back unchanged, sorted, and from the right
 //! folder, and no metadata in a file may make a reader skip a value that the file has.
 //!
-//! A *leaf* is a primitive column of a Parquet file; a list, map or struct is stored as one or more leaves. A *chunk*
-//! is one leaf in one row group. *Bounds* are the minimum and the maximum that a file records for a chunk or a page.
-//! *Strays* are the rows whose hours get no file of their own.
+//! A *chunk* is one leaf in one row group. Bounds are the minimum and the maximum that a file records for a chunk or a
+//! page.
 use super::*;
 use ::parquet::file::metadata::RowGroupMetaData;
 use ::parquet::file::page_index::column_index::ColumnIndexMetaData;

@@ -1,7 +1,7 @@
 //! Tests that the table `samples` is stored alike from compact and from plain record batches.
 //!
-//! A series is described by four texts: `name`, `job`, `instance` and `labels`. A *compact* batch holds those texts
-//! once for each series, in dictionaries. A *plain* batch repeats the texts in every row.
+//! A series is described by four texts: `name`, `job`, `instance` and `labels`. A compact batch holds those texts once
+//! for each series, in dictionaries. A plain batch repeats the texts in every row.
 use super::*;
 use arrow::array::{BooleanArray, UInt32Array};
 use arrow::compute::{filter_record_batch, take_record_batch};

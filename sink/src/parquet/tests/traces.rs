@@ -1,7 +1,7 @@
-//! Tests the *trace index*, which says which objects hold the spans of each trace, and the storing of spans.
+//! Tests the trace index and the storing of spans.
 //!
 //! Each batch adds an index object at level 0, and `MERGED_AT_ONCE` objects of one level are merged into one object of
-//! the next level. An index object is *current* unless a merged object covers it. Readers use only current objects.
+//! the next level. An index object is current unless a merged object covers it. Readers use only current objects.
 use super::*;
 use metlog_model::span::{SpanRows, Value};
 use metlog_model::table::{RowBuilder, Table};
@@ -126,7 +126,7 @@ async fn merge_inputs_that_a_killed_process_left_are_deleted() {
     assert_eq!(left.len(), 2, "only the merged object and the object of the new batch remain");
 }
 
-/// Guarantees: a *compact* batch, which holds a resource's attributes once for all its spans, is stored with the same
+/// Guarantees: a compact batch, which holds a resource's attributes once for all its spans, is stored with the same
 /// keys and rows as the *expanded* batch, in which each span has its own copy.
 #[tokio::test]
 async fn compact_and_expanded_spans_are_stored_alike() {

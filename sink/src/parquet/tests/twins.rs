@@ -1,8 +1,7 @@
 //! Tests that twins neither overwrite nor duplicate each other's rows, in a store without conditional writes.
 //!
-//! *Twins* are data directories with the same name and the same segment numbers, as after a restore or a clone. A
-//! *segment* is one numbered file of a directory's journal. The warehouse's *register* has an *entry* for each recent
-//! segment, with the file's salt and length; copies of one file have the same salt. `admit` explains the rules.
+//! The warehouse's register has an entry for each recent segment, with the file's salt and length; copies of one file
+//! have the same salt. `admit` explains the rules.
 //!
 //! The tests identify messages by their times: `segment(3, &[1, 2])` is segment 3 of the listener `l`, with messages at
 //! 1 and 2 µs. A twin that has given up the name `l` continues as `l.twin`.
@@ -146,8 +145,8 @@ async fn a_twin_stores_a_row_again_if_the_stored_object_has_a_flipped_bit() {
 }
 
 /// Scenario: a compactor is replacing an hour's objects. The rows are only in the merged object, which waits under
-/// `merged/`, and a *guard* object in the hour's directory says that the replacement is under way.
-/// Guarantees: a twin stores its row again only if the merged object is damaged.
+/// `merged/`, and a guard object in the hour's directory says that the replacement is under way. Guarantees: a twin
+/// stores its row again only if the merged object is damaged.
 #[tokio::test]
 async fn a_twin_finds_its_rows_in_a_pending_merged_object_unless_it_is_damaged() {
     let hour = "messages/dt=1970-01-01/hour=00";
@@ -190,7 +189,7 @@ struct EarlierObject {
     is_pruned: bool,
 }
 
-/// Scenario: a damaged segment was *set aside* after its readable part had been stored, and is now stored whole.
+/// Scenario: a damaged segment was set aside after its readable part had been stored, and is now stored whole.
 /// Guarantees: the segment overwrites the earlier object only if that object is unmerged and has no other rows.
 /// Otherwise the segment is refused, and its missing rows can be stored under another name.
 #[tokio::test]
