@@ -3,9 +3,8 @@
 //! Once an hour is fully merged, readers take its objects from the catalog instead of listing its directory. They would
 //! miss a late object, so a marker tells them to list the hour again.
 //!
-//! A *listener*, a process that receives and stores rows, writes the marker after the object, so a compactor that sees
-//! the marker also sees the object. The listener counts the rows as delivered only after both writes, so after a crash
-//! in between, it repeats both.
+//! A listener writes the marker after the object, so a compactor that sees the marker also sees the object. The
+//! listener counts the rows as delivered only after both writes, so after a crash in between, it repeats both.
 use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, SECOND};

@@ -1,4 +1,5 @@
-//! The object store, and the conventions that the writers and readers of a warehouse share.
+//! The object store, and the conventions that the writers and readers of a *warehouse* share: the directory or bucket
+//! with the stored tables.
 //!
 //! This crate is internal: its API may change in any release, except where `metlog_sink` re-exports it.
 //!
@@ -12,9 +13,9 @@
 //! | `checksum` | adds and checks the checksums of objects |
 //! | `secret` | keeps credentials out of errors, for stores and all other connections |
 //!
-//! *Listeners* receive rows and store them, *compactors* merge the stored objects, and queries read them. The three
-//! share nothing but the store, so they communicate through objects. This crate names these objects, so that a writer
-//! and a reader cannot disagree about a name.
+//! Listeners receive rows and store them, compactors merge the stored objects, and queries read them. The three share
+//! nothing but the store, so they communicate through objects. This crate names these objects, so that a writer and a
+//! reader cannot disagree about a name.
 //!
 //! # Invariants
 //!
@@ -62,8 +63,8 @@ pub use settings::{credential_files, is_credential, is_location};
 pub use status::redact_stored_status;
 
 /// The key of an object that the first listener of a new warehouse writes before any row. By default, merged objects
-/// replace their *originals*, the objects that listeners have stored, only in a warehouse with this key, because the
-/// readers and backups of an older warehouse may rely on the originals.
+/// replace their originals only in a warehouse with this key, because the readers and backups of an older warehouse may
+/// rely on the originals.
 ///
 /// Nothing else shows how a warehouse was created, so the object lies outside the directories that may be deleted and
 /// rebuilt, such as `catalog/`.
@@ -73,8 +74,7 @@ pub const ONE_COPY_KEY: &str = "_created-to-keep-one-copy";
 pub const EARLIER_ONE_COPY_KEY: &str = "catalog/created-to-keep-one-copy";
 
 /// An object's name normally begins with that of its listener. This name is used instead for rows that a compactor has
-/// moved to their hours. Such rows were first stored in the *unknown partition*, the directory for rows that have no
-/// hour's directory yet.
+/// moved to their hours. Such rows were first stored in the unknown partition.
 pub const MOVED: &str = "metlog.moved";
 
 /// The directory in which listeners report objects that they have stored, but that a restored warehouse lacks. Each

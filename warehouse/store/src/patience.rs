@@ -1,7 +1,7 @@
 //! Limits how long an upload can stall before it is given up.
 //!
-//! The upload goes to a store, or to a *gateway*, a metlog server that receives rows from other hosts. The total time
-//! is not limited, so a slow link delays an upload but never stops it.
+//! The upload goes to a store, or to a gateway. The total time is not limited, so a slow link delays an upload but
+//! never stops it.
 //!
 //! Progress shows only when the connection takes more of the body. Buffers in the kernel and in proxies take megabytes
 //! at once, and show no progress while they drain. So each time an upload is given up, the next one gets twice the

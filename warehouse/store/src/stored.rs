@@ -1,8 +1,7 @@
-//! Notes of what a *listener*, a process that receives rows, has stored. With these notes, the loss of an object is
-//! noticed even if no compactor has ever listed the object.
+//! *Notes* of what a listener has stored. With these notes, the loss of an object is noticed even if no compactor has
+//! ever listed the object.
 //!
-//! A note is an empty object whose name lists the objects of one *segment*, a numbered batch of the listener's rows.
-//! Hours are counted from 1970:
+//! A note is an empty object whose name lists the objects of one segment. Hours are counted from 1970:
 //!
 //! ```text
 //! _owners/.stored/web-7-messages@490000-metrics@490000    segment 7 of `web` has objects in two tables

@@ -18,11 +18,11 @@ const BOUND_BYTES_MAX: usize = 64;
 const DICTIONARY_BYTES_MAX: usize = 256 * 1024;
 /// The Bloom filter false positive rate.
 const BLOOM_FALSE_SHARE: f64 = 0.01;
-/// The initial capacity, in distinct values, of the Bloom filter of a *label*, a column with few distinct values. The
-/// filter is later shrunk to the size needed.
+/// The initial capacity, in distinct values, of the Bloom filter of a label. The filter is later shrunk to the size
+/// needed.
 const LABEL_VALUES_MAX: u64 = 16 * 1024;
-/// Rows per page in the *unknown partition*, the directory for rows that have no hour's directory yet. An object there
-/// spans many hours, and small pages let readers skip most of it by time.
+/// Rows per page in the unknown partition. An object there spans many hours, and small pages let readers skip most of
+/// it by time.
 const STRAY_PAGE_ROWS: usize = 1_024;
 /// Rows per page in a table with a *key column*, by which a few rows are looked up at a time, such as a trace ID. Pages
 /// are small because the rows of one key are scattered, and a lookup decodes a page of every column for each row.

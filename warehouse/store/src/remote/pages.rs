@@ -2,14 +2,14 @@
 //!
 //! A store lists 1,000 keys at a time, and each page names the next, so an hour of a hundred hosts would take six round
 //! trips. But the first page shows how densely the keys lie. If it runs from `web-00` to `web-16`, further listings
-//! start from the *offsets* `web-32`, `web-48` and so on, while the first listing continues.
+//! start from the offsets `web-32`, `web-48` and so on, while the first listing continues.
 //!
 //! **Invariant.** The offsets are only guesses, and no key is lost or repeated if they are bad, or if a store ignores,
 //! refuses or overshoots one. Each listing ends at the first key that the next listing has really returned, and the
 //! last listing runs to the end. This needs a store that lists in order, which the first page must show.
 //!
 //! As in a plain listing, the first request covers the first keys and the last request the last keys. Readers rely on
-//! that to notice a concurrent merge, which leaves a *guard* object at either end of the directory.
+//! that to notice a concurrent merge, which leaves a guard at either end of the directory.
 use super::listings::Listing;
 use futures::future::{join, join_all, ready};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
