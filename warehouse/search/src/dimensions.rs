@@ -1,6 +1,6 @@
 //! The columns and fields by which the [tally](crate::tally) of each table counts rows. A tally has precomputed counts
-//! for each *group* of rows that agree in all these *dimensions*. The lists have everything that the web UI's pages
-//! group and filter by.
+//! for each group of rows that agree in all these *dimensions*. The lists have everything that the web UI's pages group
+//! and filter by.
 //!
 //! Each tally names its own dimensions, so the lists may change between releases. A page that needs another dimension
 //! reads the rows instead.
@@ -15,8 +15,8 @@ pub struct Dimension {
     pub key: Option<&'static str>,
     /// How much of each value is kept.
     pub detail: Detail,
-    /// True if the key describes the span's *callee*, such as the database that the span calls. The tally ignores the
-    /// value in server spans: there the same keys describe the callers, which would make too many groups.
+    /// True if the key describes the span's callee. The tally ignores the value in server spans: there the same keys
+    /// describe the callers, which would make too many groups.
     pub is_of_callee: bool,
 }
 
@@ -79,7 +79,7 @@ const MESSAGES: &[Dimension] = &[
     column("severity"),
     column("logger"),
     entry("fields", "service.name"),
-    // The names under which *shippers*, the programs that send logs, report the environment.
+    // The names under which shippers report the environment.
     entry("fields", "resource.deployment.environment.name"),
     entry("fields", "resource.deployment.environment"),
     entry("fields", "service.environment"),

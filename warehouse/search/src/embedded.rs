@@ -20,8 +20,7 @@ use std::ops::Range;
 /// The footer's key for the index. The value is a JSON array with an item for each row group: either null, or the
 /// offsets of the section's start, the section's directory, and the section's end.
 pub const KEY: &str = "metlog.index";
-/// The rows in a *block*, the unit that a search can skip. A page of messages has as many rows, so a search skips whole
-/// pages.
+/// The rows in a block. A page of messages has as many rows, so a search skips whole pages.
 pub const BLOCK_ROWS: usize = 2_048;
 /// The spans' column of trace IDs. The index has one hash for each whole value, so that a search for a trace ID can
 /// skip blocks.
@@ -84,13 +83,12 @@ pub fn is_intact(section: &[u8], rows: usize) -> bool {
     Place::of(section, 0).and_then(decode).is_some_and(|directory| directory.has_intact_parts(section))
 }
 
-/// Whether a column has one *code*, an index into the column's distinct values, for each row or for each stream.
+/// Whether a column has one code for each row or for each stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CodesOf {
     /// The column has a code for each row.
     Rows,
-    /// The column has a code for each *stream*: a set of rows whose maps agree in some fields, such as the labels of
-    /// one Kubernetes pod.
+    /// The column has a code for each stream.
     Streams,
 }
 

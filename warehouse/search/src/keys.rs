@@ -12,9 +12,9 @@
 //! The choice depends on nothing outside the window, so a text has all the keys of each of its substrings. A search for
 //! a substring can therefore skip every block that lacks one of the substring's keys.
 //!
-//! An index that is embedded in its Parquet object has only the minimizers within *IDs*: runs of at least 16 ASCII
-//! letters, digits, `-` and `_` that have a digit. If a substring contains an ID, the whole text contains that ID or a
-//! longer one around it. So a text still has all the keys of each of its substrings.
+//! An index that is embedded in its Parquet object has only the minimizers within [IDs](crate::shape). If a substring
+//! contains an ID, the whole text contains that ID or a longer one around it. So a text still has all the keys of each
+//! of its substrings.
 use crate::shape::Scanner;
 use twox_hash::XxHash64;
 

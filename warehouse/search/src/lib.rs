@@ -84,9 +84,9 @@ pub struct Directory {
 pub struct Section {
     /// The rows that the section covers, counted from the start of the object.
     pub rows: Range<usize>,
-    /// To save space, each 64-bit key is reduced to a *fingerprint*, a number below this one.
+    /// To save space, each 64-bit key is reduced to a fingerprint, a number below this one.
     fingerprints: u64,
-    /// The fingerprints are stored in *buckets*, each for one range of numbers, so that a lookup reads only one bucket.
+    /// The fingerprints are stored in buckets, each for one range of numbers, so that a lookup reads only one bucket.
     /// This list has the offset at which each bucket starts, and then the end of the last.
     buckets: Vec<u64>,
     /// The columns of texts.
@@ -111,8 +111,7 @@ pub struct MapSummary {
     pub has_exceptions: bool,
     /// The names of the map's fields in which any row has a value that looks like an ID; `None` if there are too many.
     pub id_keys: Option<BTreeSet<String>>,
-    /// The byte range of the column that gives each row's *stream*: a set of rows that agree in some fields, such as
-    /// the labels of one Kubernetes pod.
+    /// The byte range of the column that gives each row's stream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     streams: Option<Range<u64>>,
 }
@@ -127,7 +126,7 @@ struct StoredColumn {
     /// The least and the greatest value, if all values are numbers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     bounds: Option<numbers::Bounds>,
-    /// True if the column has one *code*, an index into its distinct values, for each stream instead of each row.
+    /// True if the column has one code for each stream instead of each row.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_by_stream: bool,
 }

@@ -1,5 +1,5 @@
-//! The *postings* of the search index: which blocks of rows have which *keys*, the 64-bit hashes of values. Each pair
-//! of a key and a block takes about two bytes.
+//! The *postings* of the search index: which blocks of rows have which keys. Each pair of a key and a block takes about
+//! two bytes.
 //!
 //! Keys are reduced to *fingerprints*, small numbers that keep the order of the keys. The range of fingerprints is cut
 //! into buckets of a few KiB, so that a lookup reads a single bucket. A bucket stores gaps instead of absolute numbers,

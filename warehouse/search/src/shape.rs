@@ -173,7 +173,7 @@ pub fn preserves(literal: &str) -> bool {
         && !words().next().into_iter().chain(words().next_back()).any(may_be_id)
 }
 
-/// Returns *fragments* of a search's literal: if a text contains the literal, the text's shape contains each fragment.
+/// Returns fragments of a search's literal: if a text contains the literal, the text's shape contains each fragment.
 /// For example, `user 17 from 10.0.0.1` gives `"user "` and `" from "`.
 #[doc(hidden)]
 pub fn fragments(literal: &str) -> impl Iterator<Item = &str> {

@@ -1,5 +1,5 @@
-//! Reads the small numbers in a Parquet page: dictionary indices, and the *levels* that say where lists begin and which
-//! values are null. The parent module shows how the numbers are stored, as repeated or bit-packed *runs*.
+//! Reads the small numbers in a Parquet page: dictionary indices, and levels. The parent module shows how the numbers
+//! are stored, as repeated or bit-packed runs.
 //!
 //! Each public function decodes `count` numbers of the same width in bits, and returns `None` if the bytes are too
 //! short or malformed.

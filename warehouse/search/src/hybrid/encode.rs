@@ -1,4 +1,4 @@
-//! Writes the small numbers in a Parquet page: dictionary indices, and the *levels* that describe lists. The parent
+//! Writes the small numbers in a Parquet page: dictionary indices, and the levels that describe lists. The parent
 //! module shows how the numbers are stored.
 //!
 //! Each item of a list, and each empty list, has two levels. The repetition level is 0 at the start of a row, and the
