@@ -1,5 +1,5 @@
 //! Writes one object: cuts rows into row groups, copies the row groups of other objects, and records where each group's
-//! *section*, its part of the search index, is.
+//! section of the search index is.
 use crate::encode::Compressor;
 use crate::group::{self, Arrangement};
 use crate::order::{Run, by_time, split};
@@ -25,9 +25,8 @@ use parquet::file::writer::SerializedFileWriter;
 
 /// The size limit of a time column's dictionary.
 ///
-/// Times are normally stored as differences from the previous row. But messages are sorted by *shape*, their text
-/// without its numbers, which puts the times out of order and makes the differences large. A dictionary is then
-/// smaller, as long as times repeat.
+/// Times are normally stored as differences from the previous row. But messages are sorted by shape, which puts the
+/// times out of order and makes the differences large. A dictionary is then smaller, as long as times repeat.
 const TIME_DICTIONARY_BYTES: usize = 64 << 10;
 
 /// Writes one Parquet object in memory. After an error, the writer must be dropped.
@@ -80,8 +79,7 @@ impl Writer {
     }
 
     /// Creates a writer for a table's objects with an index. Messages are cut into row groups by time, and each group
-    /// is sorted by logger, shape, stream and time. A *stream* is a set of rows that share some fields, such as a pod's
-    /// labels. The rows of other tables must be given in the table's order.
+    /// is sorted by logger, shape, stream and time. The rows of other tables must be given in the table's order.
     ///
     /// # Errors
     /// If zstd does not support the compression level.
@@ -115,7 +113,7 @@ impl Writer {
         self.write_runs(batches, &runs)
     }
 
-    /// Writes only these *runs*, or ranges of rows, from the batches. Messages must be in the order of their times.
+    /// Writes only these runs of rows from the batches. Messages must be in the order of their times.
     ///
     /// # Errors
     /// If the batches do not have the object's columns.

@@ -1,9 +1,8 @@
 //! Writes one row group: the rows of several batches in a given order, a column at a time.
 //!
-//! The order is a list of *runs*, ranges of rows that lie together in a batch. Parquet stores each column as one or
-//! more *leaves*: a map has one leaf for its keys and one for its values. Columns of strings and constant integers are
-//! encoded by `encode`, straight from the batches. All other columns are handed to the `parquet` crate in the right
-//! order, either as slices or, where the runs are short, as *gathered* copies.
+//! The order is a list of runs. Columns of strings and constant integers are encoded by `encode`, straight from the
+//! batches. All other columns are handed to the `parquet` crate in the right order, either as slices or, where the runs
+//! are short, as gathered copies.
 use crate::encode::{self, Compressor, Leaf};
 use crate::index::{self, Index};
 use crate::maps::Maps;
@@ -59,8 +58,8 @@ impl<'b> Input<'b> {
         Input { columns, batches: sources.len(), runs }
     }
 
-    /// Adds the row group to a file, and returns the group's *section*, its part of the search index. `writers` has one
-    /// writer for each leaf. `is_detailed` is explained by [`crate::Writer::with_details`].
+    /// Adds the row group to a file, and returns the group's section of the search index. `writers` has one writer for
+    /// each leaf. `is_detailed` is explained by [`crate::Writer::with_details`].
     pub fn write(
         mut self,
         arrangement: Arrangement,

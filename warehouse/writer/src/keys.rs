@@ -1,9 +1,9 @@
 //! Numbers the distinct sort keys of some batches, so that rows can be sorted as integers.
 //!
 //! A *key* is a row's values in the sort columns. For example, the keys `up`, `load`, `up` get the numbers 0, 1, 0, and
-//! then the *ranks* 1, 0, 1, their places in sorted order.
+//! then the ranks 1, 0, 1.
 //!
-//! Samples of metrics may come in a *compact* batch, whose text columns are dictionary arrays with one entry for each
+//! Samples of metrics may come in a compact batch, whose text columns are dictionary arrays with one entry for each
 //! series, that is, for each combination of a name and labels. So a key is looked up once for each series instead of
 //! once for each row.
 use arrow::array::{ArrayRef, AsArray, RecordBatch, UInt32Array};

@@ -18,9 +18,8 @@
 //! # Example
 //!
 //! Two Kubernetes pods log by turns, and each row has its pod's five labels. In an indexed object, the writer finds
-//! that the rows form two *streams*, sets of rows that share some fields, and sorts the rows by logger, shape (the text
-//! without its numbers) and stream. Similar lines then lie together and compress well, and the index holds each label
-//! once per stream instead of once per row.
+//! that the rows form two streams, and sorts the rows by logger, shape and stream. Similar lines then lie together and
+//! compress well, and the index holds each label once per stream instead of once per row.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 mod dictionary;
 mod encode;

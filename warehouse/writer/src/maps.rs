@@ -178,7 +178,7 @@ impl<'a> Maps<'a> {
         let mut lists = Lists::with_capacity(rows.len(), 0);
         let mut previous = 0..0;
         for (batch, rows) in rows.by_batch() {
-            // A row has its `own` fields, and may also belong to a *stream*, whose fields the batch holds once for all
+            // A row has its `own` fields, and may also belong to a stream, whose fields the batch holds once for all
             // its rows. A stream's fields are numbered when its first row is met.
             let FieldsColumn { own, shared } = FieldsColumn::of(columns[batch])?;
             let own = Source::new(own)?;

@@ -133,9 +133,9 @@ impl<'a, 'c> Chunk<'a, 'c> {
     pub fn add(&mut self, page: &mut DataPage) -> Result<(), ParquetError> {
         let mut encoded = std::mem::take(&mut self.encoded);
         encoded.clear();
-        // A page of lists or maps begins with Parquet's *levels*, which say where each row starts and which rows are
-        // empty. An item has the highest definition level. An empty list has the level below that, or two below if
-        // items may be null. `levels` is the number of values that the page's header states.
+        // A page of lists or maps begins with Parquet's levels. An item has the highest definition level. An empty list
+        // has the level below that, or two below if items may be null. `levels` is the number of values that the page's
+        // header states.
         let present = self.column.max_def_level() as u8;
         let levels = match self.column.max_rep_level() {
             0 => page.rows,

@@ -1,5 +1,5 @@
-//! A uniform view of the strings in one *leaf*, a column as Parquet stores it. A leaf is a plain column, the items of a
-//! list, or the keys or values of a map. For the lists `["a", "bc"]`, `[]` and `["d"]`:
+//! A uniform view of the strings in one leaf. A leaf is a plain column, the items of a list, or the keys or values of a
+//! map. For the lists `["a", "bc"]`, `[]` and `["d"]`:
 //!
 //! ```text
 //! entries    0 2 2 3    where each row's strings start in `offsets`

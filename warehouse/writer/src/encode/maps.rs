@@ -1,7 +1,7 @@
-//! Encodes a column of maps as Parquet's two *leaves*: one column with all keys, and one with all values.
+//! Encodes a column of maps as Parquet's two leaves: one column with all keys, and one with all values.
 //!
-//! The input is a [`Maps`], in which each distinct *field*, a key with its value, has a number, and each row is a list
-//! of such numbers. So a text is looked up in the dictionary once for each field, instead of once for each row.
+//! The input is a [`Maps`], in which each distinct field has a number, and each row is a list of such numbers. So a
+//! text is looked up in the dictionary once for each field, instead of once for each row.
 use super::chunk::{Chunk, DataPage};
 use super::{Compressor, Encoded};
 use crate::dictionary::{Dictionary, push_plain};

@@ -3,9 +3,6 @@
 //! Most strings of a row equal the strings of the row before. The `parquet` crate would still copy, hash and look up
 //! each string, whereas here a repeated row costs one comparison.
 //!
-//! A *leaf* is one column as Parquet stores it: a map has two leaves, its keys and its values. *Bounds* are the minimum
-//! and maximum in a leaf's statistics.
-//!
 //! Only version 1 pages with `PLAIN` and `RLE_DICTIONARY` are written, which every reader knows. The `parquet` crate
 //! writes page headers, Bloom filters, indexes, the footer and all other columns, so a new table needs no change here.
 mod chunk;

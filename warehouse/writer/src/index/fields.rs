@@ -1,12 +1,10 @@
 //! Builds the part of a row group's search index that is about one column of maps.
 //!
-//! Every *field*, a pair of a key and a value, gets *postings*, which say in which blocks of rows the field occurs. A
-//! key also gets a *column*, a copy of its values that is quick to test, if its values are few, are all numbers, or
-//! name users. The rows' *exception texts*, the joined values of fields such as `error.message`, get one more column.
+//! Every field gets postings. A key also gets a column, a copy of its values that is quick to test, if its values are
+//! few, are all numbers, or name users. The rows' exception texts get one more column.
 //!
-//! A column has a dictionary of the distinct values, and a *code* for each row: 0 for null, or one more than the
-//! value's index. A *stream* is a set of rows that share some fields, such as a pod's labels. If a key occurs only
-//! among such shared fields, its column has one code for each stream instead.
+//! A column has a dictionary of the distinct values, and a code for each row: 0 for null, or one more than the value's
+//! index. If a key occurs only among the fields of streams, its column has one code for each stream instead.
 use super::streams::InferredStreams;
 use super::texts::Coded;
 use crate::maps::Maps;

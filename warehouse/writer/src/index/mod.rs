@@ -1,12 +1,11 @@
-//! Builds one row group's *section* of the search index, and sorts messages so that similar ones lie together.
+//! Builds one row group's section of the search index, and sorts messages so that similar ones lie together.
 //!
 //! The work has three steps. [`Index::new`] reads the rows once, [`Index::sort`] chooses their order from what was
-//! found, and [`Index::finish`] writes the section for that order. The section has *postings*, which say in which
-//! blocks of rows each value's hash (its *key*) occurs, and copies of some fields as columns that are quick to test.
+//! found, and [`Index::finish`] writes the section for that order. The section has postings, and copies of some fields
+//! as columns that are quick to test.
 //!
-//! [`texts`] finds IDs and *shapes*, the texts without their numbers. [`streams`] finds *streams*, the sets of rows
-//! that share some fields, and [`fields`] decides which fields of a map get a column. [`tally`] counts the rows by
-//! minute and service.
+//! [`texts`] finds IDs and shapes. [`streams`] finds streams, and [`fields`] decides which fields of a map get a
+//! column. [`tally`] counts the rows by minute and service.
 mod fields;
 mod streams;
 mod tally;
@@ -31,7 +30,7 @@ pub struct Column<'a> {
     pub field: &'a Field,
     /// The column's array in each batch.
     pub arrays: Vec<&'a dyn Array>,
-    /// For a column of maps, the same rows with a number in place of each *field*, a key with its value.
+    /// For a column of maps, the same rows with a number in place of each field.
     pub maps: Option<Maps<'a>>,
 }
 

@@ -1,7 +1,7 @@
 //! Reads each message's payload once, and finds two things for the search index:
 //!
-//! - the payload's *shape*, the text with 0 in place of each number: `took 35 ms` has the shape `took 0 ms`;
-//! - the *keys* of the IDs in the payload: hashes by which a search finds the blocks of rows that have an ID.
+//! - the payload's shape: `took 35 ms` has the shape `took 0 ms`;
+//! - the keys of the IDs in the payload.
 use crate::dictionary::Dictionary;
 use crate::maps::Lists;
 use crate::rows::Rows;
