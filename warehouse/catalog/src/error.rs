@@ -17,8 +17,7 @@ pub enum Error {
         /// The store's response.
         cause: object_store::Error,
     },
-    /// A *manifest*, the catalog's file for one day of a table, was written by a newer release, or could not be
-    /// encoded.
+    /// A manifest was written by a newer release, or could not be encoded.
     #[error("cannot read {key}: {reason}")]
     Manifest {
         /// The manifest's key in the warehouse.
@@ -69,17 +68,14 @@ pub enum Error {
          upgrade it, or set `warehouse.compactor = \"none\"`"
     )]
     NoConditionalWrites,
-    /// A *listener*, a process that receives data, is storing old batches of rows (*segments*) a second time. These
-    /// rows are already in the table under other names, because they were merged or moved. A query would count the rows
-    /// twice.
+    /// A listener is storing old segments a second time. These rows are already in the table under other names, because
+    /// they were merged or moved. A query would count the rows twice.
     #[error("the listener is storing old segments of {} again; repeat the query when it has caught up", .0.name())]
     Redelivery(Table),
-    /// The compactor has begun or finished a *move* since the reader first looked at the table. Some rows are first
-    /// stored outside the hourly directories, and a move takes them to their hours.
+    /// The compactor has begun or finished a move since the reader first looked at the table.
     #[error("rows of {} have just been moved to their hours; repeat the query", .0.name())]
     Moved(Table),
-    /// The table has a *guard* that the catalog does not know. A guard is a file that marks an unfinished replacement
-    /// or move of objects, during which the table may hold rows twice.
+    /// The table has a guard that the catalog does not know. The table may therefore hold rows twice.
     #[error("{0} marks an interrupted replacement that the catalog does not record; run `metlog verify --repair`")]
     UnknownGuard(String),
 }

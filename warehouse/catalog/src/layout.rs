@@ -7,9 +7,8 @@
 //! history/messages/    records that must survive the loss of the catalog
 //! ```
 //!
-//! *Listeners* are the processes that receive data and store it as small objects. While a merged object replaces its
-//! inputs, the table holds their rows twice. A [guard](Kind::Guard), a file that is deliberately not Parquet, then
-//! makes other query engines fail.
+//! While a merged object replaces its inputs, the table holds their rows twice. A [guard](Kind::Guard) then makes other
+//! query engines fail.
 //!
 //! Merged objects and guards are named like the listeners' objects, so that [`ObjectPath::parse`] accepts them. Older
 //! releases therefore read a merged object like any other, and fail on a guard, instead of silently missing rows.
@@ -26,7 +25,7 @@ pub use metlog_model::object_path::{COPIES, GUARDS, MERGED};
 /// Takes the place of a listener's name in an object without rows. When all rows of a table have expired, other engines
 /// learn the columns from that object.
 pub const EMPTY: &str = "metlog.empty";
-/// The prefix of the file name of a *daily object*, which repeats the rows of a day's small merged objects.
+/// The prefix of the file name of a daily object.
 ///
 /// The name is chosen for earlier releases, which know nothing of daily objects but must still delete them when rows
 /// are erased. Such a release parses the name as that of a merged object with the ID `u64::MAX`. No manifest names that
@@ -34,8 +33,7 @@ pub const EMPTY: &str = "metlog.empty";
 /// for daily objects. So no manifest is left naming a deleted file.
 pub(crate) const DAILY: &str = "metlog.merged-18446744073709551615.daily-";
 
-/// Takes the place of the date in the name of the manifest of the *unknown partition*, the directory for rows that have
-/// no hour's directory yet.
+/// Takes the place of the date in the name of the manifest of the unknown partition.
 const UNPARTITIONED: &str = "unknown";
 
 /// Days since 1970-01-01 UTC. Each table has a manifest per day.
@@ -160,7 +158,7 @@ pub fn directory(root: &str, partition: impl Into<Partition>) -> String {
 /// The ID in the file names of what a compactor writes.
 ///
 /// Each merged object has an ID, which the side objects that are written with it share. Side objects that are added
-/// later get a new ID, and so does each *move*, which takes rows from the unknown partition to their hours.
+/// later get a new ID, and so does each move.
 ///
 /// The ID contains the only manifest version that may introduce the object. For example, a compactor that has read
 /// version 6 names its objects for version 7. If version 7 then exists without these objects, that compactor can never
@@ -197,7 +195,7 @@ impl MergedId {
         format!("{COPIES}/{}", self.path(table, hour).key())
     }
 
-    /// The path of a *piece*: the object with the rows that the move with this ID puts into a partition.
+    /// The path of a piece: the object with the rows that the move with this ID puts into a partition.
     pub fn piece(self, table: Table, partition: Partition) -> ObjectPath {
         ObjectPath { table, partition, listener: MOVED.to_owned(), segment: self.0 }
     }
@@ -263,9 +261,8 @@ pub fn parse_manifest_name(name: &str) -> Option<(Day, u64)> {
     Some((day, version.parse::<u32>().ok()?.into()))
 }
 
-/// The fields in the file name of a *split*, from which readers fetch single hours of a large manifest. A split lies
-/// beside its manifest, so that one listing shows both. If the format of splits changes, the new format needs another
-/// extension.
+/// The fields in the file name of a split. A split lies beside its manifest, so that one listing shows both. If the
+/// format of splits changes, the new format needs another extension.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SplitName {
     pub(crate) day: Day,

@@ -4,10 +4,10 @@
 //! internal: its API may change in any release, except where `metlog_warehouse` re-exports it.
 //!
 //! A listing alone does not tell which objects to read, because the same rows can be in an *original* and in a *merged*
-//! object. An original is an object as it was stored by a *listener*, a process that receives data. So each day of a
-//! table has a *manifest*, which names the merged objects and the *cover* of each: the set of originals that were
-//! merged into the object. A merged object starts as a *copy* outside the table's directory, and later becomes the
-//! *replacement* of its originals inside that directory.
+//! object. An original is an object as it was stored by a listener. So each day of a table has a *manifest*, which
+//! names the merged objects and the *cover* of each: the set of originals that were merged into the object. A merged
+//! object starts as a *copy* outside the table's directory, and later becomes the *replacement* of its originals inside
+//! that directory.
 //!
 //! # Invariants
 //!
@@ -21,8 +21,8 @@
 //! An hour's listing has `web-7`, `web-8` and `web-9`, and the manifest has a copy whose cover is `web-7` and `web-8`.
 //! A query reads the copy and `web-9`.
 //!
-//! `web-9` holds *segment* 9, a batch of rows, of the listener `web`. If that listener still has the segment in its
-//! *journal*, the files on its own disk, the query takes those rows from the listener and reads only the copy.
+//! `web-9` holds segment 9 of the listener `web`. If that listener still has the segment in its journal, the query
+//! takes those rows from the listener and reads only the copy.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 pub mod catalog;
 pub mod error;

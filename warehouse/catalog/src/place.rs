@@ -8,7 +8,7 @@ use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
 use metlog_store::{ONE_COPY_KEY, Store};
 
-/// The directory in which *listeners*, the processes that receive data, claim their names before storing any row.
+/// The directory in which listeners claim their names before storing any row.
 const OWNERS: &str = "_owners";
 /// The top-level names that a warehouse can have before any listener has claimed a name.
 const EARLY: [&str; 9] =

@@ -1,5 +1,4 @@
-//! The format of *tallies*, the files with precomputed message counts, for the compactor that writes tallies and the
-//! queries that read them.
+//! The format of tallies, for the compactor that writes them and the queries that read them.
 //!
 //! A thousand busy hosts leave millions of objects a month, so a chart cannot open each object. A *tally* is a Parquet
 //! object that counts the messages of one finished hour, or of a day's finished hours, in several [`Grouping`]s. A row
@@ -15,7 +14,7 @@ pub const BUSY_OBJECTS_MIN: u64 = 8;
 pub const LABELS: [&str; 3] = ["type", "logger", "severity"];
 /// The only key in a tally's `fields`. The service and the logger together decide who may see a message.
 pub const SERVICE: &str = "service.name";
-/// The column with a *token*: one of the labels in the counted messages' list `tokens`.
+/// The column with one of the labels in the counted messages' list `tokens`.
 pub const TOKEN: &str = "token";
 /// The column with the number of a row's [`Grouping`].
 pub const GROUPING: &str = "grouping";

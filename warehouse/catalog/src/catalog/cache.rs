@@ -1,9 +1,7 @@
-//! Loads and caches manifests for readers. A *manifest* is the file that names the merged objects of one day of a
-//! table.
+//! Loads and caches manifests for readers.
 //!
-//! A large manifest also has a *split*, a file from which a single hour or the [`Outline`] (the totals of each hour)
-//! can be fetched. The cache reads only what a query needs from the split, and falls back to the whole manifest if the
-//! split is missing or damaged.
+//! A large manifest also has a split. The cache reads only what a query needs from the split, and falls back to the
+//! whole manifest if the split is missing or damaged.
 use super::manifest::{HourState, Manifest};
 use super::outline::Outline;
 use super::split::{Detail, Split};
@@ -62,9 +60,8 @@ pub struct OpenDay {
 
 /// The state of an hour, borrowed from a cached manifest or split.
 ///
-/// An hour is *sealed* if the manifest names all its objects, so that readers need not list the hour. Ask the day's
-/// outline whether that is so, and not this state: a compactor with a fast clock can seal an hour too early, and
-/// opening a split removes such a seal only from the outline.
+/// Ask the day's outline whether the hour is sealed, and not this state: a compactor with a fast clock can seal an hour
+/// too early, and opening a split removes such a seal only from the outline.
 #[derive(Debug)]
 pub enum SharedHour {
     /// An hour of a whole manifest.

@@ -1,10 +1,10 @@
-//! What a day's *manifest*, the catalog's file for that day, knows about the rows in the day's objects, so that a query
-//! can skip or count an object without opening it.
+//! What a day's manifest knows about the rows in the day's objects, so that a query can skip or count an object without
+//! opening it.
 //!
 //! An object is written only once, so facts from its footer stay true as long as the key and the size are the same.
 //!
-//! For example, an hour has two objects, with 100 and 50 rows. Once the hour is *sealed*, which means that the manifest
-//! names all the hour's objects, a query can count 150 rows from the [`HourTotals`] alone.
+//! For example, an hour has two objects, with 100 and 50 rows. Once the hour is sealed, a query can count 150 rows from
+//! the [`HourTotals`] alone.
 use super::cover::Cover;
 use super::manifest::{HourState, Merged};
 use crate::layout::{COPIES, MERGED, MergedId};

@@ -1,8 +1,7 @@
-//! The *cover* of a merged object: the exact set of originals whose rows the object holds.
+//! The cover of a merged object: the exact set of originals whose rows the object holds.
 //!
-//! An *original* is an object that was stored by a *listener*, a process that receives data. The listener numbers its
-//! batches of rows, or *segments*, and names each original with its own name and that number. So a cover can store
-//! ranges of segments:
+//! A listener names each original with its own name and the number of the segment. So a cover can store ranges of
+//! segments:
 //!
 //! ```text
 //! originals   web-7, web-8, web-9, web-12, db-3

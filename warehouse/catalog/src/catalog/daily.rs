@@ -1,4 +1,4 @@
-//! What a day's *manifest*, the catalog's file for that day, records about *daily objects*.
+//! What a day's manifest records about *daily objects*.
 //!
 //! A quiet day has many small merged objects, and opening each would take most of a query's time. A daily object
 //! repeats the rows of these objects, its *parts*, in a single file.
@@ -114,8 +114,7 @@ impl Manifest {
         DailyKind::for_table(table).filter_map(|kind| Some((kind, self.daily.get(&kind.name())?)))
     }
 
-    /// Returns the keys and sizes of the day's daily objects, separate search indexes and *tallies*, which are files of
-    /// message counts.
+    /// Returns the keys and sizes of the day's daily objects, separate search indexes and tallies.
     pub fn daily_files(&self, table: Table, day: Day) -> impl Iterator<Item = (String, u64)> {
         let tallies = self.tallies.iter().map(move |tally| (tally.key(day), tally.size));
         self.daily_objects(table).flat_map(move |(kind, daily)| daily.files(table, day, kind)).chain(tallies)

@@ -1,8 +1,7 @@
-//! Records what the *trace index* must cover, so that a lookup notices when part of the index is missing.
+//! Records what the trace index must cover, so that a lookup notices when part of the index is missing.
 //!
-//! The index tells which objects have the spans of a trace. *Listeners*, the processes that receive data, store spans
-//! in numbered batches called *segments*. Each index object is named for a listener and a range of its segments. A
-//! lookup that finds a gap in the index searches all spans instead.
+//! Each index object is named for a listener and a range of its segments. A lookup that finds a gap in the index
+//! searches all spans instead.
 //!
 //! Listeners write and merge the index without the catalog, so a missing index object would otherwise look just like
 //! segments without spans. The compactor therefore records the segments that it has seen in the index, and *expects*

@@ -1,8 +1,7 @@
 //! An hour's *losses*, as the day's manifest records them. A loss is an object that is missing, damaged or *doubled*. A
 //! doubled object repeats some rows of another object.
 //!
-//! The *manifest* is the catalog's file that says which objects hold a day's rows. It keeps a loss until the object is
-//! back, or the operator accepts the loss.
+//! The manifest keeps a loss until the object is back, or the operator accepts the loss.
 use super::{Cover, Manifest, Merged, version_of};
 use crate::loss::{Defect, Loss};
 use crate::storage::Listed;
@@ -25,8 +24,7 @@ pub struct Losses {
     /// the rows that only it has.
     pub doubled: Cover,
     /// The manifest's entries for merged objects that are lost, or whose inputs are lost. The entries are kept so that
-    /// a repair can find the rows elsewhere: in the object's copy outside the table, or in a *daily object*, which
-    /// repeats a day's small objects.
+    /// a repair can find the rows elsewhere: in the object's copy outside the table, or in a daily object.
     pub merged: Vec<Merged>,
 }
 

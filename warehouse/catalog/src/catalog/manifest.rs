@@ -1,4 +1,4 @@
-//! A *manifest*: what is merged in one day of one table, and what each hour held when it was last listed.
+//! A manifest: what is merged in one day of one table, and what each hour held when it was last listed.
 //!
 //! A merged object takes the place of its inputs in three steps, and each step is committed in a manifest:
 //!
@@ -8,9 +8,7 @@
 //! | `Replacing` | outside the table, and then also inside | being deleted |
 //! | `Replaced` | in the table | gone |
 //!
-//! "The table" means the table's directory. An *original* is an object that was stored there by a *listener*, a process
-//! that receives data. A merged object is called a *copy* while it lies outside the table, and a *replacement* once it
-//! takes the place of its inputs. Its *cover* is the set of those inputs.
+//! "The table" means the table's directory.
 //!
 //! An hour that needs no more work is *sealed*: the manifest names all its objects, so readers need not list the hour.
 use super::cover::{Cover, Fingerprint};
@@ -33,9 +31,9 @@ use std::ops::RangeInclusive;
 pub(crate) const FORMAT: u32 = 1;
 /// An hour is *closed*, and can be sealed, this many µs after its end.
 ///
-/// A writer that stores an object more than `LATE_AFTER_MICROS` after the end of its hour also stores a *marker*, an
-/// empty object that makes readers list the hour again. The extra ten minutes make sure that even a writer with a slow
-/// clock leaves a marker for every object that it adds to a sealed hour.
+/// A writer that stores an object more than `LATE_AFTER_MICROS` after the end of its hour also stores a marker. The
+/// extra ten minutes make sure that even a writer with a slow clock leaves a marker for every object that it adds to a
+/// sealed hour.
 pub const CLOSED_AFTER_MICROS: i64 = LATE_AFTER_MICROS + 10 * 60 * SECOND;
 /// Readers trust a seal for this many µs, which bounds how long a change without a marker stays unnoticed.
 pub const TRUST_MICROS: i64 = 24 * HOUR;
@@ -66,15 +64,14 @@ pub struct Manifest {
     /// The state of each hour. The array is boxed because futures hold many manifests by value, and would otherwise
     /// overflow a thread's stack.
     pub(super) hours: Box<[HourState; 24]>,
-    /// The *daily objects*, by [`super::DailyKind::name`]. Each repeats many of the day's small objects in one file.
-    /// Earlier releases drop this field when they commit.
+    /// The daily objects, by [`super::DailyKind::name`]. Earlier releases drop this field when they commit.
     #[serde(default, skip_serializing_if = "is_default")]
     pub daily: BTreeMap<String, StoredDaily>,
     /// The files of message counts for the hours that have many objects. Earlier releases drop this field too.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tallies: Vec<StoredTally>,
-    /// The progress of moving rows to their hours from the *unknown partition*, the directory for rows that have no
-    /// hour's directory yet. Set only in that partition's own manifest.
+    /// The progress of moving rows to their hours from the unknown partition. Set only in that partition's own
+    /// manifest.
     #[serde(default, skip_serializing_if = "is_default")]
     pub moves: Moves,
     /// Which batches of spans the trace index must cover. Set only in the manifest of the unknown partition of `spans`.
@@ -209,7 +206,7 @@ pub struct HourState {
     /// True if the hour has many objects, and `checked` has the row counts and times of all its objects.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_described: bool,
-    /// The *losses*: objects that are missing, are damaged, or repeat some rows of another object.
+    /// The objects that are missing, are damaged, or repeat some rows of another object.
     #[serde(default, skip_serializing_if = "is_default")]
     pub losses: Losses,
     /// True while the hour's objects are being deleted for their age. Objects that vanish meanwhile are not losses.
@@ -258,7 +255,7 @@ pub struct Checked {
 pub struct SealedObject {
     /// The listener in the object's name.
     pub listener: String,
-    /// The *segment* in the object's name: the number of the listener's batch of rows.
+    /// The segment in the object's name.
     pub segment: u64,
     /// The object's size in bytes.
     pub size: u64,
@@ -376,7 +373,7 @@ pub struct Merged {
     pub created_at: i64,
     /// The size in bytes with which the object was written.
     pub size: u64,
-    /// The summaries, rollups and other *side objects* that were derived from this object, by [`Side::name`].
+    /// The summaries, rollups and other side objects that were derived from this object, by [`Side::name`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub sides: BTreeMap<String, StoredSide>,
     /// The size of the summary, in manifests that were written before `sides` existed.

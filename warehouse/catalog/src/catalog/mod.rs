@@ -1,4 +1,4 @@
-//! The catalog: the *manifests* that say which merged objects hold the rows of each table and day. A manifest's file
+//! The catalog: the manifests that say which merged objects hold the rows of each table and day. A manifest's file
 //! never changes. Each change is stored under the next version number, and the highest number counts.
 //!
 //! ```text
@@ -52,8 +52,7 @@ use object_store::ObjectMeta;
 use object_store::path::Path;
 use std::collections::BTreeMap;
 
-/// A listing of a table's manifests, by day and version, and of their *splits*: the files from which readers fetch
-/// single hours of a large manifest.
+/// A listing of a table's manifests, by day and version, and of their splits.
 #[derive(Debug, Default)]
 pub struct Versions {
     manifests: BTreeMap<Day, BTreeMap<u64, ObjectMeta>>,
@@ -101,10 +100,9 @@ impl Versions {
     }
 }
 
-/// Lists a table's *markers*, by hour.
+/// Lists a table's markers, by hour.
 ///
-/// A writer leaves a marker when it adds an object to an hour that ended long ago. The marker tells readers and the
-/// compactor that the manifest may lack an object of that hour.
+/// A marker tells readers and the compactor that the manifest may lack an object of that hour.
 pub async fn late_markers(storage: &Storage, table: Table) -> Result<BTreeMap<Hour, Vec<Path>>> {
     let mut markers: BTreeMap<Hour, Vec<Path>> = BTreeMap::new();
     for meta in storage.list(&late::directory(table)).await? {

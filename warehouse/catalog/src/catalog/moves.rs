@@ -1,9 +1,8 @@
-//! What the catalog records about *moves*. A table's *unknown partition* holds the rows that have no hour's directory
-//! yet, and a move takes such rows to their hours.
+//! What the catalog records about *moves*. A move takes rows from a table's unknown partition to their hours.
 //!
 //! A move turns some objects of the unknown partition, the *sources*, into *pieces*: one object for each hour, and one
 //! for the rows that stay. The pieces are put into the table one by one, but readers switch to all of them at once,
-//! when the partition's *manifest* (its file in the catalog) records the move as finished:
+//! when the partition's manifest records the move as finished:
 //!
 //! | the move is | readers use | readers ignore |
 //! |---|---|---|
@@ -35,8 +34,8 @@ pub struct Moves {
 /// A move that has begun. A move is never rolled back, and any compactor may finish it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Move {
-    /// The ID in the file names of the pieces and of the *guards*. Guards are files that are deliberately not Parquet.
-    /// They make query engines that ignore the catalog fail during the move, instead of counting rows twice.
+    /// The ID in the file names of the pieces and of the guards. The guards make query engines that ignore the catalog
+    /// fail during the move, instead of counting rows twice.
     pub id: MergedId,
     /// Identifies the latest attempt to carry out the move. Only that attempt may finish the move.
     pub attempt: MergedId,

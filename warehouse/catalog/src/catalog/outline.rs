@@ -2,11 +2,6 @@
 //!
 //! Unless objects are lost, an outline's size does not grow with their number. A compactor therefore keeps only the
 //! outline of each day in memory, and a reader uses the outline to decide which hours to load.
-//!
-//! The *manifest* is the catalog's file that says which objects hold a day's rows. An hour is *sealed* if the manifest
-//! names all the hour's objects. An *original* is an object as it was stored by a *listener*, a process that receives
-//! data. A *copy* is a merged object that has not yet replaced its inputs in the table's directory. A *daily object*
-//! repeats the rows of a day's small merged objects, which are its *parts*.
 use super::contents::HourTotals;
 use super::cover::Cover;
 use super::daily::DailyKind;
@@ -33,8 +28,7 @@ pub struct Outline {
     /// kind of seal.
     pub head: Manifest,
     hours: Box<[HourOutline; 24]>,
-    /// For each listener, the highest *segment* (the number in the names of its objects) that is in a merged object or
-    /// in a sealed hour.
+    /// For each listener, the highest segment that is in a merged object or in a sealed hour.
     pub last_segments: BTreeMap<String, u64>,
 }
 

@@ -1,6 +1,5 @@
-//! The *shards* of the trace index, which tells where the spans of each trace are stored. Each *listener*, a process
-//! that receives data, writes index objects of its own. A compactor merges these objects into shards, so that a lookup
-//! need not read the objects of every listener.
+//! The *shards* of the trace index. Each listener writes index objects of its own. A compactor merges these objects
+//! into shards, so that a lookup need not read the objects of every listener.
 //!
 //! Shards form a tree. The root may have any trace, and each child has a quarter of its parent's traces, chosen by the
 //! next two bits of the trace ID's hash. So a lookup reads only the shards on one path:

@@ -7,8 +7,7 @@
 //! 24 parts   each hour's whole state, with covers
 //! ```
 //!
-//! A *manifest* is the catalog's file that says which objects hold a day's rows. The root and each part are JSON in a
-//! zstd frame. The [`Outline`] has the totals of each hour, and a [`Cover`] is the set of a merged object's inputs.
+//! The root and each part are JSON in a zstd frame. The [`Outline`] has the totals of each hour.
 //!
 //! **Invariant.** A split is made from one stored manifest alone, and the split's name has a checksum of that file's
 //! size and ETag. Readers use a split only if that checksum matches the manifest's file as listed, so the two cannot

@@ -1,12 +1,11 @@
 //! Reconciles an hour's manifest with a listing of the hour, for readers and compactors alike.
 //!
-//! The *manifest*, the catalog's file for the day, has an *entry* for each merged object. Such an object starts as a
-//! *copy* outside the table's directory, and is later put into the table.
+//! The manifest has an entry for each merged object. Such an object starts as a copy outside the table's directory, and
+//! is later put into the table.
 //!
 //! After a restore, either the manifest or the table may be the newer one, and the table may hold objects from both
-//! before and after a replacement. So each *replacement* (a merged object that takes the place of its inputs) records
-//! its *cover* (the set of those inputs) in its own footer, from which a missing entry can be rebuilt. For a merged
-//! object M whose inputs are `web-7` and `web-8`:
+//! before and after a replacement. So each replacement records its cover in its own footer, from which a missing entry
+//! can be rebuilt. For a merged object M whose inputs are `web-7` and `web-8`:
 //!
 //! | the manifest has | the listing has | outcome |
 //! |---|---|---|
@@ -15,7 +14,7 @@
 //! | M as replaced | nothing | M is a loss |
 //!
 //! **Invariant.** An object leaves the manifest only if another object holds its rows, it has no rows, or its hour has
-//! expired. Any other object that is not listed is a *loss*, which queries report.
+//! expired. Any other object that is not listed is a loss, which queries report.
 use super::{Cover, HourState, Losses, Merged, State};
 use crate::error::{Error, Result};
 use crate::layout::{Kind, MergedId};
@@ -163,8 +162,8 @@ impl HourState {
         lost.retain(|lost| lost.state == State::Copy || !self.hide(lost, &name(lost)));
 
         let replaced = Merged::joint_cover(self.replacements());
-        // Damage is no loss if the object has expired, has been replaced, or is a *guard*, a file without rows that
-        // marks an unfinished replacement. Such objects go back into the listing, to be deleted as usual.
+        // Damage is no loss if the object has expired, has been replaced, or is a guard. Such objects go back into the
+        // listing, to be deleted as usual.
         let is_void = |object: &mut Listed| {
             self.is_expired || replaced.contains(&object.path) || matches!(Kind::from(&object.path), Kind::Guard(_))
         };
@@ -209,8 +208,8 @@ impl HourState {
         // the other.
         arrivals.sort_by_key(|merged| std::cmp::Reverse(merged.cover.len()));
         for new in arrivals {
-            // The objects that `new` replaces are about to be deleted. Raise the *epoch*, a counter that readers
-            // compare before and after a listing, so that readers who are listing the hour meanwhile list it again.
+            // The objects that `new` replaces are about to be deleted. Raise the hour's epoch, so that readers who are
+            // listing the hour meanwhile list it again.
             self.epoch += 1;
             self.losses.doubled = self.losses.doubled.without(&name(&new));
             let claimed = new.cover.union(&name(&new));

@@ -1,11 +1,10 @@
-//! What a day's *manifest*, the catalog's file for that day, records about [tallies](crate::tally): files that hold
-//! message counts for whole hours.
+//! What a day's manifest records about [tallies](crate::tally).
 //!
-//! **Invariant.** A tally stays in the manifest only while each of its hours is sealed (the manifest names all the
-//! hour's objects), with exactly the objects that were counted.
+//! **Invariant.** A tally stays in the manifest only while each of its hours is sealed, with exactly the objects that
+//! were counted.
 //!
-//! A tally's file is named like a *daily object*, which repeats a day's small objects (see `daily`). So the code that
-//! deletes outdated daily objects deletes outdated tallies too, and does so at once when rows have been erased.
+//! A tally's file is named like a daily object (see `daily`). So the code that deletes outdated daily objects deletes
+//! outdated tallies too, and does so at once when rows have been erased.
 use crate::layout::{Day, MergedId};
 use metlog_model::table::Table;
 use metlog_model::time::Hour;

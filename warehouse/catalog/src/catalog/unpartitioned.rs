@@ -1,7 +1,7 @@
 //! The manifest of a table's *unknown partition*, the directory for rows that have no hour's directory yet.
 //!
-//! A *manifest* is the catalog's file that normally records the objects of one day. This one is stored as if for the
-//! day [`crate::layout::Day::UNPARTITIONED`].
+//! A manifest normally records the objects of one day. This one is stored as if for the day
+//! [`crate::layout::Day::UNPARTITIONED`].
 //!
 //! The partition has no hours, so the manifest uses only its first [`HourState`]. That state's `unmerged` has all the
 //! objects that should exist.
@@ -23,7 +23,6 @@ impl Manifest {
 
     /// True if `path` is a guard of a move that this manifest cannot know of.
     ///
-    /// A *move* takes rows from this partition to their hours, and its *guards* are files that mark it as unfinished.
     /// The manifest cannot know of the move if the guard's ID names a later version of the manifest, or if the manifest
     /// has never recorded a move (`epoch` is 0), as after the loss of the catalog.
     pub(crate) fn is_unknown_guard(&self, path: &ObjectPath) -> bool {
@@ -42,8 +41,8 @@ impl HourState {
         losses
     }
 
-    /// *Releases* these objects: stops expecting them, so that their absence is no loss. The caller must commit this
-    /// change before deleting the objects.
+    /// Stops expecting these objects, so that their absence is no loss. The caller must commit this change before
+    /// deleting the objects.
     pub fn release(&mut self, objects: &Cover) {
         self.unmerged = self.unmerged.without(objects);
         // Each writer numbers its batches of rows, and an object has the number of its batch. Also release all lower

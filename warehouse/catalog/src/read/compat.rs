@@ -1,5 +1,4 @@
-//! Lets a program check for lost objects in *sealed* hours. The catalog's manifest names all objects of such an hour,
-//! so readers do not list the hour's directory.
+//! Lets a program check for lost objects in sealed hours, whose directories readers do not list.
 //!
 //! These methods are part of the public API. metlog itself does not call them, because the compactor notices such
 //! losses.

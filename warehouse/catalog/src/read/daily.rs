@@ -1,4 +1,4 @@
-//! Lets a query read one daily object in place of the many small objects, or *parts*, whose rows it repeats.
+//! Lets a query read one daily object in place of the many small objects whose rows it repeats.
 //!
 //! For example, a daily object has one part for each of the hours 0 to 23, and a query needs the hours 6 to 20. The
 //! query opens the daily object instead of 15 parts, and keeps only the rows of these hours.
@@ -171,10 +171,10 @@ impl TableView {
 
     /// True if the day has daily objects, and all their files exist in the local directory.
     ///
-    /// The caller then skips its check that all *copies* exist. A copy is a merged object that lies in `merged/` until
-    /// it replaces its inputs. That check would take longer than the query, which probably reads the daily objects
-    /// instead of the copies. The daily objects lie in `merged/` too, so their presence shows that this directory has
-    /// not been deleted as a whole. If a single copy is missing after all, the query starts again.
+    /// The caller then skips its check that all copies exist. That check would take longer than the query, which
+    /// probably reads the daily objects instead of the copies. The daily objects lie in `merged/` too, so their
+    /// presence shows that this directory has not been deleted as a whole. If a single copy is missing after all, the
+    /// query starts again.
     pub(super) fn has_daily_objects(&self, manifest: &Manifest, day: Day) -> bool {
         !manifest.daily.is_empty()
             && manifest.daily_files(self.table, day).all(|(key, size)| self.storage.file_size(&key) == Some(size))

@@ -1,8 +1,7 @@
 //! Finds the objects that hold the rows of given originals, for lookups through the trace index.
 //!
-//! The index names *originals*, the unmerged objects that a *listener* (a process that receives data) has stored. An
-//! original may have been merged since. An hour is listed only if the catalog's manifest cannot explain where an
-//! original has gone.
+//! The index names originals. An original may have been merged since. An hour is listed only if the catalog's manifest
+//! cannot explain where an original has gone.
 //!
 //! ```text
 //! web-7 exists                                   read web-7
@@ -54,8 +53,8 @@ impl Catalog {
         let storage = &self.storage(store);
         let resolver = Resolver { storage, table, hot };
         paths.retain(|path| !resolver.is_hot(path));
-        // `unexplained` collects the partitions that must be listed. That always includes the *unknown partition*, the
-        // directory for rows without an hour's directory, because its rows may have been moved to their hours since.
+        // `unexplained` collects the partitions that must be listed. That always includes the unknown partition,
+        // because its rows may have been moved to their hours since.
         let mut unexplained = Vec::new();
         if paths.iter().any(|path| path.partition == Partition::Unknown) {
             paths.retain(|path| path.partition != Partition::Unknown);

@@ -2,20 +2,16 @@
 //!
 //! Readers take no locks, so correctness rests on the order of their requests:
 //!
-//! 1. List the *markers*. A writer leaves such an empty object when it stores a *late* object, one whose hour ended
-//!    long ago.
-//! 2. List and read the *manifests*, the catalog's files that name each day's objects. A compactor deletes a marker
-//!    only after committing the late object, so the reader sees either the marker or the commit.
-//! 3. List the objects of the hours that have no trusted seal. An hour is *sealed* if the manifest names all its
-//!    objects.
+//! 1. List the markers.
+//! 2. List and read the manifests. A compactor deletes a marker only after committing the late object, so the reader
+//!    sees either the marker or the commit.
+//! 3. List the objects of the hours that have no trusted seal.
 //! 4. List the manifests again. If a merged object has started to replace its inputs since step 2, the listing is
 //!    invalid, and is repeated.
 //!
 //! No step depends on timing: a slow reader can get an error, but not a wrong result.
 //!
-//! *Hot* rows are recent rows that a query has fetched from the *listeners*, the processes that receive data. The query
-//! must not read these rows from the store as well. A *loss* is an object that is missing or damaged, or repeats rows.
-//! An [`Outline`] has a manifest's totals for each hour.
+//! A query must not read from the store the hot rows that it has fetched from listeners.
 mod compat;
 mod daily;
 mod locate;
@@ -53,8 +49,7 @@ use std::time::{Duration, Instant};
 const FEW_HOURS: usize = 12;
 /// The most attempts at a listing that concurrent replacements or moves keep invalidating.
 const ATTEMPTS_MAX: usize = 6;
-/// How long readers stay *distrustful* after an object was found missing. They then check that each *copy*, a merged
-/// object outside the table's directory, exists.
+/// How long readers stay *distrustful* after an object was found missing. They then check that each copy exists.
 const DISTRUST_TIME: Duration = Duration::from_secs(60);
 
 /// The catalog of a warehouse, for readers. A `Catalog` caches manifests, so keep one per process.
@@ -64,9 +59,7 @@ pub struct Catalog {
     directory: Option<PathBuf>,
     manifests: Arc<ManifestCache>,
     invalidated_at: Mutex<Option<Instant>>,
-    /// The epoch of each table's moves, as last seen. A *move* takes rows to their hours from the *unknown partition*,
-    /// the directory for rows that have no hour's directory yet, and the epoch grows whenever a move begins or
-    /// finishes.
+    /// The epoch of each table's moves, as last seen. An epoch grows whenever a move begins or finishes.
     epochs: Mutex<TableMap<u64>>,
 }
 

@@ -1,11 +1,6 @@
 //! Chooses the objects to read for one hour, from the manifest, the listing and the hot rows, so that each row is read
 //! exactly once.
 //!
-//! The *manifest* is the catalog's file for the hour's day. *Hot* rows are recent rows that the query has fetched from
-//! a *listener*, a process that receives data. An *original* is an object that a listener has stored, and a *copy* is a
-//! merged object that still lies outside the table's directory. A merged object's *cover* is the set of its inputs. A
-//! *guard* is a file that marks an unfinished replacement of those inputs.
-//!
 //! | object | is read |
 //! |---|---|
 //! | a copy | if all its inputs are listed unchanged, and none is hot |
@@ -23,12 +18,11 @@ use metlog_model::time::Hour;
 use object_store::ObjectMeta;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A reader names at most this many of an hour's *losses*: objects that are missing or damaged, or repeat rows.
+/// A reader names at most this many of an hour's losses.
 pub(super) const LOSSES_MAX: usize = 16;
 
-/// The rows that a query takes from running listeners rather than from the store. A listener stores its rows in
-/// numbered batches, the *segments*. For each listener, this map has the first segment whose rows the query takes from
-/// the listener.
+/// The rows that a query takes from running listeners rather than from the store. For each listener, this map has the
+/// first segment whose rows the query takes from the listener.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Hot(BTreeMap<String, u64>);
 
@@ -57,7 +51,7 @@ pub struct Object {
     pub path: ObjectPath,
     /// Where the object is stored, and its size.
     pub meta: ObjectMeta,
-    /// The *side objects* of a merged object: the summaries, rollups or search index that are stored beside it.
+    /// The side objects of a merged object.
     pub sides: Vec<(Side, ObjectMeta)>,
     /// True if `meta` names a summary, rollup or daily object, which a query reads in place of other objects.
     pub is_summary: bool,
@@ -81,7 +75,7 @@ impl From<&Listed> for Object {
     }
 }
 
-/// The objects that a query must read, and the *losses*: objects that are missing or damaged, or repeat rows.
+/// The objects that a query must read, and the losses.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct FoundObjects {
@@ -129,7 +123,7 @@ impl Resolver<'_> {
         self.stored_at(hour, merged, self.meta(merged.created_at, &merged.id.copy_key(self.table, hour), merged.size))
     }
 
-    /// Returns the objects of a *sealed* hour: one whose manifest names all its objects, so that no listing is needed.
+    /// Returns the objects of a sealed hour, without a listing.
     pub(super) fn sealed(&self, hour: Hour, state: &HourState) -> FoundObjects {
         let mut objects = Vec::new();
         let replacements = state.sealed_versions();

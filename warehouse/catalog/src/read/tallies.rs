@@ -1,5 +1,5 @@
 //! The busy hours of a day, and the [tallies](crate::tally) from which a query can take message counts without opening
-//! those hours' objects. An hour is *busy* if it has at least [`BUSY_OBJECTS_MIN`] objects.
+//! those hours' objects.
 use super::{Object, TableView};
 use crate::catalog::{HourTotals, StoredTally, TalliedHour};
 use crate::error::Result;

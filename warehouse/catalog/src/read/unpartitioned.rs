@@ -1,5 +1,5 @@
-//! Reads a table's *unknown partition*, the directory for rows that have no hour's directory yet. Keeps a reader's
-//! result exact while the compactor moves rows from there to their hours.
+//! Reads a table's unknown partition. Keeps a reader's result exact while the compactor moves rows from there to their
+//! hours.
 //!
 //! A table's *epoch* grows whenever such a move begins or finishes, and a [`TableView`], through which a query finds
 //! objects, belongs to one epoch. After each listing of objects, the view reads the catalog again, and fails if the
@@ -29,9 +29,8 @@ use std::sync::Arc;
 
 /// A lookup of traces reads at most this many notes, which is one page of a listing.
 ///
-/// *Listeners*, the processes that receive data, write a *note* about each *segment*, or batch of rows, that they
-/// store. From the notes, a lookup learns which new segments the trace index must cover. The limit is needed because
-/// notes pile up while no compactor runs.
+/// From the listeners' notes, a lookup learns which new segments the trace index must cover. The limit is needed
+/// because notes pile up while no compactor runs.
 const NOTES_MAX: usize = 1_000;
 
 /// The conditions under which a listing of the trace index is complete.
@@ -64,11 +63,10 @@ impl Catalog {
     }
 }
 
-/// Loads the manifest of the unknown partition, its file in the catalog. A damaged manifest counts as empty until the
-/// compactor rebuilds it.
+/// Loads the manifest of the unknown partition. A damaged manifest counts as empty until the compactor rebuilds it.
 ///
-/// That is safe because results depend on the manifest only during a move. A move keeps *guard* files in the partition,
-/// and a reader fails if it finds a guard that its manifest does not know.
+/// That is safe because results depend on the manifest only during a move. A move keeps guards in the partition, and a
+/// reader fails if it finds a guard that its manifest does not know.
 pub(super) async fn load(manifests: &ManifestCache, storage: &Storage, versions: &Versions) -> Result<Arc<Manifest>> {
     match manifests.load(storage, versions.newest(Day::UNPARTITIONED)).await {
         Err(Error::DamagedManifest(_)) => Ok(Arc::default()),
@@ -82,7 +80,7 @@ impl TableView {
         self.unpartitioned.moves.epoch
     }
 
-    /// True while a move is under way. The view leaves out the move's *pieces*, the new objects with the moved rows.
+    /// True while a move is under way. The view leaves out the move's pieces.
     pub fn is_moving(&self) -> bool {
         self.unpartitioned.moves.current.is_some()
     }
@@ -112,8 +110,8 @@ impl TableView {
         Err(Error::Conflict)
     }
 
-    /// Returns the *sources* of finished moves, the objects whose rows have been moved, according to the records in
-    /// `history/`, which survive the loss of the catalog. A damaged record counts as empty.
+    /// Returns the sources of finished moves, according to the records in `history/`, which survive the loss of the
+    /// catalog. A damaged record counts as empty.
     async fn recorded_sources(&self) -> Result<Cover> {
         let mut records =
             self.storage.list(&layout::directory(&layout::history(self.table), Partition::Unknown)).await?;
