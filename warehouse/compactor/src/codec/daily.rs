@@ -1,9 +1,7 @@
 //! Combines the summaries, or the rollups, of a day's merged objects into one object, so that a query of the day opens
 //! one file instead of many.
 //!
-//! Summaries and rollups are small files that are derived from one merged object, such as its totals by minute. Here
-//! they are called *parts*. Their rows are copied, and never added up. Parts that are sorted by metric name are
-//! interleaved:
+//! The rows of these parts are copied, and never added up. Parts that are sorted by metric name are interleaved:
 //!
 //! ```text
 //! part of hour 0    cpu, load

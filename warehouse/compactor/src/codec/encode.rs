@@ -1,8 +1,8 @@
 //! Writes merged and rewritten objects as Parquet.
 //!
-//! The objects use the same encodings as the *sink*, the code that first stores rows as they arrive. But the row order
-//! and the row groups are chosen so that queries make few requests. Messages and spans are laid out exactly as the sink
-//! does it, so that a merge can copy their row groups unchanged.
+//! The objects use the same encodings as the sink. But the row order and the row groups are chosen so that queries make
+//! few requests. Messages and spans are laid out exactly as the sink does it, so that a merge can copy their row groups
+//! unchanged.
 use super::Output;
 use super::decode::Decoder;
 use super::join::is_joined;
@@ -29,7 +29,7 @@ use parquet::file::properties::WriterPropertiesBuilder;
 pub(super) const GROUP_BYTES_MAX: usize = 32 << 20;
 /// The memory that a batch takes besides its values. This overhead matters when the inputs are tiny.
 const BATCH_BYTES: usize = 4 << 10;
-/// The most rows in a row group of an object that is sorted by a *key*, such as a metric's name.
+/// The most rows in a row group of an object that is sorted by a key, such as a metric's name.
 const GROUP_ROWS_MAX: usize = 512 * 1024;
 /// Objects that are sorted by a key have about this many row groups, so that a query for one key reads a fixed share of
 /// the object, and the footer stays small.

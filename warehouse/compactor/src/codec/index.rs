@@ -1,12 +1,10 @@
 //! Reads, builds and prunes the objects of the trace index.
 //!
 //! An object of the index is Parquet, sorted by trace ID. Each entry leads from a trace to an object with spans of that
-//! trace. The entry names the object by its hour, its *listener* (the process that received and stored the spans), and
-//! its *segment* (the number of the listener's batch of rows).
+//! trace. The entry names the object by its hour, its listener and its segment.
 //!
 //! An index object that a listener has written has the listener in its name. The compactor merges the index objects of
-//! many listeners into *shards*, which divide the traces by a hash of the ID. A shard's objects have a `listener`
-//! column instead.
+//! many listeners into shards. A shard's objects have a `listener` column instead.
 use super::decode::decode_as;
 use crate::catalog::Shard;
 use crate::error::Result;

@@ -75,12 +75,12 @@ pub(crate) trait Codec: Send + Sync {
     fn count(&self, table: Table, object: Bytes, filter: &dyn RowFilter) -> Result<u64>;
     /// Rewrites an object without the rows that match `filter`.
     fn erase(&self, path: &ObjectPath, object: Bytes, filter: &dyn RowFilter) -> Result<Rewritten>;
-    /// Splits the rows of `objects` into new objects, called *pieces*: one for each hour of the sorted `days` that has
-    /// rows, and one for all other rows.
+    /// Splits the rows of `objects` into pieces: one for each hour of the sorted `days` that has rows, and one for all
+    /// other rows.
     fn split(&self, table: Table, objects: Vec<Bytes>, days: Vec<i64>) -> Result<Pieces>;
-    /// Builds the given *side objects*, such as summaries and rollups, from a merged object.
+    /// Builds the given side objects from a merged object.
     fn sides(&self, table: Table, object: Bytes, sides: &[Side]) -> Result<Vec<(Side, Bytes)>>;
-    /// Returns an empty counter for an hour's *tally*, the file with the hour's message counts.
+    /// Returns an empty counter for an hour's tally.
     fn counter(&self) -> Box<dyn Counter>;
     /// Combines the tallies of several hours into one.
     fn combine_tallies(&self, parts: &[EncodedTally]) -> Result<EncodedTally>;

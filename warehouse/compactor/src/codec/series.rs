@@ -1,9 +1,9 @@
-//! Writes the *summary* of merged metrics: a small object, stored beside the merged one, with at least one row of each
+//! Writes the summary of merged metrics: a small object, stored beside the merged one, with at least one row of each
 //! series.
 //!
-//! A row sums up the values of a time *window*. A row is kept if it is the first with its series and its percentile
-//! names, or if its window is longer than that of every earlier such row. For example, of three rows of a series with
-//! windows of 10, 10 and 60 seconds, the first and the third are kept.
+//! A row is kept if it is the first with its series and its percentile names, or if its window is longer than that of
+//! every earlier such row. For example, of three rows of a series with windows of 10, 10 and 60 seconds, the first and
+//! the third are kept.
 //!
 //! The kept rows are enough to list the metrics' names for clients of Graphite's query API. The summary consists of
 //! real rows, so the table's columns and permissions apply unchanged.

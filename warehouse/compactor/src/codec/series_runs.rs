@@ -13,7 +13,7 @@
 //! A [`Sorter`] sorts the packed rows by series. Unpacking then sorts each series' samples by time. Both sorts are
 //! stable, so the result equals a stable sort of the rows.
 //!
-//! The type [`Run`] is something else: the sorter's name for a sorted sequence of batches, which are called *blocks*.
+//! The type [`Run`] is something else: the sorter's name for a sorted sequence of batches, which are called blocks.
 use super::sort::{Run, Sorter};
 use crate::error::Result;
 use arrow::array::{Array, ArrayRef, AsArray, DictionaryArray, ListArray, RecordBatch, UInt32Array};

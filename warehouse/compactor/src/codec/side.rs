@@ -1,6 +1,6 @@
 //! Builds side objects from the rows of a merged object.
 //!
-//! A *side object* is stored beside a merged object, and lets some queries avoid reading all rows:
+//! A side object lets some queries avoid reading all rows:
 //!
 //! | table | side object | writer |
 //! |---|---|---|

@@ -10,8 +10,7 @@ const BATCH_BYTES: u64 = 1 << 20;
 const BATCH_BYTES_MAX: u64 = 4 << 20;
 /// The most rows in a batch, however short they are.
 const BATCH_ROWS_MAX: usize = 2 * 1024;
-/// The fixed bytes that each value takes: either a number, or a text's offset and *levels* (Parquet's marks for nulls
-/// and nesting).
+/// The fixed bytes that each value takes: either a number, or a text's offset and levels.
 const VALUE_BYTES: u64 = 8;
 /// Larger row groups are not checked for bursts of long rows. The check allocates memory for each row. metlog writes no
 /// such row groups, so the row count may come from a damaged footer.

@@ -1,7 +1,6 @@
-//! Splits objects of the *unknown partition*, the directory for rows without an hour's directory, into *pieces*: one
-//! object for each hour, laid out as if its rows had been stored in that hour from the start. The caller chooses the
-//! days that get such pieces. The rows of all other days go into one last piece, which stays in the unknown partition.
-//! If only today is chosen:
+//! Splits objects of the unknown partition into pieces: one object for each hour, laid out as if its rows had been
+//! stored in that hour from the start. The caller chooses the days that get such pieces. The rows of all other days go
+//! into one last piece, which stays in the unknown partition. If only today is chosen:
 //!
 //! ```text
 //! rows      today 03:10, today 03:50, today 04:20, one in the year 2099

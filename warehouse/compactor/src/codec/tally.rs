@@ -1,8 +1,7 @@
-//! Builds a [tally](metlog_catalog::tally): a small file with an hour's message counts, from which charts are drawn
-//! without reading the messages. The counts come either from the rows, or from the counts that an object's search index
-//! keeps for each row group (the type [`Tally`]).
+//! Builds a [tally](metlog_catalog::tally). The counts come either from the rows, or from the counts that an object's
+//! search index keeps for each row group (the type [`Tally`]).
 //!
-//! Messages are counted by type, logger, severity and service, in four *groupings*:
+//! Messages are counted by type, logger, severity and service, in four groupings:
 //!
 //! | grouping | time unit | also by |
 //! |---|---|---|

@@ -1,10 +1,9 @@
 //! The results of planning one hour: merges to run before the day's manifest is committed, or an action to carry out
 //! after that commit.
 //!
-//! A *commit* stores the next version of the manifest, which tells readers which objects hold the day's rows. An action
-//! deletes objects from the table's directory. So an action runs only after a commit has told metlog's readers not to
-//! use these objects, and after they have left the Iceberg metadata, the list of files that other query engines read.
-//! Every action is safe to repeat after a crash.
+//! An action deletes objects from the table's directory. So an action runs only after a commit has told metlog's
+//! readers not to use these objects, and after they have left the Iceberg metadata. Every action is safe to repeat
+//! after a crash.
 use super::merge::Merges;
 use crate::layout::MergedId;
 use crate::storage::Listed;

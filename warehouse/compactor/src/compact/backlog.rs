@@ -1,10 +1,7 @@
 //! Measures whether merging keeps up with the arriving data, and publishes the result in `catalog/merging.json`.
 //!
-//! A table's *backlog* is the size of the *originals*, the small objects in which data is first stored, that still wait
-//! to be merged. A *pass*, one run of the compactor over the warehouse, may not end for hours once it has fallen
-//! behind. Waiting for the end of the pass would hide the backlog when it matters most. So the backlog is published
-//! after each *cycle* that leaves merge jobs undone. A cycle is the work on one day that leads to one new version of
-//! the *manifest*, the catalog's file for that day.
+//! A pass may not end for hours once it has fallen behind. Waiting for the end of the pass would hide the backlog when
+//! it matters most. So the backlog is published after each cycle that leaves merge jobs undone.
 use super::context::Context;
 use super::outlines::Outlines;
 use super::report::Report;
@@ -30,8 +27,7 @@ const LOSSES_MAX: usize = 10;
 
 /// A pass postpones renewing seals once it has listed this many objects in a table's sealed hours.
 ///
-/// An hour is *sealed* if the manifest names all the hour's objects. Readers trust a seal only for a day, so passes
-/// renew each seal by listing the hour again.
+/// Readers trust a seal only for a day, so passes renew each seal by listing the hour again.
 const RELISTED_MAX: u64 = 400_000;
 
 /// The content of the object at [`KEY`].
@@ -169,7 +165,7 @@ impl BacklogPublisher<'_> {
         }
     }
 
-    /// Returns a table's hours, each with its day's *outline*, the summary of the manifest that the compactor keeps.
+    /// Returns a table's hours, each with its day's outline.
     fn hours(&self, table: Table) -> impl Iterator<Item = (Hour, &Outline)> {
         let days = self.outlines.days.iter().filter(move |((of, _), _)| *of == table);
         days.flat_map(|((_, day), outline)| day.hours().map(move |hour| (hour, outline)))

@@ -1,11 +1,10 @@
 //! Checks the compactor's clock against a second source of time.
 //!
 //! A clock that is ahead is dangerous. The compactor would expire rows early, and declare hours complete that still get
-//! rows. It would also replace a recent object with a merged one while the object's writer (a *listener*) may still
-//! store it a second time, which duplicates rows. A clock that is behind only delays this work.
+//! rows. It would also replace a recent object with a merged one while the object's listener may still store it a
+//! second time, which duplicates rows. A clock that is behind only delays this work.
 //!
-//! The clock's *lead* is how far it is ahead of the store's clock. A *leap* is the amount by which the clock has
-//! advanced more than the machine's uptime accounts for.
+//! The clock's *lead* is how far it is ahead of the store's clock.
 //!
 //! | warehouse | second source | if the clock is ahead |
 //! |---|---|---|

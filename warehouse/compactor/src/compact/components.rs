@@ -1,7 +1,6 @@
-//! Constructs the *components*: the short-lived helpers, such as [`Exporter`], that work on whole tables. Each
-//! component borrows only the fields of the [`Compactor`] that it needs, so a component's fields show what it can
-//! change. The parent module has a table of the components and their jobs, and `day::components` constructs the
-//! components that work on one day.
+//! Constructs the components, such as [`Exporter`], that work on whole tables. Each component borrows only the fields
+//! of the [`Compactor`] that it needs, so a component's fields show what it can change. The parent module has a table
+//! of the components and their jobs, and `day::components` constructs the components that work on one day.
 use super::Compactor;
 use super::backlog::BacklogPublisher;
 use super::daily::DailyBuilder;

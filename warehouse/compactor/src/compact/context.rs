@@ -3,10 +3,6 @@
 //!
 //! A context remembers nothing about the warehouse's contents, except which objects the store refuses to deliver. This
 //! module also has the reads and checks that several components need.
-//!
-//! An *original* is an object that a *listener*, a process that receives telemetry, has stored. A *copy* is a merged
-//! object that lies outside the table until it replaces its originals. The *export* is the Iceberg metadata through
-//! which other engines read the tables. A *pass* is one run of the compactor over the warehouse.
 use super::clock::Clock;
 use super::policy;
 use super::refusals::Refusals;
@@ -38,13 +34,12 @@ use std::sync::Arc;
 
 /// The limit on the bytes that are downloaded ahead of their use.
 const PREFETCH_BYTES: u64 = 32 << 20;
-/// Merging stops below this much free space. A listener probably needs the same disk for its *journal*, the files that
-/// hold received data until that data is in the warehouse.
+/// Merging stops below this much free space. A listener probably needs the same disk for its journal.
 const FREE_BYTES_MIN: u64 = 512 << 20;
 /// Below this much free space, superseded objects are deleted at once instead of being kept for running queries.
 const FULL_BYTES: u64 = 64 << 20;
-/// A manifest of this size or more is stored a second time as a *split*, from which readers can fetch single hours.
-/// Reading a smaller manifest whole is faster than making a second request.
+/// A manifest of this size or more is stored a second time as a split. Reading a smaller manifest whole is faster than
+/// making a second request.
 const SPLIT_BYTES_MIN: u64 = 256 << 10;
 /// The key of an object that never exists. Deleting this key tests the permission to delete originals.
 const PROBE_KEY: &str = "messages/delete-check";
@@ -83,10 +78,10 @@ pub(crate) struct Limits {
     pub(crate) staying_bytes_min: u64,
     /// A manifest of this size or more also gets a split (see `SPLIT_BYTES_MIN`).
     pub(crate) split_bytes_min: u64,
-    /// An hour in which a query reads this many objects is *busy*. The manifest then records each object's row count
-    /// and time range.
+    /// An hour in which a query reads this many objects is busy. The manifest then records each object's row count and
+    /// time range.
     pub(crate) busy_objects_min: u64,
-    /// An hour of messages gets a tally, an object with precomputed counts, if a query would read this many objects.
+    /// An hour of messages gets a tally if a query would read this many objects.
     pub(crate) tallied_objects_min: u64,
     /// A job merges about this many bytes at most.
     pub(crate) job_bytes: u64,
@@ -247,8 +242,8 @@ impl Context {
     ///
     /// The object that this check creates also tells listeners that a compactor runs. Readers stop listing an hour once
     /// a compactor has finished it, and would miss an object that is stored there later. So once listeners see the
-    /// check's object, they write a *marker* for each late object: an empty file that makes readers list the hour
-    /// again. A compactor makes this check before it lists any hour, so the markers begin in time.
+    /// check's object, they write a marker for each late object. A compactor makes this check before it lists any hour,
+    /// so the markers begin in time.
     pub(super) async fn check_conditional_writes(&self) -> Result<()> {
         for _ in 0..2 {
             // Each attempt has its own content. Otherwise a retry of the second create could find the first object, and
@@ -267,7 +262,7 @@ impl Context {
         self.storage.delete(vec![self.storage.path(PROBE_KEY)]).await
     }
 
-    /// Lists the *unknown partition*, the directory for rows that have no hour's directory yet.
+    /// Lists the unknown partition.
     ///
     /// While rows are being moved from there to their hours (see `moves`), the directory also has guard files, which
     /// make other engines fail rather than count rows twice. The result leaves the guards out. All objects with rows

@@ -2,7 +2,7 @@
 //!
 //! The compactor runs in a child process, and reports each step to a *supervisor*, which restarts the process. When the
 //! process dies, the supervisor hands the last step to the next process. That process takes these precautions in each
-//! *pass*, or run over the warehouse:
+//! pass:
 //!
 //! | earlier crashes | precaution |
 //! |---|---|

@@ -1,7 +1,7 @@
 //! Updates each table's *export*: metadata in the table format Apache Iceberg, through which other query engines read
 //! the table. The export names the same objects that a metlog query would read. Days that have not changed are skipped.
 //!
-//! Each version of the export has a *snapshot*, which lists the table's objects in one *Iceberg manifest* for each day.
+//! Each version of the export has a snapshot, which lists the table's objects in one *Iceberg manifest* for each day.
 //! These files are not the manifests of metlog's own catalog, from which the export is derived.
 //!
 //! # Invariant
@@ -44,8 +44,7 @@ const ATTEMPTS_MAX: usize = 4;
 #[derive(Debug, Default)]
 pub(super) struct Release {
     pub(super) partitions: BTreeSet<Partition>,
-    /// The objects of the *unknown partition* whose rows have all just been moved to `partitions`. The unknown
-    /// partition is the directory for rows that have no hour's directory yet.
+    /// The objects of the unknown partition whose rows have all just been moved to `partitions`.
     pub(super) moved: Cover,
     /// True if objects are deleted without a replacement, as when an hour expires.
     ///
@@ -96,8 +95,8 @@ impl Exporter<'_> {
         }
     }
 
-    /// Deletes the unused *links*, without waiting for running queries. A link is a second name under which an object
-    /// of the unknown partition is exported (see `iceberg::links`). If the export is turned off, all links are deleted.
+    /// Deletes the unused links, without waiting for running queries. If the export is turned off, all links are
+    /// deleted.
     pub(super) async fn delete_unused_links(&self, table: Table) -> Result<()> {
         let storage = &self.context.storage;
         let links = storage.list(&link_directory(table)).await?;

@@ -1,9 +1,7 @@
 //! Finds and deletes a day's *garbage*:
 //!
-//! - old versions of the day's *manifest*, which tells readers which objects to read, and their *splits*, the files
-//!   from which readers fetch single hours;
-//! - the files in `merged/` that no remaining version names: *copies*, which are merged objects outside the table, and
-//!   *side objects*, such as summaries and rollups.
+//! - old versions of the day's manifest, and their splits;
+//! - the copies and side objects in `merged/` that no remaining version names.
 //!
 //! A running query may still use a manifest that has been superseded, so garbage has a grace period of one hour. For
 //! example, at 12:00:

@@ -1,12 +1,10 @@
-//! The compactor: *passes* over the warehouse that merge small objects, and remove rows that have expired or are being
-//! erased. A pass merges *originals*, the objects that listeners (the receiving processes) have stored, into *copies*
-//! outside the table. A copy may later *replace* its originals. The crate's documentation has an example, and the other
-//! terms.
+//! The compactor: passes over the warehouse that merge small objects, and remove rows that have expired or are being
+//! erased. A pass merges originals into copies, which may later replace their originals. The crate's documentation has
+//! an example, and the terms.
 //!
 //! Any number of compactors may run, and each may be killed or stalled at any step. A pass keeps no log of its
-//! progress. Instead, the pass compares each hour's listing with the day's *manifest*, which tells readers which
-//! objects to read. The pass commits its decisions to the manifest, and only then changes the table. The next pass
-//! finds any unfinished work by the same comparison.
+//! progress. Instead, the pass compares each hour's listing with the day's manifest. The pass commits its decisions to
+//! the manifest, and only then changes the table. The next pass finds any unfinished work by the same comparison.
 //!
 //! [`Compactor`] owns the state that outlives a pass, and has the entry points. The module `pass` orders the work on
 //! the tables, and `day` orders the work on one day. The work itself is done by short-lived *components*, each of which
@@ -102,10 +100,10 @@ pub struct Compactor {
     workers: usize,
     /// How long to wait for the merge jobs that other servers have taken.
     pub(crate) patience: Patience,
-    /// False if this compactor begins no *move* of rows to their hours' directories (see `moves`), and only finishes
-    /// the moves that other compactors have begun.
+    /// False if this compactor begins no move of rows to their hours' directories (see `moves`), and only finishes the
+    /// moves that other compactors have begun.
     pub(crate) begins_moves: bool,
-    /// The least number of a day's merged objects that are worth combining into one *daily object* (see `daily`).
+    /// The least number of a day's merged objects that are worth combining into one daily object (see `daily`).
     pub(crate) daily_parts_min: usize,
     on_progress: Box<dyn FnMut(Progress)>,
 

@@ -1,9 +1,7 @@
-//! Decides whether merged objects replace their *originals*, the small objects that they were merged from, when
-//! `replace_after` is not set.
+//! Decides whether merged objects replace their originals when `replace_after` is not set.
 //!
-//! A warehouse that was created to keep each row only once has a *marker*, an empty object at `ONE_COPY_KEY`. There the
-//! default is to replace. In a warehouse without the marker, the originals stay and the merged objects duplicate their
-//! rows.
+//! A warehouse that was created to keep each row only once has an empty marker at `ONE_COPY_KEY`. There the default is
+//! to replace. In a warehouse without the marker, the originals stay and the merged objects duplicate their rows.
 use super::context::Context;
 use super::settings::{Mode, Settings};
 use crate::error::Result;
@@ -43,9 +41,9 @@ impl Replacement {
                     tracing::warn!("warehouse: cannot delete {ONE_COPY_KEY}, so other compactors may replace: {error}");
                 }
             }
-            // First test that the store allows deleting. While rows are in the table twice, a replacement keeps *guard*
-            // files there that make other engines fail. If the originals could not be deleted, the guards would stay
-            // for good.
+            // First test that the store allows deleting. While rows are in the table twice, a replacement keeps guards
+            // there, which make other engines fail. If the originals could not be deleted, the guards would stay for
+            // good.
             Replacement::ByDefault(last @ (None | Some(false))) => {
                 let outcome = context.try_deleting().await;
                 if let (Err(error), None) = (&outcome, last) {

@@ -1,5 +1,4 @@
-//! What a compactor remembers of the warehouse between its *passes*, or runs, so that a pass reads only what has
-//! changed.
+//! What a compactor remembers of the warehouse between its passes, so that a pass reads only what has changed.
 //!
 //! For each day, the compactor keeps an [`Outline`]: a summary of the newest manifest that takes about 20 KiB, however
 //! many objects the day has.
@@ -21,18 +20,15 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(super) struct Outlines {
     pub(super) days: BTreeMap<(Table, Day), Outline>,
-    /// The missing and damaged objects of each table's *unknown partition*, the directory for rows that have no hour's
-    /// directory yet.
+    /// The missing and damaged objects of each table's unknown partition.
     pub(super) unpartitioned: BTreeMap<Table, Losses>,
     /// The tables on which this compactor's last work ended without an error.
     pub(super) finished_tables: BTreeSet<Table>,
-    /// The highest segment seen so far from each *listener*, a process that receives and stores rows. A *segment* is a
-    /// batch of rows, and its number is part of the objects' names. A listener may store the objects of its highest
-    /// segment again, for example after a crash, but none with a lower number.
+    /// The highest segment seen so far from each listener. A listener may store the objects of its highest segment
+    /// again, for example after a crash, but none with a lower number.
     pub(super) last_segments: HashMap<String, u64>,
-    /// The inputs of each *held-back copy* in the manifests that this compactor has committed. Such a copy is a merged
-    /// object that lacks the expired rows of an input, but cannot replace that input while a listener could store it
-    /// again (see `replace::filter`).
+    /// The inputs of each held-back copy in the manifests that this compactor has committed. Such a copy cannot replace
+    /// an input while a listener could store that input again (see `replace::filter`).
     held_back: BTreeMap<(Table, Hour), Vec<Cover>>,
 }
 

@@ -1,23 +1,23 @@
-//! The order of the work in one *pass*, a run of the compactor over the warehouse.
+//! The order of the work in one pass.
 //!
 //! For each table in turn, a pass:
 //!
-//! 1. moves rows to their hours from the *unknown partition*, where rows without an hour's directory wait;
+//! 1. moves rows to their hours from the unknown partition;
 //! 2. works through the days, newest first (see `day`);
-//! 3. updates the *export*, the Iceberg metadata through which other query engines read the table.
+//! 3. updates the export.
 //!
 //! Then, for the whole warehouse, the pass:
 //!
-//! 1. checks that no object is missing that a *listener*, a receiving process, has stored, and merges the trace index;
-//! 2. applies the *size cap*: deletes the oldest hours if the warehouse exceeds `max_bytes`;
+//! 1. checks that no object is missing that a listener has stored, and merges the trace index;
+//! 2. applies the size cap;
 //! 3. *sweeps*: expires the data that belongs to no hour, in the unknown partition and the trace index;
 //! 4. stores message counts, combines each quiet day's small objects into one (see `daily`), and writes the status.
 //!
 //! If one table fails, the error is reported and the pass goes on with the other tables. A *background* pass is one
 //! that runs periodically, and skips work that is not due. A command such as `metlog compact` runs a complete pass.
 //!
-//! Several servers can share a pass through *leases* (see `lease`). One server holds the lease of the pass, and does
-//! the work on the whole warehouse. The others are *guests*, and only work on the tables whose leases they get.
+//! Several servers can share a pass through leases (see `lease`). One server holds the lease of the pass, and does the
+//! work on the whole warehouse. The others are *guests*, and only work on the tables whose leases they get.
 use super::Compactor;
 use super::backlog::Pace;
 use super::context::{Context, is_store_failing};
@@ -56,7 +56,7 @@ enum Visit {
     Finished,
     /// Some of the work has failed, or another server has taken the table over.
     Unfinished,
-    /// Another server holds the table's *lease*, the right to work on the table in this interval.
+    /// Another server holds the table's lease.
     Elsewhere,
 }
 
@@ -86,8 +86,8 @@ impl Compactor {
             || (self.context.store_time() - status.swept_at).abs() >= catalog::TRUST_MICROS / 2;
         self.replacement.decide(&mut self.context, mode).await?;
         report.is_low_on_memory = mode != Mode::Background && self.crashes.has_given_up();
-        // Listeners write a *note* about each object that they store. List the notes before the tables, so that the
-        // listings of the tables include every noted object that still exists.
+        // List the listeners' notes before the tables, so that the listings of the tables include every noted object
+        // that still exists.
         let has_notes = mode != Mode::DryRun && !self.lease.is_guest();
         let notes = if has_notes { read_notes(&self.context.storage).await? } else { Notes::default() };
         let mut finished = Vec::new();
@@ -153,9 +153,8 @@ impl Compactor {
                 let outcome = Box::pin(self.sweep(&task, *table, &wanted, &mut report)).await;
                 self.or_report(*table, outcome, &mut report);
             }
-            // The export has *links*, second names for objects of the unknown partition, which normally outlive these
-            // objects for the sake of running queries. Delete the unused links at once in a command, which never waits
-            // for queries, or if the disk is full.
+            // The export's links normally outlive their objects, for the sake of running queries. Delete the unused
+            // links at once in a command, which never waits for queries, or if the disk is full.
             let may_skip_wait = mode == Mode::Complete || (mode == Mode::Background && self.context.is_disk_full());
             if may_skip_wait && self.context.export_url.is_some() {
                 let outcome = self.exporter().delete_unused_links(*table).await;
@@ -278,7 +277,7 @@ impl Compactor {
 
     /// Checks that the store has conditional writes.
     ///
-    /// The check leaves an object behind, which tells listeners that a compactor runs. Listeners then write a *marker*
+    /// The check leaves an object behind, which tells listeners that a compactor runs. Listeners then write a marker
     /// for each object that they store in an old hour, so that the hour is listed again. After one successful check, a
     /// background pass only makes sure that this object still exists, since stores charge a twelfth as much for a
     /// lookup as for a write.
@@ -316,8 +315,7 @@ impl Compactor {
 
     /// Works through a table's days, newest first, because recent data is queried most.
     pub(super) async fn run_table(&mut self, task: &Task<'_>, table: Table, report: &mut Report) -> Result<()> {
-        // A *marker* is an empty object by which a listener tells readers and compactors that it has stored an object
-        // in an old hour. Each hour with an entry here is listed, even if an earlier pass has finished it.
+        // Each hour with a marker here is listed, even if an earlier pass has finished it.
         let mut markers = catalog::late_markers(&self.context.storage, table).await?;
         let versions = Versions::list(&self.context.storage, table).await?;
         let mut existing = self.context.storage.days(table.name()).await?;

@@ -1,6 +1,5 @@
-//! Decides which of an hour's objects are merged next. The candidates are of two kinds. *Originals* were stored by
-//! listeners, the receiving processes. *Copies* are the results of earlier merges, and still lie outside the table.
-//! This module does no I/O.
+//! Decides which of an hour's objects are merged next. The candidates are originals and copies. This module does no
+//! I/O.
 //!
 //! While an hour is *open*, so that more originals are expected, only originals are merged. Once the hour is over,
 //! small copies are merged too, but only if that at least doubles their size or the result is tiny. So a row in a busy
@@ -11,8 +10,8 @@
 //! original get a copy of their own, which adds the index, if memory allows: an original that is too large to be merged
 //! with others, and the only original of an hour that is over.
 //!
-//! Replacements, the merged objects that are in the table already, are merged with each other (*joined*) by the same
-//! doubling rule as copies, so a trickle of late rows never rewrites a large object.
+//! Replacements are merged with each other (*joined*) by the same doubling rule as copies, so a trickle of late rows
+//! never rewrites a large object.
 //!
 //! # Example
 //!
@@ -39,8 +38,7 @@ const COPY_BYTES_MAX: u64 = 16 << 20;
 ///
 /// Smaller originals are merged, because only merged objects can be combined into a day's single object (see `daily`).
 pub(super) const STAYING_FRACTION: u64 = 8;
-/// A move takes no further object once its objects have this many bytes. A *move* sorts rows that were stored without
-/// an hour's directory into their hours (see `moves`).
+/// A move takes no further object once its objects have this many bytes.
 pub(super) const MOVE_BYTES: u64 = 8 << 20;
 /// Inputs are divided evenly among the fewest jobs that keep each job below about this size.
 pub(super) const JOB_BYTES: u64 = 2 * COPY_BYTES_MAX;

@@ -1,8 +1,8 @@
 //! Tracks the objects that the store refuses to deliver, such as objects that were moved to an archive storage class. A
 //! refused object is skipped and named in the warehouse's status, but does not count as lost.
 //!
-//! A compactor that runs in the background remembers refusals from one *pass* over the warehouse to the next. Otherwise
-//! a year of archived hours would cost every pass one request for each object.
+//! A compactor that runs in the background remembers refusals from one pass to the next. Otherwise a year of archived
+//! hours would cost every pass one request for each object.
 use super::report::Report;
 use crate::error::{Error, Result};
 use crate::layout::{self, COPIES};

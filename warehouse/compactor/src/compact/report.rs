@@ -1,5 +1,5 @@
-//! What a *pass*, one run of the compactor, tells its caller: the [`Report`] and the [`Progress`]. Also reads the
-//! status that the last pass has stored.
+//! What a pass tells its caller: the [`Report`] and the [`Progress`]. Also reads the status that the last pass has
+//! stored.
 use crate::error::{Error, Result};
 use crate::layout::Day;
 use crate::storage::Storage;
@@ -16,7 +16,7 @@ pub(super) const STATUS_KEY: &str = "catalog/status.json";
 /// What a pass did, or what a dry run would do.
 #[derive(Debug, Default)]
 pub struct Report {
-    /// The number of originals that were merged. An *original* is an object as the receiving process has stored it.
+    /// The number of originals that were merged.
     pub merged: u64,
     /// The number of merged objects that were written.
     pub written: u64,

@@ -1,5 +1,4 @@
-//! A compactor's [`Settings`], the [`Task`] of one *pass*, or run over the warehouse, and the [`Cutoffs`] that follow
-//! from retention.
+//! A compactor's [`Settings`], the [`Task`] of one pass, and the [`Cutoffs`] that follow from retention.
 use crate::codec::RowFilter;
 use crate::layout;
 use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, StringArray};
@@ -19,7 +18,7 @@ pub const MESSAGES_BY_SERVICE: &str = "messages by service";
 pub(super) type ServicesOf = fn(&StringArray, &ArrayRef) -> Result<StringArray, ArrowError>;
 
 /// A compactor's configuration. With the default settings, a compactor adds merged objects, and deletes none of the
-/// *originals*, the objects that the receiving processes have stored.
+/// originals.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Settings {
     /// The compression level of the objects that the compactor writes, as in the Parquet sink's configuration.
@@ -67,8 +66,8 @@ pub(super) struct Task<'t> {
     /// True if objects that readers no longer use are kept a while for running queries before they are deleted.
     /// Background passes wait, but commands such as `metlog compact` do not.
     pub(super) waits: bool,
-    /// True if `cutoffs` do not yet include the hours that are deleted to meet the *size cap*, `max_bytes`. The pass
-    /// determines these hours later.
+    /// True if `cutoffs` do not yet include the hours that are deleted to meet the size cap. The pass determines these
+    /// hours later.
     pub(super) awaits_cap: bool,
 }
 

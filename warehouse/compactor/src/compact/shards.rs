@@ -1,7 +1,7 @@
-//! Merges the *trace index*, which tells where each trace's spans are stored.
+//! Merges the trace index.
 //!
-//! Each *listener*, a process that receives spans, writes its own index objects. This module merges them into *shards*
-//! (see `catalog::Shard`), so that looking up a trace reads few objects.
+//! Each listener writes its own index objects. This module merges them into shards (see `catalog::Shard`), so that
+//! looking up a trace reads few objects.
 //!
 //! A hash of the trace ID decides which shards can have the entries of a trace. The shards form a tree in which each
 //! shard but the leaves has four children. The listeners' objects count as part of the root. A merge reads either some
@@ -48,7 +48,7 @@ const MEMORY_DIVISOR: u64 = 8;
 /// neither the merging of rows nor retention.
 const BACKGROUND_MICROS: i64 = 60 * SECOND;
 
-/// The objects that this *pass*, or run of the compactor, may still merge.
+/// The objects that this pass may still merge.
 #[derive(Default)]
 struct Candidates {
     /// The listeners' objects, largest first. Merges take the small objects from the end first, since a lookup spends
@@ -144,10 +144,10 @@ impl ShardMerger<'_> {
             tracing::warn!("warehouse: cannot merge the trace index, so lookups by trace ID will be slow: {error}");
             return Ok(false);
         }
-        // A listener stores its spans in numbered batches, the *segments*. The catalog keeps a record of the segments
-        // for which it *expects* an index object, so that a lost object is noticed. A merge *retires* the segments of
-        // its inputs, so that they are no longer expected, and with them all lower segments that the catalog does not
-        // expect yet. For example, retiring 7 also retires an unexpected 5, whose loss would then go unnoticed.
+        // The catalog keeps a record of the segments for which it expects an index object, so that a lost object is
+        // noticed. A merge retires the segments of its inputs, so that they are no longer expected, and with them all
+        // lower segments that the catalog does not expect yet. For example, retiring 7 also retires an unexpected 5,
+        // whose loss would then go unnoticed.
         //
         // So first make the catalog expect every stored segment. Listeners write a note about each segment that they
         // store. The notes are read after the index was listed, and so name all segments that are new to the catalog.

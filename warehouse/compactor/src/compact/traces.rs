@@ -1,10 +1,9 @@
-//! Maintains the *trace index*, whose entries tell in which hours each trace has spans. The index is normally written
-//! by *listeners*, the processes that receive spans. This module lists the index, removes erased traces, and adds
-//! traces that no listener has indexed.
+//! Maintains the trace index. The index is normally written by listeners. This module lists the index, removes erased
+//! traces, and adds traces that no listener has indexed.
 //!
 //! An erasure removes traces in three steps, so that a later erasure can finish the work after an interruption:
 //!
-//! 1. Write the IDs of the affected traces to a *note* in `catalog/erased-traces`.
+//! 1. Write the IDs of the affected traces to a note in `catalog/erased-traces`.
 //! 2. Erase the spans.
 //! 3. Drop the index entries of the noted traces that have no spans left, and delete the notes.
 use super::context::Context;
@@ -34,8 +33,7 @@ const PRUNING_KEY: &str = "catalog/pruned-traces.json";
 /// An erasure whose newest note is older than this many µs is taken to have been interrupted.
 const ERASURE_MICROS: i64 = HOUR;
 /// The number of random bits in the name of an index object that the compactor adds. A listener names its objects after
-/// the numbers of its *segments*, or batches of rows. The compactor uses the time in seconds instead, followed by these
-/// bits.
+/// the numbers of its segments. The compactor uses the time in seconds instead, followed by these bits.
 const RANDOM_BITS: u32 = 24;
 /// The listener name under which the compactor adds entries. An entry normally leads to one object of spans by the
 /// listener's name and the segment. No such object has this name, so a lookup reads all objects of the entry's hour.
@@ -73,10 +71,10 @@ pub(super) async fn last_pruning(context: &Context) -> Result<Option<Bytes>> {
 
 /// True for an object that a compactor has added to the index in the last minute, and that must not be merged yet.
 ///
-/// The catalog records the number of each object that the index should have, so that a loss is noticed. A merge
-/// *retires* the numbers of its inputs, and all lower numbers that are not recorded, so that they are never recorded
-/// again. Added objects are numbered by the time, and a slower compactor may be about to add one with a slightly lower
-/// number. If a merge had retired that number already, the loss of that object would go unnoticed.
+/// The catalog records the number of each object that the index should have, so that a loss is noticed. A merge retires
+/// the numbers of its inputs, and all lower numbers that are not recorded, so that they are never recorded again. Added
+/// objects are numbered by the time, and a slower compactor may be about to add one with a slightly lower number. If a
+/// merge had retired that number already, the loss of that object would go unnoticed.
 pub(super) fn is_newly_added(context: &Context, path: &IndexPath) -> bool {
     path.listener == REBUILT && (path.first >> RANDOM_BITS) + 60 > (context.now() / SECOND).unsigned_abs()
 }
@@ -210,8 +208,8 @@ async fn prune_traces(context: &Context, notes: &[ObjectMeta], report: &mut Repo
             gone.entry(hour).or_default().extend(String::from_utf8_lossy(&ids).lines().map(str::to_owned));
         }
     }
-    // Spans may first have been stored in the *unknown partition*, the directory for rows without an hour's directory,
-    // and moved to their hour later. Their old entries remain, so check all noted traces in that partition too.
+    // Spans may first have been stored in the unknown partition, and moved to their hour later. Their old entries
+    // remain, so check all noted traces in that partition too.
     let all: BTreeSet<String> = gone.values().flatten().cloned().collect();
     gone.insert(UNKNOWN_HOUR, all);
     let view = context.verified_view(Table::Spans).await?;

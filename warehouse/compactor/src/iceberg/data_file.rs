@@ -19,8 +19,7 @@ pub(crate) struct DataFile {
     pub(super) size: u64,
     /// The object's ETag, which changes when a damaged object is repaired or restored.
     e_tag: Option<String>,
-    /// The hour of the object's partition, or `None` in the *unknown partition*, the directory for rows that have no
-    /// hour's directory yet.
+    /// The hour of the object's partition, or `None` in the unknown partition.
     pub(crate) hour: Option<i64>,
     /// The number of rows, or `None` if the footer cannot be read.
     pub(super) rows: Option<i64>,

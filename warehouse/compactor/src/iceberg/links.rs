@@ -1,7 +1,7 @@
 //! *Links*: second names for objects that may be deleted while queries on the Iceberg export still read them.
 //!
-//! The export uses links for the objects of the *unknown partition*, the directory for rows without an hour's
-//! directory. A link is a hard link in a local warehouse, and a copy in a bucket.
+//! The export uses links for the objects of the unknown partition. A link is a hard link in a local warehouse, and a
+//! copy in a bucket.
 //!
 //! Once the compactor has moved such an object's rows to their hours, the object is deleted at once, because engines
 //! that read the table's directory fail while a row is there twice. If a version of the export named the object

@@ -1,8 +1,8 @@
-//! Encodes two kinds of files of the Iceberg export: *manifests*, which list data files, and the *manifest list*, which
+//! Encodes two kinds of files of the Iceberg export: manifests, which list data files, and the *manifest list*, which
 //! names the manifests of one snapshot of the table.
 //!
-//! The export has one manifest for each day, and one for the *unknown partition*, which holds the rows without an
-//! hour's directory. Iceberg's manifests are unrelated to the manifests in metlog's catalog.
+//! The export has one manifest for each day, and one for the unknown partition. Iceberg's manifests are unrelated to
+//! the manifests in metlog's catalog.
 use super::avro;
 use super::data_file::DataFile;
 use super::schema::{TableSchema, partition_fields};

@@ -61,8 +61,7 @@ const VERSIONS_MAX: usize = 100;
 const UNWRITTEN_BYTES_MAX: usize = 8 << 20;
 
 impl ManifestFile {
-    /// Returns the day of this manifest, or `None` for the *unknown partition*, the directory for rows that have no
-    /// hour's directory yet.
+    /// Returns the day of this manifest, or `None` for the unknown partition.
     pub(crate) fn day(&self) -> Option<Day> {
         self.hours.map(|(first, _)| Hour(first).into())
     }

@@ -1,10 +1,9 @@
 //! The simulated processes (listeners, compactors, readers and an eraser), and the model that says which rows each
 //! reader must and must not see.
 //!
-//! A listener stores each segment of its journal as objects, the *originals*. A row goes to its hour's directory, or
-//! sometimes to the *unknown partition*, from which a compactor later moves it. The eraser removes the *secret* rows,
-//! those of the logger `secret`. *Other engines* read the table's directory without the catalog. A *guard* is a file
-//! that makes these engines fail while rows are in the directory twice.
+//! A listener stores each segment of its journal as originals. A row goes to its hour's directory, or sometimes to the
+//! unknown partition, from which a compactor later moves it. The eraser removes the secret rows, those of the logger
+//! `secret`.
 use super::Bug;
 use super::rows::{self, DEBUG, FIRST_HOUR, Row, SECRET, Secrets, Tiny};
 use super::store::{Client, pause};
@@ -85,7 +84,7 @@ pub(super) struct Run {
     pub(super) copies_alone: bool,
     /// True if originals with three rows are never merged, and smaller originals are not merged alone.
     pub(super) leaves_originals: bool,
-    /// True if compactors build *daily objects*, which repeat a day's small merged objects, from as few as two objects.
+    /// True if compactors build daily objects from as few as two objects.
     pub(super) builds_daily: bool,
     /// True if the warehouse was created to keep each row once, so that merged objects replace originals by default.
     pub(super) is_new: bool,
@@ -98,7 +97,7 @@ pub(super) struct Run {
     pub(super) reuses_segment: bool,
     /// True if most compactors also store every manifest as a split, from which readers can fetch single hours.
     pub(super) splits: bool,
-    /// True if most compactors store a *tally*, a file of message counts, for every hour, and most queries use these.
+    /// True if most compactors store a tally for every hour, and most queries use these.
     pub(super) tallies: bool,
     /// True if compactors export the table as Iceberg metadata.
     pub(super) exports: bool,
@@ -388,7 +387,7 @@ impl Run {
     }
 
     /// Runs a query and checks its rows. The query reads the whole table, or with `is_lookup` finds single objects as a
-    /// trace lookup does. With `has_hot_rows`, the query also gets *hot* rows: those that the first listener does not
+    /// trace lookup does. With `has_hot_rows`, the query also gets hot rows: those that the first listener does not
     /// know to be stored, straight from its journal.
     pub(super) async fn query(&self, is_lookup: bool, has_hot_rows: bool) -> Result<()> {
         let mut required = self.model.borrow().stored();

@@ -7,13 +7,10 @@
 //! A second test here, and the tests in `stall`, plant each [`Bug`] in turn, to prove that the simulation would notice
 //! a broken protocol.
 //!
-//! Each seed gives one *run*: `start` chooses the features, `interleave` runs the processes with faults, and `settle`
+//! Each seed gives one run: `start` chooses the features, `interleave` runs the processes with faults, and `settle`
 //! checks that the warehouse recovers. `actors` has the processes, and `store` the failing store.
 //!
-//! An *original* is an object that a listener has stored, and a *copy* is a merged object outside the table. While a
-//! copy replaces its inputs, *guard* files make other engines fail. An hour is *sealed* once its manifest names all its
-//! objects, and readers then list it only if a *marker* announces a late object. A *daily object* repeats a day's small
-//! merged objects, and a *tally* has precomputed message counts. The crate's documentation has the other terms.
+//! The crate's documentation has the terms.
 mod actors;
 mod rows;
 mod stall;
@@ -56,7 +53,7 @@ const END: i64 = FIRST_HOUR.start() + 100 * HOUR;
 enum Bug {
     /// Listeners do not announce late objects.
     NoMarkers,
-    /// Readers skip the originals whose rows a listener has supplied directly, as *hot* rows, but not the copies that
+    /// Readers skip the originals whose rows a listener has supplied directly, as hot rows, but not the copies that
     /// hold the same rows.
     HotRowsInCopies,
     /// Readers do not list the catalog again after listing the objects.

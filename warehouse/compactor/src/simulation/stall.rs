@@ -1,8 +1,7 @@
 //! Scripted races that the random simulation would rarely hit. In each, one process stalls after a varying number of
 //! requests, while other processes change the warehouse.
 //!
-//! Each scenario polls the stalling process by hand, one request at a time, and the seed decides where it stops. A
-//! *guard* is a file that makes other engines fail while a merged object and its inputs are both in the table.
+//! Each scenario polls the stalling process by hand, one request at a time, and the seed decides where it stops.
 use super::actors::{LISTENERS, Model, Run};
 use super::{Bug, finish, rows, start};
 use crate::{Compactor, Mode, Role, Settings};

@@ -2,8 +2,7 @@
 //! response.
 //!
 //! [`World`] holds the objects and the clock, and each process makes its requests through a [`Client`]. The store also
-//! plants many [`Bug`]s, by dropping or editing certain writes. A *copy* is a merged object in `merged/`, which is
-//! later copied into the table to replace its inputs.
+//! plants many [`Bug`]s, by dropping or editing certain writes.
 use super::Bug;
 use super::rows::{Damage, damaged};
 use super::watch::Watch;
@@ -51,7 +50,7 @@ pub(super) struct World {
     pub(super) table_changes: u64,
     pub(super) requests: u64,
     pub(super) writes: u64,
-    /// Counts the reads of *splits*, the files from which readers fetch single hours of a manifest.
+    /// Counts the reads of splits.
     pub(super) split_reads: u64,
     pub(super) deleted: BTreeSet<Path>,
     pub(super) watch: Watch,

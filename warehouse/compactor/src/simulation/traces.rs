@@ -1,6 +1,5 @@
-//! A simulation that compares the *trace index*, which tells where each trace's spans are stored, with a plain list of
-//! spans. The listeners use the real sink and real Parquet. Each listener writes index objects of its own, which
-//! compactors merge into *shards*.
+//! A simulation that compares the trace index with a plain list of spans. The listeners use the real sink and real
+//! Parquet. Each listener writes index objects of its own, which compactors merge into shards.
 //!
 //! Listeners, two compactors, an erasure and a reader take turns between requests, and are killed at random. A lookup
 //! may *distrust* the index, because the catalog expects an index object that is not listed. But a lookup that trusts

@@ -1,7 +1,5 @@
 //! Tests that daily objects stay consistent with their parts through late rows, replacement, erasure, expiry, loss, and
 //! commits by other releases.
-//!
-//! A *daily object* combines the small merged objects of a day, which are called its *parts*.
 use super::*;
 use crate::Retention;
 use metlog_catalog::substitute_daily;

@@ -1,8 +1,5 @@
 //! Tests that lost and damaged objects are reported until they are restored or given up, and that a verification
 //! repairs what it can.
-//!
-//! An *original* is an object that a listener has stored. A merged object is a *copy* while its originals are kept, and
-//! a *replacement* once it takes their place. A *daily object* repeats the rows of a day's small objects, its *parts*.
 use super::*;
 use crate::{Defect, Error, Event, Finding, FindingOutcome, Retention, Scope, merge_status};
 use metlog_model::object_path::ObjectPath;

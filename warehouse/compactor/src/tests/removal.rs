@@ -317,7 +317,7 @@ async fn erasure_reaches_a_waiting_copy_from_a_clock_that_is_ahead() {
 }
 
 /// Stores two segments, two days ago, each with one row of each logger. The second segment is the listener's last, and
-/// so is not *settled*: the listener could store it again.
+/// so is not settled: the listener could store it again.
 async fn store_two_mixed_segments(warehouse: &Warehouse) {
     for segment in [1, 2] {
         let rows = ["app", "debug", "trace"].map(|it| (warehouse.hours_ago(50), it, format!("{it} {segment}")));

@@ -1,6 +1,5 @@
-//! Computes one row of a *rollup*, which has the totals of each metric series by minute or by hour. [`Columns`] reads
-//! rows of the table `metrics`, a [`Group`] combines the rows of one series, and [`RollupRows`] turns the groups into
-//! columns again.
+//! Computes one row of a rollup. [`Columns`] reads rows of the table `metrics`, a [`Group`] combines the rows of one
+//! series, and [`RollupRows`] turns the groups into columns again.
 use crate::rollup::{Combine, MEASURES, schema};
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, BinaryBuilder, Float64Array, Float64Builder, Int64Array, Int64Builder,
@@ -17,7 +16,7 @@ use std::sync::Arc;
 const SEPARATOR: u8 = 0xff;
 /// Stands for a null text in a series' key. UTF-8 never contains this byte either.
 const NULL: &[u8] = &[0xfe];
-/// The estimated memory of one bin of a *sketch*, the summary of a timer's values from which percentiles are computed.
+/// The estimated memory of one bin of a sketch.
 const BIN_BYTES: usize = 8;
 /// The estimated memory of one percentile.
 const PERCENTILE_BYTES: usize = 64;

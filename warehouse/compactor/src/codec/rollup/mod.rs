@@ -7,7 +7,7 @@
 //! ```
 //!
 //! The input must be sorted by name and time. A *group* combines the rows of one series in one interval. Thanks to the
-//! order, only the groups of one name and one interval are *open*, or held in memory, at a time. A rollup that would be
+//! order, only the groups of one name and one interval are open, or held in memory, at a time. A rollup that would be
 //! too large, or would save too few rows, is not stored.
 mod group;
 #[cfg(test)]

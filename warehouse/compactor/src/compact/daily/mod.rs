@@ -1,10 +1,9 @@
-//! Builds the daily objects that are due, and drops the ones that do not fit under the *size cap*,
-//! `warehouse.max_bytes`. This is the last stage of a *pass*, one run of the compactor over the warehouse.
+//! Builds the daily objects that are due, and drops the ones that do not fit under the size cap. This is the last stage
+//! of a pass.
 //!
-//! A *daily object* combines the small merged objects of a quiet day, called its *parts*, so that a query of the day
-//! makes fewer requests. The parts stay in place. A daily object only duplicates rows, so it is never urgent. This
-//! stage commits the day's manifest separately from merging, and if another compactor commits first, the day is simply
-//! left to the next pass.
+//! A query of a quiet day makes fewer requests if a daily object combines the day's small merged objects. These parts
+//! stay in place. A daily object only duplicates rows, so it is never urgent. This stage commits the day's manifest
+//! separately from merging, and if another compactor commits first, the day is simply left to the next pass.
 //!
 //! For a table with one small merged object an hour, and with `PARTS_MIN` at 6:
 //!
@@ -220,7 +219,7 @@ impl DailyBuilder<'_> {
         let metas = found.iter().map(|object| object.part(kind).cloned().ok_or(Error::Conflict));
         let downloads = download(&self.context.storage, metas.collect::<Result<_>>()?).map_ok(|(_, bytes)| bytes);
         let contents: Vec<Bytes> = downloads.try_collect().await?;
-        // A daily object combines either the merged objects themselves, or one kind of their *side objects*, such as
+        // A daily object combines either the merged objects themselves, or one kind of their side objects, such as
         // summaries or rollups.
         let object = match kind.0 {
             Some(side) => combine_sides(table, side, contents, self.context.settings.compression_level)?,

@@ -1,10 +1,9 @@
 //! Builds the [tallies](metlog_catalog::tally) of busy hours of messages. Once a day is over, also combines its hourly
 //! tallies into one.
 //!
-//! A tally holds precomputed message counts, and an hour is *busy* if a query would read many objects for it. A tally
-//! only repeats what the messages say, so it is never urgent. Tallies are built at the end of a *pass*, one run of the
-//! compactor over the warehouse, and are committed to the day's manifest separately from merging. If another compactor
-//! commits first, the day is left to the next pass.
+//! A tally only repeats what the messages say, so it is never urgent. Tallies are built at the end of a pass, and are
+//! committed to the day's manifest separately from merging. If another compactor commits first, the day is left to the
+//! next pass.
 //!
 //! An hour may change while it is being counted. The hour's *digest*, a hash of the hour's objects, then differs from
 //! the one that the tally was built for, and the commit leaves the tally out.
@@ -89,9 +88,8 @@ impl TallyBuilder<'_> {
         *self.unfinished = None;
     }
 
-    /// Returns the bytes that the *size cap*, `warehouse.max_bytes`, leaves for new tallies. The space of the *daily
-    /// objects*, which repeat a day's small objects in one file, counts as free. Tallies take priority, and the parent
-    /// module drops the daily objects that no longer fit.
+    /// Returns the bytes that the size cap leaves for new tallies. The space of the daily objects counts as free.
+    /// Tallies take priority, and the parent module drops the daily objects that no longer fit.
     fn room(&self, status: &WarehouseStatus) -> u64 {
         let Some(max_bytes) = self.context.settings.max_bytes else { return u64::MAX };
         let total: u64 = status.tables.values().map(|table| table.bytes).sum();

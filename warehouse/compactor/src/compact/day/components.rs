@@ -1,6 +1,6 @@
-//! Constructs the *components*: the short-lived helpers, such as [`Planner`], that work on one day. Each component
-//! borrows only the state that it needs, and only for one step, so a component's fields show what that step can change.
-//! The module `compact` has a table of the components and their jobs.
+//! Constructs the components, such as [`Planner`], that work on one day. Each component borrows only the state that it
+//! needs, and only for one step, so a component's fields show what that step can change. The module `compact` has a
+//! table of the components and their jobs.
 use super::DayJob;
 use crate::compact::Compactor;
 use crate::compact::expire::Expirer;

@@ -1,5 +1,5 @@
 //! *Describes* busy hours: records the row count and time range of each object in the manifest, so that queries can
-//! skip or count an object without opening it. An hour is *busy* if a query would read many objects for it.
+//! skip or count an object without opening it.
 //!
 //! The counts and times come from the objects' Parquet footers. Many footers have been read already, when
 //! `integrity::losses` checked the new objects in the hour's directory for damage. This module reads the footers that

@@ -1,15 +1,12 @@
-//! The steps that the compactor takes for one hour, in order. The steps run within a *cycle*, the work on a day that
-//! leads to one commit of its manifest. If a step needs that commit before work can go on, the hour's later steps wait
-//! for the next cycle:
+//! The steps that the compactor takes for one hour, in order. The steps run within a cycle. If a step needs the cycle's
+//! commit before work can go on, the hour's later steps wait for the next cycle:
 //!
 //! 1. Compare the listing with the manifest, and heal damaged objects where possible.
 //! 2. Finish replacing the inputs of merged objects, delete objects that no reader uses, or remove rows that have
 //!    expired or are being erased.
-//! 3. Merge *originals*, the objects that listeners (the receiving processes) have stored, into *copies* outside the
-//!    table. Then build any missing summaries and rollups.
+//! 3. Merge originals into copies. Then build any missing summaries and rollups.
 //! 4. Let the copies that are due start to replace their inputs, or merge the table's small merged objects again.
-//! 5. Write the list of the hour's objects to `history/`, and record row counts (see `describe`). Then *seal* the hour:
-//!    record that the manifest names all its objects, so that readers need no listing.
+//! 5. Write the list of the hour's objects to `history/`, and record row counts (see `describe`). Then seal the hour.
 use super::DayJob;
 use crate::catalog::{HourState, Manifest, Versions};
 use crate::compact::action::{Action, HourOutcome};
@@ -67,17 +64,15 @@ impl DayJob<'_> {
         let known = state.known();
         let has_new_piece = listing.objects.iter().any(|it| it.path.listener == MOVED && !known.contains(&it.path));
         if has_new_piece && has_unfinished_piece(&self.compactor.context.storage, self.table, &listing.objects).await? {
-            // Rows are being moved to this hour from the directory for rows without an hour (see `moves`). Readers
-            // ignore the new object, a *piece*, until the move is finished, so leave the hour alone. The move also
-            // writes a *marker*, an empty object that makes readers list the hour. The markers of a finished hour are
-            // normally deleted, but this one is still needed. So take the hour out of `self.markers`, the markers to
-            // delete.
+            // Rows are being moved to this hour from the unknown partition (see `moves`). Readers ignore the new piece
+            // until the move is finished, so leave the hour alone. The move also writes a marker. The markers of a
+            // finished hour are normally deleted, but this one is still needed. So take the hour out of `self.markers`,
+            // the markers to delete.
             self.markers.remove(&hour);
             return Ok(HourOutcome::Finished);
         }
-        // The hour has expired, but other engines may still be reading it through the *export*, the table's Iceberg
-        // metadata. For now, only record when the hour leaves the export. A later run of the compactor deletes the
-        // objects.
+        // The hour has expired, but other engines may still be reading it through the export. For now, only record when
+        // the hour leaves the export. A later run of the compactor deletes the objects.
         if self.planner().waits_to_expire(hour, state, &listing.objects) {
             state.released_at.get_or_insert(listing.started_at);
             self.markers.remove(&hour);
@@ -178,9 +173,8 @@ impl DayJob<'_> {
 
     /// Fails if the hour has a guard that stems from a later manifest than `version`.
     ///
-    /// A *guard* is a file that lies in the hour's directory while a merged object is replacing its inputs. The guard's
-    /// name has a version of the manifest. If that version is later, either another compactor has committed since, or
-    /// the catalog was lost during a replacement.
+    /// The guard's name has a version of the manifest. If that version is later, either another compactor has committed
+    /// since, or the catalog was lost during a replacement.
     async fn check_guards(&self, version: u64, state: &HourState, objects: &[Listed]) -> Result<()> {
         let is_unknown = |object: &&Listed| match Kind::from(&object.path) {
             Kind::Guard(id) => id.version() > version && !state.replacements().any(|merged| merged.holds(id)),

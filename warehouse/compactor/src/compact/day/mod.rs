@@ -3,7 +3,7 @@
 //! 1. Read the day's newest manifest.
 //! 2. List and plan the hours, and run their merge jobs.
 //! 3. Commit the next version of the manifest.
-//! 4. Take the objects that step 5 deletes out of the *export*, the Iceberg metadata that other engines read.
+//! 4. Take the objects that step 5 deletes out of the export.
 //! 5. Act: replace or delete objects in the table.
 //!
 //! A cycle's decisions rest on listings made after step 1, and the commit fails if another compactor has committed
@@ -15,13 +15,8 @@
 //! cycle 2    list nothing, commit that the hour is empty
 //! ```
 //!
-//! A *pass* is one run of the compactor over all tables and days. A *background* pass is one that runs periodically, as
-//! opposed to one that a command such as `metlog compact` runs. An *erasure* is a pass that removes the rows that match
-//! a condition.
-//!
-//! An *original* is an object that a listener, a receiving process, has stored, and a *copy* is a merged object outside
-//! the table. An original that appears after an hour's first listing is left to the next pass. Listeners that store
-//! late rows would otherwise keep the hour from ever being finished.
+//! An original that appears after an hour's first listing is left to the next pass. Listeners that store late rows
+//! would otherwise keep the hour from ever being finished.
 //!
 //! `hour` has the order of the steps for one hour, `preview` has the same steps for a dry run, and `components`
 //! constructs the helpers that carry out the steps, each with the state that it needs.
@@ -69,9 +64,8 @@ pub(super) struct DayJob<'j> {
     table: Table,
     day: Day,
     report: &'j mut Report,
-    /// The *markers*: empty objects with which writers tell readers and compactors that an old hour has a new object.
-    /// The markers were listed before any hour was, and are deleted once their hour is finished. An hour with an entry
-    /// here is planned even if the entry is empty.
+    /// The markers, which were listed before any hour was, and are deleted once their hour is finished. An hour with an
+    /// entry here is planned even if the entry is empty.
     markers: BTreeMap<Hour, Vec<Path>>,
     /// The originals in this job's first listing of each hour. Originals that appear later are left to the next pass.
     first_listed: BTreeMap<Hour, Cover>,
@@ -146,10 +140,9 @@ impl<'j> DayJob<'j> {
     /// Finds the hours that need work, and runs cycles until all are finished or the day has to be abandoned.
     async fn run_cycles(&mut self, versions: &Versions, exists: bool) -> Result<()> {
         let key = (self.table, self.day);
-        // A large manifest should also be stored as a *split*, from which readers can fetch single hours. The split is
-        // missing if an earlier release committed the manifest, if the compactor was killed after the commit, or if the
-        // manifest comes from a backup. Only a background pass needs to add the split here. A command commits the day
-        // again anyway, which writes the split.
+        // A large manifest should also be stored as a split. The split is missing if an earlier release committed the
+        // manifest, if the compactor was killed after the commit, or if the manifest comes from a backup. Only a
+        // background pass needs to add the split here. A command commits the day again anyway, which writes the split.
         if self.task.mode == Mode::Background && self.compactor.context.lacks_split(versions, self.day) {
             Box::pin(self.add_split(versions)).await?;
         }
@@ -307,7 +300,7 @@ impl<'j> DayJob<'j> {
         self.count_committed(&manifest);
         let started = self.compactor.context.now();
         self.compactor.lease.renew(&storage, started).await?;
-        // An erasure *holds* the day, by setting `held_until`, to keep background passes away. A hold that ends too far
+        // An erasure holds the day, by setting `held_until`, to keep background passes away. A hold that ends too far
         // ahead is ignored, so that an eraser with a fast clock cannot block the day for longer than `HOLD_MICROS`.
         let is_held = (started + 1..=started + HOLD_MICROS + CLOCK_LEAD_MICROS).contains(&manifest.held_until);
         if (is_held && self.task.mode == Mode::Background) || self.compactor.lease.has_lost_table() {

@@ -1,4 +1,4 @@
-//! Predicts, for a dry run, what a *pass* would do to one hour. A pass is one run of the compactor.
+//! Predicts, for a dry run, what a pass would do to one hour.
 //!
 //! A real pass can need several commits for an hour, and changes the table between them. A dry run takes the same steps
 //! in one go, and changes only the hour's state in memory.

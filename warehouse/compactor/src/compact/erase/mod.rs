@@ -1,12 +1,12 @@
-//! Erases the rows that match a condition from every place where a table stores them, or only counts the matching rows.
+//! An *erasure* removes the rows that match a condition from every place where a table stores them. This module can
+//! also only count the matching rows.
 //!
-//! An erasure uses the same code that expires rows: it runs the compactor's usual *pass*, a run through all days, over
-//! one table, with a filter in place of the retention rules. This module puts the steps in order:
+//! An erasure uses the same code that expires rows: it runs the compactor's usual pass over one table, with a filter in
+//! place of the retention rules. This module puts the steps in order:
 //!
-//! 1. Remove the rows from the *unknown partition*, the directory for rows without an hour's directory, and then from
-//!    the hours.
+//! 1. Remove the rows from the unknown partition, and then from the hours.
 //! 2. Start again if another compactor has moved rows from the unknown partition to an hour in between.
-//! 3. Remove the erased traces from the trace index, and update the *export*, the Iceberg metadata for other engines.
+//! 3. Remove the erased traces from the trace index, and update the export.
 use super::Compactor;
 use super::integrity::notes::read_notes;
 use super::integrity::unpartitioned::{commit_unpartitioned, load_unpartitioned};
@@ -58,9 +58,8 @@ impl Compactor {
     /// Replaces each held-back copy among a day's `objects` with the copy's inputs, so that the count includes all rows
     /// that an erasure would remove.
     ///
-    /// A *held-back copy* is a merged object that lacks the expired rows of its inputs, but cannot replace the inputs
-    /// yet (see `replace::filter`). Other engines can still read the expired rows in the inputs, so an erasure removes
-    /// matching rows there too.
+    /// A held-back copy lacks the expired rows of its inputs (see `replace::filter`). Other engines can still read the
+    /// expired rows in the inputs, so an erasure removes matching rows there too.
     async fn prefer_held_inputs(
         &self,
         table: Table,

@@ -1,14 +1,13 @@
-//! Plans the size cap: finds how many of the oldest hours must go for the warehouse to fit `max_bytes`. The *pass*, the
-//! current run of the compactor, then deletes these hours as if they had expired.
+//! Plans the *size cap*: finds how many of the oldest hours must go for the warehouse to fit `max_bytes`. The pass then
+//! deletes these hours as if they had expired.
 //!
 //! For example, with a cap of 10 GB and four hours of 3 GB each, the oldest hour goes.
 //!
 //! Only bytes that deleting old hours can free are counted. Otherwise data out of the cap's reach, such as rows dated
 //! in the future, would make the cap delete all history.
 //!
-//! A *copy*, a merged object that duplicates objects in the table, is deleted together with its hour and no sooner.
-//! Deleting the copies first would save old hours only briefly. New rows would soon fill the freed space, and in the
-//! end no hour would have a copy to make its queries fast.
+//! A copy is deleted together with its hour and no sooner. Deleting the copies first would save old hours only briefly.
+//! New rows would soon fill the freed space, and in the end no hour would have a copy to make its queries fast.
 use super::remaining::{PieceSizes, remaining_rows};
 use crate::codec::prune_index;
 use crate::compact::context::Context;
@@ -76,7 +75,7 @@ pub(in crate::compact) struct CapPlan {
     /// The number of objects in the hours that the cap deletes, apart from the hours that retention deletes anyway.
     pub(in crate::compact) objects: u64,
     /// The objects outside the hours' directories from which something must be removed. These are objects of the trace
-    /// index, and of the *unknown partition*, which holds the rows that have no hour's directory yet.
+    /// index, and of the unknown partition.
     pub(in crate::compact) to_sweep: BTreeSet<Path>,
 }
 
@@ -204,8 +203,7 @@ impl CapPlanner<'_> {
                     let totals = inventory.hours.entry(hour).or_default();
                     totals.objects += outline.head.hour(hour).listed.objects;
                     totals.bytes += sums.stored_bytes.saturating_sub(leaving);
-                    // A *tally*, a file of message counts, can cover several hours, and is deleted with the first of
-                    // these hours.
+                    // A tally can cover several hours, and is deleted with the first of these hours.
                     let tallies = outline.head.tallies.iter();
                     let tallies = tallies.filter(|tally| tally.hours.first().is_some_and(|it| it.hour() == hour));
                     totals.bytes += tallies.map(|tally| tally.size).sum::<u64>();
@@ -277,7 +275,7 @@ impl CapPlanner<'_> {
             }
         }
         // Add what would be left of the unknown partitions. The surviving rows of several objects are rewritten into
-        // one new object, a *piece*.
+        // one piece.
         let mut unpartitioned_spans = BTreeSet::new();
         for objects in inventory.unpartitioned.chunk_by(|(a, _), (b, _)| a.path.table == b.path.table) {
             let table = objects[0].0.path.table;

@@ -11,9 +11,6 @@
 //! ```
 //!
 //! `cap` decides which hours expire early for lack of room, and `sweep` expires the entries of the trace index.
-//!
-//! A *copy* is a merged object outside the table, and an *original* is an object that a listener, a receiving process,
-//! has stored. An *erasure* removes the rows that match a user's condition.
 pub(super) mod cap;
 pub(super) mod remaining;
 pub(super) mod sweep;

@@ -32,12 +32,11 @@ pub(in crate::compact) fn remaining_rows(
     Ok(Some(RemainingRows { object, rows, erased_rows }))
 }
 
-/// Predicts the size of the *unknown partition*, the directory for rows without an hour's directory, after rows have
-/// been removed there.
+/// Predicts the size of the unknown partition after rows have been removed there.
 ///
-/// Rows are removed by *moves* (see `moves`). A move takes several objects, its *sources*, and puts the rows that stay
-/// in the unknown partition into one new object, a *piece*. One piece is smaller than the same rows in separate
-/// objects, so the prediction must combine the sources as a move would.
+/// Rows are removed by moves (see `moves`). A move puts the rows of its sources that stay in the unknown partition into
+/// one piece. One piece is smaller than the same rows in separate objects, so the prediction must combine the sources
+/// as a move would.
 pub(super) struct PieceSizes<'a> {
     context: &'a Context,
     table: Table,

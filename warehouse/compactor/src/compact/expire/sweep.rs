@@ -1,4 +1,4 @@
-//! Expires the entries of the *trace index*. Each entry says that a trace has spans in a certain hour.
+//! Expires the entries of the trace index. Each entry says that a trace has spans in a certain hour.
 //!
 //! An object of the index has entries for many hours, so it cannot be deleted together with an hour's directory.
 //! Instead, a sweep rewrites each object without the entries whose spans are gone.
@@ -58,10 +58,9 @@ impl Sweeper<'_> {
         }
         let unknown = context.list_unpartitioned(Table::Spans).await?;
         let segments: BTreeSet<_> = unknown.iter().map(|it| (it.path.listener.as_str(), it.path.segment)).collect();
-        // An entry with `UNKNOWN_HOUR` refers to spans in the *unknown partition*, the directory for rows without an
-        // hour's directory. The entry names the spans' object by its writer (`listener`) and number (`segment`), and is
-        // kept while that object exists. An entry that the compactor has added (`REBUILT`) names no object, so it is
-        // kept until the partition is empty.
+        // An entry with `UNKNOWN_HOUR` refers to spans in the unknown partition. The entry names the spans' object by
+        // its writer (`listener`) and number (`segment`), and is kept while that object exists. An entry that the
+        // compactor has added (`REBUILT`) names no object, so it is kept until the partition is empty.
         let pruned = prune_index(&path, bytes, |entry| match entry.hour {
             UNKNOWN_HOUR if entry.listener == REBUILT => !unknown.is_empty(),
             UNKNOWN_HOUR => segments.contains(&(entry.listener, entry.segment)),

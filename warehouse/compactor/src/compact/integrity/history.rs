@@ -1,5 +1,4 @@
-//! The records in `history/`, which survive the loss of the *catalog*: the manifests that say which objects each table
-//! has. Each partition of a table has two kinds of record:
+//! The records in `history/`, which survive the loss of the catalog. Each partition of a table has two kinds of record:
 //!
 //! | record | content | purpose |
 //! |---|---|---|

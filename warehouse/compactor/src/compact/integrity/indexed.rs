@@ -1,9 +1,8 @@
-//! Notices when objects of the *trace index* are missing. The index tells which objects have the spans of a trace.
+//! Notices when objects of the trace index are missing.
 //!
-//! A *listener*, a process that receives spans, stores them in numbered batches, its *segments*. Each object of the
-//! index is named after the segments whose spans it indexes. This module keeps a *record* in the catalog
-//! (`catalog::IndexedSegments`) of the segments that the index is *expected* to have. A segment is *retired* from the
-//! record before its index object is deleted on purpose. A *survey* compares the record with a listing of the index.
+//! Each object of the index is named after the segments whose spans it indexes. This module keeps a *record* in the
+//! catalog (`catalog::IndexedSegments`) of the segments that the index is *expected* to have. A segment is retired from
+//! the record before its index object is deleted on purpose. A survey compares the record with a listing of the index.
 //!
 //! For example, the catalog expects the segments 1 to 9 of the listener `web`, but the names of the index's objects
 //! cover only 1 to 6. The segments 7 to 9 are then a *gap*, and lookups search all spans until a repair has indexed the
@@ -31,8 +30,8 @@ use std::collections::BTreeSet;
 /// a real listener.
 pub(in crate::compact) const OWN_PREFIX: &str = "metlog.";
 /// The key of a backup of the catalog's record of the index. The compactor merges the listeners' index objects into
-/// *shards*, whose names do not tell which segments they cover. So without the backup, all merged segments would have
-/// to be indexed again after the loss of the catalog.
+/// shards, whose names do not tell which segments they cover. So without the backup, all merged segments would have to
+/// be indexed again after the loss of the catalog.
 const HISTORY_KEY: &str = "history/trace_index.json";
 
 /// Returns the segments that may have spans in a partition. Objects without rows are left out. For example, a new

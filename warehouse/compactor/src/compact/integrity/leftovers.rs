@@ -1,9 +1,9 @@
-//! Rescues rows from leftovers. A *replacement* is a merged object that has taken the place of its inputs in the table,
-//! and a *leftover* is an object that is still, or again, stored under the name of one of these inputs.
+//! Rescues rows from leftovers. A *leftover* is an object that is still, or again, stored under the name of one of a
+//! replacement's inputs.
 //!
 //! A leftover usually repeats rows that the replacement has, and is simply deleted. But the name proves nothing. A
-//! *listener*, the process that stores received rows, numbers its objects. If its disk is restored from a backup, it
-//! uses the same numbers again, for other rows. So the rows are compared first.
+//! listener numbers its objects. If its disk is restored from a backup, it uses the same numbers again, for other rows.
+//! So the rows are compared first.
 //!
 //! For example, a replacement has the row `a` from `web-8`, and `web-8` returns with the rows `a` and `x`. The row `x`
 //! is stored as `metlog.kept_<checksum>-8`, and only then is `web-8` deleted.
@@ -108,8 +108,8 @@ impl RowRescuer<'_> {
             return Ok(());
         }
         // Two kinds of input can have unexpected rows: a listener's object, whose name may have been used again, and a
-        // *doubled* object, a replacement that shares only some of its inputs with another. Any other input is an
-        // earlier replacement, whose name is never used twice.
+        // doubled object, a replacement that shares only some of its inputs with another. Any other input is an earlier
+        // replacement, whose name is never used twice.
         let doubtful = inputs.into_iter().filter(|it| Kind::from(&it.path) == Kind::Original || is_doubled(it));
         let doubtful: Vec<&Listed> = doubtful.collect();
         let mut downloads = std::pin::pin!(download(&storage, doubtful.iter().map(|it| it.meta.clone()).collect()));

@@ -3,9 +3,7 @@
 //! A *survey* compares a listing with what the manifest expects. Readers make the same comparison, through
 //! `catalog::survey`. The compactor also reads the footers of some objects, to find the objects that are cut short.
 //!
-//! An *original* is an object that a listener, a receiving process, has stored. A merged object is a *copy* while it
-//! lies outside the table, and a *replacement* once it is in the table. A merged object's *cover* is the set of its
-//! inputs. For an hour in which the manifest expects three originals:
+//! For an hour in which the manifest expects three originals:
 //!
 //! ```text
 //! web-7    listed, with a valid footer    whole
@@ -127,8 +125,7 @@ impl Surveyor<'_> {
         Ok(())
     }
 
-    /// Surveys the *unknown partition*, the directory for rows that have no hour's directory yet, and updates its
-    /// newest `manifest`. A *move* (see `moves`) later takes these rows to their hours.
+    /// Surveys the unknown partition, and updates its newest `manifest`.
     ///
     /// Returns the listed objects that readers use, including files of size 0. `noted` has the objects that listeners
     /// say they have stored (see `notes`). The notes must have been read before this call, so that the listing has

@@ -1,5 +1,4 @@
-//! Keeps a *pass*, one run of the compactor, from deleting or hiding rows after something other than metlog has changed
-//! the warehouse.
+//! Keeps a pass from deleting or hiding rows after something other than metlog has changed the warehouse.
 //!
 //! The rest of the compactor assumes that objects change only through metlog, and that the clock is right. In practice
 //! a disk flips a bit, a bucket's lifecycle rule deletes an object, a restore brings back what was replaced, and a
@@ -16,8 +15,7 @@
 //! | `heal` | an object marked as damaged has lost rows | the object's checksums |
 //! | `indexed` | the trace index is complete | a record of the objects that have been indexed |
 //!
-//! *Listeners* are the processes that store received rows. The *catalog* has a *manifest* for each day, which says
-//! which objects should exist. Each such object is in one of these states:
+//! Each object that a manifest names is in one of these states:
 //!
 //! | state | found by | ends when the object |
 //! |---|---|---|
@@ -27,8 +25,8 @@
 //!
 //! # Invariants
 //!
-//! - An object with rows that is missing or damaged is a *loss*. A loss is never just forgotten: it is reported until
-//!   the object is back, the hour expires, or the operator accepts the loss.
+//! - A loss is never just forgotten: it is reported until the object is back, the hour expires, or the operator accepts
+//!   the loss.
 //! - An object is deleted only if its rows have expired, are being erased, or are known to be in another object.
 //! - Retention does not follow a clock that is more than a few minutes ahead of the store's. A warehouse in a local
 //!   directory has no second clock, so there retention ignores a leap of the clock for a week.

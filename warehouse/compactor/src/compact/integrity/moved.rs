@@ -1,9 +1,8 @@
 //! Keeps the names of moved objects in `history/`, which survives the loss of the catalog.
 //!
-//! Rows that have no hour's directory yet are stored in the *unknown partition*. A *move* (see `moves`) later takes the
-//! rows of such objects, its *sources*, to their hours, and deletes the sources. The catalog records the move, but that
-//! record is gone if the catalog is lost, or restored from an old backup. Thanks to the names in `history/`, no source
-//! is then moved twice or reported as missing.
+//! A move (see `moves`) takes the rows of its sources to their hours, and deletes the sources. The catalog records the
+//! move, but that record is gone if the catalog is lost, or restored from an old backup. Thanks to the names in
+//! `history/`, no source is then moved twice or reported as missing.
 //!
 //! To add names, a compactor reads the stored lists, writes their union with the new names as a new object, and deletes
 //! only the lists that it has read. So compactors that add names at the same time lose none of each other's additions.

@@ -1,9 +1,8 @@
-//! Checks that the compactor has found every object that listeners say they have stored. A *listener* is a process that
-//! receives rows and stores them, and a *pass* is one run of the compactor over the warehouse.
+//! Checks that the compactor has found every object that listeners say they have stored.
 //!
-//! After storing a batch of objects, a listener writes a *note*: a file whose name says which objects these are (see
-//! `metlog_store::stored`). A listener that finds one of its objects missing writes a note too, below `MISSING_KEY`.
-//! Without notes, an object that vanished before any pass listed it would never be missed.
+//! After storing a batch of objects, a listener writes a note (see `metlog_store::stored`). A listener that finds one
+//! of its objects missing writes a note too, below `MISSING_KEY`. Without notes, an object that vanished before any
+//! pass listed it would never be missed.
 //!
 //! A pass lists the notes first, then works on the tables, and checks the notes last. So by the time of the check, the
 //! pass has nearly always entered the noted objects in the manifests, and no further commit is needed.

@@ -1,9 +1,8 @@
-//! Notices within one *pass*, or run of the compactor, that a bucket's lifecycle rule has deleted objects.
+//! Notices within one pass that a bucket's lifecycle rule has deleted objects.
 //!
-//! An hour is *sealed* once the manifest names all the hour's objects. Queries count a sealed hour's rows from the
-//! manifest, and the compactor lists such an hour only twice a day, so a deletion could go unnoticed for hours. But a
-//! lifecycle rule deletes the oldest objects first. So each pass lists a table's oldest hour, and goes on to the next
-//! hour for as long as the listings differ from the manifests.
+//! Queries count a sealed hour's rows from the manifest, and the compactor lists such an hour only twice a day, so a
+//! deletion could go unnoticed for hours. But a lifecycle rule deletes the oldest objects first. So each pass lists a
+//! table's oldest hour, and goes on to the next hour for as long as the listings differ from the manifests.
 //!
 //! The oldest hour need not have the oldest objects, because late rows and erasures put young objects into old hours.
 //! So the pass makes the same check a second time, with the hours ordered by the age of their oldest object.

@@ -1,5 +1,5 @@
-//! Loads and commits the manifest of a table's *unknown partition*, the directory for rows that have no hour's
-//! directory yet. The manifest records which objects the partition should have, so that a lost object is noticed.
+//! Loads and commits the manifest of a table's unknown partition. The manifest records which objects the partition
+//! should have, so that a lost object is noticed.
 use super::history::write_inventory;
 use super::losses::Surveyor;
 use crate::catalog::{self, Cover, HourState, Manifest, Versions};
@@ -41,8 +41,7 @@ pub(in crate::compact) async fn commit_unpartitioned(
     Ok(())
 }
 
-/// Commits changes to the manifests of unknown partitions, each after a fresh *survey*: a comparison of the manifest
-/// with a listing (see `losses`).
+/// Commits changes to the manifests of unknown partitions, each after a fresh survey (see `losses`).
 pub(in crate::compact) struct UnpartitionedKeeper<'a> {
     pub(in crate::compact) context: &'a Context,
     /// The objects that were deleted to make room on a full volume, before a commit could record that. These objects

@@ -1,6 +1,5 @@
 //! Makes jobs of the merges that the module `policy` chooses for an hour, and records the results in the hour's state.
-//! A job merges *originals*, the objects that listeners (the receiving processes) have stored, into a *copy* outside
-//! the table. Earlier copies can be inputs too:
+//! A job merges originals into a copy. Earlier copies can be inputs too:
 //!
 //! ```text
 //! before    copy A of web-7 and web-8; web-9 and web-10 are unmerged
@@ -8,9 +7,8 @@
 //! after     copy B of web-7 to web-10; A has left the hour's state
 //! ```
 //!
-//! A *cycle*, the work on a day that leads to one commit, uses the [`HourMerger`] in three steps: `plan_merges` for
-//! each hour, `run_jobs` for the jobs of all hours together, and `enter` for each hour again. Readers see a copy only
-//! once the cycle has committed.
+//! A cycle uses the [`HourMerger`] in three steps: `plan_merges` for each hour, `run_jobs` for the jobs of all hours
+//! together, and `enter` for each hour again. Readers see a copy only once the cycle has committed.
 pub(super) mod sides;
 
 use super::backlog::Pace;
@@ -99,10 +97,9 @@ impl HourMerger<'_> {
         version: u64,
     ) -> Result<Merges> {
         let is_replace_due = self.planner.is_replace_due(hour);
-        // A listener may upload an original a second time, for example after a crash. The original is *settled* once
-        // that can no longer happen, and only then may it be replaced. So once the hour is due to be replaced, the
-        // unsettled originals, called *held* here, are merged separately. Otherwise they would delay the replacement of
-        // the settled ones.
+        // An original may be replaced only once it is settled. So once the hour is due to be replaced, the unsettled
+        // originals, called held here, are merged separately. Otherwise they would delay the replacement of the settled
+        // ones.
         let is_held = |original: &Listed| is_replace_due && !self.planner.is_settled(original);
         let has_held = |merged: &Merged| merged.inputs_in(listing).any(is_held);
         // A copy with held inputs and at least two settled ones is dropped, so that the two kinds are merged again
@@ -162,7 +159,7 @@ impl HourMerger<'_> {
                     continue;
                 }
                 let copies = copies.iter().map(|at| candidates.copies[*at]);
-                // A copy's *cover* is the set of originals that it holds, which the new copy inherits.
+                // The new copy inherits the covers of the copies among its inputs.
                 let covers = copies.clone().map(|it| it.cover.clone()).enumerate().collect();
                 let copies = copies.map(|it| (Input::Copy(it.id), (it.id.copy_key(self.table, hour), it.size)));
                 let originals = originals.iter().map(|at| candidates.originals[*at]);

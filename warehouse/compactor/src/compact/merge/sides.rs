@@ -1,9 +1,7 @@
-//! Builds the *side objects* that merged objects lack. A side object, such as a summary or a rollup, is derived from
-//! one merged object and makes queries faster.
+//! Builds the side objects that merged objects lack.
 //!
 //! A merge normally writes the side objects together with the merged object. A side object is missing if it was lost,
-//! or if an earlier release did the merge. The merged object may be a *copy*, which still lies outside the table, or a
-//! *replacement*, which has taken the place of its inputs.
+//! or if an earlier release did the merge. The merged object may be a copy or a replacement.
 use crate::catalog::{HourState, State, StoredSide};
 use crate::codec::lacks_index;
 use crate::compact::context::{Context, SkippedObjects, download_each};

@@ -1,10 +1,8 @@
-//! One attempt to carry out a move. Rows that have no hour's directory yet are stored in the *unknown partition*, and a
-//! *move* takes them from there to their hours. A move cuts objects of that partition, the *sources*, into *pieces*,
-//! one for each hour:
+//! One attempt to carry out a move. A move cuts its sources into pieces, one for each hour:
 //!
-//! 1. *Stage* the pieces: store them outside the table.
+//! 1. Stage the pieces: store them outside the table.
 //! 2. Commit that the move has begun.
-//! 3. Write *guards*, files that make other query engines fail rather than count rows twice.
+//! 3. Write guards.
 //! 4. *Publish* the pieces: copy them into the table.
 //! 5. Commit that the move has finished, and delete the sources.
 //!
@@ -69,9 +67,8 @@ impl Mover<'_> {
         Box::pin(self.publish_pieces(table, &planned, &staged.partitions)).await?;
         let indexed = store_traces(self.context, staged.traces).await?;
         let moved: Cover = sources.iter().map(|source| &source.path).collect();
-        // The commit that finishes the move. It fails if another compactor has taken the move over meanwhile. The
-        // *epoch* is a counter that readers compare before and after listing objects. Raising it makes readers that
-        // have listed objects during the move start again.
+        // The commit that finishes the move. It fails if another compactor has taken the move over meanwhile. Raising
+        // the epoch makes readers that have listed objects during the move start again.
         let finish = |manifest: &mut Manifest| {
             if manifest.moves.current.as_ref() != Some(&planned) {
                 return Err(Error::Moved(table));
@@ -204,8 +201,8 @@ impl Mover<'_> {
         storage.delete(own.into_iter().collect()).await
     }
 
-    /// Copies one piece into the table, unless an earlier attempt has left a good one there. Then writes a *marker*, an
-    /// empty object that makes readers list the piece's hour again.
+    /// Copies one piece into the table, unless an earlier attempt has left a good one there. Then writes a marker, so
+    /// that readers list the piece's hour again.
     async fn publish_piece(&self, table: Table, planned: &Move, partition: Partition) -> Result<()> {
         let path = planned.id.piece(table, partition);
         let key = path.key();

@@ -1,5 +1,5 @@
-//! Decides for each day whether its rows are moved to their hours. Until then, rows without an hour's directory lie in
-//! the *unknown partition*. The rule limits the number of directories that a sender with a broken clock can create.
+//! Decides for each day whether its rows are moved to their hours. The rule limits the number of directories that a
+//! sender with a broken clock can create.
 //!
 //! Real history is either recent or dense, whereas times from a broken clock are scattered over decades. So the older a
 //! day is, the more rows are needed to create its partitions. The first line that fits a day applies:

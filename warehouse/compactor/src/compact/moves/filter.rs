@@ -1,9 +1,8 @@
-//! Removes expired or erased rows from the *unknown partition*, the directory for rows that have no hour's directory
-//! yet. The rows are removed by a move that leaves them out.
+//! Removes expired or erased rows from the unknown partition. The rows are removed by a move that leaves them out.
 //!
-//! A move (see the parent module) reads some objects, its *sources*, and stores their remaining rows under new names,
-//! so no object is overwritten. If another compactor takes the move over, as after a kill, it does not know which rows
-//! to remove, and moves them all. So the partition is read again after each move, until no object has a matching row.
+//! A move (see the parent module) reads its sources, and stores their remaining rows under new names, so no object is
+//! overwritten. If another compactor takes the move over, as after a kill, it does not know which rows to remove, and
+//! moves them all. So the partition is read again after each move, until no object has a matching row.
 use super::days::{choose_days, count_by_day};
 use super::{CONFLICTS_MAX, Extent, Mover, Source};
 use crate::catalog::{Manifest, Move};
@@ -40,8 +39,8 @@ struct Batch {
 impl Mover<'_> {
     /// Removes the rows that `task` expires or erases from the `wanted` objects.
     ///
-    /// Returns the table's move *epoch* at the time when no matching row was left. The epoch is a counter that goes up
-    /// when a move begins or finishes. A later change of the epoch tells the caller that rows have been moved since.
+    /// Returns the table's move epoch at the time when no matching row was left. A later change of the epoch tells the
+    /// caller that rows have been moved since.
     pub(in crate::compact) async fn remove_rows(
         &mut self,
         table: Table,
@@ -142,8 +141,8 @@ impl Mover<'_> {
         report: &mut Report,
     ) -> Result<()> {
         let storage = &self.context.storage;
-        // First test that the store allows deleting. While rows are in the table twice, a move keeps *guard* files
-        // there that make other engines fail. If the sources could not be deleted, the guards would stay for good.
+        // First test that the store allows deleting. While rows are in the table twice, a move keeps guards there,
+        // which make other engines fail. If the sources could not be deleted, the guards would stay for good.
         self.context.try_deleting().await?;
         // Readers ignore a source that was moved before and has been stored again, because most of its rows are in the
         // table already. An ordinary move would duplicate these rows. So fail, which makes `remove_rows` start again.

@@ -1,11 +1,9 @@
 //! Moves rows from the unknown partition to their hours, so that imported history becomes ordinary history.
 //!
-//! A *listener*, the process that receives rows, stores them in batches called *segments*, normally as one object for
-//! each hour. When old data is imported, one segment can span thousands of hours. Among the hours with few rows, the
-//! listener gives only 64 their own objects. The remaining rows go into one object in the *unknown partition*, a
-//! directory without an hour. A *move* cuts such objects, its *sources*, into *pieces*, one for each hour. The
-//! compactor then merges the pieces like any objects from listeners. Moves are the first step of each *pass*, or run of
-//! the compactor, over a table.
+//! A listener normally stores a segment as one object for each hour. When old data is imported, one segment can span
+//! thousands of hours. Among the hours with few rows, the listener gives only 64 their own objects. The remaining rows
+//! go into one object in the unknown partition. A move cuts such objects into pieces, one for each hour. The compactor
+//! then merges the pieces like any objects from listeners. Moves are the first step of each pass over a table.
 //!
 //! # Example
 //!
@@ -13,8 +11,8 @@
 //!
 //! 1. Three pieces are staged in `merged/moving/`: one for each hour, and one for the row that stays.
 //! 2. A commit begins the move. Readers still use `web-7`, and ignore the pieces.
-//! 3. *Guards*, files that are not Parquet, go into the unknown partition. The pieces are copied into the table and
-//!    read back, and for each piece a *marker*, an empty file, tells readers to list the piece's hour again.
+//! 3. Guards go into the unknown partition. The pieces are copied into the table and read back, and for each piece a
+//!    marker tells readers to list the piece's hour again.
 //! 4. The staged pieces are deleted, and a second commit finishes the move. Readers now use the pieces, not `web-7`.
 //! 5. The Iceberg export, which other query engines read, is updated to name the pieces. Then `web-7` is deleted, and
 //!    finally the guards. These have made engines that list the directory fail rather than count rows twice. Queries on
@@ -58,9 +56,9 @@ use metlog_store::MOVED;
 use object_store::path::Path;
 use std::collections::BTreeSet;
 
-/// A *background* (periodic) pass leaves a new source alone for this many µs. By then the listener has most likely
-/// learnt that the source is stored, and will not store it again. The wait also lets the next segments of an import go
-/// into the same pieces.
+/// A background pass leaves a new source alone for this many µs. By then the listener has most likely learnt that the
+/// source is stored, and will not store it again. The wait also lets the next segments of an import go into the same
+/// pieces.
 const REST_MICROS: i64 = 5 * 60 * SECOND;
 /// A background pass begins no further move after this many µs, so that a long import does not hold up merging.
 const STAGE_MICROS: i64 = 60 * SECOND;

@@ -11,10 +11,7 @@
 //! | `Replacing` | the hour is old enough, and no listener will store an input again |
 //! | `Replaced` | a listing shows the object in the table, and none of its inputs |
 //!
-//! An *original* is an object that a *listener*, a receiving process, has stored. A listener may store its newest
-//! original again, as after a crash. A *copy* is a merged object that lies outside the table. A *swap* puts a copy into
-//! the table and deletes the copy's inputs. The *export* is the Iceberg metadata for other engines, and a *pass* is one
-//! run of the compactor over the warehouse.
+//! A listener may store its newest original again, as after a crash.
 pub(super) mod rules;
 
 use super::context::{Context, is_guard};
@@ -147,7 +144,7 @@ impl Planner<'_> {
     ///
     /// The merged objects are brought up to date too. Copies and their summaries and rollups are dropped if they no
     /// longer exist, and finished swaps become `Replaced`. A copy that was written to remove expired rows may have been
-    /// *held back* from its swap (see `replace::filter`). That hold ends once no listener will store the copy's inputs
+    /// held back from its swap (see `replace::filter`). That hold ends once no listener will store the copy's inputs
     /// again.
     pub(super) fn reconcile(&self, state: &mut HourState, hour: Hour, listing: &Listing, copies: &BTreeMap<Path, u64>) {
         let objects = &listing.objects;
@@ -195,14 +192,14 @@ impl Planner<'_> {
     }
 
     /// True for an original that appeared after its hour's first listing, and is left to the next pass. Always false in
-    /// an *erasure*, which removes the rows that match a condition, and has no next pass.
+    /// an erasure, which has no next pass.
     pub(super) fn is_newcomer(&self, hour: Hour, path: &ObjectPath) -> bool {
         self.task.erase.is_none()
             && Kind::from(path) == Kind::Original
             && self.first_listed.get(&hour).is_some_and(|first| !first.contains(path))
     }
 
-    /// True if an original is *settled*: its listener will not store the original again.
+    /// True if an original is settled.
     pub(super) fn is_settled(&self, original: &Listed) -> bool {
         let last_segment = self.outlines.last_segments.get(&original.path.listener).copied();
         rules::is_settled(original, last_segment, self.context.now())

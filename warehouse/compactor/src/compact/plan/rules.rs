@@ -1,10 +1,7 @@
 //! The rules that decide which objects and rows survive. Each rule is a pure function of a listing, a manifest and the
 //! time, so the tests below need no store.
 //!
-//! An *original* is an object that a *listener*, a receiving process, has stored. Its name, such as `web-7`, consists
-//! of the listener's name and the number of a *segment*, one batch of the listener's rows. A merged object starts as a
-//! *copy* outside the table, and later replaces its inputs in the table. During that replacement, *guard* files make
-//! other engines fail, so that they cannot count rows twice.
+//! An original's name, such as `web-7`, consists of the listener's name and the number of a segment.
 use super::Listing;
 use crate::catalog::{HourState, Merged, State};
 use crate::compact::context::is_guard;

@@ -3,10 +3,9 @@
 //! No object is overwritten, because other engines cache objects by path. Instead, the remaining rows get a new name,
 //! and replace their inputs as any merged object does.
 //!
-//! An input may be an *original*, which a *listener*, a receiving process, has stored. A listener may store its newest
-//! original again, as after a crash. Other query engines would then count the remaining rows twice. The original is
-//! *settled* once that can no longer happen. Until then the new object, called the *copy*, is *held back*: it does not
-//! replace the original. For example:
+//! An input may be an original. A listener may store its newest original again, as after a crash. Other query engines
+//! would then count the remaining rows twice. Until the original is settled, the copy is therefore *held back*: it does
+//! not replace the original. For example:
 //!
 //! ```text
 //! web-8 has the rows a and b, and a expires    the copy gets only b
@@ -14,7 +13,7 @@
 //! the listener stores web-9                    web-8 is settled, and the copy replaces it
 //! ```
 //!
-//! Only retention holds copies back. An *erasure*, which a user has asked for, cannot wait so long, and replaces the
+//! Only retention holds copies back. An erasure, which a user has asked for, cannot wait so long, and replaces the
 //! original at once.
 use super::Replacer;
 use crate::catalog::{Cover, HourState, Merged};

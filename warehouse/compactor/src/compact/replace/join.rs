@@ -1,14 +1,12 @@
-//! Writes merged objects that replace other merged objects. A *replacement* is a merged object that is in the table
-//! already. A new object is needed for:
+//! Writes merged objects that replace other merged objects. A new object is needed for:
 //!
-//! - the small replacements that late rows leave in an hour, which are *joined* into one;
+//! - the small replacements that late rows leave in an hour, which are joined into one;
 //! - a replacement that is damaged;
 //! - a replacement that has been overwritten, so that its size differs from the manifest's;
 //! - a replacement that an earlier release of metlog has left without a search index.
 //!
-//! The commit that introduces the new object removes the entries of its inputs from the manifest. Each entry has a
-//! *cover*, the set of objects that readers ignore in favour of the merged object. The new cover includes the inputs'
-//! covers, and the inputs themselves:
+//! The commit that introduces the new object removes the entries of its inputs from the manifest. The new object's
+//! cover includes the inputs' covers, and the inputs themselves:
 //!
 //! ```text
 //! A covers web-7, web-8

@@ -1,6 +1,6 @@
 //! Lets a merged object take the place of its inputs, but only after the object has been read back whole.
 //!
-//! The merged object starts as a *copy* outside the table. Every replacement follows the same order:
+//! The merged object starts as a copy outside the table. Every replacement follows the same order:
 //!
 //! 1. The copy is committed in the day's manifest, and then named in the Iceberg export, which other query engines
 //!    read.

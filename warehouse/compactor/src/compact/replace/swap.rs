@@ -1,14 +1,12 @@
 //! Carries out a *swap*, which puts a merged object into the table in the place of its inputs. The swap is committed in
 //! the day's manifest first, and then has these steps:
 //!
-//! 1. Write *guards* into the hour's directory. These files are not Parquet, so other query engines fail instead of
-//!    counting rows twice.
+//! 1. Write guards into the hour's directory, so that other query engines fail instead of counting rows twice.
 //! 2. Copy the merged object into the directory, and read it back.
 //! 3. Delete the inputs.
 //! 4. Delete the guards.
 //!
-//! Every step can be repeated, so the next *pass*, or run of the compactor, finishes a swap that was killed at any
-//! point.
+//! Every step can be repeated, so the next pass finishes a swap that was killed at any point.
 use super::Replacer;
 use crate::catalog::{HourState, Merged};
 use crate::error::{Error, Result};
@@ -95,7 +93,7 @@ impl Replacer<'_> {
         Ok(SwapOutcome::Swapped { originals: originals.count() as u64 })
     }
 
-    /// Makes the next pass list an hour in which a failed swap has left guards, by writing an empty *marker* object.
+    /// Makes the next pass list an hour in which a failed swap has left guards, by writing a marker.
     ///
     /// Without the marker, the guards could stay for good. While this compactor was stalled, another may have finished
     /// the same swap, and recorded that the hour needs no more listing. Remembering the hour in memory is not enough,

@@ -1,9 +1,8 @@
-//! Makes room on a volume that is too full for a *commit*, the write of a day's next manifest.
+//! Makes room on a volume that is too full for a commit.
 //!
-//! Normally the compactor first commits that an object is no longer used, takes the object out of the Iceberg *export*
+//! Normally the compactor first commits that an object is no longer used, takes the object out of the Iceberg export
 //! that other engines read, waits for running queries, and only then deletes the object. But a full volume takes no
-//! commit, so retention could never free any space. When a *pass*, one run of the compactor, fails for lack of space,
-//! this module therefore:
+//! commit, so retention could never free any space. When a pass fails for lack of space, this module therefore:
 //!
 //! 1. deletes the objects whose rows are all due to go, without a commit;
 //! 2. deletes old manifests and unused merged objects, and if necessary, objects that can be built again;
@@ -47,7 +46,7 @@ const WRITE_TIME: Duration = Duration::from_secs(60);
 struct Room {
     report: Report,
     note: FreedNote,
-    /// The *size cap*, `warehouse.max_bytes`, has deleted all hours before this one.
+    /// The size cap has deleted all hours before this one.
     deleted_before: Option<Hour>,
     /// The size of the largest object that must be written in order to remove rows. `None` if no rows are to be
     /// removed.
@@ -114,9 +113,8 @@ impl Compactor {
     async fn delete_expired(&mut self, room: &mut Room) -> Result<()> {
         self.context.check_clock(Mode::Complete).await?;
         if self.context.settings.max_bytes.is_some() {
-            // A dry run finds out which hours the size cap deletes. Run it without the compactor's *lease*, the file
-            // that keeps other compactors from doing the same work. Otherwise the run would try to renew the lease, and
-            // that write would fail on the full volume.
+            // A dry run finds out which hours the size cap deletes. Run it without the compactor's lease. Otherwise the
+            // run would try to renew the lease, and that write would fail on the full volume.
             let lease = std::mem::take(&mut self.lease);
             let outcome = Box::pin(self.run_tables(Mode::DryRun, &Table::ALL)).await;
             self.lease = lease;
@@ -253,8 +251,8 @@ impl RoomMaker<'_> {
         write_trace_note(self.context, partition, traces).await
     }
 
-    /// Deletes the *garbage*, which is old manifests and unused merged objects, without waiting for running queries. If
-    /// there is still too little room to remove rows, also deletes objects that can be built again.
+    /// Deletes the garbage without waiting for running queries. If there is still too little room to remove rows, also
+    /// deletes objects that can be built again.
     async fn delete_spare(&self, room: &Room) -> Result<()> {
         self.context.storage.remove_temporary_files(WRITE_TIME);
         let needed = room.rewritten_bytes.map_or(0, |bytes| bytes + COMMIT_BYTES);

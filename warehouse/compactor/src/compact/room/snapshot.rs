@@ -1,8 +1,7 @@
 //! Keeps a table readable for other query engines while objects are deleted from a full volume.
 //!
-//! These engines read the table through the *export*, its metadata in the format Apache Iceberg. The export's current
-//! *snapshot* lists the table's files, and should name no deleted file. But writing a new snapshot takes space. So the
-//! objects are deleted in this order:
+//! These engines read the table through the export. The export's current snapshot lists the table's files, and should
+//! name no deleted file. But writing a new snapshot takes space. So the objects are deleted in this order:
 //!
 //! 1. Of the objects to delete, first delete those that the snapshot does not name. Delete older snapshots too.
 //! 2. Use the freed space to write a snapshot that lacks the rest of the objects to delete.
@@ -31,7 +30,7 @@ pub(super) async fn exported_paths(context: &Context, table: Table, day: Day) ->
 }
 
 /// Takes objects out of the snapshot, and deletes them. The objects belong to `day`. With `None`, they belong to the
-/// *unknown partition*, the directory for rows without an hour's directory.
+/// unknown partition.
 pub(super) async fn delete_exported(context: &Context, table: Table, day: Option<Day>, doomed: Doomed) -> Result<()> {
     let storage = &context.storage;
     let Some(url) = context.export_url.as_ref().filter(|_| !doomed.is_empty()) else {

@@ -1,7 +1,7 @@
 //! Checks the precomputed counts from which queries answer without reading rows.
 //!
-//! There are two checks. The catalog's row counts must agree with the objects. And the *tallies*, which are files of
-//! message counts by minute, host and so on, must agree with the catalog's row counts.
+//! There are two checks. The catalog's row counts must agree with the objects. And the tallies must agree with the
+//! catalog's row counts.
 //!
 //! Checksums cannot replace this check. They show that a file is unchanged since it was written, but not that the file
 //! has the right content.
@@ -52,7 +52,7 @@ impl Inspector<'_> {
             else {
                 continue;
             };
-            // A tally has several *groupings*, each of which counts all rows once. The exception is the grouping by
+            // A tally has several groupings, each of which counts all rows once. The exception is the grouping by
             // token: a message may have any number of tokens, so these counts need not add up to the rows.
             let mut groupings = tally.groupings.iter().filter(|grouping| **grouping != Grouping::Tokens as i32);
             if groupings.any(|grouping| counted.remove(grouping).unwrap_or_default() != expected) {

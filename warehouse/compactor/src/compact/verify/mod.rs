@@ -2,12 +2,12 @@
 //! repeat rows. On request, a verification also repairs these objects.
 //!
 //! A verification handles one hour and a few objects at a time, and may run beside any number of compactors and
-//! *listeners*, the processes that receive rows and store them. A repair of one day has these steps:
+//! listeners. A repair of one day has these steps:
 //!
 //! 1. An `Inspector` reads the day's objects, and lists the problems.
 //! 2. The *remedies* (see `remedy`) put lost objects back, and remove damaged ones.
-//! 3. A *pass*, an ordinary run of the compactor, rebuilds the day's *derived* objects: merged copies, summaries,
-//!    rollups and the like. This pass ignores the retention settings.
+//! 3. A pass rebuilds the day's *derived* objects: merged copies, summaries, rollups and the like. This pass ignores
+//!    the retention settings.
 //! 4. A second inspection shows which problems are left.
 mod content;
 mod counts;
@@ -199,9 +199,9 @@ impl Compactor {
         if scope.tables == Table::ALL {
             Box::pin(verify_records(&self.context, scope, on_event)).await?;
         }
-        // Listeners write a *note* about each object that they store. A noted object that does not exist is a loss. If
-        // losses are to be accepted, `enter_notes` above has already copied the notes into the manifests, and tried to
-        // delete them. Ignore the notes that remain, because they would report an accepted loss again.
+        // An object that a listener has noted, but that does not exist, is a loss. If losses are to be accepted,
+        // `enter_notes` above has already copied the notes into the manifests, and tried to delete them. Ignore the
+        // notes that remain, because they would report an accepted loss again.
         let notes = if scope.accepts_losses { Default::default() } else { read_notes(&self.context.storage).await? };
         let mut totals = Totals::default();
         for table in scope.tables.iter().copied() {
@@ -268,9 +268,8 @@ impl Verifier<'_> {
         self.mend(&index).await?;
         let left = if self.scope.repairs { Vec::new() } else { self.inspector().look_at_index().await? };
         self.tell(index, left);
-        // The trace index tells where the spans of each trace are. A *gap* is a listener's batch of spans whose entries
-        // the index has lost. Only a repair of all hours adds every lost trace again, so only such a repair may declare
-        // the gaps closed, with `retire` below.
+        // Only a repair of all hours adds every lost trace again, so only such a repair may declare the trace index's
+        // gaps closed, with `retire` below.
         let has_all_hours = self.scope.hours.start <= Hour(0) && self.scope.hours.end >= Hour::of(TIMESTAMP_END);
         let index_gaps = match layout::has_traces(table) && self.scope.repairs && has_all_hours {
             true => Box::pin(self.compactor.index_keeper().survey(&Cover::default(), true)).await?,
@@ -409,8 +408,7 @@ impl Verifier<'_> {
 }
 
 impl Inspector<'_> {
-    /// Finds the damaged versions of a day's *manifest*, the catalog's record of the day's objects. Also finds the
-    /// manifest's damaged *splits*, the files from which readers fetch single hours.
+    /// Finds the damaged versions of a day's manifest. Also finds the manifest's damaged splits.
     async fn look_at_manifests(&self, day: Day) -> Result<Vec<Problem>> {
         let storage = &self.context.storage;
         let versions = Versions::list(storage, self.table).await?;
@@ -432,7 +430,7 @@ impl Inspector<'_> {
         Ok(problems)
     }
 
-    /// Checks a day's files of message counts, and the *daily objects* that combine its small merged objects.
+    /// Checks a day's files of message counts, and the daily objects.
     async fn look_at_daily(&mut self, day: Day) -> Result<Vec<Problem>> {
         self.state.contents.clear();
         for _ in 0..ATTEMPTS_MAX {

@@ -1,9 +1,7 @@
 //! The changes that `metlog verify` makes directly: recording losses, putting objects back, and removing damaged
-//! objects. All other repairs are left to a *pass*, an ordinary run of the compactor.
+//! objects. All other repairs are left to a pass.
 //!
-//! The rows of a lost object may survive in a *copy*, which is a merged object outside the table, or in a *daily
-//! object*, which repeats a day's small merged objects. An *original* is an object as it was first stored, before any
-//! merge. For example, with two originals:
+//! The rows of a lost object may survive in a copy, or in a daily object. For example, with two originals:
 //!
 //! ```text
 //! found     a copy of web-7 and web-8; web-7 is intact, and web-8 is missing
@@ -49,8 +47,7 @@ pub(super) enum Fix {
     /// The catalog marks the object as damaged, but it is whole again. The inspection removes the mark from its
     /// *corrected manifest*, a private version of the catalog's record of the day. The fix is to commit that version.
     Unmark,
-    /// An interrupted *move* is finished. A move takes rows to their hours from the *unknown partition*, the directory
-    /// for rows that have no hour's directory yet.
+    /// An interrupted move is finished.
     Move,
     /// The rows are taken from `source`, and stored in the table as a merged object.
     PutBack { merged: Box<Merged>, source: Source },
@@ -64,8 +61,8 @@ pub(super) enum Source {
     Daily(String),
 }
 
-/// A daily object combines several merged objects, its *parts*. This filter matches the rows that are not in the part
-/// to be restored: the rows of other hours, and of the hour's other objects.
+/// This filter matches a daily object's rows that are not in the part to be restored: the rows of other hours, and of
+/// the hour's other objects.
 struct OtherParts<'o, F> {
     time: &'o str,
     hour: Hour,
@@ -84,8 +81,8 @@ impl<F: RowFilter> RowFilter for OtherParts<'_, F> {
 
 /// True if carrying out moves may mend a problem.
 ///
-/// That holds for `Fix::Move`, and for a missing *piece*: an object that a move has put into an hour. The piece's rows
-/// came from objects of the unknown partition. If those have been restored, moving them again brings the rows back.
+/// That holds for `Fix::Move`, and for a missing piece. The piece's rows came from objects of the unknown partition. If
+/// those have been restored, moving them again brings the rows back.
 fn may_need_move(Problem { finding, fix }: &Problem) -> bool {
     let is_piece = || ObjectPath::parse(&finding.key).is_some_and(|path| path.listener == metlog_store::MOVED);
     matches!(fix, Fix::Move) || (matches!((fix, finding.defect), (Fix::None, Defect::Missing)) && is_piece())
@@ -134,8 +131,7 @@ impl Verifier<'_> {
             self.state.contents.retain(|_, content| !content.has_whole_rows);
         }
         let Some((hour, manifest)) = partition.hour().zip(look.manifest) else {
-            // A partition's *inventory* is the list of its objects in `history/`. `mend` may just have deleted a
-            // damaged inventory, so have the unknown partition's written again.
+            // `mend` may just have deleted a damaged inventory, so have the unknown partition's written again.
             self.compactor
                 .unpartitioned()
                 .update(self.table, &Cover::default(), |state| state.inventory = None)

@@ -1,5 +1,4 @@
-//! Checks that the *trace index*, which tells in which hours each trace has spans, finds every stored trace. A repair
-//! adds the traces that are missing.
+//! Checks that the trace index finds every stored trace. A repair adds the traces that are missing.
 //!
 //! A verification goes hour by hour, but the index is sorted by trace ID. So the index is read again for each range of
 //! hours whose entries fit in memory.
@@ -26,8 +25,8 @@ use std::time::Duration;
 /// The most entries that are kept in memory at a time, each as a hash of eight bytes. A single hour with more entries
 /// is still loaded whole.
 const LOADED_ENTRIES_MAX: u64 = 8 << 20;
-/// A *listener*, a process that receives spans, stores the spans first and their index entries afterwards. So if
-/// unindexed spans are younger than this many µs, the check waits for `PATIENCE` and looks again.
+/// A listener stores the spans first and their index entries afterwards. So if unindexed spans are younger than this
+/// many µs, the check waits for `PATIENCE` and looks again.
 const FRESH_MICROS: i64 = 60 * SECOND;
 /// How long the check waits for the index entries of fresh spans.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -184,8 +183,6 @@ impl Inspector<'_> {
 
 impl Verifier<'_> {
     /// Indexes the traces that are spread over several objects, in the partitions that `gaps` may affect.
-    ///
-    /// Listeners store spans in numbered batches, called *segments*. A *gap* is a segment whose index object is lost.
     ///
     /// A trace in several objects needs an entry for each object. If only one entry has survived, the trace passes the
     /// check in `look_at_traces`, but a lookup finds only some of its spans.

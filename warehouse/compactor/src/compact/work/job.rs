@@ -1,5 +1,4 @@
-//! One merge [`Job`], and the [`Worker`] that reads the job's inputs and uploads the *copy*: a merged object that lies
-//! outside the table.
+//! One merge [`Job`], and the [`Worker`] that reads the job's inputs and uploads the copy.
 //!
 //! A job is plain data, so any thread or machine can run it. A job decides and commits nothing. Each attempt gives its
 //! copy a new name, so no attempt can overwrite a committed copy.
@@ -39,13 +38,12 @@ const ROWLESS_BYTES_MAX: usize = 16 << 10;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Job {
     pub(crate) hour: i64,
-    /// The version of the day's *manifest*, the catalog's record of the day's objects, that the job was planned for.
-    /// The version becomes part of the copy's name. Only the commit of that version may add the copy to the manifest.
+    /// The version of the day's manifest that the job was planned for. The version becomes part of the copy's name.
+    /// Only the commit of that version may add the copy to the manifest.
     pub(crate) version: u64,
     /// The key and size of each input.
     pub(crate) inputs: Vec<(String, u64)>,
-    /// For each input that is a merged object, its *cover*: the set of objects that were merged into it. The key is the
-    /// position in `inputs`.
+    /// For each input that is a merged object, its cover. The key is the position in `inputs`.
     pub(crate) covers: BTreeMap<usize, Cover>,
     /// The job takes no further input once its inputs add up to this many bytes. There is a limit only if a larger
     /// merge of this hour has crashed.
@@ -122,8 +120,7 @@ impl JobResult {
     }
 }
 
-/// A job's copy that is stored, but that no manifest names yet. `sides` has the copy's *side objects*: the summaries
-/// and rollups that are stored beside it.
+/// A job's copy that is stored, but that no manifest names yet. `sides` has the copy's side objects.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Uploaded {
     pub(crate) id: MergedId,

@@ -1,10 +1,9 @@
 //! Runs a batch of merge jobs, several at a time, and shares the batch with other servers.
 //!
 //! A *job* merges some objects of one hour into a new object, and uploads the result. The caller plans the jobs, and
-//! afterwards records all their results in one commit of the day's *manifest*, the catalog's record of the day's
-//! objects.
+//! afterwards records all their results in one commit of the day's manifest.
 //!
-//! A server that has more jobs than it can run at once posts an *offer*: a file in the store that lists the jobs. Any
+//! A server that has more jobs than it can run at once posts an offer: a file in the store that lists the jobs. Any
 //! server, including the one that posted the offer, may then *claim* a job by creating a file for it, which only one
 //! server can do. For example, if server A has three jobs and runs one at a time:
 //!

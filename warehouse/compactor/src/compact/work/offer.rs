@@ -1,8 +1,7 @@
 //! The files through which one server shares its merge jobs with other servers.
 //!
-//! The *planner* is the server that has planned a *cycle*: a batch of jobs whose results go into one commit of the
-//! catalog. The planner lists the jobs in an *offer*, and idle servers help by running some of them. The servers
-//! communicate only through these files in the store:
+//! The *planner* is the server that has planned a cycle. The planner lists the jobs in an *offer*, and idle servers
+//! help by running some of them. The servers communicate only through these files in the store:
 //!
 //! | file in `catalog/jobs` | written by | meaning |
 //! |---|---|---|

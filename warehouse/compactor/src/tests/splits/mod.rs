@@ -1,6 +1,4 @@
 //! Tests that the splits of manifests, and the row counts and times in the catalog, agree with what the objects hold.
-//!
-//! A *split* is a second form of a large manifest, from which readers can fetch single hours.
 mod counts;
 
 use super::{Logger, Warehouse, messages, strings};
