@@ -1,5 +1,5 @@
-//! The part of the read side that needs no SQL, so that a *listener*, the process that receives data, can use it too:
-//! who may see which rows, the filter language, and the interfaces through which unstored rows are read.
+//! The part of the read side that needs no SQL, so that a listener can use it too: who may see which rows, the filter
+//! language, and the interfaces through which unstored rows are read.
 //!
 //! **Invariant.** Nothing here runs a query. Only DataFusion's error type is used, behind the feature `datafusion`.
 #![cfg_attr(test, allow(clippy::unwrap_used))]

@@ -1,10 +1,9 @@
 //! Users, and which rows each user may see.
 //!
 //! [`Permissions`] travel with each query to the process that runs the query and builds its catalogue of tables. A
-//! reader can be restricted to some *loggers*, the names under which programs send their data. For such a reader, each
-//! table in the catalogue filters its own rows (`query/engine/src/scan/restricted`), so a plan never sees a hidden
-//! row. A table that does not declare which columns name a row's logger ([`Definition::owner`]) cannot be filtered, and
-//! is left out.
+//! *restricted* reader is limited to some loggers. For such a reader, each table in the catalogue filters its own rows
+//! (`query/engine/src/scan/restricted`), so a plan never sees a hidden row. A table that does not declare which columns
+//! name a row's logger ([`Definition::owner`]) cannot be filtered, and is left out.
 //!
 //! [`Definition::owner`]: metlog_model::table::Definition::owner
 pub mod owner;

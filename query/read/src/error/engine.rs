@@ -5,8 +5,7 @@ use datafusion_common::DataFusionError;
 use sqlparser::parser::ParserError;
 use std::error::Error as StdError;
 
-/// A failure to read *hot* rows, which a listener has received but not yet stored in the warehouse. The error passes
-/// through DataFusion, and is reported as [`ErrorKind::Storage`].
+/// A failure to read hot rows. The error passes through DataFusion, and is reported as [`ErrorKind::Storage`].
 #[derive(Debug, thiserror::Error)]
 #[error("hot rows: {0}")]
 pub struct HotError(#[from] pub arrow::error::ArrowError);

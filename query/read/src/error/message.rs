@@ -1,6 +1,6 @@
-//! Rephrases the errors of DataFusion, the SQL engine, in the user's terms, so that a message says what is wrong with
-//! the query, not where the engine noticed. Prefixes for the kind of error, chains of causes, and requests to report a
-//! bug upstream are removed.
+//! Rephrases the errors of DataFusion in the user's terms, so that a message says what is wrong with the query, not
+//! where the engine noticed. Prefixes for the kind of error, chains of causes, and requests to report a bug upstream
+//! are removed.
 use crate::error::ErrorKind;
 use arrow::error::ArrowError;
 use datafusion_common::{DataFusionError, SchemaError};

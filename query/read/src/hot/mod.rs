@@ -1,8 +1,7 @@
-//! Reads *hot* rows: the rows that have been received, but are not yet in the warehouse, the long-term store.
+//! Reads hot rows.
 //!
-//! A *listener* is the process that receives rows. It writes them to its *journal*, a series of local files called
-//! *segments*. Most hot rows are also in the listener's memory, where `search` filters them. A *cold* segment is one
-//! that is only in the journal, so a query has to decode it first.
+//! Most hot rows are in the listener's memory as well as in its journal, and `search` filters them there. A *cold*
+//! segment is one that is only in the journal, so a query has to decode it first.
 pub mod pushdown;
 mod search;
 mod text_set;

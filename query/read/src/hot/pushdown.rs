@@ -1,5 +1,5 @@
-//! The conditions that a query pushes down to a *listener*, the process that receives rows and holds them until they
-//! are stored. The listener then sends only the rows and fields that the query may need.
+//! The conditions that a query pushes down to a listener. The listener then sends only the rows and fields that the
+//! query may need.
 //!
 //! For example, `WHERE fields['user'] = 'ann'` becomes a [`Condition::Is`] of an [`Operand::Entry`] and a
 //! [`TextTest::OneOf`].

@@ -1,8 +1,7 @@
-//! Filters the batches in the memory of a *listener*, the process that receives rows, by a query's [`Pushdown`]: its
-//! conditions and the fields that it wants.
+//! Filters the batches in the memory of a listener by a query's [`Pushdown`]: its conditions and the fields that it
+//! wants.
 //!
-//! *Compact* batches are searched without expanding them first. A compact batch holds the fields that many rows share
-//! only once, and the rows that share them form a *stream*.
+//! Compact batches are searched without expanding them first.
 //!
 //! Rows are selected with bit masks. A field that the rows of a stream share is tested once for each batch, not for
 //! each row. A condition on a column that is missing, or of an unexpected type, keeps every row. Keeping too many is

@@ -1,7 +1,6 @@
 //! The interface through which a query fetches recent rows from other hosts.
 //!
-//! A *listener* is a process that receives rows, and holds them until it has stored them in the shared warehouse. The
-//! other listeners of the same warehouse are its *peers*. A query must ask them for the rows that are still *unstored*.
+//! A query must ask the peers for the rows that they have not stored yet.
 mod portion;
 mod selection;
 
@@ -50,8 +49,8 @@ pub struct PeerSnapshot {
 /// Which rows come from peers, and which are missing.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Coverage {
-    /// A peer writes its rows to numbered local files, or *segments*. For each peer that responded, this has the first
-    /// segment whose rows are in the snapshot. The rows of earlier segments are in the warehouse.
+    /// For each peer that responded, this has the first segment whose rows are in the snapshot. The rows of earlier
+    /// segments are in the warehouse.
     pub first_segments: BTreeMap<String, u64>,
     /// The tables of which any peer may have rows.
     pub tables: BTreeSet<String>,

@@ -1,5 +1,4 @@
-//! Divides a peer's rows into the newest and the rest. A *peer* is another metlog process, which has received rows and
-//! not yet stored them.
+//! Divides a peer's rows into the newest and the rest.
 //!
 //! A query such as `ORDER BY timestamp DESC LIMIT 100` first asks each peer for its newest rows, and asks for the rest
 //! only if too few of these pass the query's conditions.

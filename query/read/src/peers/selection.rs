@@ -1,5 +1,4 @@
-//! What a scan requests from a peer, and how the peer applies that request to its rows. A *peer* is another metlog
-//! process, which has received rows and not yet stored them.
+//! What a scan requests from a peer, and how the peer applies that request to its rows.
 use super::SENDERS;
 use crate::filter::Filter;
 use crate::hot::CompiledPushdown;
