@@ -1,7 +1,7 @@
 //! Naming conventions that identify request metrics, and the tags that mark a request as failed.
 //!
 //! Incident detection and the service pages share these tables. The *standard* names are those that OpenTelemetry
-//! defines. In Prometheus, the metrics system, they have `_` for each dot.
+//! defines. In Prometheus, they have `_` for each dot.
 use crate::service::entries;
 use arrow::array::{ArrayRef, BooleanArray, StringArray};
 use arrow::error::ArrowError;
@@ -45,7 +45,7 @@ pub const COUNTERS: [&str; 4] = [
 /// A timer or counter with a non-standard name is taken to measure requests if the name contains one of these words,
 /// unless the name indicates outgoing calls.
 const WORDS: [&str; 2] = ["request", "response"];
-/// A name's *parts* are separated by `.` or `_`. A name with one of these parts measures a service's outgoing calls,
+/// A name's parts are separated by `.` or `_`. A name with one of these parts measures a service's outgoing calls,
 /// rather than the requests that it serves.
 const OF_CALLEES: [&str; 7] = ["cache", "client", "db", "outgoing", "redis", "sql", "upstream"];
 /// The start of the names of OpenTelemetry's metrics of outgoing requests.

@@ -1,8 +1,8 @@
 //! Translates a filter on `metrics` into conditions on the labels of Prometheus's series.
 //!
-//! Metrics that arrive by the protocols statsd and OTLP have tags, which a filter can test. Series from Prometheus, a
-//! monitoring system, have labels instead. With this translation, one search selects both. For example, the filter on
-//! the left becomes the condition on the right:
+//! Metrics that arrive by the protocols statsd and OTLP have tags, which a filter can test. Series from Prometheus have
+//! labels instead. With this translation, one search selects both. For example, the filter on the left becomes the
+//! condition on the right:
 //!
 //! ```text
 //! tags.mode!=idle service=shop    mode!=idle and (service=shop or (service="" and service_name=shop) or job=shop)
@@ -13,8 +13,8 @@ use metlog_model::table::Table;
 
 /// The labels that can name a series' service, with the preferred one first.
 const OF_SERVICE: [&str; 3] = ["service", "service_name", "job"];
-/// The labels that can name a series' host. `scraped_by` names the *listener*, the metlog process that fetched the
-/// series. For a series from `localhost`, `instance` does not name the host, but the listener's name does.
+/// The labels that can name a series' host. `scraped_by` names the listener that fetched the series. For a series from
+/// `localhost`, `instance` does not name the host, but the listener's name does.
 const OF_HOST: [&str; 4] = ["instance", "hostname", "host_name", "scraped_by"];
 
 /// A condition on the labels of a series.

@@ -36,8 +36,7 @@ pub struct Row<'a> {
     pub own: Vec<Pair<'a>>,
     /// The fields that many messages from one sender have in common. They are held only once. These follow `own`.
     pub shared: Cow<'a, [Pair<'a>]>,
-    /// *Constant fields*: values that the configuration adds to all messages of an input. These come last, and each
-    /// applies only if `own` and `shared` lack the key.
+    /// The input's constant fields. These come last, and each applies only if `own` and `shared` lack the key.
     pub constants: &'a [(String, String)],
 }
 
@@ -123,7 +122,7 @@ enum Node {
     /// A test of a field that the filter extracts from the payload.
     Extracted(Vec<Extraction>, Test),
     Token(Test),
-    /// A test of the payload's *pattern*: the payload with its variable parts masked.
+    /// A test of the payload's pattern.
     Pattern(Test),
     Exception(Test),
     ExceptionId(Test),

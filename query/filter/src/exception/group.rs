@@ -7,10 +7,10 @@
 //! | `KeyError` in `refund` at `/srv/v1/shop/cart.py:40` | no: the function differs |
 //! | `TypeError` in `pay` at `/srv/v1/shop/cart.py:17` | no: the type differs |
 //!
-//! A group's ID is a hash of its *parts*: the type, the causes, the functions and, in some cases, the message without
-//! its variable data. There are two sets of rules for choosing the parts. The *first* rules apply by default. The
-//! *refined* rules replace them for the kinds of stack trace that they group badly, such as minified JavaScript. The ID
-//! under the first rules is then still computed, as [`Group::former_id`].
+//! A group's ID is a hash of its parts: the type, the causes, the functions and, in some cases, the message without its
+//! variable data. There are two sets of rules for choosing the parts. The *first* rules apply by default. The *refined*
+//! rules replace them for the kinds of stack trace that they group badly, such as minified JavaScript. The ID under the
+//! first rules is then still computed, as [`Group::former_id`].
 //!
 //! **Invariant.** A user's decision about a group, such as to ignore it, is stored under the group's ID. After any
 //! change to the rules, it must still be possible to compute the ID that each earlier release gave to the group.

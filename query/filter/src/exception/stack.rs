@@ -259,7 +259,7 @@ pub(super) fn heading<'a>(lines: &[&'a str]) -> Option<(&'a str, &'a str)> {
             if has_suffix || is_heading {
                 let is_specific = !matches!(word, "Error" | "Exception");
                 let is_qualified = word != last;
-                // The signs of a type, strongest first. A *heading* is a capitalised word that starts a line, and is
+                // The signs of a type, strongest first. A heading is a capitalised word that starts a line, and is
                 // followed by a colon, a code in brackets, or nothing.
                 let rank = [
                     is_heading && has_suffix,

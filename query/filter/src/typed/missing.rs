@@ -19,8 +19,7 @@ pub(crate) fn compared_names(table: Table, filter: &str) -> Vec<String> {
 
 /// Returns the names in typed text that stand for no column and for none of the `known` fields.
 ///
-/// `known` lists the fields that the rows have, each with its *prefix*, the map column that holds it:
-/// `attributes.user`.
+/// `known` lists the fields that the rows have, each with its prefix: `attributes.user`.
 ///
 /// The search box may already have expanded `user:u3` to `attributes.user=u3 or resource_attributes.user=u3`. Few spans
 /// have both fields, and the lack of one is no mistake. So a name with a prefix is reported only if all the other names

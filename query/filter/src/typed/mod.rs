@@ -181,8 +181,8 @@ fn compare(table: Table, comparison: &Comparison, known: &[String]) -> Option<St
     if let Some(term) = as_elsewhere(table, comparison).or_else(|| status::write_out(table, comparison, known)) {
         return Some(term);
     }
-    // A *plain* comparison is already in the filter language's syntax. `ours` is metlog's column for a name from
-    // another system, such as `payload` for `message`.
+    // A plain comparison is already in the filter language's syntax. `ours` is metlog's column for a name from another
+    // system, such as `payload` for `message`.
     let is_plain = !is_respelled && !comparison.has_wildcard();
     let ours = called_elsewhere(name).filter(|ours| resolved(table, ours).is_some());
     // These names all become a `text` search: `text` itself, `message` and the like, `payload:…`, and `exception` for
