@@ -1,5 +1,4 @@
-//! The query engine, which runs SQL over stored rows and over *hot* rows: those that have arrived, but are not stored
-//! yet.
+//! The query engine, which runs SQL over stored rows and over hot rows.
 //!
 //! An [`Engine`] plans a query against one snapshot: the rows that a running listener still holds ([`Hot`]), those of
 //! its [`peers`], and the warehouse's objects. A [`Pool`] runs engines in separate processes ([`run_worker`]), which

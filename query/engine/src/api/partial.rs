@@ -1,9 +1,9 @@
-//! Marks an HTTP or gRPC response as *partial*: it may lack rows, because some of the stored data was unreadable.
+//! Marks an HTTP or gRPC response as partial.
 //!
 //! The mark is a header. Many clients ignore it, and their users would take a partial response for a complete one. So
 //! an endpoint sends a partial response only in two cases:
 //!
-//! - Its users are shown the reason, as with SQL, PromQL and the API for Jaeger, a trace viewer.
+//! - Its users are shown the reason, as with SQL, PromQL and Jaeger's API.
 //! - Its users lose nothing by overlooking the mark, as with endpoints that only list names.
 //!
 //! Every other endpoint fails with 503 instead, unless the request allows partial results.

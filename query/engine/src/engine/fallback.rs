@@ -1,5 +1,4 @@
-//! Decides when a distributed query starts over on its *coordinator* alone, the server that received the query. This
-//! second run is the query's *fallback*.
+//! Decides when a distributed query starts over on its coordinator alone. This second run is the query's *fallback*.
 //!
 //! For example, two servers share a search. When the other server is killed, the coordinator has 1 MB of rows that it
 //! has not yet sent to the client. The rows are discarded, and the search runs as on a single server. The client thus

@@ -1,7 +1,6 @@
 //! Runs parts of another server's distributed query.
 //!
-//! The server that coordinates a query *borrows* workers from other servers. A worker is a process that runs queries
-//! with an [`Engine`]. One such borrowing is a *loan*, and has an ID.
+//! The server that coordinates a query borrows workers from other servers.
 use super::run::Run;
 use super::{Engine, Statement};
 use crate::error::{Error, ErrorKind};

@@ -1,9 +1,8 @@
 //! The query engine: the state that all queries share (functions, limits, caches), and the ways to start a query. The
 //! library DataFusion plans and executes the SQL.
 //!
-//! Rows come from two places. A *listener* is the part of a server that receives rows, and holds them until they are
-//! stored. The *warehouse* has the stored rows, as *objects* (Parquet files) in an object store. A *rollup* or
-//! *summary* is a smaller object with precomputed aggregates, which a scan can read in place of the rows.
+//! Rows come from two places: listeners and the warehouse. A scan can read a rollup or a summary in place of the stored
+//! rows.
 pub(crate) mod as_of;
 pub(crate) mod condition;
 mod fallback;

@@ -1,7 +1,7 @@
 //! Decides where a physical plan runs, on a server that distributes queries. An ordinary query is spread over the
 //! cluster, and `EXPLAIN` gains a row that says where the query would run.
 //!
-//! The *coordinator* is the server that received the query. It hands out the work and collects the rows.
+//! The coordinator hands out the work and collects the rows.
 use crate::plan::distribution::{self, Coordinator};
 use crate::plan::{newest_first, single_stage};
 use crate::scan::pass_through::{PassThrough, Through};
@@ -22,8 +22,7 @@ type Plan = Arc<dyn ExecutionPlan>;
 /// The `plan_type` of the row that EXPLAIN gains.
 const PLACEMENT: &str = "placement";
 
-/// The text of the added row for a *restricted reader*, a user who may see only the rows of some loggers (the names
-/// under which programs send data). Such a reader's queries are not distributed.
+/// The text of the added row for a restricted reader. Such a reader's queries are not distributed.
 const RESTRICTED: &str = "on this server: the reader is restricted to some loggers";
 /// The text of the added row for a [plain export](is_plain_export).
 const PLAIN_EXPORT: &str = "on this server: a plain export, which only lists rows";
@@ -34,8 +33,8 @@ const EXPORT_COLUMNS: [&str; 3] = ["dt", "hour", "received_at"];
 const NEWEST_FIRST: &str = "the newest hours are read first, and each run of hours is placed by its own size";
 
 /// Distributes `plan`, or describes its placement if the statement is an `EXPLAIN`. `written` is the statement before
-/// optimisation. `optimized` is the logical plan from which `plan` was made. It covers either the main query, or a
-/// *step* (a common table expression in `WITH`) that is planned separately.
+/// optimisation. `optimized` is the logical plan from which `plan` was made. It covers either the main query, or a step
+/// that is planned separately.
 pub(super) async fn place(
     plan: Plan,
     optimized: &LogicalPlan,

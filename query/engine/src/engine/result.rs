@@ -3,8 +3,7 @@
 //! A result that is passed on while the query still runs is an *export*. Its time limit is renewed as long as the query
 //! makes progress: see [`ResultRows::into_export`].
 //!
-//! A query can restart before it has returned rows, for example with a plan that *spills* data to disk if memory ran
-//! out. Each start is an *attempt*.
+//! A query can restart before it has returned rows, for example with a plan that spills data to disk if memory ran out.
 use super::Config;
 use super::fallback::Fallback;
 use crate::error::{Error, ErrorKind, too_late};

@@ -1,16 +1,14 @@
-//! Plans and runs one query. Until the first row is returned, the query restarts whenever another *attempt* can do
-//! better:
+//! Plans and runs one query. Each start is an *attempt*. Until the first row is returned, the query restarts whenever
+//! another attempt can do better:
 //!
-//! - An object (a stored file of rows) has vanished since it was listed. That is normal: objects are deleted when they
-//!   are merged or expire.
-//! - A rollup or summary is unreadable. These hold precomputed aggregates, and the next attempt reads the rows instead.
+//! - An object has vanished since it was listed. That is normal: objects are deleted when they are merged or expire.
+//! - A rollup or summary is unreadable. The next attempt reads the rows instead.
 //! - DataFusion has failed to optimise the query. The second plan is
 //!   [more cautious](workarounds::after_failed_planning).
 //! - The rows are too long for the [batch size](BatchSize). The next attempt uses smaller batches.
 //! - The query has run out of memory. The second plan is slower, but [can spill](spilling) data to disk.
-//! - An expression such as a cast has failed in a query with a *shared [step](steps)*: a common table expression
-//!   (`WITH`) that is computed once for all its uses. In the next attempt, each use gets its own copy of any step that
-//!   only aggregates.
+//! - An expression such as a cast has failed in a query with a shared [step](steps). In the next attempt, each use gets
+//!   its own copy of any step that only aggregates.
 //! - A join without an equality condition holds one side in memory, and the side that seemed smaller did not fit. The
 //!   next attempt holds the other side.
 //!
@@ -228,10 +226,10 @@ impl Run {
         }
     }
 
-    /// Gives an attempt's session a *coordinator*, which distributes the plan over other servers.
+    /// Gives an attempt's session a coordinator, which distributes the plan over other servers.
     ///
-    /// A *restricted reader* is a user who may see only some rows. Such a user's query stays local, because the plan
-    /// node that hides the other rows exists only in this process.
+    /// A restricted reader's query stays local, because the plan node that hides the other rows exists only in this
+    /// process.
     fn allow_distribution(&self, state: &mut SessionState, store: Arc<QueryStore>) -> Result<(), Error> {
         if let Some(cluster) = &self.engine.cluster
             && !self.permissions.is_restricted()

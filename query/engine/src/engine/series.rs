@@ -1,5 +1,5 @@
-//! Scans the rows of time series without SQL. This serves the evaluator of PromQL (Prometheus's query language), which
-//! gathers all rows before it uses any.
+//! Scans the rows of time series without SQL. This serves the evaluator of PromQL, which gathers all rows before it
+//! uses any.
 use super::{Engine, RESTARTS_MAX};
 use crate::error::{Error, too_late};
 use crate::output::MaybePartial;

@@ -9,9 +9,9 @@ use datafusion::logical_expr::{ScalarUDF, Signature, TypeSignature, Volatility};
 use datafusion_functions_json::udfs;
 use std::sync::Arc;
 
-/// Returns all JSON functions. Each is wrapped in a *guard* that limits the size of its output, because the output can
-/// be far larger than the input: with one large constant string and a path from a column, every row can get a copy of
-/// most of the string.
+/// Returns all JSON functions. Each is wrapped in a guard that limits the size of its output, because the output can be
+/// far larger than the input: with one large constant string and a path from a column, every row can get a copy of most
+/// of the string.
 pub(super) fn functions() -> Vec<Arc<ScalarUDF>> {
     let others = [
         udfs::json_get_str_udf(),

@@ -1,4 +1,4 @@
-//! Lists every built-in function of DataFusion, the SQL library, as either allowed in queries or refused with a reason.
+//! Lists every built-in function of DataFusion as either allowed in queries or refused with a reason.
 //!
 //! The main reasons to refuse a function are that its output can grow without bound, that it exposes the stored files,
 //! or that it describes DataFusion rather than the data. Others are refused because they need lambdas or union types,
@@ -7,8 +7,8 @@ use Growth::{Fixed, Pairs, Text};
 
 /// How large a call's output can be relative to its input.
 ///
-/// This selects the function's *guard*, a wrapper that limits the size of the output. Only scalar functions get a
-/// guard. So aggregate, window and table functions are listed as `Fixed`, however large their output is.
+/// This selects the function's guard. Only scalar functions get a guard. So aggregate, window and table functions are
+/// listed as `Fixed`, however large their output is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Growth {
     /// The function returns fixed-size values or an unchanged argument, so no guard is needed.

@@ -24,8 +24,7 @@ use tokio::sync::Notify;
 /// The most rows in a batch, however short they are.
 const ROWS_MAX: usize = 8 * 1024;
 
-/// The target size of a batch is a partition's memory divided by this number. A *partition* is one of the parallel
-/// streams in which a query runs.
+/// The target size of a batch is a partition's memory divided by this number.
 ///
 /// A sort that has spilled to disk holds one batch of each file that it merges, so batches must be small for it to
 /// merge many files at a time.

@@ -57,7 +57,7 @@ fn query_of(sql: &mut Sql) -> Option<&mut Sql> {
     }
 }
 
-/// Returns the names of the *steps*, the named queries of `WITH`, that are declared `AS MATERIALIZED`.
+/// Returns the names of the steps that are declared `AS MATERIALIZED`.
 pub(crate) fn materialized_steps(sql: &str) -> Vec<String> {
     if !sql.to_ascii_lowercase().contains("materialized") {
         return Vec::new();

@@ -10,7 +10,7 @@
 //! copy would fail, it lets the whole batch of rows pass instead.
 //!
 //! Guards within one expression, as in `logger = 'web' and cast(…) > 1`, are the work of [`short_circuit`]. To keep
-//! DataFusion from reordering or moving an expression, the rules *seal* it: they disguise it as one function call.
+//! DataFusion from reordering or moving an expression, the rules seal it.
 //!
 //! **Invariant.** A *fallible* expression, one that can fail, sees the same rows wherever the rows are kept: still in a
 //! server's memory, in a new object, or in a merged one. The only exception is a limit that ends the query early.
@@ -63,7 +63,7 @@ pub(crate) fn install(builder: SessionStateBuilder) -> SessionStateBuilder {
 /// # Errors
 /// Only if DataFusion rejects a rebuilt node, which would be a defect.
 pub(crate) fn apply(plan: LogicalPlan, state: &mut SessionState) -> Result<LogicalPlan> {
-    // A join derives a *dynamic filter* from the keys of one side, and pushes it into the scans of the other. Scans of
+    // A join derives a dynamic filter from the keys of one side, and pushes it into the scans of the other. Scans of
     // stored objects apply that filter, but scans of rows in a server's memory do not. A fallible expression below the
     // join would then fail or not depending on where a row is kept, so such a plan gets no dynamic filters.
     let below_joins = plan.walk_with_subqueries(|node| {

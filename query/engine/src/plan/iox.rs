@@ -1,5 +1,5 @@
-//! The schema `iox`, where clients of InfluxDB, a time series database, look for tables. The schema has a view of each
-//! of metlog's tables, with the table's time column repeated under the name `time`.
+//! The schema `iox`, where clients of InfluxDB look for tables. The schema has a view of each of metlog's tables, with
+//! the table's time column repeated under the name `time`.
 use super::prepare;
 use crate::error::Error;
 use crate::scan::snapshot::{CATALOG, SCHEMA};
@@ -30,7 +30,7 @@ pub(crate) async fn plan(state: &mut SessionState, sql: &str, is_for_influxdb: b
         register(state)?;
     }
     if is_for_influxdb {
-        // The query builder of Grafana, the dashboard tool, offers `variance` as a name for `var`.
+        // The query builder of Grafana offers `variance` as a name for `var`.
         let variance = AggregateUDF::clone(&*state.udaf("var")?).with_aliases(["variance"]);
         state.register_udaf(Arc::new(variance))?;
     }

@@ -7,9 +7,9 @@
 //! The node stops once `n` rows are newer than every unread hour. The stretches together cover all time, so their
 //! boundaries affect only the cost.
 //!
-//! Rows that are not stored yet are read with the first stretch. Some are held by other servers, the *peers*. The first
-//! stretch asks each peer for only its newest rows. If those turn out not to be enough, an extra stretch, which covers
-//! no stored hours, fetches the rest.
+//! Rows that are not stored yet are read with the first stretch. Some are held by peers. The first stretch asks each
+//! peer for only its newest rows. If those turn out not to be enough, an extra stretch, which covers no stored hours,
+//! fetches the rest.
 use crate::plan::{distribution, spilling};
 use crate::scan::forward::forward_scan;
 use crate::scan::partition::{HourStretch, Hours, Pruning, WantedRows};

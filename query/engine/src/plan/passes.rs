@@ -1,7 +1,7 @@
 //! Chooses how often DataFusion's logical optimiser runs its rules on a plan.
 //!
-//! The optimiser repeats all rules until a *pass* changes nothing, up to three times. For a plan that only filters
-//! tables and then computes from them, the first pass does all the work, and the others would double the cost.
+//! The optimiser repeats all rules until a pass changes nothing, up to three times. For a plan that only filters tables
+//! and then computes from them, the first pass does all the work, and the others would double the cost.
 use crate::walk::any_node;
 use datafusion::logical_expr::LogicalPlan;
 

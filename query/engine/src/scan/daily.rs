@@ -1,9 +1,7 @@
 //! Plans a scan in which daily objects replace the objects of many hours.
 //!
-//! Rows are stored in objects by hour. For a day with few rows, a *daily object* holds a second copy of the rows of the
-//! day's small objects, so that one object can be read instead of many. A `Substitute` is a daily object that a scan
-//! reads in this way. A daily object that replaces only some of a day's hours is filtered to these hours, so that no
-//! row is read twice.
+//! A `Substitute` is a daily object that a scan reads in place of many small objects. A daily object that replaces only
+//! some of a day's hours is filtered to these hours, so that no row is read twice.
 use crate::scan::objects::{Object, Reading, TimeBounds};
 use crate::scan::time_range::Times;
 use crate::scan::unpartitioned;

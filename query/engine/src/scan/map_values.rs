@@ -6,8 +6,6 @@
 //!
 //! Parquet's usual ways to skip rows do not help here. DataFusion uses neither the statistics nor the Bloom filters of
 //! nested columns, and writing a Bloom filter would cost a hash for every attribute that is received.
-//!
-//! A *term* is one value to look for, and a *clause* is a list of terms of which a row must contain at least one.
 use crate::scan::predicate::terms::{Clause, Term};
 use arrow::array::BooleanBufferBuilder;
 use arrow::buffer::BooleanBuffer;

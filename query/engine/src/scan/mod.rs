@@ -2,18 +2,16 @@
 //!
 //! # The idea
 //!
-//! A table's rows are in three places. *Hot* rows are not stored yet, and are held by the *listener*, the process that
-//! received them. That is either this server's listener ([`hot`]) or another's ([`peers`]). All other rows are in
-//! Parquet [`objects`] in the *warehouse*, the object store. A scan is the union of these three *sources*, and
-//! [`table`] plans it. Each source uses the query's filters to skip rows as early as possible. The filters are turned
-//! into [`predicate`]s once, and each source uses the predicates that it understands.
+//! A table's rows are in three places. Hot rows are held by a listener. That is either this server's listener ([`hot`])
+//! or another's ([`peers`]). All other rows are in Parquet [`objects`] in the warehouse. A scan is the union of these
+//! three *sources*, and [`table`] plans it. Each source uses the query's filters to skip rows as early as possible. The
+//! filters are turned into [`predicate`]s once, and each source uses the predicates that it understands.
 //!
 //! # Invariants
 //!
 //! - **Each row is read once.** A query takes a [`snapshot`] of the hot rows first, and lists the store second. A
-//!   listener stores its hot rows one *segment*, or file of its write-ahead log, at a time. If it does so between the
-//!   two steps, the segment's rows are in both the snapshot and the listing. So the query ignores that segment's
-//!   objects.
+//!   listener stores its hot rows one segment at a time. If it does so between the two steps, the segment's rows are in
+//!   both the snapshot and the listing. So the query ignores that segment's objects.
 //! - **Skipping never changes a result.** A source may return rows that fail a filter, because DataFusion applies the
 //!   filter again. A source must never drop a row that passes. So an unknown operator, an unknown encoding or a damaged
 //!   index rules out nothing. Only a plain [`time_range`] is applied by the scan alone, and exactly.
@@ -29,12 +27,10 @@
 //! 1. The three filters become three predicates: two comparisons and a `like`.
 //! 2. The time filter chooses the [`partition`]s to list. All rows from 11:00 on pass that filter, so the time column
 //!    of these rows is not even read.
-//! 3. Listeners are sent all three predicates as a *pushdown*, a filter in a form that can be sent to another process,
-//!    and reply with only the hot rows that may match.
+//! 3. Listeners are sent all three predicates as a pushdown, and reply with only the hot rows that may match.
 //! 4. In each row group of an object, the search index names the blocks of rows that have the entry `app=shop`.
 //! 5. For these blocks, the other conditions are tested on dictionaries, which list each distinct value once. `refused`
-//!    is looked for in the few distinct *shapes* of the lines, instead of in every line. A shape is a line with its
-//!    numbers masked, such as `payment 0 refused`.
+//!    is looked for in the few distinct shapes of the lines, instead of in every line.
 //! 6. Only the `payload` of the remaining rows is decoded.
 //!
 //! # Adding an operator

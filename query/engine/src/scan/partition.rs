@@ -84,8 +84,8 @@ impl Hours {
 /// A session extension that restricts scans to a *stretch*, a range of stored hours. `None` is an open end.
 ///
 /// A search for the newest rows reads one stretch after another, newest first, until it has enough rows. Two kinds of
-/// rows belong to no stored hour: rows that are not stored yet, and rows in the *unknown partition*, whose objects mix
-/// many hours. Both are read with the newest stretch, where `before` is `None`.
+/// rows belong to no stored hour: rows that are not stored yet, and rows in the unknown partition. Both are read with
+/// the newest stretch, where `before` is `None`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct HourStretch {
     pub(crate) from: Option<Hour>,

@@ -1,9 +1,9 @@
 //! Presents the table `metrics` as if all its rows were rollups. Stored rollups are read where they exist, and every
 //! other row of `metrics` is converted into a rollup of one row.
 //!
-//! A *rollup* has the totals of each series by minute or by hour. When the small objects of an hour are merged into a
-//! large one, its rollups are stored beside it. Newer rows have no rollup yet. A query that adds up this table's totals
-//! gets the same result either way, but reads far fewer rows where rollups exist.
+//! When the small objects of an hour are merged into a large one, its rollups are stored beside it. Newer rows have no
+//! rollup yet. A query that adds up this table's totals gets the same result either way, but reads far fewer rows where
+//! rollups exist.
 //!
 //! **Invariant.** The table covers exactly the rows that the same query sees in `metrics`. A rollup is read only in
 //! place of the merged object that it summarises, and only if the time range includes that object's whole hour.

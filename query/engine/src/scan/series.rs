@@ -1,8 +1,8 @@
 //! Reads the rows of chosen time series without SQL. A chart makes many small scans, and planning each scan as a query
 //! would take several times as long as reading the rows.
 //!
-//! A series scan sees the same rows as an SQL query by the same user: those in stored objects, and the *hot* rows,
-//! which this server or another (a *peer*) has received but not stored yet.
+//! A series scan sees the same rows as an SQL query by the same user: those in stored objects, and the hot rows of this
+//! server and its peers.
 use crate::permissions::{Permissions, columns_of};
 use crate::scan::hot;
 use crate::scan::objects::series::{SeriesFilter, as_dictionary};
@@ -37,8 +37,7 @@ pub struct SeriesScan {
     pub times: (i64, i64),
     /// The conditions that every row must meet.
     pub conditions: Vec<TextCondition>,
-    /// False if one row per series and hour is enough, which allows reading an object's *summary*, a small list of the
-    /// object's series, instead of the object.
+    /// False if one row per series and hour is enough, which allows reading an object's summary instead of the object.
     pub needs_all_rows: bool,
 }
 

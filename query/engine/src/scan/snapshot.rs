@@ -1,9 +1,6 @@
 //! Gives a query its tables, and makes sure that a table has the same rows wherever the query uses it.
 //!
-//! A *listener* is a process that receives rows. It appends them to numbered files, called *segments*, and later stores
-//! each segment's rows as objects in the *warehouse*, a directory or bucket. Until then the rows are *hot*, and a query
-//! must get them from the listener. A query may have a *local* listener, which belongs to the server that runs the
-//! query. All other listeners are *peers*.
+//! A query may have a *local* listener, which belongs to the server that runs the query. All other listeners are peers.
 //!
 //! Rows keep arriving and moving to the warehouse while a query runs. So the first scan takes a *snapshot*, which fixes
 //! the hot rows for the whole query. The warehouse is listed only afterwards. In the opposite order, a segment that is
@@ -157,7 +154,7 @@ impl Sources {
         &self.permissions
     }
 
-    /// Returns the record of the rows that the query could not read. Such a *gap* marks the result as partial, or fails
+    /// Returns the record of the rows that the query could not read. Such a gap marks the result as partial, or fails
     /// the query if it allows no partial result.
     pub(crate) fn gaps(&self) -> &Gaps {
         &self.store.gaps

@@ -1,8 +1,6 @@
-//! Provides the status tables `listeners` and `senders`. A *listener* is a process that receives rows, and a *sender*
-//! is a program that sends rows to it.
+//! Provides the status tables `listeners` and `senders`.
 //!
-//! The listeners of other servers, called *peers*, are contacted only when one of the tables is scanned, not when a
-//! table's columns are looked up.
+//! Peers are contacted only when one of the tables is scanned, not when a table's columns are looked up.
 use crate::error::HotError;
 use crate::permissions::Permissions;
 use crate::scan::forward::forward_scan;

@@ -1,7 +1,4 @@
-//! Plans the scan of a table as the union of stored rows and *hot* rows, which have been received but not stored yet.
-//!
-//! Hot rows are held by the *listeners*, the processes that received them. The listeners of other servers are called
-//! *peers*. A listener appends rows to numbered files, called *segments*, and stores one segment at a time.
+//! Plans the scan of a table as the union of stored rows and hot rows.
 //!
 //! Each row appears once, because a query fixes its hot rows first and lists the store second. A segment that is stored
 //! between the two steps appears in both, so that segment's objects are hidden. A segment that was stored earlier is in
@@ -55,8 +52,7 @@ pub(crate) struct FactTable {
     left_out: BTreeSet<ObjectPath>,
     /// Hours whose objects are not even listed.
     left_out_hours: BTreeSet<Hour>,
-    /// Whether an object's *summary*, a small list of the object's series, is read in place of the object where
-    /// possible.
+    /// Whether an object's summary is read in place of the object where possible.
     takes_summaries: bool,
 }
 
@@ -153,7 +149,7 @@ impl FactTable {
             let is_outside = |(earliest, latest): (i64, i64)| last < earliest || (is_short && latest < first);
             objects.retain(|it| times.hold_throughout(it.path.partition) || !times_of(it).is_some_and(is_outside));
         }
-        // A search for the newest rows goes back in steps, and each step scans one *stretch* of hours. With a join, it
+        // A search for the newest rows goes back in steps, and each step scans one stretch of hours. With a join, it
         // scans all hours at once. Either scan reads the newest objects first, and so needs each object's latest time.
         let join = state.config().get_extension::<HasJoin>();
         let is_newest_first =

@@ -7,7 +7,7 @@
 //! **Invariant.** The table covers exactly the spans that the same query sees in `spans`. A stored summary is read only
 //! in place of the object that it summarises, and only if the query wants that whole object. The query itself
 //! summarises the rest: the spans that are not stored yet, and those in objects that have no summary or are only partly
-//! in the time range. For a *restricted* user, who may see only some services, it summarises all spans.
+//! in the time range. For a restricted reader, it summarises all spans.
 use crate::scan::forward::forward_scan;
 use crate::scan::objects::{Object, Reading, summary_of};
 use crate::scan::partition::Pruning;

@@ -1,19 +1,17 @@
 //! Chooses the stored objects that a query reads: first the hours that the filters allow, and then the catalog's
 //! objects for each hour.
 //!
-//! The *catalog* knows which objects are current. It keeps its records in the store, in files called *manifests*, and a
-//! `TableView` is one reading of these records for a table.
+//! A `TableView` is one reading of the catalog's manifests for a table.
 //!
 //! Listing the store is slow, so listings are reused. A query tries these in order:
 //!
 //! 1. its own earlier listings;
 //! 2. listings of earlier queries that are still up to date;
-//! 3. the *recent listing*, which covers the last few hours and is shared by all queries of the server;
+//! 3. the recent listing, which all queries of the server share;
 //! 4. the store itself.
 //!
-//! **Invariant.** A query lists each hour once, and only after it has fixed its *hot* rows: those that the *listeners*,
-//! the processes that receive rows, have not stored yet. All scans of the query therefore agree, even while objects are
-//! being merged or replaced.
+//! **Invariant.** A query lists each hour once, and only after it has fixed its hot rows. All scans of the query
+//! therefore agree, even while objects are being merged or replaced.
 use crate::scan::daily;
 use crate::scan::objects::reader::OpenObject;
 use crate::scan::objects::{Object, ObjectScan, Reading};
@@ -67,7 +65,7 @@ impl Warehouse {
     }
 
     /// Returns the record of what the query could not read. Such a gap marks the result as partial, or fails the query
-    /// if the query is *strict*, which means that it allows no partial result.
+    /// if the query is strict.
     pub(crate) fn gaps(&self) -> &Gaps {
         &self.store.gaps
     }
@@ -98,9 +96,9 @@ impl Warehouse {
             self.resolve_or_skip(table, &missing).await?;
         }
         let seen = self.seen.lock();
-        // Rows in the *unknown partition*, whose objects mix many hours, are eventually moved to the directories of
-        // their hours, which changes the table's *epoch*, a counter. A reused listing from before the move and a new
-        // one from after it could together lose or repeat rows. So if the epochs differ, the query must start again.
+        // Rows in the unknown partition are eventually moved to the directories of their hours, which changes the
+        // table's epoch. A reused listing from before the move and a new one from after it could together lose or
+        // repeat rows. So if the epochs differ, the query must start again.
         let mut epochs = seen.values().filter_map(|listing| listing.epoch.filter(|epoch| epoch.table == table));
         if epochs.next().is_some_and(|first| epochs.any(|other| other != first)) {
             return Err(store_error(metlog_catalog::Error::Moved(table)).into());
@@ -111,7 +109,7 @@ impl Warehouse {
     }
 
     /// Returns the hours that may hold matching rows, in order. `None` means that no row can match, not even in the
-    /// *unknown partition*, whose objects mix many hours.
+    /// unknown partition.
     pub(crate) async fn hours_to_read(&self, table: Table, pruning: &Pruning) -> Result<Option<Vec<Hour>>> {
         let mut hours = match pruning.few_hours(FEW_HOURS)? {
             Some(hours) if hours.is_empty() && !pruning.has_stretch() => return Ok(None),
@@ -125,8 +123,8 @@ impl Warehouse {
         Ok(Some(hours))
     }
 
-    /// Returns the catalog's counts of objects and rows for those of the sorted `hours` that are *busy*, which means
-    /// that they have many objects. This makes only requests that listing the hours would make anyway.
+    /// Returns the catalog's counts of objects and rows for those of the sorted `hours` that are busy. This makes only
+    /// requests that listing the hours would make anyway.
     pub(crate) async fn busy_hours(&self, table: Table, hours: &[Hour]) -> Result<BusyHours> {
         let may_be_busy = |hour: &&Hour| {
             let listing = self.known(&Of::Partition(table, Partition::Hour(**hour)));
@@ -454,8 +452,8 @@ impl Warehouse {
         UnionExec::try_new(plans)
     }
 
-    /// Returns the plan that reads `objects` with `schema`. A *daily object* duplicates a day's small objects, and is
-    /// read in place of these objects where possible.
+    /// Returns the plan that reads `objects` with `schema`. Daily objects are read in place of small objects where
+    /// possible.
     pub(crate) fn read(
         &self,
         state: &dyn Session,

@@ -1,5 +1,5 @@
-//! Tests that an error caused by a row's value is the same for stored rows and for *hot* rows, which are not stored
-//! yet, and that a failed cast names the row.
+//! Tests that an error caused by a row's value is the same for stored rows and for hot rows, and that a failed cast
+//! names the row.
 //!
 //! The clock is paused, because the search for the failing row gives up after a few seconds.
 use super::*;

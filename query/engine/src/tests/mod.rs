@@ -1,7 +1,6 @@
 //! Shared fixtures for the engine's tests: an engine over an in-memory store, and a fake listener.
 //!
-//! The listener's rows are *hot*, which means not stored yet. They are in memory, or only in a *cold segment*, a file
-//! of the listener's journal.
+//! The fake listener's hot rows are in memory, or only in a cold segment.
 mod attacks;
 mod casts;
 mod corrections;

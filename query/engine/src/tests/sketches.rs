@@ -1,5 +1,4 @@
-//! Compares percentiles over many sketches with percentiles of the raw values. A *sketch* is a compact summary of a
-//! timer's values, which can be merged with others.
+//! Compares percentiles over many sketches with percentiles of the raw values.
 use super::*;
 use crate::ErrorKind;
 use arrow::array::{BinaryArray, Float64Array, new_null_array};

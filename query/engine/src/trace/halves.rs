@@ -1,5 +1,5 @@
-//! Joins span *halves*. In the tracing systems Milo and Zipkin, client and server each report their side of a call
-//! under the same span id, and users should see a single span.
+//! Joins the *halves* of spans. In Milo and Zipkin, client and server each report their side of a call under the same
+//! span id, and users should see a single span.
 //!
 //! | | id | service | kind | times |
 //! |---|---|---|---|---|

@@ -45,8 +45,7 @@ impl TraceId {
         matches!(bytes.len(), 8 | 16).then(|| TraceId(number(&bytes)))
     }
 
-    /// Formats the id as the tracing systems Jaeger and Zipkin do: 16 digits if the high half is zero, and otherwise
-    /// 32.
+    /// Formats the id as Jaeger and Zipkin do: 16 digits if the high half is zero, and otherwise 32.
     pub fn short(self) -> String {
         match u64::try_from(self.0) {
             Ok(low) => format!("{low:016x}"),

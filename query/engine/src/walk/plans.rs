@@ -1,4 +1,4 @@
-//! Walks over the trees of DataFusion, the query engine: logical and physical plans, and their expressions.
+//! Walks over DataFusion's trees: logical and physical plans, and their expressions.
 //!
 //! The methods wrap DataFusion's own, and pass the callback as a trait object. Each walker is then compiled once,
 //! instead of once for every closure.

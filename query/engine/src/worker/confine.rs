@@ -1,5 +1,5 @@
-//! Confines a *worker*, a process that runs queries for the server, at start-up: closes inherited files, limits memory,
-//! and makes it the first choice of the kernel's out-of-memory (OOM) killer.
+//! Confines a worker at start-up: closes inherited files, limits memory, and makes it the first choice of the kernel's
+//! out-of-memory (OOM) killer.
 //!
 //! Memory is limited by `RLIMIT_DATA`. The alternatives are worse. `RLIMIT_AS` would also count address space that the
 //! allocator reserves and never touches. An allocator that counts bytes would miss thread stacks. And since server and

@@ -1,9 +1,8 @@
 //! The *exchange*: the server's side of one query on one worker process.
 //!
 //! The exchange forwards the result as fast as the client reads, and answers the worker's requests. The worker asks for
-//! cached bytes, for listings of the object store, and for *hot* rows, which have been received but not stored yet. Hot
-//! rows come from this server, or from *peers*, the other servers that receive data. Afterwards the worker is returned
-//! to the pool, or killed if the query did not end cleanly.
+//! cached bytes, for listings of the object store, and for hot rows. Hot rows come from this server, or from peers.
+//! Afterwards the worker is returned to the pool, or killed if the query did not end cleanly.
 use super::affinity::Lease;
 use super::frame::{Frame, FrameKind};
 use super::messages::{Begin, BytesOf, Cold, Done, Failed, Query, Taken, to_ipc, write_hot_reply};
@@ -39,8 +38,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// The result chunks that the server buffers, besides the chunk that is waiting to be forwarded.
 const CHUNKS_MAX: usize = 2;
 
-/// If the client reads nothing for this long, the query gives up its *permit*, one of the limited places for running
-/// queries, so that other queries can run.
+/// If the client reads nothing for this long, the query gives up its permit, so that other queries can run.
 const STALL_TIME: Duration = Duration::from_secs(1);
 
 /// A query's streaming result.
@@ -334,8 +332,8 @@ impl Exchange {
                     if rows.cold.is_empty() {
                         return Ok((describe(&rows, backlog), rows));
                     }
-                    // Hot rows that are no longer in memory are in *cold segments*, files on the local disk. `describe`
-                    // accesses these files, so keep it off the threads that serve connections.
+                    // Cold segments are files on the local disk. `describe` accesses these files, so keep it off the
+                    // threads that serve connections.
                     let described = tokio::task::spawn_blocking(move || (describe(&rows, backlog), rows));
                     described.await.map_err(|error| ArrowError::ExternalError(Box::new(error)))
                 });

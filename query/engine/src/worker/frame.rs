@@ -1,5 +1,4 @@
-//! The wire format of the channel between the server and a *worker*, a process that runs its queries. Integers are
-//! little-endian.
+//! The wire format of the channel between the server and a worker. Integers are little-endian.
 //!
 //! ```text
 //! kind (1 byte) | request id (4 bytes) | payload length (4 bytes) | payload
@@ -34,8 +33,7 @@ pub(crate) enum FrameKind {
     Refusal = 4,
     /// Worker: ready for queries.
     Ready = 16,
-    /// Worker: take a snapshot of the *hot* rows, which the server has received but not stored yet; the reply is
-    /// [`super::messages::Taken`].
+    /// Worker: take a snapshot of the hot rows; the reply is [`super::messages::Taken`].
     Take = 17,
     /// Worker: read rows of that snapshot ([`crate::scan::hot::Request`]); the reply is written by
     /// [`super::messages::write_hot_reply`].

@@ -1,5 +1,4 @@
-//! The messages between the server and a *worker*, a process that runs its queries. Both sides are the same program, so
-//! there is no versioning.
+//! The messages between the server and a worker. Both sides are the same program, so there is no versioning.
 //!
 //! The object store's options hold secrets. They are therefore sent in a message, and never on the worker's command
 //! line, which other users can read.
@@ -36,8 +35,7 @@ pub(crate) struct Setup {
     /// The store's location and options. Only the function `open` that is passed to [`super::run_worker`] interprets
     /// them. May contain secrets.
     pub(crate) store: Value,
-    /// True if the server is a *listener*, which receives data. The worker can then ask for *hot* rows, which have been
-    /// received but not stored yet.
+    /// True if the server is a listener. The worker can then ask for hot rows.
     pub(crate) has_hot: bool,
     /// True if the server queries other listeners.
     pub(crate) has_peers: bool,
@@ -114,13 +112,12 @@ pub struct Query {
     pub(crate) evaluator: Option<String>,
     /// If set, this scan runs instead of `sql`. Both have the same result, but the scan needs no planning.
     pub(crate) spans: Option<SpanScan>,
-    /// If set, the worker runs no query of its own, but helps with a query of another server. This is called a *loan*,
-    /// and the pair is the loan's ID and the settings on which all processes of that query must agree.
+    /// If set, the worker runs no query of its own, but helps with a query of another server. The pair is the loan's ID
+    /// and the settings on which all processes of that query must agree.
     pub(crate) loan: Option<(String, Terms)>,
     pub(crate) as_of: Option<AsOf>,
-    /// Set if the query is in a [`super::Round`], a group of queries such as those of one web page. The *basis* is what
-    /// the group shares: listings of the store, and a snapshot of other listeners' hot rows. The basis stays in the
-    /// server, and the worker gets only `basis_number`.
+    /// Set if the query is in a [`super::Round`]. The basis stays in the server, and the worker gets only
+    /// `basis_number`.
     #[serde(skip)]
     pub(crate) basis: Option<Arc<SharedBasis>>,
     #[serde(rename = "view_number")]
@@ -205,8 +202,7 @@ impl Query {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Taken {
     pub(crate) listener: String,
-    /// The number of the snapshot's oldest *segment*. Segments are the local files to which a listener writes what it
-    /// receives.
+    /// The number of the snapshot's oldest segment.
     pub(crate) first_segment: u64,
     /// Describes any input that the listener has yet to read, such as the rest of a log file.
     pub(crate) backlog: Option<String>,
@@ -215,7 +211,7 @@ pub(crate) struct Taken {
     pub(crate) cold: Vec<Cold>,
 }
 
-/// A *cold* segment: one whose rows are no longer in memory, and must be decoded from the file.
+/// A cold segment.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Cold {
     pub(crate) description: String,

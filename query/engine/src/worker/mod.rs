@@ -1,10 +1,9 @@
 //! Runs queries in separate processes, so that a query can at worst kill its own process.
 //!
-//! The server side is a [`Pool`]. The pool starts workers, which are the same program with another command, and gives
+//! The server side is a [`Pool`]. The pool starts *workers*, which are the same program with another command, and gives
 //! each worker one query at a time. The pool also forwards results to callers, kills a worker that takes too long, and
-//! supplies *hot* rows, which the server has received but not stored yet. The worker side is [`run_worker`]: an engine
-//! with a kernel-enforced memory limit. The two sides exchange frames (`frame`) over a socket pair, the *channel*, and
-//! the payloads are defined in `messages`.
+//! supplies hot rows. The worker side is [`run_worker`]: an engine with a kernel-enforced memory limit. The two sides
+//! exchange frames (`frame`) over a socket pair, the *channel*, and the payloads are defined in `messages`.
 //!
 //! # Invariants
 //!

@@ -1,5 +1,4 @@
-//! Lets a *worker*, a process that runs queries for the server, read from *peers*. Peers are the other servers that
-//! receive data for the same tables, and they hold rows that are not stored yet.
+//! Lets a worker read the unstored rows of peers.
 //!
 //! The worker ([`RemotePeers`]) sends each request to its server ([`PeerSession`]). The server holds the connections
 //! and the credentials, and applies the query's permissions whatever the worker asks for.
@@ -21,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// The most *pieces*, or messages from peers, that one reply to the worker carries.
+/// The most pieces (messages from peers) that one reply to the worker carries.
 const PIECES_MAX: usize = 4;
 
 #[derive(Debug, Serialize, Deserialize)]

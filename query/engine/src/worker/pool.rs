@@ -1,12 +1,10 @@
-//! Manages a server's *workers*, the processes that run its queries. Workers are started on demand, and stopped after
-//! some time without work.
+//! Manages a server's workers. Workers are started on demand, and stopped after some time without work.
 //!
 //! So that a query need not wait for a process to start, the pool tries to keep one worker ready. It starts one in
 //! advance, never stops the last idle one, and starts a replacement if a worker exits while no other is idle.
 //!
-//! A query waits in turn for a *permit* (one of the limited places for running queries), for memory in the server's
-//! budget, and for a worker. If the worker dies for lack of memory and the pool can spill to disk, a SQL query is tried
-//! once more on a new worker.
+//! A query waits in turn for a permit, for memory in the server's budget, and for a worker. If the worker dies for lack
+//! of memory and the pool can spill to disk, a SQL query is tried once more on a new worker.
 use super::affinity::{Busy, Idle, Template};
 use super::exchange::{self, Reply};
 use super::frame::{Frame, FrameKind};
@@ -50,8 +48,7 @@ const IDLE_TIME_MAX: Duration = Duration::from_secs(150);
 /// How often a waiting query checks for available memory.
 const MEMORY_AGAIN: Duration = Duration::from_millis(50);
 
-/// The deadline for a *loan*, in which a worker helps with a query of another server. That server ends the loan, so
-/// this deadline is only nominal.
+/// The deadline for a loan. That server ends the loan, so this deadline is only nominal.
 const LOAN_TIME_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// A query reserves twice its memory limit, because its worker may use that much. It reserves these bytes in addition,
@@ -83,7 +80,7 @@ pub struct Launch {
     pub arguments: Vec<OsString>,
     /// Environment variables in addition to the server's.
     pub environment: Vec<(String, String)>,
-    /// The *description* of the object store: its location and options. May hold secrets, since it is sent over the
+    /// The description of the object store: its location and options. May hold secrets, since it is sent over the
     /// worker's private socket.
     pub store: Value,
 }
@@ -109,12 +106,11 @@ impl Default for PoolConfig {
 #[derive(Default)]
 #[non_exhaustive]
 pub struct StoreOptions {
-    /// The directory of the *warehouse*, the stored tables, if that is on a local disk; see
-    /// [`crate::Engine::with_directory`].
+    /// The directory of the warehouse, if that is on a local disk; see [`crate::Engine::with_directory`].
     pub directory: Option<PathBuf>,
     /// The cache for the bytes that workers fetch from a remote store, and for the rows in which they find a word.
     pub cache: Option<Arc<ObjectCache>>,
-    /// The other *listeners*: servers that receive data and write it to the warehouse.
+    /// The other listeners.
     pub peers: Option<Arc<dyn Peers>>,
     /// Where workers write data that does not fit in memory; see [`crate::Engine::with_spill`].
     pub spill: Option<Spill>,
@@ -393,8 +389,7 @@ impl Pool {
         Some(permit)
     }
 
-    /// Returns true if `bytes` of the budget are free. If memory is short, the *spare* workers are stopped first: those
-    /// that became idle when another worker was idle already.
+    /// Returns true if `bytes` of the budget are free. If memory is short, the spare workers are stopped first.
     fn make_room(&self, idle: &mut Vec<Worker>, bytes: u64) -> bool {
         let budget = &self.config.budget;
         let has_room = || budget.committed().saturating_add(bytes) <= budget.bytes_max();

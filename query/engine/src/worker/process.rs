@@ -1,5 +1,5 @@
-//! The server's handle to a *worker*, a child process that runs queries. Covers starting the process, the server's end
-//! of the *channel* (the socket between the two), and finding out why the process exited.
+//! The server's handle to a worker. Covers starting the process, the server's end of the channel, and finding out why
+//! the process exited.
 use super::affinity::Recent;
 use super::confine;
 use super::frame::{self, BYTES_MAX_TO_SERVER, Frame};

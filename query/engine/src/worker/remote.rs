@@ -1,10 +1,8 @@
-//! Lets a *worker*, a process that runs queries, use data that stays in the server: *hot* rows (received but not stored
-//! yet), the cache of objects, and the listings of the store that workers share. The worker requests them as the plan
-//! needs them, over the *channel*, its socket to the server.
+//! Lets a worker use data that stays in the server: hot rows, the cache of objects, and the listings of the store that
+//! workers share. The worker requests them as the plan needs them, over the channel.
 //!
-//! Hot rows that are no longer in memory are read from *cold segments*, local files to which the server wrote the data
-//! as it arrived. A segment is sent as bytes and decoded here, so that decoding uses the worker's limited memory and
-//! not the server's.
+//! Hot rows that are no longer in memory are read from cold segments. A segment is sent as bytes and decoded here, so
+//! that decoding uses the worker's limited memory and not the server's.
 use super::frame::{Frame, FrameKind};
 use super::messages::{BytesOf, Cold, Taken, from_ipc, read_hot_reply};
 use crate::scan::hot::{HotReply, HotSnapshot, Request, Source, TableRows, missing};

@@ -1,12 +1,10 @@
 //! Runs a group of queries so that they list the object store only once. Such a group is a *round*: the queries of one
 //! web page, or of the alert rules that are due together.
 //!
-//! The queries share a [*basis*](SharedBasis), which holds their listings of the store. It also holds one snapshot of
-//! the rows that other servers, the *peers*, have received but not stored yet. The first query creates the basis, and a
-//! later query replaces it if it is too old.
+//! The queries share a [basis](SharedBasis). The first query creates the basis, and a later query replaces it if it is
+//! too old.
 //!
-//! A *gap* is something that a query could not read, so that its result is partial. An outdated basis can cause a gap,
-//! so a query with a gap is tried again on a new basis.
+//! An outdated basis can cause a gap, so a query with a gap is tried again on a new basis.
 use super::messages::Query;
 use super::pool::Pool;
 use super::shared_basis::SharedBasis;

@@ -1,4 +1,4 @@
-//! The main loop of a *worker*, a child process that runs the server's queries, from start-up to the last query.
+//! The main loop of a worker, from start-up to the last query.
 use super::evaluator::{Evaluator, evaluate};
 use super::frame::{self, BYTES_MAX_TO_WORKER, Frame, FrameKind};
 use super::messages::{Done, Failed, Query, Setup};

@@ -1,6 +1,5 @@
 //! Holds the *basis* that a group of queries, such as those of one web page, share (see [`super::Round`]). The basis
-//! has their listings of the object store, and one snapshot of the rows that other servers, the *peers*, have received
-//! but not stored yet.
+//! has their listings of the object store, and one snapshot of the rows that peers have received but not stored yet.
 //!
 //! A query reads the snapshot's rows from the peers, and all older rows from the store, so its listing must have every
 //! object that was stored before the snapshot. With many peers, new objects appear all the time, so each new snapshot

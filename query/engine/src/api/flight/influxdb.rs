@@ -1,10 +1,9 @@
-//! Adapts results for clients of InfluxDB, a time series database that also speaks Flight SQL. The main such client is
-//! the dashboard tool Grafana. These clients are recognised by the header `database`.
+//! Adapts results for clients of InfluxDB, which also speaks Flight SQL. The main such client is Grafana. These clients
+//! are recognised by the header `database`.
 //!
 //! Grafana reads every timestamp as nanoseconds, makes a row of each element of a list, and leaves columns of most
-//! other types empty. Grafana also overlooks an error after the last batch, and never shows that a result is *partial*,
-//! which means that rows may be missing because stored data was unreadable. These clients therefore get only types that
-//! Grafana reads correctly, and only complete results.
+//! other types empty. Grafana also overlooks an error after the last batch, and never shows that a result is partial.
+//! These clients therefore get only types that Grafana reads correctly, and only complete results.
 use super::{Flight, status};
 use crate::output::{Batches, MaybePartial, json_text};
 use crate::worker::Query;

@@ -1,5 +1,4 @@
-//! Answers `GetSqlInfo`, the call of Flight SQL (Arrow's gRPC protocol for queries) that lists the server's
-//! capabilities by numeric code.
+//! Answers `GetSqlInfo`, the call of Flight SQL that lists the server's capabilities by numeric code.
 //!
 //! Database drivers look up codes without checking that the server has sent them, so every code of the protocol gets a
 //! value. Flags are booleans, sets are 32-bit masks, and lengths are 64-bit numbers in which 0 means no limit.

@@ -1,7 +1,7 @@
 //! Tracks running Flight SQL queries, so that whoever started one can cancel it.
 //!
-//! A cancel request carries the `FlightInfo` that the client got for the query. That contains the *ticket* for fetching
-//! the rows, and the ticket contains the query's *handle*, which is its SQL text.
+//! A cancel request carries the `FlightInfo` that the client got for the query. That contains the ticket, and so the
+//! query's handle, which is its SQL text.
 use super::{Flight, broken};
 use crate::permissions::Permissions;
 use arrow_flight::flight_service_server::FlightService;

@@ -1,5 +1,5 @@
-//! The date functions of Apache Hive, an SQL data warehouse: `datediff`, `date_add`, `date_sub`, `unix_timestamp`, and
-//! extractors such as `year`. Each accepts dates, timestamps and text.
+//! The date functions of Apache Hive: `datediff`, `date_add`, `date_sub`, `unix_timestamp`, and extractors such as
+//! `year`. Each accepts dates, timestamps and text.
 use crate::functions::operators::seconds;
 use arrow::array::{ArrayRef, AsArray, Date32Array, Int32Array, Int64Array, TimestampMicrosecondArray};
 use arrow::compute::kernels::cast_utils::{Parser, string_to_datetime};

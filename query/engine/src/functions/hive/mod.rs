@@ -1,5 +1,5 @@
-//! The scalar functions of Apache Hive, an SQL data warehouse, such as `datediff` and `parse_url`. As in Hive, text
-//! that cannot be parsed gives null.
+//! The scalar functions of Apache Hive, such as `datediff` and `parse_url`. As in Hive, text that cannot be parsed
+//! gives null.
 //!
 //! A Hive function is added only if its name has no other meaning in DataFusion. The exceptions are `lpad`, `rpad` and
 //! `repeat`, which replace DataFusion's versions.

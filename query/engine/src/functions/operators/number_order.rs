@@ -90,7 +90,7 @@ fn keys(arguments: &[ArrayRef]) -> Result<ArrayRef> {
 }
 
 /// Writes what comes before the text in its key. The first character names the part of the order. For numbers and texts
-/// that begin with a digit, a *rank* follows, which orders the texts within that part and ends with a NUL.
+/// that begin with a digit, a rank follows, which orders the texts within that part and ends with a NUL.
 fn write_prefix(key: &mut impl Write, text: &str) -> std::fmt::Result {
     let plain = in_plain_digits(text);
     if let Some(magnitude) = plain.strip_prefix('-').filter(|_| number(text).is_some()) {

@@ -4,10 +4,10 @@
 //! logger = 'web' and cast(fields['v'] as int) > 1
 //! ```
 //!
-//! Here the first operand is the *guard* of the cast: the query must not fail because another logger's `v` is not a
-//! number. DataFusion alone does not ensure that. It spares the rejected rows the cast only if few rows of a batch pass
-//! the guard. And a scan applies conditions in the order of their cost, so the cast may even come first. With this
-//! module, neither the order of the operands nor the other rows of a batch matter.
+//! Here the first operand protects the cast: the query must not fail because another logger's `v` is not a number.
+//! DataFusion alone does not ensure that. It spares the rejected rows the cast only if few rows of a batch pass the
+//! guard. And a scan applies conditions in the order of their cost, so the cast may even come first. With this module,
+//! neither the order of the operands nor the other rows of a batch matter.
 pub(crate) mod fallible;
 pub(crate) mod sealed;
 

@@ -36,8 +36,8 @@ pub(crate) enum Seal {
     /// The whole expression is sealed. Its `AND` and `OR` [short-circuit](super): an operand's failure is ignored for
     /// the rows that another operand decides.
     Value,
-    /// Like [`Seal::Value`], for the whole condition of a filter. The function claims to be *volatile*, like
-    /// `random()`, because DataFusion's physical optimiser does not move such a condition elsewhere in the plan.
+    /// Like [`Seal::Value`], for the whole condition of a filter. The function claims to be volatile, like `random()`,
+    /// because DataFusion's physical optimiser does not move such a condition elsewhere in the plan.
     Held,
     /// The whole condition is sealed and made [`lenient`]: if it fails, it keeps every row of the batch. This is for a
     /// copy of a condition that only discards rows early, while the exact condition is applied later.

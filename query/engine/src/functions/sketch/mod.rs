@@ -1,9 +1,8 @@
 //! Percentiles that are correct across hours and hosts: `sketch_quantile(sketch_merge(sketch), 0.99)`.
 //!
-//! A *sketch* summarises a set of values by counting them in narrow bins. The algorithm is Datadog's DDSketch, and the
-//! bytes have the format of its library sketches-java, as in the `sketch` column of the table `metrics`. Every quantile
-//! of a sketch is within 1 % of the true value. Sketches merge without loss, whereas a percentile of percentiles has no
-//! bound on its error.
+//! A sketch's algorithm is Datadog's DDSketch, and the bytes have the format of its library sketches-java, as in the
+//! `sketch` column of the table `metrics`. Every quantile of a sketch is within 1 % of the true value. Sketches merge
+//! without loss, whereas a percentile of percentiles has no bound on its error.
 pub(super) mod scale;
 
 use super::documents;

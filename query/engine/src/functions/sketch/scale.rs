@@ -1,8 +1,7 @@
 //! `sketch_scale(sketch, factor)`: multiplies a sketch's samples by a factor, so that sketches in different units can
 //! be merged.
 //!
-//! A *sketch* summarises a timer's values by counting them in narrow bins. For example, `sketch_scale(sketch, 1000)`
-//! turns a sketch of seconds into one of milliseconds.
+//! For example, `sketch_scale(sketch, 1000)` turns a sketch of seconds into one of milliseconds.
 use super::decode;
 use crate::functions::simple;
 use arrow::array::BinaryArray;
@@ -25,7 +24,7 @@ pub(crate) fn function() -> ScalarUDF {
 }
 
 /// Rebuilds a sketch with every value multiplied by `factor`. `DDSketch` does not expose its bins, so the end of each
-/// bin is found by a binary search over the *ranks*, the positions of the values in sorted order.
+/// bin is found by a binary search over the ranks, the positions of the values in sorted order.
 fn scaled(bytes: &[u8], factor: f64) -> Result<Vec<u8>> {
     if factor == 1.0 {
         return Ok(bytes.to_vec());

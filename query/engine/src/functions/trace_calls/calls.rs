@@ -278,9 +278,8 @@ impl State for Spans {
             for (key, what) in shard.spans.iter().filter(|(_, what)| what & SERVER != 0) {
                 if let Some(client) = table.client(key) {
                     shared.insert(key);
-                    // Milo, a tracing library for the RPC framework Thrift, gives both sides of a shared span the
-                    // called service's name. Do not count that as a call of the service to itself: the real caller is
-                    // the client's parent.
+                    // Milo gives both sides of a shared span the called service's name. Do not count that as a call of
+                    // the service to itself: the real caller is the client's parent.
                     if client >> FLAGS_BITS != what >> FLAGS_BITS {
                         count(client, what);
                     }

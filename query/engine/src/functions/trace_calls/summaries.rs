@@ -1,7 +1,7 @@
 //! The state of `summary_calls`, which counts calls between services from rows of `trace_summaries`.
 //!
-//! A row of that table describes some or all spans of one trace. It has a *shape*, which is the structure of these
-//! spans without their IDs, and a list of the span IDs. Many traces have the same shape.
+//! A row of that table describes some or all spans of one trace. It has a shape, which is the structure of these spans
+//! without their IDs, and a list of the span IDs. Many traces have the same shape.
 //!
 //! If a trace has a single row, its calls follow from the shape alone, and are worked out only once for each distinct
 //! shape. The rows of any other trace are joined by span ID, so a call is counted even if its two ends were stored in
@@ -212,9 +212,8 @@ fn count<Id: Ord + Copy>(spans: &mut [Span<Id>], times: u64, counted: &mut HashM
     for same in spans.chunk_by(|a, b| a.id == b.id) {
         for span in same {
             let client = same.last().filter(|last| span.flags & SERVER != 0 && last.flags & CLIENT != 0);
-            // Milo, a tracing library for the RPC framework Thrift, reports a call's client and server under one span
-            // ID, both with the called service's name. Do not count that as a call of the service to itself: the real
-            // caller is the client's parent.
+            // Milo reports a call's client and server under one span ID, both with the called service's name. Do not
+            // count that as a call of the service to itself: the real caller is the client's parent.
             if client.is_some_and(|client| client.service == span.service) {
                 continue;
             }

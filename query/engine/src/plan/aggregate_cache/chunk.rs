@@ -1,5 +1,5 @@
-//! Cuts a scan of *objects* (stored files of rows) into *chunks*, each of which is aggregated and cached separately. A
-//! chunk is a run of [extents](super::extent), which are small objects or stretches of large ones.
+//! Cuts a scan of objects into *chunks*, each of which is aggregated and cached separately. A chunk is a run of
+//! [extents](super::extent).
 //!
 //! A cache entry is found again only if the next query forms the same chunk. So each day is cut separately, starting
 //! from its oldest object. New objects then usually change only the last chunk, and a sliding time range changes only

@@ -1,9 +1,8 @@
-//! Stores the cached *partial aggregates*, which are intermediate results of an aggregate over some *objects* (stored
-//! files of rows). Memory is limited. The least recently used entries are evicted first.
+//! Stores the cached *partial aggregates*, which are intermediate results of an aggregate over some objects. Memory is
+//! limited. The least recently used entries are evicted first.
 //!
-//! The cache also remembers the earliest and latest time in each [extent](super::extent), a small object or a stretch
-//! of a large one. A later query can then tell, without reading the object's Parquet footer, whether its time range
-//! covers the whole extent.
+//! The cache also remembers the earliest and latest time in each [extent](super::extent). A later query can then tell,
+//! without reading the object's Parquet footer, whether its time range covers the whole extent.
 use super::recipe::Recipe;
 use super::time_range::TimeRange;
 use arrow::array::RecordBatch;

@@ -1,8 +1,7 @@
 //! The operator that replaces a partial aggregate whose results are cached.
 //!
-//! A partial aggregate outputs *states*, such as a sum and a count for each group of an average. The scan below it has
-//! been cut into [chunks](super::chunk) of neighbouring objects (stored files of rows). The operator replays the states
-//! of the chunks that are in the cache, and computes and records the states of the others.
+//! The scan below the aggregate has been cut into [chunks](super::chunk) of neighbouring objects. The operator replays
+//! the states of the chunks that are in the cache, and computes and records the states of the others.
 use super::Plan;
 use super::entries::Session;
 use super::source::Source;

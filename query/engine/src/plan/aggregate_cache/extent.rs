@@ -1,7 +1,6 @@
 //! Divides a scan into *extents*, the smallest units whose partial aggregates can be cached.
 //!
-//! A scan reads *objects*, which are stored Parquet files. An extent is a small object, or one piece of a large object.
-//! A *piece* is a stretch of a few MiB, with the row groups that start in it.
+//! An extent is a small object, or one piece of a large object.
 //!
 //! A time range keeps an extent whole, cuts through it, or leaves it out. Because large objects have several extents, a
 //! query whose range begins within a large object rereads only the piece in which the range begins.

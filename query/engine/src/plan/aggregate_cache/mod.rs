@@ -1,12 +1,11 @@
-//! A cache of partial aggregates, so that a repeated report, dashboard or alert reads only the new *objects* (stored
-//! files of rows).
+//! A cache of partial aggregates, so that a repeated report, dashboard or alert reads only the new objects.
 //!
 //! DataFusion aggregates in two steps: partial aggregates over portions of the input, then a merge. A partial aggregate
 //! outputs *states*, such as a sum and a count for each group of an average. Where the input is a scan of stored
 //! objects, this module cuts the scan into [chunks](chunk) of neighbouring objects, and caches each chunk's states.
 //!
-//! A chunk consists of [extents](extent), each a small object or a stretch of a large one. When a time range slides,
-//! only the extents at its two ends must be aggregated again: see [`source`].
+//! A chunk consists of [extents](extent). When a time range slides, only the extents at its two ends must be aggregated
+//! again: see [`source`].
 //!
 //! A chunk that is not cached yet is computed with a shortcut where possible. Rows that the query does not tell apart
 //! are read as one row with a count: see [`weighted`].

@@ -1,10 +1,9 @@
 //! A scan below an aggregate, and the cache keys of the scan's partial aggregates.
 //!
-//! A key covers a run of [extents](super::extent), which are small objects (stored Parquet files) or stretches of large
-//! ones. If the key always included the query's time range, a range that slides would never find an entry again. So a
-//! key includes an end of the range only if that end cuts through the key's extents. For example, extents with rows
-//! from 10:00 to 11:00 have the same key for a range from 09:00 as for a range from 09:05. The same holds for any other
-//! comparison with the time column.
+//! A key covers a run of [extents](super::extent). If the key always included the query's time range, a range that
+//! slides would never find an entry again. So a key includes an end of the range only if that end cuts through the
+//! key's extents. For example, extents with rows from 10:00 to 11:00 have the same key for a range from 09:00 as for a
+//! range from 09:05. The same holds for any other comparison with the time column.
 //!
 //! An extent's own time range is learned from the object's footer when the extent is first read.
 use super::entries::{Key, Session};

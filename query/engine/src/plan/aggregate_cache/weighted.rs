@@ -2,9 +2,9 @@
 //! rows. A tallied row stands for several rows that are equal in all that the query groups by or aggregates, and has
 //! their count.
 //!
-//! For `select logger, count(*) … group by 1`, the scan then returns one row per logger with a count, instead of a
-//! row per message. The filters and projections between the aggregate and the scan move into the scan. Each function is
-//! replaced by one that computes the same *state*, or partial result, from the counts:
+//! For `select logger, count(*) … group by 1`, the scan then returns one row per logger with a count, instead of a row
+//! per message. The filters and projections between the aggregate and the scan move into the scan. Each function is
+//! replaced by one that computes the same state from the counts:
 //!
 //! | original | over tallied rows |
 //! |---|---|

@@ -1,7 +1,7 @@
 //! Runs a final aggregate with many text keys one bucket at a time. The hash of a group's keys chooses the bucket.
 //!
-//! DataFusion aggregates in two steps. Partial aggregates output *states*, such as a sum and a count for each group of
-//! an average, and the final aggregate merges the states of each group.
+//! DataFusion aggregates in two steps. Partial aggregates output states, and the final aggregate merges the states of
+//! each group.
 //!
 //! DataFusion's final aggregate has one hash table for all groups. That table takes twice the memory of the states, and
 //! misses the CPU's caches. If the table does not fit, DataFusion sorts the keys to spill them, and compares the keys

@@ -1,8 +1,7 @@
 //! Divides the input of a final aggregate into buckets by the hash of the group keys, and keeps the buckets in memory
 //! or on disk until the input ends.
 //!
-//! The input consists of *states*: the results of partial aggregates, such as a sum and a count for an average. One
-//! group may have many states.
+//! The input consists of the states of partial aggregates. One group may have many states.
 //!
 //! **Invariant.** All states of a group are in one bucket, in the order in which they arrived.
 use super::Plan;

@@ -1,7 +1,4 @@
 //! What one process needs to take part in a query that runs on several servers: its memory, store and caches.
-//!
-//! An *attempt* is one run of the query, and a query that restarts makes a new attempt. On each server, the attempt
-//! runs in a *worker*, a child process that runs one query at a time.
 use super::{LocalPasses, Plan};
 use crate::plan::statistics::{Scanned, scanned};
 use crate::scan::objects::share::ScanParts;

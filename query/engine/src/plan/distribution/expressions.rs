@@ -63,8 +63,8 @@ pub fn unlisted_functions() -> &'static [Arc<ScalarUDF>] {
     &FUNCTIONS
 }
 
-/// True if two functions are equal. A *sealed* function is an expression that is disguised as a call, to hide it from
-/// the optimiser (see [`SealedParts`]). For two such functions, the hidden expressions are not compared.
+/// True if two functions are equal. For two sealed functions, the hidden expressions are not compared (see
+/// [`SealedParts`]).
 pub fn is_same_function(one: &ScalarUDF, other: &ScalarUDF) -> bool {
     match (SealedParts::from_function(one), SealedParts::from_function(other)) {
         (Some(one), Some(other)) => one.outline == other.outline && one.columns == other.columns,

@@ -1,5 +1,5 @@
-//! The last rewrites, or *passes*, of a physical plan. One reuses the partial aggregates that earlier queries have
-//! cached. The other divides large aggregates into buckets, which can spill to disk.
+//! The last rewrites of a physical plan. One reuses the partial aggregates that earlier queries have cached. The other
+//! divides large aggregates into buckets, which can spill to disk.
 //!
 //! These passes depend on the caches and the disk of the process that runs the plan. In a distributed query, each
 //! server therefore applies them to its own part.

@@ -1,10 +1,9 @@
 //! The interface between the engine and the crate that runs one query on several servers.
 //!
-//! Queries run in *workers*, which are child processes of a server. The engine plans every query as if it ran in one
-//! worker. An *attempt* is one run of the query; a query that restarts makes a new attempt. Each attempt lets a
-//! [`Coordinator`] replace parts of the physical plan with nodes that run elsewhere.
+//! The engine plans every query as if it ran in one worker. Each attempt lets a [`Coordinator`] replace parts of the
+//! physical plan with nodes that run elsewhere.
 //!
-//! For that, the other servers each lend the query one of their workers. Each such *loan* has an ID. A lent worker gets
+//! For that, the other servers each lend the query one of their workers. Each such loan has an ID. A lent worker gets
 //! its own [`Attempt`], in which it runs the parts that it is sent.
 mod attempt;
 mod expressions;

@@ -1,5 +1,5 @@
-//! Preserves the clauses around the `UNION` of a `WITH RECURSIVE` step, such as `ORDER BY` and `LIMIT`. A *step* is one
-//! named query of `WITH`. A recursive step runs in *iterations*, each of which reads the rows of the iteration before.
+//! Preserves the clauses around the `UNION` of a `WITH RECURSIVE` step, such as `ORDER BY` and `LIMIT`. A recursive
+//! step runs in *iterations*, each of which reads the rows of the iteration before.
 //!
 //! DataFusion plans such a union without its clauses. So the union moves into an inner step, and the clauses then
 //! belong to a plain query:

@@ -1,5 +1,4 @@
-//! What a value in a partial result says about the complete result. A result is *partial* if some of the rows could not
-//! be read.
+//! What a value in a partial result says about the complete result.
 //!
 //! For example, a count over some of the rows is a lower bound of the full count. An alert on `count > 100` can
 //! therefore trust a partial result that makes it fire, but an alert on `count < 100` cannot.

@@ -331,7 +331,7 @@ impl Lineage<'_> {
         let of_arguments = Origin::of_all(&arguments).measure;
         let adds_up = ADDING.contains(&name);
         let counts_rows = adds_up || COLLECTING.contains(&name);
-        // A *total* covers the query's whole time range rather than one time bucket, as `sum(n) over ()` does. An
+        // A total covers the query's whole time range rather than one time bucket, as `sum(n) over ()` does. An
         // aggregate such as `max` of a total is still that total. A sum or count of it is not.
         let is_total = of_arguments.is_total && !counts_rows;
         let first = arguments.first().cloned().unwrap_or_default();

@@ -1,5 +1,5 @@
 //! Finds SQL that is valid but probably does not mean what was intended, such as `list[0]`, which is null here but the
-//! first item in Apache Hive. Such SQL still runs, and the result gets a *note*: a remark that is shown with it.
+//! first item in Apache Hive. Such SQL still runs, and the result gets a note.
 use crate::plan::idioms::recursion::UNSORTED;
 use crate::plan::operands::{compared, is_local, text};
 use crate::walk::any_expression;

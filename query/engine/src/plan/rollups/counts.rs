@@ -1,14 +1,12 @@
-//! Answers counts over busy hours from [stored tallies](crate::scan::counts), instead of opening each object. A *busy*
-//! hour is one with many objects. A *tally* is a small table of row counts, grouped by a few columns such as the
-//! severity.
+//! Answers counts over busy hours from [stored tallies](crate::scan::counts), instead of opening each object.
 //!
 //! `select severity, count(*) from messages group by 1` becomes the sum of two aggregates: the original one over the
 //! hours without a tally, and `select severity, sum(rows) … group by 1` over the tallies. A query that covers no busy
 //! hour is left unchanged.
 //!
-//! A tally counts its rows in several ways, called *groupings*: for example by minute, or by host. The query uses the
+//! A tally counts its rows in several ways, called groupings: for example by minute, or by host. The query uses the
 //! first grouping that has every column that it needs. A query that filters and groups by nothing finer than the hour
-//! needs no grouping. It uses the row count of each object in the *catalog*, the list of stored objects.
+//! needs no grouping. It uses the row count of each object in the catalog.
 use super::uniform::{depends_only_on, is_bucket_of_time, is_partition};
 use super::{Input, TIME, column_name};
 use crate::scan::counts::{Counted, Wanted};

@@ -1,6 +1,4 @@
-//! Translates an aggregate over the rows of `metrics` into aggregates over a rollup's columns. A rollup combines each
-//! series' rows by minute or by hour. An expression is *uniform* if it has the same value in all the rows that are
-//! combined.
+//! Translates an aggregate over the rows of `metrics` into aggregates over a rollup's columns.
 //!
 //! For example, `count(*)` becomes a sum of the rollup's row counts, and `avg(x)` becomes the sum of the stored sums
 //! divided by the sum of the stored counts.

@@ -2,8 +2,7 @@
 //! wherever the result is sorted or compared.
 //!
 //! So the `max` of `'9'` and `'10'` is `'10'`, and the group with that maximum comes first in `ORDER BY max(x) DESC`.
-//! Such a `min` or `max` is called an *extreme* here. The rewrites replace a text with its *key*, a form that sorts in
-//! the wanted order when compared as plain text.
+//! Such a `min` or `max` is called an *extreme* here. The rewrites replace a text with its key in that order.
 //!
 //! [order]: crate::functions::operators::number_order
 use super::{argument_of, replace_calls};

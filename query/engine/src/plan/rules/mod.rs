@@ -1,7 +1,7 @@
 //! The rules of metlog's SQL dialect: what an expression means, whichever version of DataFusion computes it.
 //!
 //! For example, `fields['took'] > 1` compares numbers, and an integer overflow is an error. The rules run at three
-//! stages: while SQL is planned ([`Arithmetic`]), before DataFusion's *type coercion* inserts implicit casts
+//! stages: while SQL is planned ([`Arithmetic`]), before DataFusion's type coercion inserts implicit casts
 //! ([`as_written`]), and after it ([`as_coerced`]).
 //!
 //! **Invariant.** A rule depends only on an operation's operands: their types, their constant values, and the stored

@@ -1,4 +1,4 @@
-//! Gives a `WITH` step (a common table expression) the same rows wherever the step is used.
+//! Gives a *step*, a named query of `WITH` (a common table expression), the same rows wherever the step is used.
 //!
 //! ```text
 //! with sample as (select * from messages limit 10) select * from sample except select * from sample

@@ -1,4 +1,4 @@
-//! Runs a `WITH` query, or *step*, once, and keeps its rows for all the places that use it, the *readers*.
+//! Runs a step once, and keeps its rows for all its readers.
 //!
 //! Rows stay in the query's memory while there is room, and the rest go to a spill file.
 //!

@@ -1,8 +1,8 @@
-//! Presents a `WITH` query, or *step*, as a table, so that it runs once however often it is used.
+//! Presents a step as a table, so that it runs once however often it is used.
 //!
 //! The columns and conditions that the table's scans ask for are pushed into the step's own plan. For example, if one
-//! use has `where dt = 'a'` and another has `where dt = 'b'`, the step computes only the rows with
-//! `dt = 'a' or dt = 'b'`. The *readers* are the plans that scan the table.
+//! use has `where dt = 'a'` and another has `where dt = 'b'`, the step computes only the rows with `dt = 'a' or dt =
+//! 'b'`.
 use super::rows::{Rows, StepExec};
 use crate::functions::short_circuit::fallible::can_fail;
 use crate::scan::forward::forward_scan;

@@ -34,7 +34,7 @@ pub(super) fn correct_aggregate(call: &mut AggregateFunction, schema: &DFSchema)
     groups::correct(&mut call.func, &call.params.args, call.params.distinct, schema);
 }
 
-/// Corrects a window's `RANGE` frame before type coercion, and returns true if anything changed. An *offset* is the `3`
+/// Corrects a window's `RANGE` frame before type coercion, and returns true if anything changed. An offset is the `3`
 /// in `3 PRECEDING`. DataFusion ignores offsets if the sort key is text. If the key is a date or a time, it reads an
 /// offset without a unit as months.
 pub(super) fn correct_range(call: &mut WindowFunction, schema: &DFSchema) -> Result<bool> {

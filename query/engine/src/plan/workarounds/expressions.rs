@@ -1,6 +1,6 @@
 //! Corrects the operators and functions that DataFusion simplifies or evaluates wrongly.
 //!
-//! The usual remedy is to *seal* the operation as an opaque function call, which the simplifier leaves alone. With
+//! The usual remedy is to seal the operation as an opaque function call, which the simplifier leaves alone. With
 //! `Seal::Operation`, the outermost operation moves into the function, and only its operands can still be simplified.
 //! With `Seal::Hidden`, the function just returns its argument, which keeps the expression from being combined with
 //! those around it.

@@ -1,9 +1,7 @@
 //! Answers counting queries for busy hours from stored counts, without reading the hours' objects.
 //!
-//! An hour is *busy* if it has many objects. The *catalog*, which is the record of all stored objects, has the number
-//! of rows of such an hour and of each of its objects. For counts by columns such as the logger, there are
-//! [*tallies*](tally): stored objects with the grouped counts of an hour's or a day's messages. An hour is *sealed*
-//! once the catalog names all its objects.
+//! The catalog has the number of rows of a busy hour and of each of its objects. For counts by columns such as the
+//! logger, there are [tallies](tally).
 //!
 //! For example, a count from 10:30 to 13:00 takes the stored counts of hours 11 and 12. In hour 10, the objects that
 //! lie wholly before or after 10:30 need not be read either. Only those that span 10:30 are.

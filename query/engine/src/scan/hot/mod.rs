@@ -1,7 +1,4 @@
-//! Gives plans access to *hot* rows, which have been received but not yet written to the object store.
-//!
-//! Hot rows are held by the *listener*, the process that received them. The listener keeps them on disk in its
-//! *journal*, a write-ahead log whose numbered files are called *segments*. It usually keeps them in memory too.
+//! Gives plans access to hot rows.
 //!
 //! A plan reads through a [`HotSnapshot`], which hides where the rows are. Either the listener is in this process, or
 //! the query runs in a separate worker process and fetches the rows from the server that started the worker.
@@ -49,8 +46,7 @@ pub(crate) trait HotSnapshot: Send + Sync {
     fn cold(&self) -> usize;
     /// Returns the next in-memory rows that match `request`.
     fn rows(&self, request: Request) -> BoxFuture<'_, Result<HotReply, ArrowError>>;
-    /// Decodes all rows of the cold segment with index `cold`. The batches may be in the *compact* form, which stores
-    /// the fields that many rows share only once.
+    /// Decodes all rows of the cold segment with index `cold`. The batches may be in the compact form.
     fn decode(&self, cold: usize) -> BoxFuture<'_, Result<TableRows, ArrowError>>;
 }
 

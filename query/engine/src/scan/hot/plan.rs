@@ -1,9 +1,7 @@
-//! Plans and runs the scan of *hot* rows: rows that have been received but not yet written to the object store. They
-//! are held by the *listener*, the process that received them.
+//! Plans and runs the scan of hot rows.
 //!
-//! The listener writes hot rows to disk, in files called *segments*, and usually keeps them in memory too. Rows in
-//! memory are filtered by the listener, and arrive in several replies. A segment whose rows are no longer in memory is
-//! *cold*, and is decoded on demand.
+//! Rows in the listener's memory are filtered there, and arrive in several replies. A cold segment is decoded on
+//! demand.
 //!
 //! A segment has the rows of all tables, and is decoded whole. So if memory allows, the first scan that decodes a
 //! segment keeps the rows for the query's other scans.
@@ -316,8 +314,8 @@ fn warm(hot: Arc<HotReader>, request: Request, first: Option<Place>) -> impl Str
     replies.try_filter(|rows| std::future::ready(rows.num_rows() > 0))
 }
 
-/// Yields a cold segment's rows in slices. In a *compact* batch, the fields that many rows share are stored only once.
-/// Such a batch is filtered first, so that the shared fields are copied only into rows that may match.
+/// Yields a cold segment's rows in slices. A compact batch is filtered first, so that the shared fields are copied only
+/// into rows that may match.
 async fn cold(
     hot: Arc<HotReader>,
     at: usize,

@@ -1,4 +1,4 @@
-//! The request for *hot* rows, and the code that answers it. Hot rows have been received but not stored yet.
+//! The request for hot rows, and the code that answers it.
 //!
 //! A query usually runs in a worker process, while the hot rows are in the memory of the server that started the
 //! worker. The server copies only the wanted columns of the matching rows. A reply is limited in size and time, and
@@ -102,7 +102,7 @@ impl Request {
 
     /// Returns as many leading rows as fit in a reply, but at least one.
     ///
-    /// In memory, the fields that many rows have in common are stored once, as a *stream*. In a reply, each row has its
+    /// In memory, the fields that many rows have in common are stored once, as a stream. In a reply, each row has its
     /// own copy of these fields, so the rows grow.
     fn first_rows(rows: &RecordBatch, compiled: &CompiledPushdown) -> Result<RecordBatch, ArrowError> {
         let within_reply = |mut rows: RecordBatch| {

@@ -1,7 +1,6 @@
 //! Runs one partition of a scan, which keeps many objects open and decodes whichever object's bytes have arrived.
 //!
-//! The unit of work is a *piece*: a small object, or a byte range of a large one. The partitions of a scan, which run
-//! in parallel, take pieces from one [`Queue`].
+//! The unit of work is a piece. The partitions of a scan, which run in parallel, take pieces from one [`Queue`].
 //!
 //! A piece is decoded until more bytes are needed from the store, which happens only between row groups. So waiting
 //! pieces hold only compressed bytes, up to a memory limit, and only one piece at a time holds a decoder.
@@ -59,8 +58,8 @@ pub(crate) fn piece_bytes(object: &Object, pieces: &Range<usize>) -> Range<u64> 
     pieces.start as u64 * PIECE_BYTES..object.meta.size.min(pieces.end as u64 * PIECE_BYTES)
 }
 
-/// Returns the latest time in an object. The time comes from the catalog, which is the record of the stored objects,
-/// or, for an object of several pieces, from a cached footer.
+/// Returns the latest time in an object. The time comes from the catalog or, for an object of several pieces, from a
+/// cached footer.
 fn last_time(scan: &ObjectScan, object: &Object, time: &str) -> Option<i64> {
     if let Some(latest) = scan.reading.latest_times.get(&object.path) {
         return Some(*latest);
@@ -214,8 +213,7 @@ impl ObjectBatches {
         let object = Arc::clone(&piece.object);
         let size = piece.object.meta.size;
         // Estimate the memory that the piece holds while it waits. Normally that is the end of the object, which is
-        // fetched to get the footer. A *search*, which tests the conditions before rows are decoded, may keep columns
-        // in memory. It can then hold as much as the whole piece.
+        // fetched to get the footer. A search may keep columns in memory. It can then hold as much as the whole piece.
         let holds_columns = self.search.as_ref().is_some_and(|search| search.holds_columns());
         let bytes = if holds_columns { size } else { piece.open.tail_bytes() }.min(PIECE_BYTES);
         let rows = match (&self.partition.scan.reading.series, &self.search) {
@@ -267,8 +265,8 @@ impl ObjectBatches {
 
 /// Returns true if an error in `object` ends the scan, and false if the scan skips the object.
 ///
-/// A *summary* is a small object that is read in place of a larger one. An unreadable summary ends the scan even if a
-/// partial result is allowed, so that the query can start again and read the summarised objects instead.
+/// An unreadable summary ends the scan even if a partial result is allowed, so that the query can start again and read
+/// the summarised objects instead.
 fn ends_scan(object: &Object, error: &DataFusionError, gaps: &Gaps) -> bool {
     let can_skip = is_unreadable(error);
     let starts_again = object.is_summary

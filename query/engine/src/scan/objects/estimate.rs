@@ -26,7 +26,7 @@ const NAME: &str = "Estimate";
 const STORED_ROW_BYTES: usize = 32;
 /// The typical number of rows in a batch that has been received, and waits in memory to be stored.
 const BATCH_ROWS: usize = 1_000;
-/// The typical number of rows in a *segment*, one file of the write-ahead log that holds rows until they are stored.
+/// The typical number of rows in a segment.
 const SEGMENT_ROWS: usize = 50_000;
 
 /// The typical number of items in a list that `unnest` expands.

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 type Expression = Arc<dyn PhysicalExpr>;
 
-/// True for a *dynamic filter*, which a join or a sort fills in while the query runs.
+/// True for a dynamic filter.
 pub(super) fn is_dynamic(filter: &Expression) -> bool {
     filter.is::<DynamicFilterPhysicalExpr>()
 }

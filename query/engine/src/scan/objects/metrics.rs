@@ -15,8 +15,7 @@ use std::sync::Arc;
 pub(crate) const BYTES_SCANNED: &str = "bytes_scanned";
 /// Counts the row groups that a search skipped whole.
 ///
-/// A *search* tests conditions on an object's search index and pages before rows are decoded. The index has a *section*
-/// for each range of rows, and a section counts as a row group.
+/// A section of the search index counts as a row group.
 pub(crate) const GROUPS_PRUNED: &str = "row_groups_pruned_search";
 /// Counts the row groups, or sections of an index, that a search answered without DataFusion's reader.
 pub(crate) const GROUPS_SEARCHED: &str = "row_groups_matched_search";
@@ -26,8 +25,7 @@ pub(super) const INDEXES: &str = "search_indexes";
 pub(super) const ROWS_PRUNED_INDEX: &str = "rows_pruned_search_index";
 /// Counts the rows that a search ruled out by their values, which it read from an index's columns or from pages.
 pub(super) const ROWS_PRUNED_VALUES: &str = "rows_pruned_search_values";
-/// Counts the rows that tallies produced. A *tally* has one row, with a count, for each group of stored rows that the
-/// query cannot tell apart.
+/// Counts the rows that tallies produced.
 pub(super) const TALLIED_GROUPS: &str = "tallied_groups";
 /// Counts the row groups that were answered from tallies that are stored in the search index.
 pub(super) const STORED_TALLIES: &str = "stored_tallies";

@@ -69,7 +69,7 @@ pub(crate) type Object = Arc<metlog_catalog::Object>;
 /// Returns the stored file `summary` as an `Object` that has the partition and name of `object`, which it summarises.
 ///
 /// A summary is a small object that some queries can read in place of the object itself, such as a list of the time
-/// series in it, or a *rollup* with its totals by minute. Returns `None` if there is no `summary`, or if the query has
+/// series in it, or a rollup with its totals by minute. Returns `None` if there is no `summary`, or if the query has
 /// found the summary unreadable.
 pub(crate) fn summary_of(object: &Object, summary: Option<&ObjectMeta>, gaps: &Gaps) -> Option<Object> {
     let meta = summary.filter(|meta| gaps.sides.allows(&meta.location))?.clone();
@@ -127,8 +127,8 @@ pub(crate) struct ObjectScan {
     /// Filters that the scan applies itself, expressed on the table's columns. These are filters on maps, which
     /// DataFusion's reader does not accept, and filters that can fail.
     ///
-    /// There may also be *dynamic filters*, which a join or a sort fills in while the query runs. When the scan starts,
-    /// a join's filter is replaced by a list of the keys that the join has found; see [`join_keys`].
+    /// There may also be dynamic filters. When the scan starts, a join's filter is replaced by a list of the keys that
+    /// the join has found; see [`join_keys`].
     conditions: Vec<Arc<dyn PhysicalExpr>>,
     reading: Reading,
     store: Arc<QueryStore>,
@@ -137,8 +137,7 @@ pub(crate) struct ObjectScan {
     listed: Arc<[Object]>,
     /// The range of `listed` that this scan reads.
     share: Range<usize>,
-    /// The range of pieces that this scan reads, counted from the first piece of the first object in `share`. A *piece*
-    /// is a byte range of an object that is read as one unit. A small object is a single piece.
+    /// The range of pieces that this scan reads, counted from the first piece of the first object in `share`.
     pieces: Range<usize>,
     partitions: usize,
     metrics: Arc<ScanMetrics>,
@@ -343,7 +342,7 @@ impl DataSource for ObjectScan {
         };
         let unprojected = filters.iter().map(on_table).collect::<Result<Vec<_>>>()?;
         // DataFusion's reader may reorder filters. In `kind = 'number' and cast(value as int) > 5`, the cast could then
-        // fail on a row that the first filter excludes. So for a filter that can fail, the reader gets only a *lenient*
+        // fail on a row that the first filter excludes. So for a filter that can fail, the reader gets only a lenient
         // form, which never fails and keeps at least the same rows.
         let fallible: Vec<bool> = unprojected.iter().map(|filter| can_fail_physical(filter, table)).collect();
         let offered =
@@ -378,8 +377,7 @@ impl DataSource for ObjectScan {
     }
 }
 
-/// A registry whose only store is the *warehouse*, where metlog keeps its objects, so that DataFusion can open no other
-/// URL, not even a local file.
+/// A registry whose only store is the warehouse, so that DataFusion can open no other URL, not even a local file.
 #[derive(Debug)]
 pub(crate) struct OnlyStore(pub(crate) Arc<dyn ObjectStore>);
 

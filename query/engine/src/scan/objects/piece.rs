@@ -1,7 +1,7 @@
 //! Defines a *piece*, the part of an object that a scan reads as one unit, and decodes pieces with DataFusion's reader.
 //!
-//! Before decoding, a *search* may choose the piece's rows by testing the query's conditions on the object's search
-//! index and pages; see [`super::search`].
+//! Before decoding, a search may choose the piece's rows by testing the query's conditions on the object's search index
+//! and pages; see [`super::search`].
 use super::metrics::Rows;
 use super::reader::{Allowance, OpenObject, ReaderFactory};
 use super::{Object, ObjectScan};
@@ -43,8 +43,8 @@ pub(super) struct Partition {
 
 /// The row groups that start in a byte range of an object.
 ///
-/// A search index that is a separate object divides the rows into *sections* of its own, and each section is assigned
-/// to a byte range. For a search with such an index, the piece consists of its sections instead.
+/// A search index that is a separate object divides the rows into sections of its own, and each section is assigned to
+/// a byte range. For a search with such an index, the piece consists of its sections instead.
 pub(super) struct Piece {
     pub(super) object: Object,
     pub(super) open: Arc<OpenObject>,

@@ -33,8 +33,7 @@ use tokio::sync::{Mutex, OnceCell, OwnedSemaphorePermit, Semaphore};
 /// unwanted columns.
 const SMALL_BYTES_MAX: u64 = 1 << 20;
 
-/// The largest daily object that a scan fetches whole, which takes up to two requests. A *daily object* holds a second
-/// copy of the rows of one day's small objects, and is read in their place.
+/// The largest daily object that a scan fetches whole, which takes up to two requests.
 const DAILY_BYTES_MAX: u64 = 8 << 20;
 
 /// How many bytes are fetched from the end of a larger object, to get the footer and the page index.

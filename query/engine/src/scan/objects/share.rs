@@ -84,8 +84,8 @@ struct SentObject {
 /// One version of a stored object.
 #[derive(Serialize, Deserialize)]
 struct Version {
-    /// The path relative to the *warehouse*, the root of all stored objects. It is relative because servers may have
-    /// mounted a shared directory in different places.
+    /// The path relative to the warehouse. It is relative because servers may have mounted a shared directory in
+    /// different places.
     key: String,
     /// Seconds since 1970, and nanoseconds.
     modified: (i64, u32),

@@ -1,8 +1,7 @@
 //! Finds the latest time that a query asks for.
 //!
-//! A query fetches the rows that are not stored yet from *peers*, the other servers that receive rows. A peer whose
-//! unstored rows are all newer than this time need not be contacted. For example, a query about yesterday usually
-//! contacts none.
+//! A query fetches the rows that are not stored yet from peers. A peer whose unstored rows are all newer than this time
+//! need not be contacted. For example, a query about yesterday usually contacts none.
 use crate::scan::partition::{Hours, Pruning};
 use crate::scan::time_range::Times;
 use crate::walk::WalkPlan;

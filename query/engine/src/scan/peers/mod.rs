@@ -1,7 +1,6 @@
-//! Reads the rows that other servers, called *peers*, have received but not stored yet.
+//! Reads the rows that peers have received but not stored yet.
 //!
-//! A peer appends rows to numbered files, called *segments*, and later stores each segment as objects. A peer's
-//! *snapshot* fixes the rows that a query gets from that peer: all rows from some segment on.
+//! A peer's snapshot fixes the rows that a query gets from that peer: all rows from some segment on.
 //!
 //! **Invariant.** A query takes every peer's snapshot before listing the store. If a snapshot starts at segment 7, the
 //! query hides that peer's objects of segment 7 and later, so that no row is read twice. Nothing is hidden for a peer

@@ -1,5 +1,4 @@
-//! Asks *peers*, the other servers that hold rows which are not stored yet, only for their newest rows. The rest is
-//! requested only if the newest turn out to be too few.
+//! Asks peers only for their newest rows. The rest is requested only if the newest turn out to be too few.
 //!
 //! Suppose that a query wants the `n` newest rows, so each peer sends its `n` newest. A peer applies only some of the
 //! query's conditions, so the query may discard some of these rows, and then need rows that a peer has held back.

@@ -1,7 +1,7 @@
-//! Plans and runs the scan of the rows that other servers, called *peers*, have received but not stored yet.
+//! Plans and runs the scan of the rows that peers have received but not stored yet.
 //!
-//! A peer that fails during the scan is recorded as a *gap*. A gap marks the result as partial, or fails the query if
-//! the query is *strict*, which means that it allows no partial result.
+//! A peer that fails during the scan is recorded as a gap. A gap marks the result as partial, or fails the query if the
+//! query is strict.
 use super::newest::PeerPortion;
 use super::{Coverage, PeerRows, PeerSnapshot, Piece, Portion, Selection};
 use crate::error::HotError;
@@ -36,8 +36,7 @@ pub(crate) struct PeerReader {
 }
 
 impl PeerReader {
-    /// Creates the reader from a *snapshot*, which fixes the rows that the query gets from each peer. Peers that are
-    /// missing from the snapshot are recorded as gaps.
+    /// Creates the reader from a snapshot. Peers that are missing from the snapshot are recorded as gaps.
     ///
     /// # Errors
     /// If a peer is missing and the query is strict.
@@ -68,7 +67,7 @@ impl PeerReader {
         }
         let columns = Arc::new(Columns::new(table, schema, projection)?);
         // A peer may run another release, so the predicates are sent in two forms. Every release understands `filters`,
-        // which are texts in metlog's filter language. Newer releases also use the *pushdown*, which is more precise. A
+        // which are texts in metlog's filter language. Newer releases also use the pushdown, which is more precise. A
         // range of times is sent as `times`, and need not be repeated in `filters`.
         let others = predicates.iter().filter(|it| time_range::range(table.definition().time, it).is_none());
         let (first, last) = times.range().unwrap_or((i64::MIN, i64::MAX));

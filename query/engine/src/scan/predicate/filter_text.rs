@@ -1,7 +1,7 @@
 //! Translates predicates into the filter language, in which searches such as `logger=shop declined` are written.
 //!
-//! A query sends these filters to the other *listeners*, the servers that receive rows, when it asks them for the rows
-//! that they have not stored yet. Every release understands this language.
+//! A query sends these filters to the other listeners when it asks them for the rows that they have not stored yet.
+//! Every release understands this language.
 //!
 //! A translation may match more rows than the predicate, but never fewer. For example, `payload like 'a%refused%'`
 //! becomes a search for `refused` in the payload.

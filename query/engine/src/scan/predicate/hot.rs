@@ -1,8 +1,7 @@
-//! Turns predicates into a [`Pushdown`]: a filter that is sent along with a request for rows that are not stored yet.
+//! Turns predicates into a [`Pushdown`].
 //!
-//! Such *hot* rows are held by the *listeners*, the servers that received them. A listener applies the pushdown so that
-//! it need not return all of its rows. A predicate that a pushdown cannot express is left out, which only lets more
-//! rows through.
+//! A listener applies the pushdown so that it need not return all of its rows. A predicate that a pushdown cannot
+//! express is left out, which only lets more rows through.
 //!
 //! A pushdown does not reuse the type [`Predicate`], because it is a wire format that listeners of other releases must
 //! be able to read.

@@ -4,9 +4,6 @@
 //! [`Subject`] `fields['app']` and the [`Op`] `= 'shop'`. Each place that rows come from then uses the predicates that
 //! it understands, as the table below shows.
 //!
-//! A *listener* is a server that receives rows, and its *peers* are the other listeners. *Hot* rows have been received
-//! but are not stored yet. A *pushdown* is a filter in a form that can be sent to a listener.
-//!
 //! | module | makes | for |
 //! |---|---|---|
 //! | [`hot`] | a pushdown | the hot rows of this listener and of its peers |

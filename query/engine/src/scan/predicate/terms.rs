@@ -29,16 +29,14 @@ pub(crate) struct Term {
     pub(crate) lookup: Lookup,
 }
 
-/// How the search index finds a term. The index records which *keys*, or hashes of values, occur in each *block* of
-/// rows.
+/// How the search index finds a term.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Lookup {
     /// A block with the term has all of these keys.
     Keys(Vec<u64>),
     /// A block with the term has a payload with these keys.
     Text(TextKeys),
-    /// A block with the term has an *exception text* (the joined values of fields such as `error.message`) with these
-    /// keys. Indexes from earlier releases lack such keys.
+    /// A block with the term has an exception text with these keys. Indexes from earlier releases lack such keys.
     Exception(TextKeys),
     /// The term's value may be under any name in the map. An index key hashes the name and the value together, so the
     /// keys can be computed only once the names in an object are known.

@@ -1,5 +1,4 @@
-//! Filters a table for a *restricted* user, who may see only the rows of some *loggers*, the programs or logs that rows
-//! come from.
+//! Filters a table for a restricted reader.
 //!
 //! The permission is an ordinary condition on the table's scan. So the scan skips the other loggers' rows as it would
 //! for `where logger = 'shop'`, and the condition is part of every key in the cache of aggregates.

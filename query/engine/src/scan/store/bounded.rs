@@ -1,5 +1,5 @@
-//! Wraps a query's store as an [`ObjectStore`], for use by the *catalog*, which keeps track of the current objects.
-//! Through this wrapper, the catalog lists objects and reads its own files.
+//! Wraps a query's store as an [`ObjectStore`], for use by the catalog. Through this wrapper, the catalog lists objects
+//! and reads its own files.
 use super::gaps::Verb;
 use super::recent_listing::RecentListing;
 use super::{QueryStore, failure};

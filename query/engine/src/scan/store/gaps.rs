@@ -1,8 +1,7 @@
 //! Tracks what one query could not read, and decides when the query stops making requests to a failing store.
 //!
-//! A *gap* is something that could not be read, such as an object, or the rows that a *listener* (a server that
-//! receives rows) has not stored yet. A gap fails a *strict* query. Any other query continues, and returns a partial
-//! result with a reason.
+//! A *gap* is something that could not be read, such as an object, or the rows that a listener has not stored yet. A
+//! gap fails a *strict* query. Any other query continues, and returns a partial result with a reason.
 use super::sides::FailedSides;
 use crate::error::ErrorKind;
 use datafusion::error::DataFusionError;
@@ -24,8 +23,8 @@ pub(crate) struct Gaps {
     /// True if gaps fail the query.
     is_strict: bool,
     state: Arc<Mutex<State>>,
-    /// The *side objects*, precomputed extracts such as rollups and summaries, that could not be read. These are not
-    /// gaps, because the query can start again and read the original rows.
+    /// The side objects that could not be read. These are not gaps, because the query can start again and read the
+    /// original rows.
     pub(crate) sides: FailedSides,
 }
 
@@ -49,8 +48,7 @@ struct State {
     discovery_error: Option<String>,
     /// Describes input that is waiting for this server's listener to read it, and that the result therefore lacks.
     backlog: Option<String>,
-    /// The whole reason for a partial result, as an *evaluator* reported it. An evaluator runs a query in another
-    /// language than SQL, such as PromQL, and makes scans of its own.
+    /// The whole reason for a partial result, as an evaluator reported it.
     of_evaluator: Option<String>,
 }
 

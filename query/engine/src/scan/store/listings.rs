@@ -1,10 +1,9 @@
 //! A short-lived cache of store listings.
 //!
-//! A *listener*, a process that receives rows, appends them to numbered files, called *segments*, and stores the
-//! segments in order. A query first fixes its *hot* rows, which it reads from the listener. These start at some
-//! segment, and all earlier segments are in the store. The query lists the store only afterwards, so the listing
-//! includes the objects of all earlier segments. The listing is therefore also complete for any later query whose hot
-//! rows start at the same segments of the same listeners:
+//! A listener stores its segments in order. A query first fixes its hot rows, which it reads from the listener. These
+//! start at some segment, and all earlier segments are in the store. The query lists the store only afterwards, so the
+//! listing includes the objects of all earlier segments. The listing is therefore also complete for any later query
+//! whose hot rows start at the same segments of the same listeners:
 //!
 //! | query | hot rows start at | listing |
 //! |---|---|---|
@@ -18,7 +17,7 @@
 //!
 //! The queries of a [`crate::Round`], such as those of one web page or of the alert rules that are due together, need
 //! no rows from after the round began. These queries reuse each other's listings, with or without a listener, for as
-//! long as they share a *basis*, which holds one snapshot of the other listeners.
+//! long as they share a basis.
 use metlog_catalog::tally::BUSY_OBJECTS_MIN;
 use metlog_catalog::{
     BusyHours, Contents, DailyPart, Day, FoundObjects, Hot, IndexDemands, Loss, Lru, Object, TableView,
@@ -44,16 +43,16 @@ pub(crate) enum Of {
     Directories(Path),
     /// All objects under a directory.
     Files(Path),
-    /// The current objects of a partition, according to the *catalog*, the warehouse's record of its objects.
+    /// The current objects of a partition, according to the catalog.
     Partition(Table, Partition),
-    /// The *busy* hours of a day, which have so many objects that the catalog records their row counts.
+    /// The busy hours of a day, whose row counts the catalog records.
     Busy(Table, Day),
     /// What a listing of the trace index, which maps trace ids to objects, must contain to be complete.
     IndexDemands,
 }
 
-/// A table's *epoch*, a counter that changes when rows are moved between partitions. Listings from different epochs may
-/// show the same rows in different places, and must not be combined.
+/// A table's epoch. Listings from different epochs may show the same rows in different places, and must not be
+/// combined.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TableEpoch {
     pub(crate) table: Table,
@@ -66,8 +65,7 @@ pub(crate) struct Listing {
     pub(crate) directories: Vec<Path>,
     pub(crate) files: Vec<ObjectMeta>,
     pub(crate) objects: Vec<Arc<Object>>,
-    /// The *daily objects* that can be read in place of some of `objects`, or of their summaries and rollups. A daily
-    /// object is a copy of a day's small objects in one file.
+    /// The daily objects that can be read in place of some of `objects`, or of their summaries and rollups.
     pub(crate) daily: Vec<DailyPart>,
     /// What the catalog knows about the rows of `objects`, if the hour is busy.
     pub(crate) contents: BTreeMap<ObjectPath, Contents>,

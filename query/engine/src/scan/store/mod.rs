@@ -57,8 +57,7 @@ pub(crate) struct SharedStore {
     pub(crate) ranges: Option<Arc<dyn RangeCache>>,
     /// The cache of the rows in which a word was found. Unlike `ranges`, it is also of use for a local directory.
     pub(crate) matches: Option<Arc<dyn RangeCache>>,
-    /// In a *worker*, a process that runs queries for a server: the connection to that server, through which workers
-    /// share their listings.
+    /// In a worker: the connection to its server, through which workers share their listings.
     pub(crate) listing_server: Option<Arc<dyn ListingServer>>,
     /// Reads bytes that the kernel already has in memory. Set only if the warehouse is a local directory.
     page_cache: Option<Arc<PageCache>>,

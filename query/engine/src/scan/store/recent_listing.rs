@@ -1,21 +1,18 @@
 //! A *recent listing* finds all of a table's objects from the last few hours with two requests to the store.
 //!
-//! Most queries want these hours. Normally that takes one listing per hour, one for the *unknown partition* (the
-//! directory for objects that mix many hours), and three for the *catalog*, the warehouse's record of its objects. But
-//! the keys of recent hours and of the unknown partition sort after all other keys of the table, so two requests are
-//! enough:
+//! Most queries want these hours. Normally that takes one listing per hour, one for the unknown partition, and three
+//! for the catalog. But the keys of recent hours and of the unknown partition sort after all other keys of the table,
+//! so two requests are enough:
 //!
 //! 1. List the table from the offset of the first recent hour.
-//! 2. List the table's *manifests*, the catalog's files, and check that they are the same as at some time before
-//!    step 1. That time is usually the end of the previous recent listing.
+//! 2. List the table's manifests, and check that they are the same as at some time before step 1. That time is usually
+//!    the end of the previous recent listing.
 //!
 //! **Invariant.** The manifests did not change while the objects were listed. Normally the catalog lists the manifests,
 //! then the objects, and then the manifests again, to detect a merge of objects that ran in between. With unchanged
 //! manifests, both of their listings are the same, so one recent listing can answer all three requests.
 //!
-//! An hour is *sealed* once a manifest names all its objects, so that readers need not list the hour. A *marker* says
-//! that an object has arrived late, and that the hour must be listed despite the seal. A recent listing lacks the
-//! markers, so its reader must trust no seal.
+//! A recent listing lacks the markers of late objects, so its reader must trust no seal.
 use super::key::{Key, digest_version};
 use chrono::DateTime;
 use futures::{StreamExt, TryStreamExt};

@@ -1,5 +1,5 @@
-//! Lets a *worker*, a process that runs queries, use [listings of the store that are shared](super::shared_listings)
-//! with other workers. The worker asks its server for a listing, and makes the listing itself if told to.
+//! Lets a worker use [listings of the store that are shared](super::shared_listings) with other workers. The worker
+//! asks its server for a listing, and makes the listing itself if told to.
 use super::key::Key;
 use super::listings::{Listing, Partitions, Progress};
 use super::recent_listing::{Entry, RecentListing};
@@ -23,8 +23,8 @@ impl QueryStore {
     }
 
     /// Returns a listing of the table's last few hours, and the time when the listing began. The listing is complete
-    /// for a query with this `progress`, a hash of how far each *listener* (a process that receives rows) has stored
-    /// its rows. On `None`, the caller lists the store directly, and reports any failure then.
+    /// for a query with this `progress`, a hash of how far each listener has stored its rows. On `None`, the caller
+    /// lists the store directly, and reports any failure then.
     pub(crate) async fn recent_listing(
         self: &Arc<Self>,
         table: Table,
@@ -97,8 +97,7 @@ struct SentObject {
 }
 
 /// Serialises listings for other workers. Returns `None` if the listings are too large, or have something that [`Sent`]
-/// cannot express: a lost object, or a *daily object* (a copy of a day's small objects). Each query of the round then
-/// lists these partitions itself.
+/// cannot express: a lost object, or a daily object. Each query of the round then lists these partitions itself.
 fn encode(found: &Partitions) -> Option<Arc<str>> {
     if found.listings.values().any(|listing| !listing.losses.is_empty() || !listing.daily.is_empty()) {
         return None;

@@ -1,4 +1,4 @@
-//! Tracks the *side objects*, such as rollups and summaries, that one query could not read.
+//! Tracks the side objects that one query could not read.
 //!
 //! A side object is computed from the rows of another object, and is read only because it is smaller. So after a
 //! failure, the query starts again and reads the original rows instead.

@@ -1,5 +1,4 @@
-//! Remembers which traces a small object of the trace index may have, so that later lookups can skip the object. The
-//! *trace index* says where each trace's spans are stored.
+//! Remembers which traces a small object of the trace index may have, so that later lookups can skip the object.
 //!
 //! The object's *digest* is a sorted list with four bytes of each trace id. If the four bytes of a wanted id are not in
 //! the list, the object does not have that trace.

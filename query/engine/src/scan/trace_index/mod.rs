@@ -1,15 +1,12 @@
 //! Finds the objects of `spans` that contain a trace, by looking in the trace index. This avoids listing the table and
 //! reading unrelated objects.
 //!
-//! The index consists of Parquet objects whose rows are sorted by trace id. A *listener*, a process that receives
-//! spans, stores them in numbered batches called *segments*. Each index row says in which hour and segment a trace has
-//! spans. The segment's object may since have been merged into a larger one. So a lookup then asks the *catalog*, the
-//! warehouse's record of its objects, which object holds these spans now. If the index is unusable, the query scans all
-//! spans instead.
+//! The index consists of Parquet objects whose rows are sorted by trace id. Each index row says in which hour and
+//! segment a trace has spans. The segment's object may since have been merged into a larger one. So a lookup then asks
+//! the catalog which object holds these spans now. If the index is unusable, the query scans all spans instead.
 //!
-//! Each listener writes index objects of its own. These may later be merged into *shards*, each of which has the
-//! entries of many listeners for a part of the trace ids. Merging goes on during lookups, so a lookup checks its
-//! listing against what the catalog expects, and tries again if an object is missing.
+//! Each listener writes index objects of its own. These may later be merged into shards. Merging goes on during
+//! lookups, so a lookup checks its listing against what the catalog expects, and tries again if an object is missing.
 mod digest;
 mod rows;
 
@@ -42,8 +39,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 const COLUMN: &str = "trace_id";
-/// The most rows in an index object that gets a *digest*, a cached list of the last digits of the object's ids. A
-/// lookup that needs at least a quarter of such an object reads the whole object, to build the digest.
+/// The most rows in an index object that gets a digest. A lookup that needs at least a quarter of such an object reads
+/// the whole object, to build the digest.
 const DIGEST_ROWS_MAX: usize = 128 * 1024;
 /// The number of index rows decoded at a time. Small batches let decoding stop soon after the last wanted id.
 const BATCH_ROWS: usize = 512;
@@ -101,7 +98,7 @@ impl Warehouse {
     /// Returns the objects with spans of these traces, or `None` if the index is missing, incomplete or unreadable.
     ///
     /// # Errors
-    /// Store errors, if the query is *strict*, which means that it allows no partial result.
+    /// Store errors, if the query is strict.
     pub(crate) async fn with_traces(&self, state: &dyn Session, ids: &BTreeSet<String>) -> Result<Option<Vec<Object>>> {
         // The index objects that matter: the shards of these traces, and all listeners' own objects.
         let scope = IndexScope::new(ids);
@@ -157,11 +154,11 @@ impl Warehouse {
         Ok(())
     }
 
-    /// Finds the objects that now hold the rows of `originals`, the objects that the listeners wrote before any merge.
+    /// Finds the objects that now hold the rows of `originals`.
     ///
-    /// Imported rows may at first be stored in the *unknown partition*, whose objects mix many hours, and be moved to
-    /// the directories of their hours later. Each such move changes a counter in the catalog, the *epoch*. `epoch` is
-    /// the one in which the index was listed, and the call fails if the wanted rows may have been moved since.
+    /// Imported rows may at first be stored in the unknown partition, and be moved to the directories of their hours
+    /// later. Each such move changes the catalog's epoch. `epoch` is the one in which the index was listed, and the
+    /// call fails if the wanted rows may have been moved since.
     async fn locate_within(&self, epoch: u64, originals: BTreeSet<ObjectPath>) -> Result<Vec<Object>> {
         let may_move = originals.iter().any(|path| path.partition == Partition::Unknown);
         let objects = self.locate(originals).await?;
@@ -239,8 +236,7 @@ async fn search(
     {
         // The first three columns are the trace id, the segment and the hour.
         let number = |column: usize, row| rows.column(column).as_primitive::<Int64Type>().value(row);
-        // Only *shards*, the index objects that are merged from many listeners, have this column. Any other index
-        // object belongs to a single listener.
+        // Only shards have this column. Any other index object belongs to a single listener.
         let listeners = rows.column_by_name("listener").and_then(|column| column.as_string_opt::<i32>());
         for (row, id) in rows.column(0).as_string::<i32>().iter().flatten().enumerate() {
             // The rows and the wanted ids are both sorted, so one pass over each is enough.

@@ -1,5 +1,5 @@
-//! Tests aggregates that group by texts. The engine divides such groups into *buckets*, which can be spilled to disk
-//! and are merged one at a time. The results must equal those of a single hash table.
+//! Tests aggregates that group by texts. The engine divides such groups into buckets, which can be spilled to disk and
+//! are merged one at a time. The results must equal those of a single hash table.
 use super::*;
 use datafusion::physical_plan::ExecutionPlan;
 

@@ -1,5 +1,5 @@
-//! Tests queries that exceed their memory limit. Such a query either *spills* (writes intermediate data to disk) and
-//! gives the same result, or says why it cannot.
+//! Tests queries that exceed their memory limit. Such a query either spills and gives the same result, or says why it
+//! cannot.
 mod groups;
 mod joins;
 mod responses;

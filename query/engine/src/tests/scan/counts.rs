@@ -1,5 +1,4 @@
-//! Tests that counts over *busy* hours, which have many objects, equal the counts from the rows, although the hours'
-//! objects are not opened.
+//! Tests that counts over busy hours equal the counts from the rows, although the hours' objects are not opened.
 use super::fake_store::{Behavior, FakeStore};
 use super::merged::{compact, keys, store_segment, warehouse};
 use super::rollups::rows;

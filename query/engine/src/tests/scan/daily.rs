@@ -1,6 +1,4 @@
-//! Tests that daily objects give the same results as the hourly objects that they duplicate, with fewer requests. A
-//! *daily object* has the rows of a quiet day's small objects in one. A *segment* is the unit in which a listener
-//! stores rows.
+//! Tests that daily objects give the same results as the hourly objects that they duplicate, with fewer requests.
 use super::fake_store::{Behavior, FakeStore};
 use super::merged::{compact, keys, store_segment};
 use super::rollups::{rows, window};

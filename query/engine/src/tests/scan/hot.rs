@@ -1,9 +1,5 @@
 //! Tests that searching hot rows in the listener gives the same results as SQL, and that only matches leave the
 //! listener.
-//!
-//! *Hot* rows are those that the listener has not stored yet. They are in memory, or only in a *cold segment*, a file
-//! of the journal. In a *compact* batch, the fields that many rows share are stored once, as a *stream*. A *pushdown*
-//! is a filter in the form that is sent to a listener.
 use super::{FakeCold, FakeHot, HOUR, ask, engine};
 use crate::HotRows;
 use crate::peers::{Selection, Selector};

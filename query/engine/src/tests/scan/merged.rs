@@ -20,8 +20,8 @@ pub(super) fn warehouse(store: &FakeStore) -> Store {
     Store { objects: store.inner.clone(), prefix: Path::default(), folder: None }
 }
 
-/// Stores the rows of a *segment*, one file of the journal, as a listener does. This includes the trace index, the
-/// summaries of traces, and the markers that announce late objects.
+/// Stores the rows of a segment, as a listener does. This includes the trace index, the summaries of traces, and the
+/// markers that announce late objects.
 pub(super) async fn store_segment(store: &FakeStore, listener: &str, segment: u64, tables: Vec<(Table, RecordBatch)>) {
     let mut rows = TableMap::default();
     tables.into_iter().for_each(|(table, batch)| rows[table] = vec![batch]);

@@ -88,8 +88,8 @@ async fn only_the_hours_that_are_left_are_listed() {
     }
 }
 
-/// Scenario: a query is repeated; then the listener stores another *segment*, which is one file of its journal.
-/// Guarantees: the repeat lists nothing; the new object is then visible immediately.
+/// Scenario: a query is repeated; then the listener stores another segment. Guarantees: the repeat lists nothing; the
+/// new object is then visible immediately.
 #[tokio::test(start_paused = true)] // so that listings do not expire
 async fn listings_are_used_again_while_they_are_complete() {
     let store = filled(8).await;

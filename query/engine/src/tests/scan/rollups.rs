@@ -1,8 +1,5 @@
 //! Tests that aggregates of `metrics` give the same results from rollups as from rows, and that queries which rollups
 //! cannot answer read the rows.
-//!
-//! A *rollup* has the stored totals of each series by minute or by hour. A *window* is the ten seconds for which a
-//! listener adds up a series' values into one row.
 use super::fake_store::{Behavior, FakeStore};
 use super::merged::{compact, keys, store_segment, warehouse};
 use super::store_outage::lenient;

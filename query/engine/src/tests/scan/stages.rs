@@ -1,5 +1,5 @@
-//! Tests that a query gives the same result or error at each *stage* of the rows' life: still in this listener (*hot*),
-//! in another listener (a *peer*), stored, merged, or in a *daily object*, which duplicates a day's small objects.
+//! Tests that a query gives the same result or error at each stage of the rows' life: still in this listener, in a
+//! peer, stored, merged, or in a daily object.
 use super::fake_store::FakeStore;
 use super::merged::{compact, keys, store_segment};
 use super::*;

@@ -1,5 +1,5 @@
-//! Tests that during a store outage the known rows remain available, and the result is marked as partial. A *strict*
-//! query fails instead. *Hot* rows are those that the listener has not stored yet.
+//! Tests that during a store outage the known rows remain available, and the result is marked as partial. A strict
+//! query fails instead.
 use super::fake_store::{Behavior, FakeStore};
 use super::*;
 use crate::ErrorKind;

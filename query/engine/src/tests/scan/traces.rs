@@ -1,8 +1,8 @@
 //! Tests that a trace is found by id alone through the trace index, with few requests, even while index objects are
 //! merged and deleted.
 //!
-//! Each entry of the index names a trace, an hour, and the *segment* (file of a listener's journal) that the spans came
-//! from. The compactor merges the listeners' index objects into *shards*, each for some of the trace ids.
+//! Each entry of the index names a trace, an hour, and the segment that the spans came from. The compactor merges the
+//! listeners' index objects into shards, each for some of the trace ids.
 use super::fake_store::FakeStore;
 use super::merged::{compact, keys, store_segment};
 use super::*;

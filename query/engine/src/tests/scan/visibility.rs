@@ -1,7 +1,4 @@
 //! Tests that a query sees each stored, hot and cold row exactly once.
-//!
-//! *Hot* rows are those that the listener has not stored yet. They belong to *segments*, the files of the listener's
-//! journal. A segment is *cold* if its rows are no longer in memory.
 use super::*;
 use crate::ErrorKind;
 use object_store::local::LocalFileSystem;

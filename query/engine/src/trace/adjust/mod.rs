@@ -1,4 +1,4 @@
-//! Makes the same *adjustments* to a trace as Jaeger, a popular tracing server, makes when it reads one.
+//! Makes the same *adjustments* to a trace as Jaeger makes when it reads one.
 //!
 //! These are corrections for common faults of the programs that send spans, such as duplicate spans or clocks that
 //! differ. Each adjustment can be switched off, and reports what it did in the warnings of spans.
@@ -29,7 +29,7 @@ pub struct Adjustments {
     pub clock_skew: Option<Duration>,
     /// Converts IP addresses that were sent as numbers to dotted notation, such as `10.0.0.1`.
     pub addresses: bool,
-    /// Moves attributes that describe the tracing library from a span to its *resource*, which describes the sender.
+    /// Moves attributes that describe the tracing library from a span to its resource.
     pub resources: bool,
     /// Removes links to the all-zero trace id.
     pub links: bool,

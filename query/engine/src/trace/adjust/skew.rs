@@ -119,8 +119,8 @@ fn shift(span: &mut Span, delta: i128, delta_max: Duration) {
     span.warnings.push(format!("This span's timestamps were adjusted by {size}"));
 }
 
-/// Formats a duration as Go does, such as `1.5ms` or `-2m3s`, because the warnings imitate those of Jaeger, a tracing
-/// server that is written in Go.
+/// Formats a duration as Go does, such as `1.5ms` or `-2m3s`, because the warnings imitate those of Jaeger, which is
+/// written in Go.
 pub(crate) fn go_duration(nanos: i128) -> String {
     let sign = if nanos < 0 { "-" } else { "" };
     let size = nanos.unsigned_abs();

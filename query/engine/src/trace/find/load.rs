@@ -25,9 +25,8 @@ pub(super) const IDS_AT_ONCE: usize = 1_000;
 /// A read that exceeds a limit is split into smaller reads only if it has more spans than this.
 const PAGE_MIN: usize = 100;
 
-/// The value of the column `source` for spans from Milo, a tracer for services that use the RPC framework Thrift. Milo
-/// reports a call as two *halves*: spans with the same id, one from the client and one from the server. Readers always
-/// see the halves joined.
+/// The value of the column `source` for spans from Milo. Milo reports a call as two halves. Readers always see the
+/// halves joined.
 pub(super) const IN_HALVES: &str = "milo";
 
 /// Joins the halves that Milo's client and server each reported of a call into one span.
@@ -37,7 +36,7 @@ pub(super) fn join_halves(trace: &mut Trace) {
     }
 }
 
-/// The loaded rows of some traces, which can be converted to spans, traces or OTLP (OpenTelemetry's format).
+/// The loaded rows of some traces, which can be converted to spans, traces or OTLP.
 #[derive(Debug, Default)]
 pub struct Found {
     rows: Vec<Spans>,

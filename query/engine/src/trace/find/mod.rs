@@ -3,8 +3,6 @@
 //! All queries run in the server's pool of worker processes, with the caller's permissions. Spans are read in pages of
 //! [`SPANS_A_PAGE`], up to [`SPANS_MAX`] spans in total. The loaded spans are returned in a [`Found`]. Until the caller
 //! drops that value, it keeps enough of the server's memory reserved to build a response from the spans.
-//!
-//! A read is *partial* if it may lack rows because part of the store could not be read.
 mod known_calls;
 mod load;
 mod outline;

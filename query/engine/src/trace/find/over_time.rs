@@ -4,7 +4,7 @@
 //! Durations are counted in the histogram bins of the SQL function `duration_bucket`, and the percentile is computed
 //! here from these counts. That has two advantages. The search index of each stored object has counts for the same
 //! bins, so most searches need not read any spans. And counts can be added up, so if memory is short, the query can run
-//! in several *passes*, each over some of the traces.
+//! in several passes, each over some of the traces.
 use super::search::DURATION;
 use super::{Columns, Search, Traces, span_weight, sql, tags, text};
 use crate::error::Error;

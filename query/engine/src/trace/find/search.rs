@@ -3,7 +3,7 @@
 //!
 //! Each matching trace gets a *rank*, and the smallest ranks come first. For "newest first", the rank is the negated
 //! start of the trace's latest matching span. Some orders and conditions concern whole traces, such as "longest first"
-//! or a minimum trace duration. These use the traces' *summaries*: their rows in the table `trace_summaries`, which has
+//! or a minimum trace duration. These use the traces' summaries: their rows in the table `trace_summaries`, which has
 //! times and counts of spans.
 //!
 //! The cheapest sufficient method is used:
@@ -195,10 +195,9 @@ impl Search {
 
     /// Returns SQL for the summaries of all traces that the search may find.
     ///
-    /// Some senders report a call as two *halves*: spans with the same id, one from the client and one from the server.
-    /// The two hosts' clocks may differ, and a stored summary takes its start and end from both, so its duration can be
-    /// wrong. If the range `has_halves` and durations affect the result, the summaries are therefore computed from the
-    /// spans, with each pair of halves joined.
+    /// Some senders report a call as two halves. The two hosts' clocks may differ, and a stored summary takes its start
+    /// and end from both, so its duration can be wrong. If the range `has_halves` and durations affect the result, the
+    /// summaries are therefore computed from the spans, with each pair of halves joined.
     pub(super) fn summaries_around(&self, has_halves: bool) -> String {
         let around = sql::near(self.from.saturating_sub(MARGIN_NANOS), self.until.saturating_add(MARGIN_NANOS));
         match has_halves && self.needs_durations() {

@@ -5,11 +5,11 @@ use crate::error::Error;
 use metlog_runtime::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The number of spans whose calls are counted in one *pass*, which is a query over some of the traces. A pass of this
+/// The number of spans whose calls are counted in one pass, which is a query over some of the traces. A pass of this
 /// size takes about 150 MiB at ten spans per trace.
 const SPANS_A_PASS: usize = 12_000_000;
 
-/// The service name that is shown for spans without a service. Jaeger, a popular tracing server, uses the same name.
+/// The service name that is shown for spans without a service. Jaeger uses the same name.
 pub(super) const NO_SERVICE: &str = "OTLPResourceNoServiceName";
 
 /// Returns the name that is shown for a value of the `service` column, which may be empty.
@@ -101,8 +101,8 @@ impl Traces {
     #[boxed]
     pub async fn dependencies(&self, from: u64, until: u64) -> Result<(Vec<Dependency>, Option<String>), Error> {
         let within = sql::near(from, until);
-        // Counting calls is costly. So first run a cheap query for a *fingerprint* of the spans (their number and
-        // times), and reuse an earlier result if the fingerprint is unchanged.
+        // Counting calls is costly. So first run a cheap query for a fingerprint of the spans (their number and times),
+        // and reuse an earlier result if the fingerprint is unchanged.
         let times = "min(timestamp) as first, max(timestamp) as last, bit_xor(start_unix_nanos) as mixed";
         let found = self.sql(format!("select count(*) as n, {times} from spans where {within}")).await?;
         let number = |name: &str| match found.batches.iter().find(|batch| batch.num_rows() > 0) {

@@ -36,8 +36,8 @@ pub(super) fn of_traces(ids: &[TraceId]) -> String {
 
 /// Returns a query that summarises the spans that meet `condition`, with columns like those of `trace_summaries`.
 ///
-/// Some tracers report a call as two *halves*: spans with the same id, one from the client and one from the server.
-/// Unlike `trace_summaries`, this query takes the times that a call has once its halves are joined into one span.
+/// Some tracers report a call as two halves. Unlike `trace_summaries`, this query takes the times that a call has once
+/// its halves are joined into one span.
 ///
 /// A joined span takes the client's times, if the client has any. A half with neither a kind nor a duration is ignored,
 /// because its only time is when it was received.

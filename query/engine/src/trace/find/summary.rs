@@ -60,8 +60,8 @@ struct Share {
     end: u64,
     /// The start and the name of the earliest root among these spans.
     root: Option<(i64, String)>,
-    /// True if some of these spans are *halves*, which a call's client and server report under one id. The two hosts'
-    /// clocks may differ, so [`Traces::join_times`] must then correct the trace's start and end.
+    /// True if some of these spans are halves. The two hosts' clocks may differ, so [`Traces::join_times`] must then
+    /// correct the trace's start and end.
     has_halves: bool,
 }
 
@@ -215,8 +215,7 @@ impl Traces {
         Ok(shares)
     }
 
-    /// Recomputes the start and end of these traces' summaries, with each pair of *halves* joined into one span. Halves
-    /// are the two spans with one id that a call's client and server each report.
+    /// Recomputes the start and end of these traces' summaries, with each pair of halves joined into one span.
     async fn join_times(&self, ids: &[TraceId], to: &mut HashMap<TraceId, (Summary, i64)>) -> Result<(), Error> {
         let query = format!(
             "select trace_id, min(start_unix_nanos) as first, max(end_unix_nanos) as last from ({}) \

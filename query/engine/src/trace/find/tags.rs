@@ -1,9 +1,8 @@
 //! Translates the tags of a trace search, such as `error=true`, into SQL conditions on `spans`.
 //!
-//! **Invariant.** A search finds every tag that the API for Jaeger, a trace viewer, shows. Not every tag is stored as
-//! it is shown: the API derives some tags from columns, and shows numeric IP addresses with dots. It also joins
-//! *halves*: with some tracers, a call's client and server each report a span under the same id, and the API shows the
-//! two as one. A search must then look for a tag on both.
+//! **Invariant.** A search finds every tag that Jaeger's API shows. Not every tag is stored as it is shown: the API
+//! derives some tags from columns, and shows numeric IP addresses with dots. It also joins halves, and shows the two as
+//! one span. A search must then look for a tag on both.
 use super::load::IN_HALVES;
 use super::sql::{self, literal};
 use super::{Search, SpanScan, Traces};

@@ -1,4 +1,4 @@
-//! Parses uploaded traces in the JSON encoding of OTLP, OpenTelemetry's protocol.
+//! Parses uploaded traces in the JSON encoding of OTLP.
 //!
 //! Keys may be in camel case or snake case, numbers may be quoted, and enums may be numbers or names. Unknown keys are
 //! ignored, as the specification requires.

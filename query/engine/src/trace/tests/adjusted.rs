@@ -1,5 +1,4 @@
-//! Tests the *adjustments*, which correct faults in a trace such as duplicate spans and clock skew: the changes that
-//! they make, their warnings, and switching them off.
+//! Tests the adjustments: the changes that they make, their warnings, and switching them off.
 use super::super::adjust::Adjustments;
 use super::*;
 use std::time::Duration;

@@ -1,5 +1,4 @@
-//! Tests of trace trees, self time, critical paths and the joining of *halves*, the two spans with one id that a call's
-//! client and server each report.
+//! Tests of trace trees, self time, critical paths and the joining of halves.
 use super::super::{critical_path, halves, tree};
 use super::*;
 

@@ -124,8 +124,7 @@ fn misuses_order(plan: &Plan) -> bool {
 }
 
 /// True for a filter or a sort directly above `random() AS r`. The filter would move below the projection, and draw
-/// random numbers of its own. So would the sort's *dynamic filter*, the condition with which a sort with a limit drops
-/// rows early.
+/// random numbers of its own. So would the sort's dynamic filter.
 fn tests_random_column(plan: &Plan) -> bool {
     let draws = |projection: &ProjectionExec| projection.expr().iter().any(|column| is_volatile(&column.expr));
     (plan.is::<FilterExec>() || plan.is::<SortExec>())

@@ -17,8 +17,7 @@ use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::joins::HashJoinExec;
 use std::sync::Arc;
 
-/// Runs a rule that pushes filters down. Each node that has namesakes temporarily gets a *fence* above it, a node
-/// through which no filter passes.
+/// Runs a rule that pushes filters down. Each node that has namesakes temporarily gets a fence above it.
 #[derive(Debug)]
 pub(crate) struct StopAtNamesakes(pub(crate) Arc<dyn PhysicalOptimizerRule + Send + Sync>);
 

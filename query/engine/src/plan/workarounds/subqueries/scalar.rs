@@ -1,8 +1,7 @@
 //! Corrects scalar subqueries, which give one value for each outer row, or null if the subquery has no row.
 //!
-//! A subquery is *correlated* if it refers to the outer query, as in `where s.host = outer.host`. DataFusion runs such
-//! a subquery as a join with the outer rows, which works only for some forms of subquery. Other forms are rewritten
-//! here, or refused.
+//! DataFusion runs a correlated subquery as a join with the outer rows, which works only for some forms of subquery.
+//! Other forms are rewritten here, or refused.
 use super::reads_only_keys;
 use crate::plan::workarounds::{any_expression, map_expressions, refused};
 use crate::walk::Walk;

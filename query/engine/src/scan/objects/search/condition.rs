@@ -1,7 +1,7 @@
 //! Recognises and evaluates conditions that can be tested on a dictionary of values instead of on each row.
 //!
 //! For `fields['app'] = 'shop'`, the comparison runs once per distinct value, and each row looks up the outcome by its
-//! *code*, which is an index into the dictionary:
+//! code:
 //!
 //! ```text
 //! dictionary   cart   shop         codes   0      1     1     0
@@ -55,14 +55,12 @@ pub(super) enum Input {
     HasValue { column: String, value: String },
     /// Whether a regular expression matches the value of one of a map's fields: see [`words`](super::words).
     HasMatch { column: String, pattern: String },
-    /// A *label*: a column with few distinct values, such as `logger`. The values are texts, lists of texts, or
-    /// numbers.
+    /// A label. The values are texts, lists of texts, or numbers.
     Label { column: String, is_text: bool },
     /// A text column that is searched for a pattern, and whose texts may be replaced by stand-ins.
     ///
-    /// A text's *shape* has `0` in place of each number and hexadecimal ID: `took 0 ms` for `took 35 ms`. `fits_shapes`
-    /// means that the pattern gives the same outcome on the shape, so that the shape can be the stand-in. If the
-    /// pattern is just a substring (`needle`), the stand-in can be the substring itself or the empty text.
+    /// `fits_shapes` means that the pattern gives the same outcome on the shape, so that the shape can be the stand-in.
+    /// If the pattern is just a substring (`needle`), the stand-in can be the substring itself or the empty text.
     Text { column: String, fits_shapes: bool, needle: Option<Needle> },
 }
 
@@ -160,7 +158,7 @@ impl Input {
     }
 }
 
-/// Rewrites `expr` for a batch whose columns are the fields and plain columns that `expr` reads. A *field* here is
+/// Rewrites `expr` for a batch whose columns are the fields and plain columns that `expr` reads. A field here is
 /// anything that `Input::of_field` recognises, such as `fields['app']`.
 ///
 /// `place` is called with `Ok` for each field and `Err` for each plain column, and returns the index in that batch. If

@@ -1,8 +1,8 @@
-//! Computes a part of a scan's output once per distinct value, if the part depends only on one *field* (map entry) or
-//! only on the list column `tokens`.
+//! Computes a part of a scan's output once per distinct value, if the part depends only on one field or only on the
+//! list column `tokens`.
 //!
-//! For `try_cast(fields['ms'] as double)`, only the field's *dictionary*, the list of its distinct values, is parsed.
-//! Each row then only looks up the result by its *code*, which is the row's index into the dictionary.
+//! For `try_cast(fields['ms'] as double)`, only the field's dictionary is parsed. Each row then only looks up the
+//! result by its code.
 //!
 //! **Invariant.** This step is optional. A part that was not derived is evaluated for each row, with the same result.
 use super::condition::{Columns, Expression, Input, TOKENS, relocate};

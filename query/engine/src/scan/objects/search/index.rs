@@ -1,8 +1,7 @@
 //! Reads a Parquet object's search index, which tells a search which rows can have a value.
 //!
-//! An index has one or more *sections*, each for a range of rows, and a *directory* that says where the parts of each
-//! section are. A section divides its rows into *blocks*, and records which blocks have which *keys*, the hashes of the
-//! values that can be looked up.
+//! An index has one or more sections, each for a range of rows, and a directory that says where the parts of each
+//! section are. A section records which of its blocks have which keys.
 //!
 //! A missing or damaged part of the index gives `None` instead of an error, and the caller then reads the object
 //! itself.
@@ -140,10 +139,10 @@ impl Index {
         Some(Selection::of_blocks(section, &Vec::from_iter((0..section.blocks()).map(may_match))))
     }
 
-    /// Reads the *index column* at `bytes`: the distinct values of a map entry or text, and which of them each row has.
+    /// Reads the index column at `bytes`.
     ///
-    /// A *stream* is a set of map entries that many rows share. Some index columns store one value per stream instead
-    /// of per row. For these, `streams` locates a second column, which gives each row's stream.
+    /// Some index columns store one value per stream instead of per row. For these, `streams` locates a second column,
+    /// which gives each row's stream.
     pub(super) async fn column(
         &self,
         section: &Section,
@@ -160,7 +159,7 @@ impl Index {
         }
     }
 
-    /// Reads the section's *tally*, its row counts for each combination of a few values, such as service and minute.
+    /// Reads the section's tally.
     pub(super) async fn tally(&self, section: &Section) -> Option<Tally> {
         section.decode_tally(&self.read_one(section.is_embedded(), section.tally()?).await?)
     }

@@ -1,16 +1,11 @@
 //! Loads each input of a search from the cheapest source: a column of the index, or the object's pages. If decoding the
 //! selected rows is cheaper than either, the input is not loaded.
 //!
-//! An *input* is a value that a condition or the output needs from each row, such as `fields['app']`. It is loaded as a
-//! dictionary of values, and a *code* per row that is an index into the dictionary. The *selection* is the set of rows
-//! that may still match.
+//! The object's search index has a section for each range of rows, and divides a section into blocks. For some inputs,
+//! a section has a ready dictionary and codes: an *index column*. An index column is read whole, so reading the Parquet
+//! pages is cheaper if only a few blocks are selected.
 //!
-//! The object's search index has a *section* for each range of rows, and divides a section into *blocks* of consecutive
-//! rows. For some inputs, a section has a ready dictionary and codes: an *index column*. An index column is read whole,
-//! so reading the Parquet pages is cheaper if only a few blocks are selected.
-//!
-//! For a text, the index column holds *shapes*: the texts with `0` in place of each number and hexadecimal ID, such as
-//! `took 0 ms`. A *label* is a column with few distinct values, such as `logger`.
+//! For a text, the index column holds shapes.
 use super::condition::{Columns, Input, Leaf, Test};
 use super::rows::{Reader, RowRange};
 use super::selection::{Selection, groups};

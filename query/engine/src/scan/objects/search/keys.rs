@@ -1,6 +1,5 @@
-//! Works out which properties of a row a query depends on: *labels* (columns with few distinct values), *fields* (map
-//! entries), and the period of time. Rows that agree in all these *keys* can be [tallied](super::tally), which means
-//! replaced by one row with a count.
+//! Works out which properties of a row a query depends on: labels, fields, and the period of time. Rows that agree in
+//! all these *keys* can be [tallied](super::tally), which means replaced by one row with a count.
 //!
 //! ```text
 //! select logger, date_trunc('minute', timestamp), count(*) … where fields['app'] = 'shop'

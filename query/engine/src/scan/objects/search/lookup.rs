@@ -1,7 +1,6 @@
 //! Turns the terms that a scan requires into keys of the search index.
 //!
-//! A *term* is a map entry, list item or substring that a row must contain, and a *clause* is a list of alternative
-//! terms. An index *key* is a hash, for which the index names the blocks of rows that may contain the term.
+//! For each key, the index names the blocks of rows that may contain the term.
 //!
 //! Some terms ask for a value under any name in a map, as in `array_has(map_values(fields), 'x')`. The index hashes an
 //! entry's name and value together, so the value is looked up once for each name that the map has: `app=x`, `user=x`

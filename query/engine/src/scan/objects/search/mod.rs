@@ -3,7 +3,9 @@
 //!
 //! A *label* is a column with few distinct values, such as `logger`. A *field* is a map entry, such as `fields['app']`.
 //! A *dictionary* lists the distinct values of a label or field, so that a condition is tested once per value instead
-//! of once per row. A *piece* is the part of an object that a scan reads as one unit.
+//! of once per row. A row's *code* is its index into a dictionary. An *input* is a value that a condition or the output
+//! needs from each row, such as a field, and is loaded as a dictionary with codes. The *selection* is the set of rows
+//! that may still match.
 //!
 //! Take `select payload from messages where fields['app'] = 'shop'`. The search has three steps:
 //!
@@ -62,8 +64,7 @@ use rows::Reader;
 use std::sync::Arc;
 use tally::Totals;
 
-/// Returns false for volatile expressions such as `random()`, and for dynamic filters. A *dynamic filter* is a
-/// condition that a sort or a join tightens while the scan runs, to exclude rows that can no longer be in the result.
+/// Returns false for volatile expressions such as `random()`, and for dynamic filters.
 pub(super) fn depends_only_on_row(expr: &Expression) -> bool {
     !is_volatile(expr) && snapshot_generation(expr) == 0
 }

@@ -1,7 +1,4 @@
 //! Builds a scan's output from decoded columns and from the inputs that the search has already loaded as dictionaries.
-//!
-//! An *input* is a value of each row, such as `fields['app']`. A loaded input has a dictionary of values, and for each
-//! row a *code*, which is an index into the dictionary.
 use super::condition::{Columns, Expression, Input, replace_by_columns};
 use crate::functions::short_circuit::guards_first;
 use crate::scan::objects::piece::ROW_NUMBER;

@@ -1,15 +1,10 @@
 //! Runs the steps of a search on one piece of an object, one range of rows at a time.
 //!
-//! For each range, [`Reader::read`] keeps a *selection* of the rows that may still match. The object's search index,
-//! the time range and each condition narrow the selection in turn, and only the rows that are left are decoded. The
-//! [parent module](super) has an example.
+//! For each range, [`Reader::read`] keeps a selection. The object's search index, the time range and each condition
+//! narrow the selection in turn, and only the rows that are left are decoded. The [parent module](super) has an
+//! example.
 //!
-//! A *piece* is the part of an object that a scan reads as one unit. A search index has a *section* for each range of
-//! rows. The index is either *embedded* in the object, with a section per row group, or is a separate object *beside*
-//! it. An *input* is a value that a condition or the output needs from each row, such as `fields['app']`.
-//!
-//! A *dynamic filter* is a condition that a sort with a limit tightens while the scan runs, to exclude rows that can no
-//! longer be in the result.
+//! A search index is either embedded in the object, with a section per row group, or is a separate object beside it.
 use super::condition::{Columns, Expression, TOKENS, Test};
 use super::index::Index;
 use super::output::Output;
@@ -45,7 +40,7 @@ use std::sync::Arc;
 /// later, but preparing DataFusion's reader would cost more than the filter can save.
 const UNFILTERED_ROWS_MAX: usize = 256;
 
-/// One section of a search index, with the index's *directory*, its table of contents.
+/// One section of a search index, with the index's directory.
 struct IndexSection {
     directory: Arc<Directory>,
     /// The section's index in `directory.sections`.

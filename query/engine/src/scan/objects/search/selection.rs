@@ -22,9 +22,8 @@ pub(super) fn groups(footer: &ParquetMetaData) -> impl Iterator<Item = (&RowGrou
 }
 
 impl Selection {
-    /// Selects the rows of the chosen blocks of an index section. A *block* is a run of consecutive rows, and the
-    /// smallest unit that the index can rule out. The range is trimmed to the first and last chosen block, because much
-    /// of a search's work grows with the length of the range.
+    /// Selects the rows of the chosen blocks of an index section. The range is trimmed to the first and last chosen
+    /// block, because much of a search's work grows with the length of the range.
     pub(super) fn of_blocks(section: &Section, is_selected: &[bool]) -> Selection {
         let start = is_selected.iter().position(|it| *it).unwrap_or(0);
         let end = is_selected.iter().rposition(|it| *it).map_or(0, |last| last + 1);

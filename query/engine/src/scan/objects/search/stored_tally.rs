@@ -1,7 +1,6 @@
 //! Answers an aggregate for a row group from the [`Tally`] in the search index, without reading any rows.
 //!
-//! A *tally* divides the rows into groups with equal *keys*, such as the service and the minute, and has a count for
-//! each group.
+//! A tally has a count for each group of rows with equal keys, such as the service and the minute.
 //!
 //! The tally must have every key that the query depends on. Also, no time bucket or end of the query's time range may
 //! split one of the tally's groups. For example, a group with rows from 10:00:05 to 10:00:50 can be used for a chart by

@@ -1,11 +1,10 @@
 //! Groups rows that a query cannot tell apart, so that the query's expressions are evaluated once per group.
 //!
-//! A chart of messages by service and minute reads `logger`, a *field* (map entry) and the time. A row group of 100,000
-//! messages has only a few hundred combinations of these keys. Each combination becomes one output row with a count.
-//! *Labels* (columns with few distinct values) and fields are compared by their *code*, the index into the column's
-//! dictionary, so no text is decoded per row.
+//! A chart of messages by service and minute reads `logger`, a field and the time. A row group of 100,000 messages has
+//! only a few hundred combinations of these keys. Each combination becomes one output row with a count. Labels and
+//! fields are compared by their code, so no text is decoded per row.
 //!
-//! Such a list of groups is a *tally*. The most common tallies are [stored](super::stored_tally) in an object's search
+//! Such a list of groups is a tally. The most common tallies are [stored](super::stored_tally) in an object's search
 //! index. This module computes all others.
 //!
 //! **Invariant.** Tallying is optional. A row that is not tallied has a count of 1, which gives the same result.

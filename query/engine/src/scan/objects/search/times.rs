@@ -2,7 +2,7 @@
 //!
 //! The messages in a Parquet row group are not sorted by time. Each page therefore spans nearly the same times, and its
 //! minimum and maximum rule out little. So the time column is decoded first, and the rows outside the query's time
-//! range are removed from the *selection*, the set of rows that may still match.
+//! range are removed from the selection.
 //!
 //! The same times speed up `order by timestamp desc limit n`. Such a sort gives the scan a filter on the time, and
 //! tightens that filter as it finds newer rows. The selected rows are decoded in up to three *waves*, newest first, so

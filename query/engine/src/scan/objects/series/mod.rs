@@ -132,7 +132,7 @@ impl SeriesFilter {
         selection.selects_any().then_some(selection)
     }
 
-    /// Streams the rows that pass the filter from a *piece*, the part of an object that a scan reads as one unit.
+    /// Streams the rows that pass the filter from a piece.
     pub(super) fn read(self: &Arc<Self>, partition: &Partition, piece: Piece, output: &SchemaRef) -> Rows {
         let mut reader: Box<dyn AsyncFileReader> = partition.readers(&piece, true).reader(Count::new());
         let filter = Arc::clone(self);
@@ -150,8 +150,8 @@ impl SeriesFilter {
                 return Ok::<Rows, DataFusionError>(stream::empty().boxed());
             }
             // A directory is built from long runs of rows of the same series, so it is tried only for objects that were
-            // merged from many small ones. An unmerged object has only a few rows per series, and a *summary*, which
-            // lists an object's series, has one row per series.
+            // merged from many small ones. An unmerged object has only a few rows per series, and a summary has one row
+            // per series.
             //
             // `naming` is the output column that names the series. The directory supplies that column's texts.
             let naming = output.fields().iter().find(|field| matches!(field.data_type(), DataType::Dictionary(..)));

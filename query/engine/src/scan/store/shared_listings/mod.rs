@@ -1,8 +1,8 @@
-//! Lets several queries share one listing of the store. Queries run in *worker* processes, and this module is the part
-//! that runs in their server.
+//! Lets several queries share one listing of the store. Queries run in workers, and this module is the part that runs
+//! in their server.
 //!
-//! Any queries may share a listing of a table's last few hours. The queries of a *round* ([`crate::Round`]), such as
-//! those of one web page or of the alert rules that are due together, also share their listings of other hours.
+//! Any queries may share a listing of a table's last few hours. The queries of a [`crate::Round`] also share their
+//! listings of other hours.
 //!
 //! Queries A, B and C make the same [`Request`]. A is told to list, and the server delays its answers to the other two.
 //! If A delivers, B and C get A's listing. If A ends first, because it was cancelled or its worker died, B is told to
@@ -31,8 +31,7 @@ pub(crate) enum Subject {
     /// short time, by queries with the same [`Request::progress`].
     Recent(usize),
     /// The objects of some partitions, identified by a digest. The queries of a [`crate::Round`] reuse the result for
-    /// as long as they share a *basis*, a snapshot of the unstored rows of the *listeners*, the servers that receive
-    /// rows.
+    /// as long as they share a basis.
     InRound(Key),
 }
 
@@ -81,8 +80,8 @@ pub(crate) struct Delivery {
     pub(super) ticket: u64,
     /// The serialised listing, or `None` if the attempt failed.
     pub(super) json: Option<Arc<str>>,
-    /// For a recent listing, a hash of the listed *manifests*, the catalog's files. The next listing uses the hash to
-    /// check that the manifests have not changed.
+    /// For a recent listing, a hash of the listed manifests. The next listing uses the hash to check that the manifests
+    /// have not changed.
     pub(super) manifests_digest: Option<Key>,
 }
 

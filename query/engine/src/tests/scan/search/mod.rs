@@ -1,7 +1,7 @@
 //! Tests that searches give the same results as a plain scan, whatever the state of the objects and indexes.
 //!
-//! A *search* skips rows with the help of indexes and dictionaries, whereas in a *plain scan* DataFusion filters every
-//! row. An index has a *section* for each row group, and rules out *blocks* of consecutive rows.
+//! A search skips rows with the help of indexes and dictionaries, whereas in a *plain scan* DataFusion filters every
+//! row.
 mod dictionaries;
 mod released;
 mod restricted;

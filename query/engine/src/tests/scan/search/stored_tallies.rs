@@ -1,5 +1,5 @@
 //! Tests that the tallies in an index answer the aggregates for which they are detailed enough, with the same results
-//! as a plain scan. A *tally* counts the rows of a row group by keys such as the service and the minute.
+//! as a plain scan.
 use super::skipping::{counter, with_index_alone};
 use super::*;
 use crate::trace::tests::{rows::batch, span};

@@ -1,6 +1,5 @@
 //! Tests that a cluster's logs, whose objects are sorted by logger, shape and stream, give the same results as a plain
-//! scan. A *shape* is a payload with `0` in place of each number, and a *stream* is a set of fields that many rows
-//! share, such as a pod's labels.
+//! scan.
 use super::skipping::{counter, scan};
 use super::*;
 

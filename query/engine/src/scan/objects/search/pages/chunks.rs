@@ -31,8 +31,8 @@ pub(super) struct PageRun<'f> {
     pub(super) bytes: Range<u64>,
 }
 
-/// Returns the parts of a *leaf* (a column as Parquet stores it, such as a map's keys) that hold the selected rows.
-/// Without Parquet's page index, which says where each page is, the parts are whole chunks.
+/// Returns the parts of a leaf that hold the selected rows. Without Parquet's page index, which says where each page
+/// is, the parts are whole chunks.
 pub(super) fn parts<'f>(footer: &'f ParquetMetaData, leaf: usize, selection: &Selection) -> Option<Vec<PageRun<'f>>> {
     let mut parts: Vec<PageRun<'f>> = Vec::new();
     for (at, (group, rows)) in groups(footer).enumerate().filter(|(_, (_, rows))| selection.has_any(rows)) {

@@ -3,8 +3,7 @@
 //! Parquet stores a map as a column of keys and a column of values. For `fields['app']`, the key pages are read first,
 //! to find where `app` is in each row's map. Only these entries are then taken from the value pages.
 //!
-//! Each field is returned as a dictionary of values, and a *code* per row that is an index into the dictionary. Code 0
-//! is null. Only the *selected* rows, which may still match the search, are read.
+//! Each field is returned as a dictionary with codes. Code 0 is null. Only the selected rows are read.
 use super::Fetched;
 use super::chunks::{Values, map_texts, next_text, read};
 use crate::scan::objects::search::selection::Selection;

@@ -1,6 +1,6 @@
-//! Reads a column of text lists straight from Parquet pages, as a dictionary of distinct lists and a *code* per row.
-//! For example, the rows `[a]`, `[a, b]` and `[a]` need each of the two lists only once, and the first and third row
-//! get the same code.
+//! Reads a column of text lists straight from Parquet pages, as a dictionary of distinct lists and a code per row. For
+//! example, the rows `[a]`, `[a, b]` and `[a]` need each of the two lists only once, and the first and third row get
+//! the same code.
 use super::Fetched;
 use super::chunks::{Values, map_texts, read};
 use crate::scan::objects::search::selection::Selection;

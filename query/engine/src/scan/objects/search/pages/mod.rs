@@ -1,8 +1,6 @@
 //! Loads the inputs of a search straight from the Parquet pages that hold the selected rows.
 //!
-//! An *input* is a value that a search needs from each row, such as `fields['app']`. The *selected* rows are those that
-//! may still match. An input is returned as a dictionary of values, and a *code* per row that is an index into the
-//! dictionary.
+//! An input is returned as a dictionary with codes.
 //!
 //! For example, to test `payload like '%refused%'`, each decompressed page is searched for `refused` as one buffer, and
 //! no array of texts is built. Reading pages in this way costs little more than decompressing them. [`Request`] lists
@@ -43,12 +41,12 @@ pub(super) const WITHOUT_SUBSTRING: u32 = 1;
 const LIST_DEFINITIONS: i16 = 2;
 
 /// The fetched pages of one leaf column, as runs of consecutive pages with their bytes. Parquet stores a map as two
-/// *leaf* columns, the keys and the values, and a list or a plain column as one.
+/// leaf columns, the keys and the values, and a list or a plain column as one.
 type Fetched<'f> = Vec<(PageRun<'f>, Bytes)>;
 
 /// What to take from the pages of a column.
 pub(super) enum Request<'i> {
-    /// Some *fields* (entries) of a map.
+    /// Some fields of a map.
     Fields(Wanted<'i>),
     /// For each row, whether the map has this value under any key.
     Value(&'i str),
