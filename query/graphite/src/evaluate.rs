@@ -1,6 +1,6 @@
-//! Evaluates *targets*, Graphite's expressions such as `sumSeries(a.*)`, into series. The evaluator finds the series
-//! that paths such as `a.*` match, fetches all their points in one query, and calls the functions innermost first. Some
-//! functions cause further fetches, for example of an earlier range.
+//! Evaluates targets into series. The evaluator finds the series that paths such as `a.*` match, fetches all their
+//! points in one query, and calls the functions innermost first. Some functions cause further fetches, for example of
+//! an earlier range.
 use super::budget::Budget;
 use super::events;
 use super::fetch::{Lives, Points, Span, fetch};

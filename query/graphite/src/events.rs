@@ -1,9 +1,9 @@
 //! Serves Graphite's `/events/get_data`, which returns log messages as chart annotations. Also counts such messages for
 //! the Graphite function `events`.
 //!
-//! A message has a *tag* if that is in its `tokens` column or is its `type`. If the request lists `tags`, a message
-//! must have all of them, or any of them with `set=union`. Otherwise the messages of type `event` are returned, such as
-//! the events of DogStatsD, Datadog's variant of statsd.
+//! A message has a tag if that is in its `tokens` column or is its `type`. If the request lists `tags`, a message must
+//! have all of them, or any of them with `set=union`. Otherwise the messages of type `event` are returned, such as the
+//! events of DogStatsD.
 use super::request::{ApiError, Parameters, json};
 use super::rows::{MetricSource, list_of, quoted, text_of};
 use super::series::Series;

@@ -1,7 +1,7 @@
 //! Fetches the points of series for Graphite's API. One query serves all the series that are needed over one time
 //! range.
 //!
-//! A row of the `metrics` table sums up one *window* of time, and an [`idle`] series has no rows. The rows are turned
+//! A row of the `metrics` table sums up one window of time, and an [`idle`] series has no rows. The rows are turned
 //! into points, and idle periods are filled in. For example, with 10 s windows and `idle_after` at 30 s, a series that
 //! has a single row at 20 s gets these points:
 //!
@@ -11,8 +11,8 @@
 //! | a gauge | null | 7 | 7 | 7 | 7 |
 //! | a timer's mean | null | 2 | null | null | null |
 //!
-//! The *step*, the time between points, is the series' own window length, or coarser for long ranges
-//! ([`Span::coarse_step`]), as in carbon, which keeps old data at a lower resolution.
+//! The step is the series' own window length, or coarser for long ranges ([`Span::coarse_step`]), as in carbon, which
+//! keeps old data at a lower resolution.
 //!
 //! Rows from several hosts, and windows shorter than the step, merge into one point. Counts and sums add up, the lowest
 //! minimum and the highest maximum are kept, and a mean covers all samples. A set has its largest size. A gauge takes

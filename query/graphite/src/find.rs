@@ -1,5 +1,5 @@
-//! The routes of Graphite's API with which a client, such as the dashboard tool Grafana, discovers series and
-//! functions: `/metrics/find`, `/metrics/expand`, `/metrics/index.json`, `/functions` and `/version`.
+//! The routes of Graphite's API with which a client, such as Grafana, discovers series and functions: `/metrics/find`,
+//! `/metrics/expand`, `/metrics/index.json`, `/functions` and `/version`.
 //!
 //! Series are browsed as a tree of dotted paths. In `stats.gauges.load`, each part is a *node*: `stats` and `gauges`
 //! are *branches*, and `load`, which has values, is a *leaf*.

@@ -1,13 +1,12 @@
-//! Serves the `metrics` table through the HTTP API of Graphite, a metrics system, so that dashboards built for Graphite
-//! keep working.
+//! Serves the `metrics` table through the HTTP API of Graphite, so that dashboards built for Graphite keep working.
 //!
-//! The routes are `/render`, `/metrics/find`, `/tags`, `/functions` and the others that the dashboard tool Grafana
-//! requests. Graphite itself consists of *carbon*, which stores metrics, and *graphite-web*, which serves this API.
+//! The routes are `/render`, `/metrics/find`, `/tags`, `/functions` and the others that Grafana requests. Graphite
+//! itself consists of *carbon*, which stores metrics, and *graphite-web*, which serves this API.
 //!
 //! Series have the same names as in metlog's *Graphite sink*, the output that forwards metrics to carbon
 //! (`metlog_model::carbon`). A request for `/render` runs in a separate query process (`worker`), in four steps:
 //!
-//! 1. Parse the *targets*, which are expressions such as `sumSeries(a.*)` (`target`).
+//! 1. Parse the targets, which are expressions such as `sumSeries(a.*)` (`target`).
 //! 2. Look up the paths in an index of names (`names`, `tree`, `tags`).
 //! 3. Fetch the points (`fetch`).
 //! 4. Apply the functions (`evaluate`, `functions`).

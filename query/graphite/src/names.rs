@@ -4,9 +4,9 @@
 //! The index records which series have values in each hour, and hours are numbered from 1970. A search uses a [`Tree`],
 //! which arranges the series of the searched hours by the dotted parts of their Graphite paths.
 //!
-//! An hour is loaded with an SQL query. That is cheap once the hour's stored files have been *compacted* (merged),
-//! because the query engine then answers from a stored summary of the series. Files can arrive late, so an hour is
-//! loaded again once its entry expires ([`is_fresh`]):
+//! An hour is loaded with an SQL query. That is cheap once the hour's stored files have been merged, because the query
+//! engine then answers from a stored summary of the series. Files can arrive late, so an hour is loaded again once its
+//! entry expires ([`is_fresh`]):
 //!
 //! | the hour ended | the entry expires after |
 //! |---|---|

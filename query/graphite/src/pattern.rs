@@ -1,5 +1,5 @@
-//! Matches patterns such as `web*.cpu.{user,idle}` against the *nodes* of a Graphite path, which are the elements
-//! between its dots. The wildcards are `*`, `?`, `[a-z]`, `[!a]` and `{a,b}`, none of which matches a dot.
+//! Matches patterns such as `web*.cpu.{user,idle}` against the nodes of a Graphite path. The wildcards are `*`, `?`,
+//! `[a-z]`, `[!a]` and `{a,b}`, none of which matches a dot.
 use std::collections::BTreeSet;
 
 /// Maximum number of patterns that braces may expand to.

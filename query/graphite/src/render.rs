@@ -8,7 +8,7 @@ use arrow::array::timezone::Tz;
 use chrono::{TimeZone, Utc};
 use std::fmt::Write;
 
-/// The maximum number of *targets*, the expressions to evaluate, in one request.
+/// The maximum number of targets in one request.
 const TARGETS_MAX: usize = 1_000;
 
 /// How the result is written.

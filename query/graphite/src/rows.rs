@@ -1,4 +1,4 @@
-//! Runs the SQL behind a Graphite request with the user's permissions. Queries run in separate *worker* processes: the
+//! Runs the SQL behind a Graphite request with the user's permissions. Queries run in separate worker processes: the
 //! server sends them there ([`OfPool`]), and code that is already in a worker runs them directly ([`OfEngine`]). This
 //! file also has helpers that read the result's columns.
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, RecordBatch, StringArray};

@@ -1,6 +1,6 @@
 //! Arranges series names as the tree of dotted nodes that Graphite users browse, and searches the tree by pattern.
 //!
-//! One series in the `metrics` table has a *leaf* for each statistic. For example, the counter `hits` has two:
+//! One series in the `metrics` table has a leaf for each statistic. For example, the counter `hits` has two:
 //!
 //! ```text
 //! stats ─ counters ─ hits ┬ count

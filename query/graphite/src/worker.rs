@@ -1,5 +1,5 @@
-//! Runs `/render` in a query worker, a separate process that runs queries for the server under the usual limits. This
-//! file has both the server's handler, `render`, and the worker's entry point, [`evaluate`].
+//! Runs `/render` in a query worker, under the usual limits. This file has both the server's handler, `render`, and the
+//! worker's entry point, [`evaluate`].
 //!
 //! The server only checks the parameters, and forwards the body as the worker sends it.
 use super::Graphite;

@@ -1,6 +1,6 @@
 //! Graphite functions that combine several series into one, or into one per group.
 //!
-//! Groups are chosen by tags or by *nodes*, the parts of a name between its dots, counted from 0:
+//! Groups are chosen by tags or by nodes, which are counted from 0:
 //!
 //! ```text
 //! groupByNode(*.*, 1, 'sum')    web1.hits, web2.hits    become    hits
@@ -428,8 +428,8 @@ fn percent_by_nodes(
     Ok(made)
 }
 
-/// Returns the path from which functions take *nodes*, the parts between dots. That is the series' name or, if the name
-/// is a call, the first path in it: `a.b` for `scale(a.b,2)`.
+/// Returns the path from which functions take nodes. That is the series' name or, if the name is a call, the first path
+/// in it: `a.b` for `scale(a.b,2)`.
 pub(super) fn path_of(series: &Series) -> String {
     if series.name.ends_with(')') {
         first_path(&series.name).unwrap_or_else(|| series.name.clone())

@@ -1,5 +1,5 @@
 //! The registry of Graphite's functions, with one file per kind of function. The route `/functions` lists the registry.
-//! A request's *targets*, which are expressions such as `sumSeries(a.*)`, may call only these functions.
+//! A request's targets may call only these functions.
 //!
 //! Functions do no I/O: each maps series and arguments to series. A function that needs points outside the requested
 //! range declares that range in [`Spec::again`], and the evaluator fetches the points. For example,
@@ -72,7 +72,7 @@ pub enum Read {
     Range(Context),
     /// Another target, evaluated over the requested range.
     Target(String),
-    /// The number of *events*, which are log messages, with these tags in each second.
+    /// The number of events with these tags in each second.
     Events(Vec<String>),
 }
 

@@ -1,8 +1,7 @@
 //! Graphite functions that match series with one another, by position or by name, and combine each match.
 //!
-//! Names are matched by their *nodes*, the parts between the dots, counted from 0. For example,
-//! `reduceSeries(*.*, 'divideSeries', 1, 'errors', 'hits')` groups series by what precedes node 1, and picks the two
-//! arguments by that node:
+//! Names are matched by their nodes, which are counted from 0. For example, `reduceSeries(*.*, 'divideSeries', 1,
+//! 'errors', 'hits')` groups series by what precedes node 1, and picks the two arguments by that node:
 //!
 //! ```text
 //! web1.errors, web1.hits    give    divideSeries(web1.errors, web1.hits)

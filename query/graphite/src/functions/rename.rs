@@ -1,5 +1,5 @@
-//! Graphite functions that rename series. Several choose *nodes*, the parts of a name between its dots, counted from 0:
-//! `aliasByNode(web1.cpu.idle, 0, 2)` gives the name `web1.idle`.
+//! Graphite functions that rename series. Several choose nodes, which are counted from 0: `aliasByNode(web1.cpu.idle,
+//! 0, 2)` gives the name `web1.idle`.
 use super::super::series::Series;
 use super::super::target::{self, Expression};
 use super::combine::path_of;

@@ -1,5 +1,4 @@
-//! Graphite functions that need to read more than their arguments: other *targets* (expressions), several time ranges,
-//! or *events* (log messages).
+//! Graphite functions that need to read more than their arguments: other targets, several time ranges, or events.
 //!
 //! Each function has two parts. In `ALL`, the closure that is passed to `with_reads` lists what to read. The evaluator
 //! reads that, and then calls the implementation with the results in `Args::reads`, in the same order. For example:
