@@ -1,5 +1,5 @@
-//! Builds the responses for the v1 API of Jaeger, the tracing system. Most results, and all errors, are wrapped in an
-//! *envelope*: a JSON object with the members `data`, `total`, `limit`, `offset` and `errors`.
+//! Builds the responses for the v1 API of Jaeger. Most results, and all errors, are wrapped in an *envelope*: a JSON
+//! object with the members `data`, `total`, `limit`, `offset` and `errors`.
 use super::parameters::Parameters;
 use crate::error::{Error, ErrorKind};
 use crate::output::MaybePartial;

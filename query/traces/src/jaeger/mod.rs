@@ -1,14 +1,13 @@
-//! Serves the query APIs of Jaeger, the tracing system, from the `spans` table: HTTP v1 (`/api/traces` and the other
-//! endpoints that Jaeger's UI and Grafana use), `/api/v3`, and gRPC. Paths, parameters, units, response formats and
-//! error messages match Jaeger's, so Jaeger's clients work unchanged.
+//! Serves the query APIs of Jaeger from the `spans` table: HTTP v1 (`/api/traces` and the other endpoints that Jaeger's
+//! UI and Grafana use), `/api/v3`, and gRPC. Paths, parameters, units, response formats and error messages match
+//! Jaeger's, so Jaeger's clients work unchanged.
 //!
 //! These differences from Jaeger are deliberate:
 //!
 //! - A search returns the newest traces of the whole range first.
 //! - `error=false` matches spans that have no error.
 //! - Events keep their order.
-//! - The response reports its *adjustments*: repairs to spans for display, such as correcting clock skew. The parameter
-//!   `adjust` selects which ones are made.
+//! - The response reports its adjustments. The parameter `adjust` selects which ones are made.
 pub(crate) mod envelope;
 mod grpc;
 mod grpc_messages;

@@ -1,4 +1,4 @@
-//! Parses a request's parameters in the same way as the v1 API of Jaeger, the tracing system.
+//! Parses a request's parameters in the same way as the v1 API of Jaeger.
 use super::envelope::ApiError;
 use super::texts;
 use crate::filter::Filter;

@@ -1,13 +1,11 @@
-//! Writes spans in the v2 JSON of Zipkin, the tracing system. That format has lower-case names, times in microseconds
-//! and string tags.
+//! Writes spans in the v2 JSON of Zipkin. That format has lower-case names, times in microseconds and string tags.
 //!
 //! Apart from the case of names, spans from Zipkin clients are shown as sent: with Zipkin's own flags, and without the
 //! attributes that metlog derived from the remote endpoint when it stored the span. An *endpoint* is a service's name
 //! and address.
 //!
-//! To make that possible, a span from a Zipkin client is stored with *extras*: values that OpenTelemetry's model has no
-//! field for, such as the original endpoints in `zipkin.local` and `zipkin.remote`. For other spans, the endpoints and
-//! some tags are derived from the attributes.
+//! To make that possible, a span from a Zipkin client is stored with extras, such as the original endpoints in
+//! `zipkin.local` and `zipkin.remote`. For other spans, the endpoints and some tags are derived from the attributes.
 use crate::lazy::Mapped;
 use crate::trace::{Span, SpanKind, Status, Trace, Value, value_of};
 use metlog_read::conventions::Callee;

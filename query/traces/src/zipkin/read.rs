@@ -1,5 +1,4 @@
-//! The handlers for the read API of Zipkin, the tracing system: names, trace search, lookup by id, dependencies and
-//! autocompletion.
+//! The handlers for the read API of Zipkin: names, trace search, lookup by id, dependencies and autocompletion.
 use super::json;
 use crate::error::Error;
 use crate::jaeger::envelope::status_of;
