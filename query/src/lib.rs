@@ -1,5 +1,4 @@
-//! The read side: SQL over stored rows and *hot* rows (those that are not in the warehouse yet), and the APIs that
-//! serve it.
+//! The read side: SQL over stored rows and hot rows, and the APIs that serve it.
 //!
 //! This crate re-exports `metlog-engine`, `metlog-graphite`, `metlog-traces` and `metlog-read`, which the rest of the
 //! workspace uses directly.
