@@ -1,6 +1,5 @@
-//! Reads and writes `listeners/<name>.json`, a listener's *announcement*. A *listener* is a process that receives
-//! messages and stores them in the warehouse. Through this object in the warehouse, it tells the other listeners its
-//! address and state.
+//! Reads and writes `listeners/<name>.json`, a listener's announcement. Through this object in the warehouse, a
+//! listener tells the others its address and state.
 //!
 //! Later releases may add fields, which readers must ignore.
 use crate::profile::Profile;
@@ -34,13 +33,12 @@ pub(crate) struct Announcement {
     /// `fleet.token`.
     #[serde(default)]
     pub(crate) verifies_signatures: bool,
-    /// Set only for a *forwarding host*: a listener that does not write to the store itself, but sends its rows to
-    /// other listeners, its *gateways*. A gateway stores the rows and writes this announcement. The host counts as down
+    /// Set only for a forwarding host. A gateway stores the rows and writes this announcement. The host counts as down
     /// if the announcement's age plus the lag in `report` exceeds this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) overdue_seconds: Option<u32>,
     /// Where the listener's metrics go. Profiles are compared to find listeners that overwrite each other's points in
-    /// Graphite, an external metrics database.
+    /// Graphite.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) profile: Option<Profile>,
     /// How many messages the listener has received and stored, and how far behind it is with storing.

@@ -1,8 +1,7 @@
 //! Keeps a listener's announcement up to date, with few writes to the store.
 //!
-//! A *listener* is a process that receives rows, and writes them to the store some time later. Its *announcement* is an
-//! object in the store, for other processes to read. It has the listener's address, the time of its oldest unstored
-//! row, its *profile* (where its metrics go), and its *report* (how many rows it has received and stored).
+//! The announcement has the listener's address, the time of its oldest unstored row, its profile, and its *report* (how
+//! many rows it has received and stored).
 //!
 //! The announcement is rewritten:
 //!

@@ -1,8 +1,7 @@
 //! Describes where a Graphite sink writes, and decides whether two sinks overwrite each other's points.
 //!
-//! Graphite is an external metrics database, and *carbon* is its receiving daemon. Each *listener* (a metlog process
-//! that receives metrics) can have a *sink* that sends them to carbon. Carbon names each series by a dotted *path*, and
-//! keeps one point per path and time, so two sinks conflict if they use the same paths in one carbon.
+//! Carbon names each series by a dotted path, and keeps one point per path and time, so two sinks conflict if they use
+//! the same paths in one carbon.
 //!
 //! One carbon can be reached under several addresses. For sinks on the hosts 10.0.0.1 and 10.0.0.2:
 //!

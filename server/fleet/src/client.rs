@@ -1,11 +1,7 @@
 //! Connections to peers, and the calling side of the [protocol](crate::protocol).
 //!
-//! A *peer* is another *listener*, a process that receives rows and stores them in the warehouse. Its address comes
-//! from its *announcement*, an object that it rewrites regularly in the warehouse.
-//!
-//! Calls are signed, so that the *token*, the secret that all listeners share, need not be sent. A listener of an
-//! earlier release accepts only the token itself, and cannot prove its identity. The token is sent to such a listener
-//! only if both of these hold:
+//! Calls are signed, so that the token need not be sent. A listener of an earlier release accepts only the token
+//! itself, and cannot prove its identity. The token is sent to such a listener only if both of these hold:
 //!
 //! - On the same connection, the listener has refused a signature in the way that earlier releases do.
 //! - The listener is not *in doubt*. It is in doubt if, since its last announcement, a connection has failed or it has

@@ -1,8 +1,4 @@
 //! The settings of `[fleet]`, and the errors about unusable settings.
-//!
-//! The *fleet* is all *listeners* of one warehouse, the processes that receive rows and store them there. Each listener
-//! *announces* its address and state in an object in the warehouse. A *server* answers queries, and calls these
-//! listeners, its *peers*, for the rows that they have not stored yet.
 use crate::token::Token;
 use ipnet::IpNet;
 use std::net::{Ipv4Addr, SocketAddr};

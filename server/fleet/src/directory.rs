@@ -1,7 +1,7 @@
-//! Finds this process's *peers*: the other *listeners*, which receive rows and write them to the same store.
+//! Finds this process's peers.
 //!
-//! Each listener keeps an *announcement* in the store, an object with its address and state. These are listed on demand
-//! and cached. An announcement is read again only if the listing shows that it has changed.
+//! Their announcements are listed on demand and cached. An announcement is read again only if the listing shows that it
+//! has changed.
 //!
 //! How long a listing is reused depends on what a new one costs. The first matching row applies:
 //!

@@ -1,8 +1,4 @@
 //! Calls all peers together, to collect their snapshots and rows for a query, or their status.
-//!
-//! A *peer* is another *listener*, a process that receives rows and later stores them in the warehouse. It is known
-//! from its *announcement*, an object in the warehouse with its address and state. A peer's *snapshot* keeps the rows
-//! that are unstored at one moment available to a query.
 use crate::announcement::now;
 use crate::carbon::CarbonTarget;
 use crate::client::Dialer;
@@ -30,9 +26,8 @@ use tonic::{Status, Streaming};
 /// A scan waits at most this many times `fleet.timeout` for all peers together. With the defaults that is 16 s, well
 /// within the 30 s of `query.time_max`.
 const SCAN_TIMEOUTS: u32 = 8;
-/// A peer has `fleet.timeout` to send each message, and as long again for each *cold segment*: a local file of unstored
-/// rows that are no longer in memory, and must be decoded first. At most this many segments count. For example, with 2
-/// segments the wait is 3 timeouts, and with 9 it is 5.
+/// A peer has `fleet.timeout` to send each message, and as long again for each cold segment, which must be decoded
+/// first. At most this many segments count. For example, with 2 segments the wait is 3 timeouts, and with 9 it is 5.
 const COLD_TIMEOUTS_MAX: u32 = 4;
 
 /// A server's view of the other listeners of its warehouse. Clones share state.
@@ -137,8 +132,7 @@ impl Fleet {
         Box::pin(async { Ok(self.shared_paths(false).await?.problems) })
     }
 
-    /// Finds listeners that send metrics under the same names to one *carbon*, the receiver of the Graphite metrics
-    /// database, and so overwrite each other's points.
+    /// Finds listeners that send metrics under the same names to one carbon, and so overwrite each other's points.
     ///
     /// With `is_for_all`, or if this process has no listener, reports the problems of all listeners. Otherwise reports
     /// only that of this process's listener, and calls only the peers that conflict with it.

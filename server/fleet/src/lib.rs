@@ -1,8 +1,7 @@
 //! The *fleet* consists of all listeners of one warehouse. This crate lets them find each other, and lets a server
 //! fetch the rows that other listeners have not stored yet.
 //!
-//! A *listener* is a process that receives messages, and stores them as rows in the *warehouse*, a shared directory or
-//! bucket. A *server* is a process that answers queries. To either, the other listeners are *peers*.
+//! A *server* is a process that answers queries. To a listener or a server, the other listeners are *peers*.
 //!
 //! This process's own listener is a [`Member`]. Its [`Announcer`] writes its *announcement*, the object
 //! `listeners/<name>.json` with its address and state. [`router`] serves its unstored rows over Arrow Flight, a gRPC

@@ -1,9 +1,5 @@
 //! Represents this process's own listener in the fleet: its name, its address, its [`Profile`] (where its metrics go),
 //! and access to its rows.
-//!
-//! A *listener* receives rows, and stores them in the warehouse some time later. The *fleet* is all listeners of one
-//! warehouse. Each *announces* itself in an object there, so that the others, its *peers*, can call it and read its
-//! unstored rows.
 use crate::profile::Profile;
 use arrow::error::ArrowError;
 use bytes::Bytes;
@@ -69,9 +65,9 @@ impl Member {
         self.name.send_replace(rows.listener.to_string());
         let local = Arc::clone(&self.local);
         let mut report = blocking(move || Ok(local.report())).await?;
-        // Rows wait to be stored in numbered local files, or *segments*. Those before `first_segment` are stored, so
-        // the last stored one is `first_segment - 1`. But a new listener's numbers do not start at zero, so that could
-        // name a segment that never existed. Therefore report it only once some message has been stored.
+        // The segments before `first_segment` are stored, so the last stored one is `first_segment - 1`. But a new
+        // listener's numbers do not start at zero, so that could name a segment that never existed. Therefore report it
+        // only once some message has been stored.
         report.stored_segment = rows.first_segment.checked_sub(1).filter(|_| report.ledger.stored > 0);
         Ok((rows, report))
     }

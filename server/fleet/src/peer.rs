@@ -1,8 +1,7 @@
-//! Tracks one *peer*: another *listener*, a process that receives rows and later stores them in the warehouse.
+//! Tracks one peer.
 //!
-//! Queries call a peer for its unstored rows, and mark their result as *partial* if those may be missing. The peer's
-//! state follows from the outcome of the last call, and from its last *announcement*, the object in the warehouse with
-//! its address and its counts of messages.
+//! Queries call a peer for its unstored rows, and mark their result as partial if those may be missing. The peer's
+//! state follows from the outcome of the last call, and from its last announcement.
 //!
 //! | state | meaning | makes results partial |
 //! |---|---|---|
@@ -43,8 +42,7 @@ pub(crate) struct Peer {
     pub(crate) announced_at: i64,
     announcement: Option<Announcement>,
     route: Route,
-    /// Up to what time the peer's rows are stored. Kept only for a *forwarding host*, a listener that stores its rows
-    /// through another listener, and cannot be called.
+    /// Up to what time the peer's rows are stored. Kept only for a forwarding host, which cannot be called.
     progress: Progress,
 }
 

@@ -1,8 +1,7 @@
 //! A listener's *profile*, which says where its metrics go, and the search for listeners that overwrite each other's
-//! points in Graphite, an external metrics database.
+//! points in Graphite.
 //!
-//! A *listener* is a process that receives metrics. Its Graphite *sink* sends them on to *carbon*, Graphite's receiving
-//! daemon. Each listener *announces* its profile in an object in the warehouse, where the others read it.
+//! Each listener's profile is in its announcement, where the others read it.
 use crate::carbon::CarbonTarget;
 use futures::future::BoxFuture;
 use metlog_model::fleet::{ListenerRow, State};

@@ -1,9 +1,7 @@
 //! Works out up to what time a forwarding host's rows are stored, from the ledgers in its successive announcements.
 //!
-//! A *forwarding host* receives messages, but does not write to the warehouse itself. It sends them to a *gateway*,
-//! another metlog process, which stores them. The gateway also writes the host's *announcement*, the object in the
-//! warehouse with the host's state. The *ledger* in that announcement counts the messages that the host has `received`,
-//! and those that are still `held` on its disk, waiting to be stored.
+//! A gateway stores the host's messages, and writes the host's announcement. The ledger in that announcement counts the
+//! messages that the host has `received`, and those that are still `held` on its disk, waiting to be stored.
 //!
 //! Messages are stored in the order of arrival. Once `received - held` reaches the `received` of an earlier
 //! announcement, everything from before that announcement is stored. For example, allowing 1 s between counting and

@@ -1,10 +1,10 @@
-//! The protocol by which a server calls a *listener*, a process that receives rows and later stores them.
+//! The protocol by which a server calls a listener.
 //!
-//! It uses `DoGet` of Arrow Flight, a gRPC protocol for Arrow data. The *ticket*, which is the body of that call, is a
-//! [`Request`] in JSON. Later releases may add fields, which readers must ignore.
+//! It uses `DoGet` of Arrow Flight. The *ticket*, which is the body of that call, is a [`Request`] in JSON. Later
+//! releases may add fields, which readers must ignore.
 //!
 //! A query first makes a `Snapshot` call, which pins the rows that the listener has not stored yet, and then a `Rows`
-//! call for each scan. The listener keeps such rows in its journal, a series of numbered files called *segments*.
+//! call for each scan.
 use metlog_model::fleet::Report;
 use metlog_read::Permissions;
 use metlog_read::peers::{Portion, Selection};

@@ -1,5 +1,5 @@
-//! Reads the rows of one table scan from many *peers*, within bounded memory and a bounded wait. Peers are the other
-//! *listeners*, the processes that receive rows for the warehouse. Each sends the rows that it has not stored yet.
+//! Reads the rows of one table scan from many peers, within bounded memory and a bounded wait. Each peer sends the rows
+//! that it has not stored yet.
 //!
 //! Two limits bound the wait. Each peer must send every message within its own `limit`, and all peers together must
 //! finish within the scan's `patience`. A peer that misses a limit is reported as failed, and the scan continues.

@@ -1,12 +1,9 @@
 //! The receiving side of the [protocol](crate::protocol): authenticates peers, keeps their snapshots, and sends rows.
 //!
-//! It runs in a *listener*, a process that receives rows and later stores them in the warehouse. The *peers* here are
-//! the other servers of the warehouse, whose queries need the rows that this listener has not stored yet. A query first
-//! opens a *snapshot*, which pins the rows that are unstored at that moment. Each scan of the query then requests rows
-//! from that snapshot. Closing the snapshot's response releases the rows.
+//! It runs in a listener. A peer's query first opens a snapshot, which pins the rows that are unstored at that moment.
+//! Each scan of the query then requests rows from that snapshot. Closing the snapshot's response releases the rows.
 //!
-//! Unstored rows are kept in the listener's journal, a series of files called *segments*. Most are in memory too. A
-//! segment whose rows are not is *cold*, and is decoded for each request.
+//! A cold segment is decoded for each request.
 use crate::config::Config;
 use crate::member::{Member, blocking};
 use crate::protocol::{CONTROL_BYTES_MAX, Call, MESSAGE_BYTES, Request, Summary};

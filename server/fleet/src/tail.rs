@@ -1,5 +1,4 @@
-//! Follows the live tails of all peers, including peers that start or come back later. A *peer* is another *listener*,
-//! a process that receives messages for the warehouse. Its *live tail* is the stream of those messages.
+//! Follows the live tails of all peers, including peers that start or come back later.
 use crate::fleet::Fleet;
 use crate::protocol::Call;
 use arrow_flight::FlightData;

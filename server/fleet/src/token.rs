@@ -1,7 +1,7 @@
-//! The secret that the hosts of one warehouse (the *fleet*) share, and the signatures that are made with it.
+//! The secret that the hosts of the fleet share, and the signatures that are made with it.
 //!
-//! Servers call *listeners*, the processes that receive rows. A signature proves that the caller knows the secret,
-//! without revealing it. It covers the address that is called, and the *ticket*, which is the request's body:
+//! A signature proves that the caller knows the secret, without revealing it. It covers the address that is called, and
+//! the ticket, which is the request's body:
 //!
 //! ```text
 //! authorization: Metlog-HMAC-SHA256 <hex of HMAC(key = "Bearer <secret>", "<address>\n<ticket>")>

@@ -1,6 +1,6 @@
 //! Decides which announced addresses are contacted, and which of them get signed calls.
 //!
-//! A process *announces* its address to the others by writing it to an object in the warehouse. Anyone who can write
+//! A process announces its address to the others by writing it to an object in the warehouse. Anyone who can write
 //! there can announce any address, so the decision rests on the local configuration. For example, with a token (the
 //! shared secret that signs calls) and `fleet.networks = ["10.0.0.0/8"]`:
 //!

@@ -1,8 +1,8 @@
 //! Lets the servers of one warehouse share queries: how the servers find each other, and their signed calls.
 //!
 //! A server announces itself in `servers/<id>.json`. It lists and probes the other servers in the background, so that
-//! no query waits for discovery. A query *borrows* workers from the usable servers, one from each, and the query's
-//! workers then call each other under the ID of that *loan*. The content of the calls is up to the [`Lender`].
+//! no query waits for discovery. A query borrows workers from the usable servers, one from each, and the query's
+//! workers then call each other under the ID of that loan. The content of the calls is up to the [`Lender`].
 //!
 //! **Invariants.** Every call's signature covers the body and the ID of the receiving process. Every wait is bounded.
 //! Only servers of the same build work together. Only the probe of a server decides whether that server gets work; a

@@ -1,8 +1,7 @@
 //! The calling side of the [protocol](super::service) between servers. Also tracks whether a server can be given work.
 //!
-//! A query *borrows* a worker (a process that executes SQL) from another server. The *loan* has an ID, by which later
-//! calls reach that worker. A *probe* is a periodic request for the server's status, and only a server that has
-//! answered the last probe is given work.
+//! Later calls reach a borrowed worker by the loan's ID. A *probe* is a periodic request for the server's status, and
+//! only a server that has answered the last probe is given work.
 use super::MESSAGE_BYTES_MAX;
 use super::announcement::Announcement;
 use super::service::{BORROW, CALL, DIGEST, STATUS, Status, digest, signed_text};
@@ -63,8 +62,8 @@ pub struct Borrowed {
 }
 
 impl Server {
-    /// Creates a client from a server's *announcement*, the object in the warehouse with its address and build. `own`
-    /// is this process's announcement, if this process is a server too.
+    /// Creates a client from a server's announcement. `own` is this process's announcement, if this process is a server
+    /// too.
     pub(super) fn new(announcement: Announcement, dialer: &Dialer, own: Option<&Announcement>) -> Server {
         let address = announcement.address;
         let trust = trust::judge(&dialer.config, address, announcement.host == *trust::HOST);

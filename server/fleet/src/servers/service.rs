@@ -1,7 +1,6 @@
 //! The receiving side of the calls between servers: verifies each signature, and passes the call to the [`Lender`].
 //!
-//! A *loan* lends one of this server's *workers*, the processes that execute SQL, to another server's query. The
-//! borrower chooses the loan's ID, and sends its *terms*, which only the `Lender` interprets.
+//! The borrower of a worker chooses the loan's ID, and sends its *terms*, which only the `Lender` interprets.
 //!
 //! | `POST` to | the body is | the response has |
 //! |---|---|---|
