@@ -1,10 +1,9 @@
-//! Implements the query engine's `Cluster` trait, through which a *worker* (a process that executes SQL) shares a query
-//! with the workers of other servers. A worker can have either of two roles.
+//! Implements the query engine's `Cluster` trait, through which a worker shares a query with the workers of other
+//! servers. A worker can have either of two roles.
 //!
-//! The worker that receives a query is the *coordinator* of each *attempt* (one run of the query). At the first large
-//! scan it borrows workers from other servers, and it returns them when the attempt ends. That arrangement is a *loan*,
-//! and all workers in the attempt know it by the same random ID. A *lent* worker runs the pieces of the plan that the
-//! coordinator sends, until the loan ends.
+//! The worker that receives a query is the coordinator of each attempt. At the first large scan it borrows workers from
+//! other servers, and it returns them when the attempt ends. All workers in the attempt know that loan by the same
+//! random ID. A *lent* worker runs the pieces of the plan that the coordinator sends, until the loan ends.
 use crate::link::{Peer, Request};
 use crate::nodes::Plan;
 use crate::plan::{Planner, Thresholds, has_large_scan};

@@ -1,11 +1,10 @@
-//! The *link*: a socket between a server and one of its workers (the processes that execute SQL), on which both sides
-//! make requests. Workers use it to reach the workers of other servers in a distributed query.
+//! The *link*: a socket between a server and one of its workers, on which both sides make requests. Workers use it to
+//! reach the workers of other servers in a distributed query.
 //!
 //! The query's result does not travel on the link but on a separate channel. Otherwise a client that reads the result
 //! slowly would block the link, and so hold up other servers.
 //!
-//! Most requests name a *loan*: the arrangement in which other servers lend workers for one run of a query. The field
-//! `loan` is its ID.
+//! Most requests name a loan. The field `loan` is its ID.
 use crate::packet::{HEAD_BYTES_MAX, pack, unpack};
 use bytes::Bytes;
 use futures::future::BoxFuture;

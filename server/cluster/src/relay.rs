@@ -1,9 +1,7 @@
-//! The server's part in distributed queries: borrows and lends *workers* (the processes that execute SQL), and forwards
-//! calls between workers without decoding the calls. A server reaches each of its own workers through a socket, the
-//! [`Link`].
+//! The server's part in distributed queries: borrows and lends workers, and forwards calls between workers without
+//! decoding the calls. A server reaches each of its own workers through a socket, the [`Link`].
 //!
-//! In a *loan*, other servers each lend one worker to the borrower, the server that coordinates a query. A loan lasts
-//! for one run of the query, and has the same ID on all servers.
+//! A loan lasts for one run of the query, and has the same ID on all servers.
 use crate::link::{Link, Peer, Reply, Request, ready};
 use crate::plan::Thresholds;
 use bytes::Bytes;

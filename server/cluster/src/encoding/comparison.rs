@@ -1,8 +1,7 @@
 //! Checks that a decoded expression computes the same values as the original.
 //!
 //! Plain equality is too strict, since `==` also compares two things that differ after decoding: the session options in
-//! each function call, and the identity of a *dynamic filter*. That is a filter which an operator such as a sort
-//! tightens while the query runs.
+//! each function call, and the identity of a dynamic filter.
 use super::{Expression, Plan};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result;

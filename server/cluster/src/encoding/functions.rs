@@ -24,8 +24,7 @@ enum Scalar {
     Listed,
     /// A function that only the optimiser or an operator puts into plans, by its index in [`unlisted_functions`].
     Unlisted(usize),
-    /// An expression that the engine has *sealed*: disguised as a function call, so that DataFusion does not rewrite
-    /// it. A [`SealedBody`] follows.
+    /// An expression that the engine has sealed. A [`SealedBody`] follows.
     Sealed(SealedOutline),
 }
 

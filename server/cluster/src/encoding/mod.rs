@@ -36,8 +36,8 @@ use std::sync::Arc;
 type Expression = Arc<dyn PhysicalExpr>;
 
 /// Makes an expression that two nodes shared before encoding a single object again after decoding. A sort or an
-/// aggregate can share a *dynamic filter* with the scan below, and tightens that filter as it runs so that the scan
-/// skips rows. With two separate copies, the scan would never see the updates.
+/// aggregate can share a dynamic filter with the scan below, and tightens that filter as it runs so that the scan skips
+/// rows. With two separate copies, the scan would never see the updates.
 const CONVERTER: DeduplicatingProtoConverter = DeduplicatingProtoConverter {};
 
 /// The kinds of nodes that DataFusion cannot encode itself.

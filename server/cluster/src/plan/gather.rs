@@ -1,9 +1,8 @@
 //! The plan nodes that move rows between servers in a distributed query.
 //!
-//! A *stage* is a part of the plan that every server runs on its own share of the rows, as its *task*. A stage ends at
-//! one of two boundaries. A *shuffle* redistributes the rows between the servers by a hash of their keys. A *gather*
-//! brings all rows to the coordinator, the worker that received the query. Both are built from the nodes of
-//! `datafusion-distributed` ("the library").
+//! A stage ends at one of two boundaries. A *shuffle* redistributes the rows between the servers by a hash of their
+//! keys. A *gather* brings all rows to the coordinator. Both are built from the nodes of `datafusion-distributed` ("the
+//! library").
 use crate::nodes::{Plan, with_inputs};
 use crate::worker::{Member, Rows};
 use datafusion::common::tree_node::TreeNodeRecursion;

@@ -17,9 +17,7 @@
 //! A large final aggregate or sort-merge join is distributed too. Its inputs are then *shuffled*: redistributed between
 //! the servers by a hash of the key.
 //!
-//! The *coordinator* is the worker that received the query. Only it has the *hot rows*, which are not stored in the
-//! warehouse yet. A *stage* is a part of the plan that every server runs, and "the library" is
-//! `datafusion-distributed`, which runs the stages.
+//! Only the coordinator has the hot rows.
 mod gather;
 mod roles;
 mod shares;

@@ -1,8 +1,7 @@
 //! Decides which operators of a query's plan can run on several servers.
 //!
-//! Each server runs such an operator on its own *share* of the rows, and the results are then *gathered* on the
-//! coordinator, the worker that received the query. An operator that needs all rows with the same key can run after a
-//! *shuffle*, which redistributes the rows between the servers by a hash of the key.
+//! Each server runs such an operator on its own share of the rows, and the results are then gathered on the
+//! coordinator. An operator that needs all rows with the same key can run after a shuffle.
 //!
 //! The functions here accept only operators that are known to be safe. An operator that DataFusion or metlog adds later
 //! therefore stays on the coordinator.

@@ -1,8 +1,4 @@
-//! Decides which scans are worth distributing, and which server reads which *object*, or stored file.
-//!
-//! The objects that one server reads are its *share* of the scan. The *coordinator* is the worker that received the
-//! query. To *shuffle* an aggregate or a join is to redistribute its input between the servers by key, so that it runs
-//! on all of them and not only on the coordinator.
+//! Decides which scans are worth distributing, and which server reads which object.
 use crate::link::Peer;
 use crate::nodes::Plan;
 use metlog_engine::distribution::StoredScan;

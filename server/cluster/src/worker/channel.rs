@@ -1,11 +1,10 @@
 //! Implements the transport through which `datafusion-distributed` ("the library") calls other workers.
 //!
-//! A *task* is the piece of a query's plan that one server runs. The library makes two kinds of calls: one starts a
-//! task, and one fetches the task's rows. Both go through the [`Member`], this worker's state in the running query.
+//! The library makes two kinds of calls: one starts a task, and one fetches the task's rows. Both go through the
+//! [`Member`], this worker's state in the running query.
 //!
-//! A call for this worker's own task stays in the process. The task of the coordinator (the worker that received the
-//! query) is therefore never encoded, and may hold data that only the coordinator has, such as recent rows that are not
-//! in the warehouse yet.
+//! A call for this worker's own task stays in the process. The task of the coordinator is therefore never encoded, and
+//! may hold data that only the coordinator has, such as hot rows.
 //!
 //! The library's traits are implemented without `#[async_trait]`, to save compile time. rustc takes seconds to prove
 //! that a `Member` is `Send`, and repeats that proof in every function with lifetime bounds. The trait methods have

@@ -1,12 +1,10 @@
-//! One worker's part in an *attempt* (one run of a query). A [`Member`] runs the worker's tasks, calls the other
-//! workers, and answers calls from them.
+//! One worker's part in an attempt. A [`Member`] runs the worker's tasks, calls the other workers, and answers calls
+//! from them.
 //!
-//! A *worker* is a process that executes SQL for a server. It is either the *coordinator*, which received the query, or
-//! was lent to the coordinator by another server. This *loan* of workers lasts as long as the attempt. Tasks are
-//! executed by `datafusion-distributed`, called "the library" below.
+//! The worker is either the coordinator, or was lent to the coordinator by another server. The loan lasts as long as
+//! the attempt. Tasks are executed by `datafusion-distributed`, called "the library" below.
 //!
-//! The query's plan is cut into *stages*, such as a scan with a filter and a partial count. A *task* is one stage's
-//! work on one server, and its output has several partitions, which other workers fetch chunk by chunk.
+//! A task's output has several partitions, which other workers fetch chunk by chunk.
 use super::channel::{Resolver, url_of};
 use super::outlet::{Chunk, Outlet};
 use super::pace::Pace;

@@ -1,13 +1,10 @@
-//! The part of a distributed query that runs in a *worker*, one of the sandboxed processes in which a server executes
-//! SQL.
+//! The part of a distributed query that runs in a worker.
 //!
-//! The worker that receives a query is the *coordinator*. It borrows a worker from each of several other servers, and
-//! sends each one *tasks*: pieces of the query's plan, to be run on that server's share of the data. This arrangement
-//! is a *loan*, and all of its workers know it by the same ID.
+//! The coordinator borrows a worker from each of several other servers, and sends each one tasks. All workers of the
+//! loan know it by the same ID.
 //!
-//! Workers never connect to each other. Each has a *link*, a socket to its own server, and the servers forward the
-//! calls. This file serves the worker's end of the link, and passes each incoming call to the [`Member`] for the call's
-//! loan.
+//! Workers never connect to each other. Each has a link to its own server, and the servers forward the calls. This file
+//! serves the worker's end of the link, and passes each incoming call to the [`Member`] for the call's loan.
 //!
 //! | module | purpose |
 //! |---|---|

@@ -1,8 +1,7 @@
-//! Buffers rows that this *worker*, a process that executes SQL, computes for another server's worker in a distributed
-//! query.
+//! Buffers rows that this worker computes for another server's worker in a distributed query.
 //!
-//! An [`Outlet`] holds one partition of the output of a *task*, this server's piece of the query's plan. Batches are
-//! packed into chunks, and each call from the other worker takes one chunk.
+//! An [`Outlet`] holds one partition of the output of a task. Batches are packed into chunks, and each call from the
+//! other worker takes one chunk.
 use super::Rows;
 use crate::packet::HEAD_BYTES_MAX;
 use arrow::array::RecordBatch;

@@ -1,12 +1,11 @@
-//! Finds a server that slows a distributed query down, by comparing it with the *coordinator*, the worker process that
-//! received the query.
+//! Finds a server that slows a distributed query down, by comparing it with the coordinator.
 //!
 //! Suppose that three servers share a scan, and the coordinator finishes its share in 2 s. Alone, the coordinator would
-//! have needed about 6 s. If the coordinator is still waiting for another server's rows after 9 s, that server *lags*
-//! by the difference, 3 s.
+//! have needed about 6 s. If the coordinator is still waiting for another server's rows after 9 s, that server lags by
+//! the difference, 3 s.
 //!
-//! Each server runs the same *stage* (a part of the query's plan) as its own *task*. A task's output has several
-//! partitions, and each is compared with the same partition of the coordinator's task.
+//! Each server runs the same stage as its own task. A task's output has several partitions, and each is compared with
+//! the same partition of the coordinator's task.
 use super::protocol::Task;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};

@@ -1,8 +1,8 @@
-//! The messages between the *workers*, the processes on several servers that share one *attempt* (one run of a query).
+//! The messages between the workers on several servers that share one attempt.
 use metlog_engine::Scanned;
 use serde::{Deserialize, Serialize};
 
-/// One server's part in one *stage*, a piece of the query's plan that every server runs on its own share of the data.
+/// One server's part in one stage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Task {
     pub(super) stage: usize,
