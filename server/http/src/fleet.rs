@@ -1,8 +1,4 @@
-//! Makes this process's listener a member of the *fleet*, and serves the routes under `/api/fleet`.
-//!
-//! A *listener* receives rows, and stores them in the warehouse some time later. The fleet is all listeners and servers
-//! of one warehouse. These *peers* call each listener for the rows that it has not stored yet. To be found, a listener
-//! *announces* its address in an object in the warehouse.
+//! Makes this process's listener a member of the fleet, and serves the routes under `/api/fleet`.
 use crate::access::{TlsFiles, cut_off};
 use crate::bind_error::BindError;
 use crate::error::{self, reject_restricted};
@@ -35,8 +31,7 @@ use tower::ServiceExt;
 pub(crate) const OPENAPI: Description = Description::new(include_str!("fleet.json"));
 
 const KEY: &str = "fleet.listen";
-/// The name of the sink (the listener's output) that writes to the warehouse. Its lag is reported as the listener's
-/// lag.
+/// The name of the sink that writes to the warehouse. Its lag is reported as the listener's lag.
 const STORE_SINK: &str = "parquet";
 
 /// The address at which a listener serves its peers, bound but not yet served.

@@ -1,5 +1,5 @@
-//! Gives queries access to a running listener's *hot* rows, which are received but not stored yet. The listener and the
-//! query engine do not depend on each other, and this adapter connects them.
+//! Gives queries access to a running listener's hot rows. The listener and the query engine do not depend on each
+//! other, and this adapter connects them.
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
 use futures::FutureExt;

@@ -1,9 +1,8 @@
 //! Serves a read-only REST catalog for Apache Iceberg, a table format that outside query engines such as Spark and
 //! DuckDB can read.
 //!
-//! The *compactor*, which merges the warehouse's files, also *exports* Iceberg metadata that lists each table's files.
-//! The catalog only provides each table's newest metadata. Engines then read the files from the store, with their own
-//! credentials.
+//! The compactor exports Iceberg metadata that lists each table's files. The catalog only provides each table's newest
+//! metadata. Engines then read the files from the store, with their own credentials.
 use crate::error;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, Request, State};

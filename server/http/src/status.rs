@@ -1,7 +1,6 @@
-//! The routes that report on a running *listener*, the part of the server that receives messages.
+//! The routes that report on a running listener.
 //!
-//! They show its ledger (the counts of what became of the messages), senders (the programs that send them), rejected
-//! input, addresses, sinks (outputs), and the log files that it follows.
+//! They show its ledger, senders, rejected input, addresses, sinks, and the log files that it follows.
 use crate::error::{self, bad_request, forbidden, reject_restricted};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
@@ -99,7 +98,7 @@ async fn files(permissions: Permissions, State(listener): State<Listener>) -> Re
     reject_restricted(&permissions).unwrap_or_else(|| Json(listener.files()).into_response())
 }
 
-/// The progress of each sink, and of the *journal*, the local files from which the sinks read the received messages.
+/// The progress of each sink, and of the journal.
 async fn sinks(permissions: Permissions, State(listener): State<Listener>) -> Response {
     if let Some(response) = reject_restricted(&permissions) {
         return response;

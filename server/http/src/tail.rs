@@ -1,7 +1,6 @@
 //! `GET /api/tail`: streams messages as JSON lines, as they arrive.
 //!
-//! Messages arrive at *listeners*, the processes that receive them for the warehouse. A tail covers this process's
-//! listener and its *peers*, the other listeners. Each listener applies the request's filter itself.
+//! A tail covers this process's listener and its peers. Each listener applies the request's filter itself.
 //!
 //! A line is a message unless it has the key `missed_batches` or `live`:
 //!

@@ -1,7 +1,4 @@
 //! Formats the warehouse's status and the progress of merging as Prometheus metrics, for `/metrics`.
-//!
-//! Listeners write many small objects, the *originals*. The compactor periodically goes over the warehouse, in a
-//! *pass*, to merge these into larger objects and to delete expired ones.
 use metlog_model::merge_status::{MergeStatus, Outlook};
 use metlog_model::table::Table;
 use metlog_model::time::SECOND;

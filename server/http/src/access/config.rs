@@ -84,8 +84,7 @@ impl AccessConfig {
     }
 
     /// Returns the permissions of the user or unexpired token with this name. If both exist, the result allows only the
-    /// *loggers* (the names that senders log under) that both may see. Without authentication, everyone sees
-    /// everything.
+    /// loggers that both may see. Without authentication, everyone sees everything.
     pub fn permissions_of(&self, name: &str) -> Option<Permissions> {
         if !self.is_required() {
             return Some(Permissions::everything());

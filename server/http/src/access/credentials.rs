@@ -14,8 +14,7 @@ pub const COOKIE: &str = "metlog_session";
 pub enum Authorization {
     /// A user name and a password.
     Basic(String, String),
-    /// An API token, or a session's ID. Clients of Flight SQL, Arrow's protocol for database drivers, send that ID here
-    /// and not in a cookie.
+    /// An API token, or a session's ID. Clients of Flight SQL send that ID here and not in a cookie.
     Bearer(String),
     /// An unknown scheme or a malformed value.
     Unreadable,
@@ -54,7 +53,8 @@ pub fn session(headers: &HeaderMap, is_tls: bool) -> Option<&str> {
 
 /// Returns the value of a `Set-Cookie` header for a session. An empty session with 0 seconds removes the cookie.
 ///
-/// With `SameSite=Strict`, a link in a chat would lead to the login form. `origin` refuses all else that other sites ask.
+/// With `SameSite=Strict`, a link in a chat would lead to the login form. `origin` refuses all else that other sites
+/// ask.
 pub fn set_cookie(session: &str, is_tls: bool, seconds: u64) -> String {
     let (name, secure) = if is_tls { (COOKIE_TLS, "; Secure") } else { (COOKIE, "") };
     format!("{name}={session}; Path=/; HttpOnly; SameSite=Lax; Max-Age={seconds}{secure}")

@@ -2,7 +2,7 @@
 //!
 //! A request must carry a token, a name and password, or a session cookie, or come from a proxy that identifies the
 //! user. Only the health checks, the login and logout, and the web UI's assets need none of these. A proxy can also
-//! name the user's *groups*, which the configuration maps to permissions.
+//! name the user's groups, which the configuration maps to permissions.
 //!
 //! If no users, tokens or groups are configured, anyone who can reach the address can read everything, and the address
 //! must be on loopback unless `insecure` is set. Reports and dashboards can then be saved only on loopback.

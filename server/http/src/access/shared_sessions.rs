@@ -1,4 +1,4 @@
-//! Login sessions that are valid on every server of a *warehouse*, the store in which those servers keep their data.
+//! Login sessions that are valid on every server of a warehouse.
 //!
 //! A session needs both a signed cookie and an empty object in the warehouse:
 //!
