@@ -1,8 +1,5 @@
 //! Binds the HTTP and Flight SQL (SQL over gRPC) addresses, and serves the web UI, the query APIs and the status
 //! routes.
-//!
-//! A *listener* is the part of metlog that receives data. The *warehouse* is the storage that several listeners and
-//! servers can share.
 use crate::openapi::openapi_document;
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
@@ -108,8 +105,8 @@ impl Server {
         self.ports.flight_addresses()
     }
 
-    /// Serves the read API of Zipkin, a tracing system, on the address that receives spans in Zipkin's format, under
-    /// this server's access rules.
+    /// Serves the read API of Zipkin on the address that receives spans in Zipkin's format, under this server's access
+    /// rules.
     fn serve_zipkin(&self, listener: &Listener, pool: &Arc<Pool>) {
         let bound = listener.addresses().into_iter().filter(|(key, _)| key == "zipkin");
         let bound: Vec<SocketAddr> = bound.filter_map(|(_, address)| address.parse().ok()).collect();
