@@ -1,4 +1,4 @@
-//! The mesh: an agent on each node that measures the network to the other nodes.
+//! The *mesh*: an agent on each node that measures the network to the other nodes.
 //!
 //! [`discovery`] finds the [`node`]s, and [`plan`] decides who probes whom. The [`agent`] then sends a [`probe`] of
 //! each kind to each peer in every interval, reports the results to a listener, and answers its peers with [`respond`].

@@ -1,5 +1,4 @@
-//! The configuration of an *agent*, the process on each node that measures the network: where the agent listens, which
-//! probes it sends, and how often.
+//! The configuration of an agent: where the agent listens, which probes it sends, and how often.
 use crate::discovery::Identity;
 use crate::plan::{PAYLOAD_BYTES_MAX, ProbeLimits};
 use crate::probe::packet::{PAYLOAD_BYTES_MIN, TRAIN_MAX};
@@ -57,7 +56,7 @@ pub struct Probing {
     pub interval: Duration,
     /// The kinds of probes that each peer gets in every interval.
     pub kinds: Vec<ProbeKind>,
-    /// The number of datagrams in a *train*, the burst that a UDP probe sends.
+    /// The number of datagrams in a train.
     pub train: u8,
     /// The size of each datagram's payload, in bytes.
     pub payload_bytes: usize,

@@ -1,8 +1,8 @@
 //! The *agent*, the process on each node that measures the network. It discovers the other nodes, probes its peers,
-//! answers other agents' probes, and sends the results to a *listener*, the metlog process that receives data.
+//! answers other agents' probes, and sends the results to a listener.
 //!
-//! A *view* is the list of nodes that discovery has found. From the view, the *plan* picks this agent's *peers*, the
-//! nodes that it probes. A *round* is one probe of each configured kind to one peer.
+//! From the view, the plan picks this agent's *peers*, the nodes that it probes. A *round* is one probe of each
+//! configured kind to one peer.
 mod config;
 mod result;
 mod round;

@@ -1,6 +1,6 @@
-//! Reports the results of a *round*, the probes that are sent to one peer in one interval. Each kind of probe gets one
-//! row in the table `pings`, and each *remarkable* probe also gets a row in `probes`. A probe is remarkable if
-//! something went wrong: it was lost, refused, sent again, or delayed by a busy host.
+//! Reports the results of a round. Each kind of probe gets one row in the table `pings`, and each *remarkable* probe
+//! also gets a row in `probes`. A probe is remarkable if something went wrong: it was lost, refused, sent again, or
+//! delayed by a busy host.
 use super::config::ProbeKind;
 use crate::probe::outcome::{Outcome, ProbeResult};
 use metlog::{Client, Pair, Ping, Probe};

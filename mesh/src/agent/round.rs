@@ -1,4 +1,4 @@
-//! Runs one *round*: sends every configured kind of probe to one peer, and reports the results. An agent runs one round
+//! Runs one round: sends every configured kind of probe to one peer, and reports the results. An agent runs one round
 //! for each of its peers in every interval.
 use super::config::{Config, ProbeKind};
 use super::result;
@@ -75,8 +75,8 @@ pub async fn run(shared: Arc<Shared>, node: Node, round: Round, limits: ProbeLim
 }
 
 impl Probes<'_> {
-    /// Runs the UDP probes, which are sent in one burst (a *train*), and the TCP probe. Both start at once, but their
-    /// sockets are not read before `first_poll`.
+    /// Runs the UDP probes, which are sent as one train, and the TCP probe. Both start at once, but their sockets are
+    /// not read before `first_poll`.
     async fn udp_and_tcp(&self, kinds: &[ProbeKind], first_poll: Instant) {
         let train = kinds.contains(&ProbeKind::Udp).then(|| self.shared.prober.send(self.order));
         let connection = kinds.contains(&ProbeKind::Tcp).then(|| Connecting::start(self.order.to, self.order.late));

@@ -17,7 +17,7 @@ const SLOTS_MIN: usize = 16;
 /// below.
 const SLOT_PEERS: usize = 8;
 
-/// A *round*, the probes for one peer in one interval, that is due.
+/// A round that is due.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Round {
     /// The peer to probe.

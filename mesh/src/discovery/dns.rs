@@ -1,6 +1,6 @@
 //! Discovery through DNS: each address of a name is a node, the way a Kubernetes headless service lists its pods.
 //!
-//! Each successful lookup gives a *view*: the list of the mesh's nodes, with their states.
+//! Each successful lookup gives a view.
 use super::{Discovery, DiscoveryError, Identity, Roster, Sighting, host_and_port};
 use crate::node::View;
 use metlog_runtime::outage::Outage;

@@ -2,7 +2,7 @@
 //! protocol.
 //!
 //! Each node publishes its name, probe address, zone, rack and labels as its own key-value pairs. Before a node shuts
-//! down, it sets one more key to announce its departure. The others then see it as *leaving*, and not as *lost*, which
+//! down, it sets one more key to announce its departure. The others then see it as leaving, and not as lost, which
 //! means gone without notice.
 use super::{Discovery, DiscoveryError, Identity, Roster, Sighting};
 use crate::node::View;

@@ -4,7 +4,7 @@
 //! `10.0.0.7:5570`, without zone or rack, for the probes that it receives. The two directions between a pair of nodes
 //! could then not be compared.
 //!
-//! [`Introduced`] wraps another discovery, and rewrites each of its *views*, the lists of the mesh's nodes.
+//! [`Introduced`] wraps another discovery, and rewrites each of its views.
 use super::{Discovery, Identity, Running, host_and_port};
 use crate::node::{Node, View};
 use futures::StreamExt;

@@ -1,6 +1,6 @@
 //! Discovery: which nodes are in the mesh.
 //!
-//! A [`Discovery`] yields [`View`]s, which are lists of the nodes with their states, from one of these sources:
+//! A [`Discovery`] yields [`View`]s from one of these sources:
 //!
 //! | module | source |
 //! |---|---|
@@ -11,8 +11,6 @@
 //!
 //! Each source uses `roster` to work out which nodes are joining, alive, leaving or lost, and since when. `introduced`
 //! asks nodes that are known only by address for their names.
-//!
-//! The *older system* is a heartbeat service whose agents can share a mesh with this crate's agents.
 pub mod dns;
 pub mod gossip;
 pub mod introduced;
@@ -59,8 +57,8 @@ pub trait Discovery: Send {
     /// Tells the others that this node is leaving. Does nothing if there is nobody to tell.
     async fn leave(&mut self) {}
 
-    /// Whether a *lost* node, one that vanished without notice, points to a fault. With gossip it does, because the
-    /// node has become unreachable. With DNS it does not, because the address was removed on purpose.
+    /// Whether a lost node points to a fault. With gossip it does, because the node has become unreachable. With DNS it
+    /// does not, because the address was removed on purpose.
     ///
     /// If true, lost nodes are still probed, because such outages are what the mesh is meant to find.
     fn is_loss_a_fault(&self) -> bool {

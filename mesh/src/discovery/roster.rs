@@ -9,14 +9,13 @@
 //! 50 s    b          lost          alive
 //! ```
 //!
-//! A node that announces its departure becomes leaving instead of lost. Each update returns a *view*: the list of all
-//! known nodes with their states.
+//! A node that announces its departure becomes leaving instead of lost. Each update returns a view.
 use crate::node::{Node, State, View};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
-/// How long a new node is *joining*.
+/// How long a new node is joining.
 pub const JOINING_TIME: Duration = Duration::from_secs(30);
 
 /// How long a node that left or was lost stays in the view.
@@ -101,8 +100,8 @@ impl Roster {
     }
 }
 
-/// True for a node that is no longer part of the mesh. A node that has announced its departure stays *leaving*, and
-/// never becomes lost.
+/// True for a node that is no longer part of the mesh. A node that has announced its departure stays leaving, and never
+/// becomes lost.
 fn is_gone(node: &Node) -> bool {
     matches!(node.state, State::Leaving | State::Lost)
 }

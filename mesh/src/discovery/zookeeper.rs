@@ -1,7 +1,7 @@
 //! Finds the mesh's nodes in ZooKeeper, a coordination service that stores a tree of small entries.
 //!
-//! The registry there is shared with the *older system*, a [heartbeat service](crate) whose agents are called *old
-//! agents* here. This crate's *new agents* register in the same way as the old ones, so that both kinds see each other.
+//! The registry there is shared with the [older system](crate), whose agents are called *old agents* here. This crate's
+//! *new agents* register in the same way as the old ones, so that both kinds see each other.
 //!
 //! Each node registers an entry `_c_<32 hex>-<host:port><10 digits>` under `/<root>/<path>`. ZooKeeper appends the
 //! digits, and deletes the entry when the node's session ends (an *ephemeral sequential* entry). The entry's data is

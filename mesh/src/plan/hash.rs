@@ -1,5 +1,5 @@
-//! The hash function behind the *plan*, which decides who probes whom. Each agent computes the plan on its own, so the
-//! hash must be the same on every machine and in every version.
+//! The hash function behind the plan. Each agent computes the plan on its own, so the hash must be the same on every
+//! machine and in every version.
 
 /// Separates parts, so that ("ab", "c") and ("a", "bc") differ.
 const SEPARATOR: u8 = 0xff;

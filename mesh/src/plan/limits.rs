@@ -10,7 +10,7 @@ pub const PAYLOAD_BYTES_MAX: usize = 1_400;
 /// Maximum probe packets that one agent sends per second.
 pub const AGENT_PACKETS_PER_SECOND_MAX: u32 = 2_000;
 
-/// How often a working discovery is expected to confirm its *view*, the list of nodes.
+/// How often a working discovery is expected to confirm its view.
 ///
 /// [`ProbeLimits::is_blind`] uses this in place of a shorter probe interval, so that a view does not expire between two
 /// confirmations.

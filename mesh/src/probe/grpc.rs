@@ -1,5 +1,5 @@
-//! The probe that calls `PingNode` over gRPC. Like the agents of the [older system](crate), a heartbeat service that
-//! can be part of the same mesh, the probe opens a new connection for each call.
+//! The probe that calls `PingNode` over gRPC. Like the agents of the [older system](crate), the probe opens a new
+//! connection for each call.
 use super::outcome::{Outcome, ProbeResult};
 use super::socket::wall_nanos;
 use std::net::SocketAddr;

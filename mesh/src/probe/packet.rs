@@ -1,8 +1,8 @@
 //! The probe datagrams that a prober and a responder exchange. Numbers are little-endian.
 //!
-//! A *train* is a burst of probes from one node to another, each of which gets a reply. After the train, the prober
-//! sends a query, and the responder reports which probes have arrived. That gives the direction of each loss: if a
-//! probe without a reply has arrived, the reply was lost, and otherwise the probe was.
+//! Each probe of a train gets a reply. After the train, the prober sends a query, and the responder reports which
+//! probes have arrived. That gives the direction of each loss: if a probe without a reply has arrived, the reply was
+//! lost, and otherwise the probe was.
 //!
 //! A response is never longer than its request. So an attacker who sends requests with a victim's address as the source
 //! cannot make the responder multiply the traffic.

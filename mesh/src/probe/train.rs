@@ -1,6 +1,5 @@
-//! Tracks a *train*, a burst of UDP probes, on the prober's side: what was sent, what came back, and the resulting
-//! outcome of each probe. The responder replies to each probe, and on request also sends a *report* of which probes
-//! have arrived.
+//! Tracks a train on the prober's side: what was sent, what came back, and the resulting outcome of each probe. The
+//! responder replies to each probe, and on request also sends a *report* of which probes have arrived.
 //!
 //! | reply | the responder says | outcome |
 //! |---|---|---|

@@ -1,5 +1,5 @@
-//! Sends *trains*, bursts of UDP probes, and *queries*, which ask the target to report which probes have arrived. All
-//! peers share one set of sockets, and each socket has its own source port.
+//! Sends trains, and *queries*, which ask the target to report which probes have arrived. All peers share one set of
+//! sockets, and each socket has its own source port.
 //!
 //! The kernel timestamps each reply as it arrives, so reading a reply late does not distort the measurement. Therefore
 //! the task that sent a train polls for the replies instead of being woken by each one.
@@ -23,8 +23,7 @@ use tokio::sync::Notify;
 const POLL: Duration = Duration::from_millis(250);
 /// The most queries that ask for a report after a loss. Each uses another source port, and so perhaps another path.
 const REPORT_TRIES: usize = 4;
-/// This many queries must go unanswered on a train's own port before the path counts as a *black hole*, which drops all
-/// packets from that port while other ports get through.
+/// This many queries must go unanswered on a train's own port before the path counts as a black hole.
 const BLACK_HOLE_TRIES: usize = 2;
 /// The fewest probes with which a train is checked for a black hole. Shorter trains are too often lost whole by chance.
 const BLACK_HOLE_TRAIN_MIN: u8 = 5;

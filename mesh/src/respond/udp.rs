@@ -1,9 +1,8 @@
-//! The responder's UDP port, which replies to each probe of a *train* (a burst of probes), and reports on request which
-//! probes have arrived.
+//! The responder's UDP port, which replies to each probe of a train, and reports on request which probes have arrived.
 //!
-//! A reply can carry only an estimate of the probe's *stay*, the time from its arrival until the reply leaves, since
-//! the kernel's send timestamp exists only after the reply has left. So the responder remembers the timestamps of
-//! recent trains, and puts the exact stays in the report. The prober subtracts the stays from its round-trip times.
+//! A reply can carry only an estimate of the probe's stay, since the kernel's send timestamp exists only after the
+//! reply has left. So the responder remembers the timestamps of recent trains, and puts the exact stays in the report.
+//! The prober subtracts the stays from its round-trip times.
 use crate::probe::packet::{self, Head, Heard, PacketKind};
 use crate::probe::socket::{Event, Stamped, wall_nanos};
 use std::collections::{HashMap, VecDeque};

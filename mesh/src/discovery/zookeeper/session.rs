@@ -1,5 +1,5 @@
-//! One session with ZooKeeper, the coordination service that holds the registry of the mesh's nodes. The session
-//! registers this node, lists the others, and waits for changes. After any error, the caller opens a new session.
+//! One session with ZooKeeper, which holds the registry of the mesh's nodes. The session registers this node, lists the
+//! others, and waits for changes. After any error, the caller opens a new session.
 use super::Config;
 use super::record::Record;
 use std::time::Duration;
