@@ -3,12 +3,12 @@
 //!     cargo xtask bench [--binary FILE] [--against FILE] [--turns N] [SHAPE…]
 //!
 //! Runs `metlog up` in an empty folder, and sends from a single thread for a few seconds. The server first writes each
-//! message to its *journal* on disk, and stores it from there. Once the journal is empty, the received count is divided
+//! message to its journal on disk, and stores it from there. Once the journal is empty, the received count is divided
 //! by the server's user and system time. With `--against` the two binaries take turns: machines are noisy, so only
 //! back-to-back runs are comparable.
 //!
-//! A *shape* is one kind of traffic, and the module `shapes` lists them. The output is the table in
-//! `docs/internals/benchmarks.md`. For the statsd shapes, the other binary may be `brubeck`, GitHub's statsd server.
+//! The module `shapes` lists the kinds of traffic. The output is the table in `docs/internals/benchmarks.md`. For the
+//! statsd shapes, the other binary may be `brubeck`, GitHub's statsd server.
 #![allow(clippy::unwrap_used, reason = "a benchmark that cannot run shall say where")]
 mod brubeck;
 mod jaeger;

@@ -1,9 +1,9 @@
 //! Measures how long the server stalls while it receives 300,000 messages a second.
 //!
-//! Two things may disturb the server meanwhile: it flushes 100,000 statsd series at the end of each window (flush
-//! interval), and `/metrics` is scraped.
+//! Two things may disturb the server meanwhile: it flushes 100,000 statsd series at the end of each window, and
+//! `/metrics` is scraped.
 //!
-//! The server appends received messages in batches to its *journal* on disk. A *pause* is the time between two appends.
+//! The server appends received messages in batches to its journal on disk. A *pause* is the time between two appends.
 //! The *delay* of a message is `received_at - timestamp` of its row: the time from the sender to the journal. It
 //! includes the pauses, the receiver's 1 ms of batching, and time that the sender spent waiting for a core.
 use crate::process::Process;

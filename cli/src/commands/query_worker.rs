@@ -42,9 +42,8 @@ pub fn promql_settings(config: &Config) -> metlog_promql::Settings {
 
 /// Creates the server's pool of query workers. `directory` is the warehouse's directory, if the warehouse is local.
 ///
-/// Queries also see the rows that a *listener*, which receives messages, has not yet written to the warehouse. `hot`
-/// gives those of this process's listener, and `fleet` those of all other listeners. `relay` connects to other servers,
-/// which can take over parts of a query.
+/// Queries also see hot rows. `hot` gives those of this process's listener, and `fleet` those of all other listeners.
+/// `relay` connects to other servers, which can take over parts of a query.
 ///
 /// # Errors
 /// If the disk cache cannot be created.

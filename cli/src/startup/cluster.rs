@@ -1,5 +1,5 @@
 //! Makes a server take part in distributed queries, if the configuration says so. The servers of one warehouse then
-//! *lend* each other their workers, the processes that run queries.
+//! *lend* each other their workers.
 use super::{fleet, server};
 use crate::config::Config;
 use crate::failure::Failure;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 pub struct Cluster {
     /// Lets this server's queries use the workers of other servers, and their queries use this server's workers.
     pub relay: Relay,
-    /// The server's *announcement*: an object in the warehouse with its address, by which the other servers find it.
+    /// The server's announcement, by which the other servers find it.
     pub membership: Membership,
 }
 

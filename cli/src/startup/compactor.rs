@@ -2,9 +2,6 @@
 //!
 //! A separate process can have its own memory limit, so a merge that needs too much memory cannot take the server down.
 //! The child reports each step before taking it. After a crash, the next child is told which step failed.
-//!
-//! The compactor merges the warehouse's small objects and deletes expired ones. A *pass* is one run over the whole
-//! warehouse, and consists of such *steps*.
 use crate::config::{CompactorHost, Config, WarehouseConfig};
 use crate::failure::Failure;
 use metlog_compactor::{Settings, Step};

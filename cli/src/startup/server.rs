@@ -137,8 +137,8 @@ pub fn serve(
     let identity = identity(config, &state);
     let log = NotificationLog::new(Arc::clone(&warehouse.objects), warehouse.prefix.clone(), identity);
     let library = Library::new(Arc::clone(&warehouse.objects), warehouse.prefix.clone(), warehouse.folder.clone());
-    // Servers agree on who notifies as members of the *fleet*, the processes that share a warehouse. With the fleet
-    // turned off, they cannot. Only a server with a listener evaluates alerts then, so that nobody is notified twice.
+    // Servers agree on who notifies as members of the fleet. With the fleet turned off, they cannot. Only a server with
+    // a listener evaluates alerts then, so that nobody is notified twice.
     let evaluates = listener.is_some() || config.fleet.is_some();
     let access = Arc::clone(server.ports().access());
     let library = library.with_owners(access.clone());

@@ -1,4 +1,4 @@
-//! Tests messages with widely scattered timestamps (*strays*): they produce few objects, and every row is found.
+//! Tests messages with widely scattered timestamps: they produce few objects, and every row is found.
 use crate::running::{Running, stdout_of, until};
 use metlog_model::time::{HOUR, Hour, rfc3339};
 use serde_json::json;

@@ -18,9 +18,8 @@ const NOT_CHECKED: &str = "Not checked: whether the addresses are free, and whet
 
 /// Validates the file, and prints a short summary and any warnings.
 ///
-/// With `--online`, also probes the *sinks*, the destinations of received data. With `--lines`, prints no summary, but
-/// what the configured rules make of those log lines. `check_rules` checks the alert rules, and returns their part of
-/// the summary.
+/// With `--online`, also probes the sinks. With `--lines`, prints no summary, but what the configured rules make of
+/// those log lines. `check_rules` checks the alert rules, and returns their part of the summary.
 ///
 /// # Errors
 /// Exit code 2 if the file is invalid. With `--online`, exit code 1 if a sink or a certificate is unusable.
@@ -43,7 +42,8 @@ pub fn run(
     print(&format!("{}: fine\n{}{rules}", options.config.display(), summary(&config, targets.count())))?;
     problems.into_iter().chain(targets.local_instance_warning()).for_each(|warning| tracing::warn!("{warning}"));
     config.warn_of_unused();
-    // Nothing shows whether `/render` is in use. A start and `status` then stay quiet about its paths, but a check is asked for.
+    // Nothing shows whether `/render` is in use. A start and `status` then stay quiet about its paths, but a check is
+    // asked for.
     if !config.sinks.graphite.is_in_use()
         && let Some(warning) = config.sinks.graphite.fields_warning(&config.intake.rules)
     {
@@ -82,19 +82,19 @@ fn certificates(config: &Config) -> Vec<Validity> {
     loaded.into_iter().filter_map(|(table, tls)| Validity::new(table, &tls?.ok()?)).collect()
 }
 
-/// Probes each sink of the configured *listener*, the process that receives messages. If the listener forwards its rows
-/// to other servers, its *gateways*, probes each of those too.
+/// Probes each sink of the configured listener. If the listener forwards its rows to gateways, probes each of those
+/// too.
 ///
-/// Warns if other listeners write the same metric paths to carbon, Graphite's storage server. Fails if a probe fails,
-/// or if `broken`, the list of problems found earlier, is not empty.
+/// Warns if other listeners write the same metric paths to carbon. Fails if a probe fails, or if `broken`, the list of
+/// problems found earlier, is not empty.
 fn online(config: &Config, mut broken: Vec<String>) -> Result<(), Failure> {
     let warehouse = sinks::open_warehouse_if_any(config)?;
     let mut sinks = sinks::open(config, warehouse.clone())?;
     let runtime = runtime()?;
     let mut tried = runtime.block_on(probe_all(&mut sinks));
-    // Unless the listener forwards its rows, the first sink writes to the *store*, the directory or bucket for Parquet
-    // files. A store can pass its probe and still lack something that metlog relies on, such as conditional writes.
-    // Look for such *quirks*, and count the store as unusable if it has any.
+    // Unless the listener forwards its rows, the first sink writes to the store. A store can pass its probe and still
+    // lack something that metlog relies on, such as conditional writes. Look for such *quirks*, and count the store as
+    // unusable if it has any.
     if let Some((_, usable @ Ok(()))) = tried.first_mut() {
         let quirks: Vec<_> =
             runtime.block_on(metlog_store::quirks(&warehouse)).iter().map(ToString::to_string).collect();

@@ -1,8 +1,5 @@
 //! Starts, runs and stops the listener of `metlog up`, `metlog listen` and `metlog-agent`.
 //!
-//! A *listener* receives messages, writes them to its *journal* on the local disk, and delivers them from there to
-//! *sinks*. The main sink is the *warehouse*, where queries find the messages.
-//!
 //! At the first signal, the listener delivers what it has received so far, and running queries finish. A second signal,
 //! or the end of `listener.stop_timeout`, leaves the remaining messages in the journal for the next start.
 use super::print;
@@ -42,8 +39,7 @@ const IDLE_THREAD_LIFE: Duration = Duration::from_millis(250);
 
 /// What [`run`] passes to a program's `serve` function.
 ///
-/// By then the listener accepts messages. It has also *announced* itself: it has written its address into the
-/// warehouse, where other processes can find it. All listeners that share a warehouse form its *fleet*.
+/// By then the listener accepts messages. It has also announced itself to the fleet.
 pub struct Started<'s> {
     /// The configuration. Its `listener.name` has been replaced by the name under which the warehouse knows this
     /// listener.
@@ -101,8 +97,7 @@ pub fn run<Bound>(
     let warehouse = reload::store::open_warehouse_if_any(&config, reloader)?;
     let bound = runtime.block_on(bind(&config, &warehouse))?;
     let mut sinks = runtime.block_on(sinks::open_for_writing(&mut config, warehouse.clone()))?;
-    // A host may forward its journal to *gateways*, other listeners that store the messages for it. This is the host's
-    // token for them, which a reload can replace.
+    // A host may forward its journal to gateways. This is the host's token for them, which a reload can replace.
     let token = sinks.iter_mut().find_map(|sink| Some(sink.as_forward()?.token()));
     let peer_port = runtime.block_on(fleet::bind(&config))?;
     let listener = Listener::start_with(config.listener.clone(), config.intake.clone(), sinks, runtime.handle())

@@ -1,7 +1,6 @@
-//! Finds out for `metlog status` whether listeners overwrite each other's values in carbon, Graphite's storage server.
+//! Finds out for `metlog status` whether listeners overwrite each other's values in carbon.
 //!
-//! A *listener* is a process that receives metrics and sends them on. Listeners *share their paths* if they send to the
-//! same carbon under the same prefix.
+//! Listeners *share their paths* if they send to the same carbon under the same prefix.
 //!
 //! Shared paths alone are only a warning, because the hosts may send different metrics. They are a problem if a query
 //! of the table `metrics` shows that two of the hosts send the same series.

@@ -1,7 +1,6 @@
 //! `metlog status`: shows a running server's health and ledger, with explanations.
 //!
-//! The ledger accounts for every message that arrived at the server's *listener*, the part that receives and stores
-//! messages. The ledger *balances* if this equation holds:
+//! The ledger *balances* if this equation holds:
 //!
 //! ```text
 //! received = stored + held + set_aside + rejected + filtered + dropped
@@ -112,8 +111,8 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
     })
 }
 
-/// Adds warnings and problems to `health` if this listener and another send the same metric paths to carbon, Graphite's
-/// storage server. `/health` does not check that itself, because the check takes requests to the store.
+/// Adds warnings and problems to `health` if this listener and another send the same metric paths to carbon. `/health`
+/// does not check that itself, because the check takes requests to the store.
 async fn add_shared_paths(server: &ApiClient, health: &mut Value) {
     let SharedPaths { warnings, problems } = SharedPaths::from_server(server, false).await;
     let Some(health) = health.as_object_mut() else { return };
@@ -130,9 +129,9 @@ async fn show_fleet(server: &ApiClient, as_json: bool) -> Result<(), Failure> {
     let absent = || Failure::failed(format!("{} {NO_FLEET}", server.address()));
     let mut value = optional(server, "/api/fleet").await?.ok_or_else(absent)?;
     let status: FleetStatus = serde_json::from_value(value.clone()).map_err(Failure::failed)?;
-    // The *fleet* is all listeners that write to the warehouse. Any warning about a listener that is not running is a
-    // failure. A running listener (`Up` or `Isolated`) has only one possible warning: that it sends the same Graphite
-    // paths as another. That is a failure only if `SharedPaths` finds a series that both really send.
+    // Any warning about a listener that is not running is a failure. A running listener (`Up` or `Isolated`) has only
+    // one possible warning: that it sends the same Graphite paths as another. That is a failure only if `SharedPaths`
+    // finds a series that both really send.
     let mut absent_listeners = status.listeners.iter().filter(|row| !matches!(row.state, State::Up | State::Isolated));
     let wrong = if status.error.is_some() || absent_listeners.any(|row| row.warning().is_some()) {
         Some("some listeners need attention".to_owned())

@@ -1,5 +1,4 @@
-//! The `[fleet]` section: how the processes of the *fleet*, which are the listeners and servers of one warehouse, reach
-//! each other.
+//! The `[fleet]` section: how the listeners and servers of one warehouse reach each other.
 use super::access::{networks, tls};
 use super::document::{Section, ValueError};
 use super::values;

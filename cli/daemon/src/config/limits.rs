@@ -2,7 +2,7 @@
 //! off.
 //!
 //! The default budget depends on the memory of the cgroup or the machine. The program `metlog` leaves room for its
-//! compactor, a child process that merges stored files. The smaller program `metlog-agent` has no compactor:
+//! compactor, a child process. The smaller program `metlog-agent` has no compactor:
 //!
 //! | available MiB | budget of `metlog-agent` | budget of `metlog` |
 //! |---|---|---|
@@ -65,9 +65,8 @@ fn compactor_share(available: u64) -> u64 {
 
 /// Fits the other settings to the available memory.
 ///
-/// A listener collects what it receives in *segments*, files that are stored once they are closed. Unless the
-/// configuration sets `roll_after` or `roll_bytes`, segments may be closed early to save memory. Unless it sets
-/// `warehouse.memory`, the compactor's limit follows the machine's size.
+/// Unless the configuration sets `roll_after` or `roll_bytes`, segments may be closed early to save memory. Unless it
+/// sets `warehouse.memory`, the compactor's limit follows the machine's size.
 ///
 /// A small budget also limits the rows that wait in memory, and turns off the listener's compactor. Settings that such
 /// a budget cannot support are reported as errors.

@@ -1,7 +1,4 @@
 //! The `[listener]`, `[journal]` and `[statsd]` sections: their keys, defaults, bounds and constraints.
-//!
-//! A *listener* receives messages, and keeps them in its *journal* on disk until they are stored. The journal's files
-//! are called *segments*.
 use super::defaults::Defaults;
 use super::document::{Document, InvalidSetting, Section, ValueError};
 use super::sinks::ParquetConfig;

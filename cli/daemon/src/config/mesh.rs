@@ -1,7 +1,4 @@
 //! The `[mesh]` section: the settings of the mesh agent.
-//!
-//! A *mesh* is a group of hosts, its *nodes*, that measure the network between them. Each node runs an *agent*, which
-//! probes the other nodes and answers their probes.
 use super::document::{InvalidSetting, Section, ValueError, VariableError};
 use super::values;
 use metlog_mesh::agent::{ProbeKind, Probing};
@@ -27,7 +24,7 @@ pub enum Discovery {
     Dns,
     /// The nodes find each other by gossip, with `peers` as seeds.
     Gossip,
-    /// The nodes register themselves in ZooKeeper, Apache's coordination service.
+    /// The nodes register themselves in ZooKeeper.
     Zookeeper,
 }
 

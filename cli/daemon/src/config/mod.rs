@@ -5,8 +5,7 @@
 //! and defaults. `docker/metlog.toml` documents every key, and a test keeps that file in sync with the code.
 //!
 //! Two programs read the same file format: `metlog`, which has every feature, and `metlog-agent`, a smaller binary
-//! without SQL or a web UI. Both can run a *listener*, which receives data and delivers it to sinks. The main sink is
-//! the *warehouse*, a set of Parquet files in a *store*: a local folder or an object store such as S3.
+//! without SQL or a web UI. Both can run a listener.
 mod access;
 mod alert;
 mod defaults;

@@ -1,9 +1,7 @@
 //! The `[sink]` section: where a listener delivers what it has received.
 //!
-//! Received rows end up as Parquet files in the *warehouse*, a bucket or directory. The sink that gets them there is
-//! the *store*. It is either `[sink.parquet]`, which writes the files itself, or `[sink.forward]`, which sends the rows
-//! to *gateways*, other listeners that write them. This file reads both. Each other sink has a module that implements
-//! [`OptionalSink`].
+//! The store is either `[sink.parquet]`, which writes the warehouse's files itself, or `[sink.forward]`, which sends
+//! the rows to gateways. This file reads both. Each other sink has a module that implements [`OptionalSink`].
 mod graphite;
 mod http;
 pub mod kafka;
@@ -26,7 +24,7 @@ use toml::de::DeValue;
 const KIB: u64 = 1 << 10;
 const GIB: u64 = 1 << 30;
 const SECOND: Duration = Duration::from_secs(1);
-/// The bounds of `roll_after`, the age at which a segment (a local file of received messages) is closed and stored.
+/// The bounds of `roll_after`, the age at which a segment is closed and stored.
 const ROLL_AFTER_BOUNDS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(86_400);
 /// The bounds of `roll_bytes`, the size at which a segment is closed and stored.
 const ROLL_BYTES_BOUNDS: RangeInclusive<u64> = 64 * KIB..=GIB;

@@ -1,7 +1,4 @@
 //! The `[warehouse]` section: the settings of the compactor.
-//!
-//! In each *pass* over the warehouse, the compactor merges the *originals*, which are the small objects that listeners
-//! wrote, into large objects. It can then *replace* the originals, that is, delete them. It also deletes expired data.
 use super::document::{InvalidSetting, Section, ValueError};
 use super::values;
 use metlog_compactor::{Compactor, MESSAGES_BY_SERVICE, Retention, Settings, default_workers};

@@ -3,8 +3,8 @@
 //! Returning memory takes a heap's lock and so holds up intake. A background thread therefore returns memory at the end
 //! of each interval in which the listener was not busy, and earlier only if resident memory is above a *high mark*.
 //!
-//! A *listener* is the process that receives data, and *intake* is that work. Its *budget* is `limits.memory`, and
-//! counts as *small* below 256 MiB. To *release* is to return the allocator's free memory to the kernel.
+//! The budget is `limits.memory`, and counts as small below 256 MiB. To *release* is to return the allocator's free
+//! memory to the kernel.
 use super::{footprint, heaps};
 use metlog_listener::config::scale::is_small;
 use metlog_runtime::budget::Budget;

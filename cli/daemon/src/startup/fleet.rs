@@ -1,8 +1,4 @@
 //! Connects this process to the fleet, unless the fleet is turned off.
-//!
-//! The *fleet* is all processes that share one warehouse of stored data: *listeners*, which receive and store messages,
-//! and servers, which answer queries. They call each other as *peers*, for example to read rows that are not stored
-//! yet.
 use super::reload::{self, Reloader};
 use crate::config::Config;
 use crate::failure::Failure;
@@ -30,7 +26,7 @@ pub fn follow_certificate(port: &PeerPort, reloader: &Reloader) {
 }
 
 /// Returns what this listener tells the fleet about itself: its host, its data directory, and where it writes in
-/// carbon, Graphite's storage server.
+/// carbon.
 pub fn profile(config: &Config) -> Profile {
     let listener = &config.listener;
     Profile::new(&listener.hostname, &listener.data, config.sinks.graphite.target(&listener.hostname))

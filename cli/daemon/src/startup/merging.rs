@@ -1,8 +1,6 @@
 //! [`Merging`] holds the latest status that compactors have written to the warehouse, and warns if they stop reporting.
 //!
-//! A compactor merges the warehouse's small objects. One run of it over the warehouse is a *pass*. A *listener*, a
-//! process that receives rows and stores them, may leave merging to a compactor in another process. Only such a
-//! listener gives the warning.
+//! A listener may leave merging to a compactor in another process. Only such a listener gives the warning.
 use super::warehouse;
 use metlog_http::Process;
 use metlog_model::merge_status::MergeStatus;

@@ -1,7 +1,7 @@
-//! Opens the *sinks*, the destinations to which a listener delivers what it has received.
+//! Opens a listener's sinks.
 //!
-//! The first sink is always the *store*. It writes Parquet files to the warehouse or, with `[sink.forward]`, sends the
-//! data to *gateways*, other listeners that write the files. Optional sinks such as Graphite and Kafka follow.
+//! The first sink is always the store. It writes Parquet files to the warehouse or, with `[sink.forward]`, sends the
+//! data to gateways. Optional sinks such as Graphite and Kafka follow.
 use crate::config::{Config, ParquetConfig, variables};
 use crate::failure::Failure;
 use metlog_listener::config::scale::is_small;

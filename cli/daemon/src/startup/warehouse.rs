@@ -1,7 +1,7 @@
 //! Keeps a process's copy of the warehouse's status up to date.
 //!
-//! The compactor merges and expires the warehouse's objects in *passes*, and writes the status to the warehouse after
-//! each. Any process can read it there, whether or not it runs the compactor.
+//! The compactor writes the status to the warehouse after each pass. Any process can read it there, whether or not it
+//! runs the compactor.
 use metlog_model::merge_status::MergeStatus;
 use metlog_model::warehouse_status::WarehouseStatus;
 use metlog_runtime::outage::Outage;

@@ -1,7 +1,7 @@
 //! Manages the directory given as `--data`, which keeps the rows read from log files from one run to the next.
 //!
-//! The rows are written by a *listener*, the component that receives and stores messages. It puts them into the
-//! subdirectory `journal` first, and then into `warehouse` as Parquet files.
+//! The rows are written by a listener. It puts them into the subdirectory `journal` first, and then into `warehouse` as
+//! Parquet files.
 //!
 //! The directory is normally a private *cache*. A record, `sources.json`, says which files and options the rows came
 //! from. The rows are reused if a fresh run would produce the same rows, and are replaced otherwise:
@@ -83,7 +83,7 @@ pub struct Kept {
 
 impl Kept {
     /// Locks the directory `named`, and deletes its rows if they cannot be reused for these sources and this recipe.
-    /// The *sources* are the log files, and the *recipe* is the options with which lines become rows. If `named` holds
+    /// The sources are the log files, and the *recipe* is the options with which lines become rows. If `named` holds
     /// unrelated files or belongs to another user, its subdirectory `metlog-rows` is used instead. `user` is the ID of
     /// this process's user.
     ///

@@ -4,9 +4,8 @@
 //! The module `sources` finds the files, `recipe` decides how they are parsed, and `report` tells the user the outcome
 //! per file.
 //!
-//! - `metlog open` (module `serve`) stores the lines with a *listener*, the component that normally receives messages
-//!   from the network. This one is private and has no sockets (module `session`). Its data directory is either
-//!   temporary (module `scratch`) or given as `--data` (module `kept`).
+//! - `metlog open` (module `serve`) stores the lines with a listener. This one is private and has no sockets (module
+//!   `session`). Its data directory is either temporary (module `scratch`) or given as `--data` (module `kept`).
 //! - `metlog query --from-files` (module `query`) scans the files directly if possible, and otherwise runs such a
 //!   listener.
 //! - `metlog import` sends the lines to a running server, in the same way as `metlog replay --state`.

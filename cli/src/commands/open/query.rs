@@ -1,8 +1,7 @@
 //! `metlog query --from-files`: runs SQL on log files.
 //!
 //! Normally each query scans the files directly. With `--data`, or if a scan cannot answer the queries, the lines are
-//! first stored as Parquet files in a private *warehouse*. A *listener* inside this process does that: the component
-//! that normally receives and stores messages from the network.
+//! first stored as Parquet files in a private warehouse. A listener inside this process does that.
 use super::kept::Kept;
 use super::recipe::Recipe;
 use super::report;

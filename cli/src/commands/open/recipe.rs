@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 /// The settings and privacy rules with which the files are turned into rows.
 pub struct Recipe {
-    /// The options for reading the files, in the form that a *listener* (the component that stores messages) takes.
+    /// The options for reading the files, in the form that a listener takes.
     ///
     /// All entries of `intake.files` but the last are the configuration's `[[listener.files]]`, overridden by the
     /// command's options. Their paths are not read, but only say to which files their settings apply. The last entry

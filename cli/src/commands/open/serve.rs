@@ -1,7 +1,7 @@
 //! `metlog open`: serves the web UI while the files are read and indexed.
 //!
-//! The files are read by a *listener*, the component that normally receives messages from the network. Here it runs
-//! inside this process, and stores the rows in a private warehouse that the web UI queries.
+//! The files are read by a listener. Here it runs inside this process, and stores the rows in a private warehouse that
+//! the web UI queries.
 use super::kept::Kept;
 use super::recipe::Recipe;
 use super::scratch::Scratch;

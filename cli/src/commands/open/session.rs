@@ -1,8 +1,6 @@
 //! Runs the private listener of `metlog open` and `metlog query --from-files`, whose only input is the given files.
 //!
-//! A *listener* writes what it reads to a *journal* on disk, and then stores the journal's files as Parquet in a
-//! *warehouse*, where queries find the rows. Both are in the data directory, which is temporary unless `--data` is
-//! given.
+//! The journal and the warehouse are in the data directory, which is temporary unless `--data` is given.
 use super::recipe::Recipe;
 use super::report;
 use super::scratch::Scratch;

@@ -1,5 +1,5 @@
-//! `metlog query`: runs SQL or PromQL on the running server, or directly on a *warehouse*, the directory or bucket of
-//! stored rows. Results are printed as they arrive.
+//! `metlog query`: runs SQL or PromQL on the running server, or directly on a warehouse. Results are printed as they
+//! arrive.
 mod prompt;
 mod promql;
 mod statements;

@@ -1,8 +1,5 @@
 //! Sends a window of messages until the server confirms that it has *synced* them to its disk.
 //!
-//! A *window* is a series of batches with consecutive sequence numbers. A *batch* is the messages of one datagram, or
-//! one long message that is split into fragments.
-//!
 //! Delivery works in *bursts*. Each burst sends as many unconfirmed batches as the server's socket buffer holds, and
 //! then asks the server over HTTP which sequence numbers are synced. The next burst repeats the batches that are still
 //! missing.

@@ -1,5 +1,5 @@
 //! `replay --state`: sends the files' lines window by window, and saves the position after each window that the server
-//! has confirmed. A *window* is a group of messages that are delivered together.
+//! has confirmed.
 //!
 //! The command ends at the end of the files. With `--follow`, it runs forever and reports problems as they appear.
 use super::deliver::Delivery;

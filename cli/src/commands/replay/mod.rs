@@ -186,7 +186,7 @@ fn compare(arrival: Option<&Arrival>, before: Option<&Before>, replay: &Replay<'
     let compared = arrival.compare(before, &sent);
     if compared.is_err() && sent.datagrams > 0 {
         // The server can only count datagrams as lost if it knows how many were sent. `Replay::end` has sent that
-        // number in a *heartbeat* datagram, which may have been lost too. So send it again.
+        // number in a heartbeat datagram, which may have been lost too. So send it again.
         let _ = replay.transport.send(&replay.packer.heartbeat(replay.sequence, now()));
     }
     logs::say(&compared?);

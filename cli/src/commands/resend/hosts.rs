@@ -1,15 +1,13 @@
 //! Decides which hosts' rows are sent, and up to what time the table `metrics` has all rows of each host.
 //!
-//! The time matters because `metlog resend` sends a *window* (one statsd flush interval) without rows as zeros. If the
-//! window's rows have merely not been stored yet, those zeros would overwrite real counts in carbon, Graphite's storage
-//! server.
+//! The time matters because `metlog resend` sends a window without rows as zeros. If the window's rows have merely not
+//! been stored yet, those zeros would overwrite real counts in carbon.
 //!
-//! The table identifies a *listener*, the process that received a row, only by host name. Each listener also writes an
-//! *announcement* into the warehouse, where the table is stored. That links its host name to its state and its Graphite
-//! settings. The announced listeners are the *fleet*.
+//! The table identifies a listener only by host name. Each listener's announcement links its host name to its state and
+//! its Graphite settings.
 //!
-//! The choice of hosts matters if several send to the same Graphite *paths* (series names) through an *aggregator*,
-//! which adds up their points. A resend replaces those sums, so it must include every host that had a share in them.
+//! The choice of hosts matters if several send to the same Graphite paths through an aggregator, which adds up their
+//! points. A resend replaces those sums, so it must include every host that had a share in them.
 use super::rows::Span;
 use crate::arguments::ResendOptions;
 use crate::config::Config;

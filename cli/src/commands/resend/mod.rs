@@ -1,13 +1,12 @@
-//! `metlog resend`: sends a time range of the table `metrics` to carbon, Graphite's storage server, again.
+//! `metlog resend`: sends a time range of the table `metrics` to carbon again.
 //!
-//! A *listener*, the process that receives metrics, sends them to carbon in *windows*, each of which has the values of
-//! one statsd flush interval. It also stores them as rows. Here, `hosts` decides whose rows are sent, `rows` reads
-//! those rows in time order, and `windows` rebuilds the windows. The listener's own Graphite code then turns these into
-//! the same points as it sent originally.
+//! A listener sends metrics to carbon in windows. It also stores them as rows. Here, `hosts` decides whose rows are
+//! sent, `rows` reads those rows in time order, and `windows` rebuilds the windows. The listener's own Graphite code
+//! then turns these into the same points as it sent originally.
 //!
-//! Carbon has two programs. A *carbon-cache* stores points, and a new point replaces the old one for its time. An
-//! *aggregator* adds up the points of several hosts, and passes the sums on to a carbon-cache. It would count resent
-//! points twice, so a resend normally goes straight to the cache behind it, with sums that this command computes.
+//! In carbon-cache, a new point replaces the old one for its time. An aggregator adds up the points of several hosts,
+//! and passes the sums on to a carbon-cache. It would count resent points twice, so a resend normally goes straight to
+//! the cache behind it, with sums that this command computes.
 mod hosts;
 mod rows;
 mod windows;

@@ -1,7 +1,6 @@
 //! Reads the statsd rows of `metrics` in time order, an hour at a time, including rows that are not stored yet.
 //!
-//! Unstored rows are fetched over the network from the *listeners*, the processes that have received them. All
-//! listeners of a warehouse are its *fleet*.
+//! Unstored rows are fetched over the network from the listeners.
 use crate::config::Config;
 use crate::failure::Failure;
 use crate::startup::server::{engine_config, spill};

@@ -1,7 +1,6 @@
-//! Rebuilds statsd *windows* from the rows of the table `metrics`, so that they can be sent again to carbon, Graphite's
-//! storage server.
+//! Rebuilds statsd windows from the rows of the table `metrics`, so that they can be sent again to carbon.
 //!
-//! A window has one host's values of one flush interval. The module does no I/O and reads no clock.
+//! A window has the values of one host. The module does no I/O and reads no clock.
 //!
 //! The table has a row only for a window in which a series received a value, but carbon also got points for the
 //! [`idle`] windows. This module restores those.
@@ -16,7 +15,7 @@ use std::sync::Arc;
 /// A series' name, kind and tags. A window's rows are sorted by these three, in this order.
 type Series = (Arc<str>, &'static str, Arc<[(String, String)]>);
 
-/// The *open* window of each host: the one to which rows are still being added.
+/// The open window of each host: the one to which rows are still being added.
 pub struct Windows {
     hosts: BTreeMap<Arc<str>, Host>,
     /// The earliest end of an open window.

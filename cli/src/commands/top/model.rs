@@ -8,8 +8,7 @@ use ratatui::crossterm::event::KeyEvent;
 use ratatui::widgets::TableState;
 use std::collections::{HashMap, VecDeque};
 
-/// How many *samples* are kept for computing rates. A sample is one reading of the server's counts, and five span two
-/// seconds.
+/// How many samples are kept for computing rates. Five span two seconds.
 const SAMPLES_MAX: usize = 5;
 /// How many past rates are kept for the chart.
 const HISTORY_MAX: usize = 240;

@@ -5,7 +5,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-/// The server's health, ledger, sinks (the destinations of its data) and senders at one moment.
+/// The server's health, ledger, sinks and senders at one moment.
 #[derive(Debug, Clone, Default)]
 pub struct Sample {
     /// When the sample was taken, in seconds on a monotonic clock.

@@ -1,7 +1,6 @@
 //! `metlog up` and `metlog listen`.
 //!
-//! Both run a *listener*, which receives messages, keeps them in its *journal* on disk, and stores them from there as
-//! Parquet files. Both also run the web UI, and the *compactor*, which merges those files. Only `up` serves SQL.
+//! Both run a listener. Both also run the web UI, and the compactor. Only `up` serves SQL.
 mod demo;
 
 use super::query_worker;

@@ -1,5 +1,4 @@
-//! `metlog compact`: runs the *compactor*, which merges small objects and deletes expired ones, once over the whole
-//! warehouse.
+//! `metlog compact`: runs the compactor once over the whole warehouse.
 //!
 //! The work runs in a child process with a memory limit, which reports each step before taking it. If the child aborts
 //! because an allocation failed, the parent starts another child and tells it at which steps the earlier ones crashed.

@@ -1,7 +1,6 @@
-//! The commands that check or change the *warehouse*, the directory or bucket of stored objects.
+//! The commands that check or change the warehouse.
 //!
-//! They all work through the *compactor*, which merges, deletes and verifies objects. This file opens the warehouse for
-//! them, and reports the failures of a *pass*, which is one run of the compactor over the warehouse.
+//! They all work through the compactor. This file opens the warehouse for them, and reports the failures of a pass.
 pub mod compact;
 mod containing;
 pub mod delete;

@@ -1,5 +1,5 @@
 //! `metlog verify`: checks the warehouse for objects that are damaged or missing, or whose rows are there twice
-//! (*doubled*), and repairs them on request.
+//! (doubled), and repairs them on request.
 use super::{Opened, failed, open, runtime};
 use crate::arguments::VerifyOptions;
 use crate::commands::print;

@@ -1,4 +1,4 @@
-//! `metlog compact-worker`: the child process in which a server's compactor makes its *passes* over the warehouse, to
+//! `metlog compact-worker`: the child process in which a server's compactor makes its passes over the warehouse, to
 //! merge and expire objects. The worker reads its [`Job`] from stdin, reports each step and pass on stdout, and exits
 //! when stdin is closed.
 //!

@@ -1,9 +1,6 @@
 //! Reads `[listener.gateway]`, and adjusts the other sections for a gateway or a forwarding host.
 //!
-//! A *listener* receives messages, keeps them in local files (its *journal*), and normally writes them to the
-//! *warehouse*, a bucket or directory. A *forwarding host* is a listener without access to the warehouse. It sends its
-//! journal to a *gateway*: another listener, which stores the messages. The module `sinks` reads the forwarding host's
-//! `[sink.forward]`.
+//! The module `sinks` reads the forwarding host's `[sink.forward]`.
 use super::document::{Document, Section, ValueError};
 use super::{CompactorHost, Config, program, submit, values};
 use metlog_listener::{LoggerPattern, SubmitToken};
@@ -69,10 +66,10 @@ pub fn apply(document: &Document<'_>, config: &mut Config) {
     if config.warehouse.compactor.take_if(|host| *host == CompactorHost::Listener).is_some() {
         program::refuse_compacting(document, "a host with [sink.forward] has none: move this to a gateway");
     }
-    // With `[fleet]` on, a listener regularly *announces* itself: it writes its address into the warehouse, so that
-    // servers can connect to it. A forwarding host cannot write there. It sends status reports to its gateways instead,
-    // and these announce it. So turn `[fleet]` off, but keep its `announce_interval` as the interval of the reports. If
-    // the file itself has turned `[fleet]` off, no reports are sent.
+    // With `[fleet]` on, a listener regularly writes its announcement into the warehouse, so that servers can connect
+    // to it. A forwarding host cannot write there. It sends status reports to its gateways instead, and these announce
+    // it. So turn `[fleet]` off, but keep its `announce_interval` as the interval of the reports. If the file itself
+    // has turned `[fleet]` off, no reports are sent.
     match config.fleet.take() {
         Some(fleet) => forward.report_interval = fleet.peers.announce_interval.or(forward.report_interval),
         None => forward.report_interval = None,

@@ -8,7 +8,7 @@ use super::keys::{OF_SERVERS, RETENTION};
 use super::sinks::kafka;
 use super::{CompactorHost, Context, MeshConfig, SinksConfig, WarehouseConfig};
 
-/// A binary that runs a *listener*, which receives and stores messages.
+/// A binary that runs a listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Program {
     /// `metlog`, which has every feature.

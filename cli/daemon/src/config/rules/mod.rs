@@ -1,5 +1,5 @@
-//! The `[[rules]]` tables, which change or drop arriving rows, and the *constant fields*: fixed keys and values, such
-//! as `region = "eu"`, that are added to what the listener or one of its inputs receives.
+//! The `[[rules]]` tables, which change or drop arriving rows, and the constant fields of the listener and its inputs,
+//! such as `region = "eu"`.
 use super::document::{Section, ValueError, nearest};
 use super::values;
 use metlog_listener::SERVERS;

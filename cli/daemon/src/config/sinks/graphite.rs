@@ -1,8 +1,7 @@
 //! Reads `[sink.graphite]`, and builds the Graphite sink from those settings.
 //!
-//! The sink sends each statsd window (the values of one flush interval) to Graphite's server, carbon. The receiver is
-//! either a *carbon-cache*, which stores the points, or an *aggregator*, which adds up the points of several hosts and
-//! passes the sums on to a carbon-cache.
+//! The receiver is either a *carbon-cache*, which stores the points, or an *aggregator*, which adds up the points of
+//! several hosts and passes the sums on to a carbon-cache.
 use super::optional::{Opened, OptionalSink};
 use crate::config::document::{Section, ValueError};
 use crate::config::values;

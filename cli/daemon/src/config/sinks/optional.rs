@@ -1,7 +1,6 @@
 //! The interface through which the program configures and opens its optional sinks, such as Graphite and Kafka.
 //!
-//! A *sink* is a destination for received data. Only the *store*, the sink that gets the data into Parquet files, is
-//! not optional.
+//! Only the store is not optional.
 use crate::config::document::{Section, for_each_text};
 use metlog_sink::Sink;
 use std::error::Error;

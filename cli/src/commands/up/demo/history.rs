@@ -1,7 +1,7 @@
 //! Generates the demo shop's last two days: one day to look at, and one for comparison.
 //!
-//! The history is submitted to the *listener*, which receives all data, and is not written to storage directly. So it
-//! appears in the server's counts of received messages like any other data.
+//! The history is submitted to the listener, and is not written to storage directly. So it appears in the server's
+//! counts of received messages like any other data.
 use super::datagrams::{DATAGRAM_BYTES, Datagrams};
 use super::hosts;
 use super::shop::{Sample, Shop};
@@ -19,7 +19,7 @@ use std::io::ErrorKind::NotFound;
 use std::path::Path;
 
 const HOURS: i64 = 49;
-/// The history has one metric point per series and *window* of time, and older windows are longer.
+/// The history has one metric point per series and window of time, and older windows are longer.
 ///
 /// Each pair is a maximum age in minutes, and a length in seconds. For example, windows last 10 s in the last 20
 /// minutes, and 30 s up to an age of 70 minutes. Each length fits the time step of a chart that reaches back to that
@@ -74,8 +74,7 @@ fn seed() -> u64 {
     std::env::var("METLOG_DEMO_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
-/// Generates the history: messages and spans as datagrams, and metrics as a JSON request in OTLP, OpenTelemetry's
-/// protocol.
+/// Generates the history: messages and spans as datagrams, and metrics as a JSON request in OTLP.
 fn generate(now: i64) -> (Vec<Vec<u8>>, Value) {
     // Start on a whole minute. The server detects incidents from per-minute counts. With the same random seed and the
     // same offset into the minute, every demo gets the same counts, and so the same incidents.

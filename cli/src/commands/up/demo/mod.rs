@@ -1,7 +1,7 @@
-//! Runs the live traffic of `metlog up --demo`: a simulated shop, and a simulated *mesh*, in which the shop's hosts
+//! Runs the live traffic of `metlog up --demo`: a simulated shop, and a simulated mesh, in which the shop's hosts
 //! measure the network between them.
 //!
-//! Both send to the real sockets of this process's *listener*, the part that receives messages.
+//! Both send to the real sockets of this process's listener.
 mod datagrams;
 pub mod history;
 mod hosts;
