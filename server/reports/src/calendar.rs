@@ -1,5 +1,4 @@
-//! Computes the hours, days, weeks and months of a time zone, so that a chart's *buckets*, the steps of its time axis,
-//! follow the reader's calendar.
+//! Computes the hours, days, weeks and months of a time zone, so that a chart's buckets follow the reader's calendar.
 //!
 //! Times are µs since 1970 UTC, and a bucket's nominal length is in seconds. The real length can differ: in
 //! `Europe/Berlin`, the bucket of 86,400 seconds for 30 March 2025 lasts 23 hours, because the clocks change.

@@ -22,7 +22,7 @@ enum Distance {
 }
 
 impl Distance {
-    /// Rounds a `length` in µs up to a whole number of *buckets*, the steps of a chart's time axis, of `seconds` each.
+    /// Rounds a `length` in µs up to a whole number of buckets of `seconds` each.
     fn from_buckets(seconds: i64, length: Micros) -> Distance {
         let bucket = seconds * SECOND;
         // The slack keeps a slightly longer unit from being rounded up to two: a day of 25 hours is still one day, and

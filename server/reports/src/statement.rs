@@ -1,5 +1,4 @@
-//! Turns a query that a user wrote, in SQL or Prometheus's PromQL, into a request for a *query worker*, a process that
-//! runs queries.
+//! Turns a query that a user wrote, in SQL or PromQL, into a request for a query worker.
 //!
 //! A [`Statement`] is the text with its parameters. Filling in a time range gives a [`Prepared`] query.
 use crate::calendar::Calendar;

@@ -136,7 +136,7 @@ pub fn of_kept_gauges(range: &Range) -> String {
 /// query, given the condition on time. The added column `period` has the range's index.
 ///
 /// The whole hours within a range form a separate part. That part needs no test for overlap, so the engine can read it
-/// from *rollups*, the stored aggregates of many rows.
+/// from rollups.
 ///
 /// `ranges[0]` is the current range, and the others are earlier ranges for comparison. A window that crosses the end of
 /// an earlier range does not count for that range, since it may already count for the current one.

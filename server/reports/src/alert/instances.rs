@@ -146,8 +146,7 @@ fn label_columns(batch: &RecordBatch) -> Vec<(String, arrow::array::StringArray)
     texts.collect()
 }
 
-/// Converts a column name to a label name of letters, digits and `_`, as Prometheus's Alertmanager, one kind of
-/// receiver of alerts, requires.
+/// Converts a column name to a label name of letters, digits and `_`, as Alertmanager requires.
 ///
 /// The names `alertname` and `rule`, which every alert already has, get the prefix `exported_`. Otherwise rows that
 /// differ only in that column would look like one alert to the receiver.

@@ -1,4 +1,4 @@
-//! Decides which alerts are sent next to one *receiver*, such as a webhook or a Slack channel, and when.
+//! Decides which alerts are sent next to one receiver, and when.
 //!
 //! The most urgent alerts go first, within the receiver's rate limit. A failure delays as little as possible:
 //!
@@ -8,8 +8,8 @@
 //! | no response, or 429 | the whole receiver, with a growing backoff |
 //! | a final refusal | the refused alerts, until they change or a reminder is due |
 //!
-//! Prometheus's Alertmanager, one kind of receiver, expects a resolved alert to be sent repeatedly for a few minutes.
-//! This module also schedules those repeats.
+//! Alertmanager expects a resolved alert to be sent repeatedly for a few minutes. This module also schedules those
+//! repeats.
 use super::receiver::{Rate, ReceiverError};
 use super::state::{Audience, Group, Phase, State, Tracked};
 use super::urgency::Urgency;

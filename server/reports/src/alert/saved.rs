@@ -196,8 +196,7 @@ impl SavedRules {
     }
 }
 
-/// Returns the built-in rule that alerts on *incidents*, in which many of a service's requests fail or are slow. The
-/// setting `alert.incidents` turns it on.
+/// Returns the built-in rule that alerts on incidents. The setting `alert.incidents` turns it on.
 pub(super) fn incident_rule() -> Result<Option<Rule>, RuleError> {
     let alert = "threshold = 'any'\nwindow = '5m'\nevery = '30s'";
     Rule::read(incidents::RULE, &format!("title = 'Incidents'\nsql = {:?}\n[alert]\n{alert}", incidents::RULE_SQL))

@@ -1,5 +1,5 @@
 //! Keeps servers with the same rule and receiver from repeating each other's notifications, through a record in the
-//! *warehouse*, the object store that the servers share.
+//! warehouse.
 //!
 //! Every server evaluates every rule. A server with something to send reads the rule's record, and skips the alerts
 //! that the receiver has already accepted. To send the rest, the server must create the record's next version, which

@@ -1,10 +1,9 @@
 //! Silences, which hold back the notifications of a rule, or of some of its alerts, until a given time.
 //!
-//! Silences are stored like saved reports in the *warehouse*, the object store that all servers share. If the store
-//! cannot be read, the last known silences apply.
+//! Silences are stored like saved reports in the warehouse. If the store cannot be read, the last known silences apply.
 //!
-//! Alertmanager, Prometheus's service for routing alerts, sends reminders of its own. If it is among a rule's
-//! receivers, it therefore gets a *copy* of the rule's silences.
+//! Alertmanager sends reminders of its own. If it is among a rule's receivers, it therefore gets a *copy* of the rule's
+//! silences.
 use super::instances::{Labels, shortened};
 use super::runner::Alerts;
 use super::saved::REMOTE_INTERVAL;
@@ -77,9 +76,9 @@ impl SavedSilence {
 
     /// Returns true if the silence covers an alert.
     ///
-    /// An author whose access is limited to some *loggers*, the names under which programs send data, can silence only
-    /// rules that users have saved. If a file of the same name later replaces the saved rule, that author's silence no
-    /// longer applies, since a rule from a file reads all loggers.
+    /// An author whose access is limited to some loggers can silence only rules that users have saved. If a file of the
+    /// same name later replaces the saved rule, that author's silence no longer applies, since a rule from a file reads
+    /// all loggers.
     fn covers(&self, rule: &str, state: &RuleState, labels: &Labels, now: Micros) -> bool {
         let Silence { rule: own, until, labels: required, .. } = &self.silence;
         let has = |name: &str, value: &str| labels.get(name).is_some_and(|it| it == value || shortened(it) == value);

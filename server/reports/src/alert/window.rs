@@ -1,9 +1,9 @@
 //! Chooses the time range that a rule reads, so that the rule compares the same values as its chart shows.
 //!
-//! A chart has whole *buckets*, the equal steps of its time axis. A rule's *window* is a fixed length of time before
-//! the evaluation, and usually begins inside a bucket. Reading only part of that bucket would give another value than
-//! the chart shows. A rule that compares the value of each bucket therefore reads from the start of the bucket. Any
-//! other rule reads exactly its window.
+//! A chart has whole buckets. A rule's *window* is a fixed length of time before the evaluation, and usually begins
+//! inside a bucket. Reading only part of that bucket would give another value than the chart shows. A rule that
+//! compares the value of each bucket therefore reads from the start of the bucket. Any other rule reads exactly its
+//! window.
 //!
 //! For example, at 00:20:10, with a window of five minutes and buckets of one minute:
 //!

@@ -1,7 +1,6 @@
 //! Selects the rows behind a chart, by a table and a *search*, which is a filter such as `service=web severity<=3`.
 //!
-//! Also has the helpers that all kinds of chart share for searches and for *buckets*, the steps of a chart's time axis.
-//! A *key*, such as `of`, is one setting of a chart.
+//! Also has the helpers that all kinds of chart share for searches and for buckets.
 use super::keys::{InvalidChart, Keys};
 use crate::calendar::{interval, stride};
 use crate::range::Range;

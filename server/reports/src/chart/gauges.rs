@@ -1,9 +1,7 @@
 //! Writes the SQL for the statistics of a gauge, a metric such as a queue's length, that was sent with the statsd or
 //! OpenTelemetry protocol.
 //!
-//! A *series* is the gauge of one host with one set of tags. A *line* of the chart combines several series, and a
-//! *bucket* is the time that one point covers. The statistic `sum` adds up the series' means in the bucket, and `last`
-//! adds up their values at its end.
+//! The statistic `sum` adds up the series' means in the bucket, and `last` adds up their values at its end.
 //!
 //! A statsd gauge is [*kept*](idle::is_kept): each value lasts until the next one, and weighs as much as that time. So
 //! a bucket needs no report, and a mean is the same however the range is cut into buckets.

@@ -1,5 +1,5 @@
-//! The text form of a chart: keys and values, as they appear in a URL, a form or a report's file. For example,
-//! `measure=mean&field=duration&by=service` has three keys. Some keys hold a *search*, a filter such as `service=web`.
+//! The text form of a chart: *keys* and values, as they appear in a URL, a form or a report's file. For example,
+//! `measure=mean&field=duration&by=service` has three keys. Some keys hold a search.
 use crate::number::{MONTH, MONTH_SECONDS};
 use metlog_model::duration::millis;
 use metlog_model::table::Table;

@@ -4,8 +4,8 @@
 //! A *scraped* metric, one in Prometheus's format, is stored elsewhere. Its chart uses the same settings and columns,
 //! but another query (see `scraped`).
 //!
-//! A *series* is one metric name from one host with one set of tags. A *line* of the chart combines one or more series,
-//! although the result's column that names the line is called `series`. A *bucket* is the time that one point covers.
+//! A *line* of the chart combines one or more series, although the result's column that names the line is called
+//! `series`.
 use super::events::{Buckets, LAST_INSTANT, SEEN_SINCE, fitting, of_heat_map, service_label};
 use super::field::Field;
 use super::gauges::{self, Gauges};
@@ -280,11 +280,10 @@ impl Metric {
     }
 
     /// Returns a query with a row for each `name` and declared `unit` of the chart's metrics. The column `seconds` has
-    /// the usual length of the metric's windows. A window is the time that one row of `metrics` sums up.
+    /// the usual length of the metric's windows.
     ///
-    /// The query is fast if it can read *rollups*, the stored aggregates of many rows, but a rollup keeps only the
-    /// longest of its windows. So the query takes the longest window of each minute or hour, and then the median of
-    /// these.
+    /// The query is fast if it can read rollups, but a rollup keeps only the longest of its windows. So the query takes
+    /// the longest window of each minute or hour, and then the median of these.
     pub fn survey_sql(&self, range: &Range, now: Micros) -> String {
         let period = if range.end - range.start < DAY { "minute" } else { "hour" };
         format!(

@@ -1,10 +1,9 @@
 //! The chart kind `scraped`, for a Prometheus metric, which was fetched from a program (scraped) or sent by
 //! Prometheus's remote write.
 //!
-//! A Prometheus counter is a running total that resets when its program restarts. Prometheus's query language, PromQL,
-//! can derive increases from that, so the chart is translated to PromQL instead of SQL.
+//! A Prometheus counter is a running total that resets when its program restarts. PromQL can derive increases from
+//! that, so the chart is translated to PromQL instead of SQL.
 //!
-//! A *bucket* is the time that one point of the chart covers, and a *line* of the chart combines one or more series.
 //! Each series is first reduced over the whole bucket, and then the series of a line are combined. For example, the
 //! maximum of an hour is `max(max_over_time(queue[1h]))`, evaluated at the end of that hour.
 use super::grouped::{Column, Show};

@@ -1,8 +1,8 @@
 //! The statistics that can be charted for a metric, and the SQL that computes them from the table `metrics`. The rows
-//! of one *bucket*, the time that one point covers, may come from many hosts.
+//! of one bucket may come from many hosts.
 //!
-//! Each row of a timer has a *sketch*, a compact summary of its values. A percentile is read from the merged sketches
-//! of all rows, since the rows' own percentiles could not be combined correctly.
+//! Each row of a timer has a sketch. A percentile is read from the merged sketches of all rows, since the rows' own
+//! percentiles could not be combined correctly.
 use super::keys::{InvalidChart, Keys};
 use super::measure::MEASURES;
 

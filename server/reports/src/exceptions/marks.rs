@@ -1,8 +1,7 @@
 //! Stores *marks*: the decisions of users to resolve or ignore an exception.
 //!
-//! A mark is a small file, stored like a saved report in the *warehouse*, the object store that all servers share. The
-//! file is named after the exception, so a page reads only the marks of the exceptions that it shows. Of several marks
-//! for one exception, the latest counts.
+//! A mark is a small file, stored like a saved report in the warehouse. The file is named after the exception, so a
+//! page reads only the marks of the exceptions that it shows. Of several marks for one exception, the latest counts.
 //!
 //! A mark belongs to an exception's ID, but a warehouse may also have marks in two older forms:
 //!

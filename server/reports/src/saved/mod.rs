@@ -1,5 +1,4 @@
-//! The reports, dashboards and other items that users save. They are kept in the *warehouse*, the object store that all
-//! servers share.
+//! The reports, dashboards and other items that users save. They are kept in the warehouse.
 //!
 //! `item` defines the file format, `owner` decides whose an item is and which loggers it has, and `versions` manages the
 //! objects in the store. To change an item, a user must be an editor who may read all of its loggers.

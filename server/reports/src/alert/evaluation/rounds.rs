@@ -1,10 +1,9 @@
 //! Looks for incidents in the background whenever neither the web UI nor an alert rule has done so for a while. Each
 //! such search is called a round, and notifies nobody.
 //!
-//! An *incident* is a period in which a service behaves much worse than its *baseline*, which is what was usual in the
-//! hours before. A search reads only a limited history, and saves the baseline when it first finds an incident. Without
-//! these rounds, a long incident might first be seen when the healthy hours have left that history, and would then look
-//! usual.
+//! A search reads only a limited history, and saves the baseline, which is what was usual in the hours before, when it
+//! first finds an incident. Without these rounds, a long incident might first be seen when the healthy hours have left
+//! that history, and would then look usual.
 use crate::alert::runner::Alerts;
 use crate::incidents::{Baselines, Reader};
 use crate::range::{Micros, Range};
@@ -30,9 +29,8 @@ impl Alerts {
     /// Looks for incidents periodically, until the last reference to `self` is dropped. Needs a Tokio runtime.
     ///
     /// Requests to an object store cost money, so the rounds pause when no rows arrive. One more round runs after the
-    /// last rows, because that silence may itself be an incident. If there are several *listeners* (processes that
-    /// receive rows), `peers` supplies the number of rows that all listeners received. Otherwise `received` supplies
-    /// this server's number.
+    /// last rows, because that silence may itself be an incident. If there are several listeners, `peers` supplies the
+    /// number of rows that all listeners received. Otherwise `received` supplies this server's number.
     pub fn watch_incidents(
         self: &Arc<Alerts>,
         peers: Option<Arc<dyn Peers>>,

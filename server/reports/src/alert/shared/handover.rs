@@ -80,8 +80,8 @@ impl NotificationLog {
 }
 
 impl Alerts {
-    /// Returns a digest of a receiver's address. Returns `None` for Prometheus's Alertmanager, which needs no handover,
-    /// since it resolves the alerts that nobody resends.
+    /// Returns a digest of a receiver's address. Returns `None` for Alertmanager, which needs no handover, since it
+    /// resolves the alerts that nobody resends.
     fn destination(&self, receiver: &str) -> Option<String> {
         self.receiver(receiver).filter(|it| !it.is_alertmanager()).map(|it| digest(&it.identity))
     }
