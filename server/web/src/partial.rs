@@ -1,4 +1,4 @@
-//! Tracks why a part of a page is missing rows. A *part* is a section of a page that is built and streamed on its own.
+//! Tracks why a part of a page is missing rows.
 //!
 //! A query with a partial result records the reason in a task-local, so the part gets a warning banner even if the code
 //! that renders it ignores `ResultSet::partial`.

@@ -1,6 +1,4 @@
 //! The state that all pages share: the query workers, the running listener, reports and alerts.
-//!
-//! A *listener* is the part of metlog that receives data. The *warehouse* is where listeners store it.
 use crate::live::Live;
 use crate::watch::Watch;
 use metlog_engine::Pool;

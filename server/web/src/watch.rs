@@ -1,9 +1,7 @@
-//! Samples the state of the *listener*, the part of the server that receives data, and keeps the last hour: when each
-//! problem began, and how the counts changed.
+//! Samples the state of the listener, and keeps the last hour: when each problem began, and how the counts changed.
 //!
 //! The history lives only in this process, so a freshly started server has none. [`Watch`] also holds other state that
-//! all pages share: the status of the warehouse (the stored data), and whether a *mesh* of network probers is
-//! reporting.
+//! all pages share: the status of the warehouse, and whether a mesh is reporting.
 use crate::live::{Live, Snapshot, compat};
 use metlog_model::merge_status::MergeStatus;
 use metlog_model::warehouse_status::WarehouseStatus;
@@ -37,7 +35,7 @@ pub struct Sample {
     /// The count of all data that will not reach the store: dropped by a client, the kernel or the listener, lost
     /// later, or set aside as unstorable. Rejected input is excluded, because that is the sender's mistake.
     pub losses: u64,
-    /// The size in bytes of the *journal*, the files on disk in which the listener keeps data until it is stored.
+    /// The size in bytes of the journal.
     pub journal_bytes: u64,
 }
 

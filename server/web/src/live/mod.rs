@@ -1,4 +1,4 @@
-//! The interface through which the UI reads a running *listener*, the part of metlog that receives data.
+//! The interface through which the UI reads a running listener.
 //!
 //! The server implements [`Live`], so that this crate does not depend on the listener's crate.
 pub mod compat;
@@ -65,7 +65,7 @@ pub struct Snapshot {
     pub problems: Vec<String>,
     /// The counts of messages that were received, stored and lost, and of those that still wait to be stored.
     pub ledger: Ledger,
-    /// The state of each *sink*, a destination that the listener delivers data to.
+    /// The state of each sink.
     pub sinks: Vec<SinkRow>,
     /// The state of the journal, which holds received data on the local disk until the sinks have it.
     pub journal: JournalRow,

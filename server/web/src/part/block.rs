@@ -1,6 +1,4 @@
 //! Notices that replace or accompany a result: loading, empty, failed, truncated, and how much was read.
-//!
-//! A *part* is a section of a page that runs its own queries, and is sent to the browser when it is ready.
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use crate::text::visible;

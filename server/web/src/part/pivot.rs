@@ -1,4 +1,4 @@
-//! Pivots rows of time, name and value into chart series. Each time is the start of a *bucket*, such as a minute.
+//! Pivots rows of time, name and value into chart series. Each time is the start of a bucket, such as a minute.
 //!
 //! ```text
 //! time   name  value               10:00  10:01

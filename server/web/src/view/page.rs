@@ -1,9 +1,7 @@
-//! Streams a page as a sequence of *parts*, which are pieces of HTML such as a card with a query's result. Each part is
-//! sent as soon as that part and all earlier parts are ready.
+//! Streams a page as a sequence of parts. Each part is sent as soon as that part and all earlier parts are ready.
 //!
-//! Browsers render incrementally, so the frame (the navigation and the heading) appears at once, and no script is
-//! needed to fill in the parts. All parts are built concurrently. When the user leaves, unfinished parts are dropped,
-//! which cancels their queries.
+//! Browsers render incrementally, so the frame appears at once, and no script is needed to fill in the parts. All parts
+//! are built concurrently. When the user leaves, unfinished parts are dropped, which cancels their queries.
 use crate::part::block;
 use crate::query::ViewError;
 use crate::request::RequestContext;

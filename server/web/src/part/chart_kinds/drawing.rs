@@ -1,10 +1,9 @@
 //! Draws a [`ChartTable`]: over time, as a table with bars, or as big numbers.
 //!
-//! A *line* is the table's entry for one group, such as one service, and a *column* is one measure, such as a count.
-//! Each pair of a line and a column becomes a series or a big number.
+//! Each pair of a line and a column of the table becomes a series or a big number.
 //!
-//! In a chart over time, each series has a value for each *bucket*, an interval such as an hour. A *total* is a measure
-//! that is 0 without rows, such as a count or a sum.
+//! In a chart over time, each series has a value for each bucket. A *total* is a measure that is 0 without rows, such
+//! as a count or a sum.
 use super::table::{Buckets, CURRENT, ChartTable, Line, PREVIOUS};
 use crate::cell::{Cell, time, to_the_second};
 use crate::part::bars::{link_to, track};

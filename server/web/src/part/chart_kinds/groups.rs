@@ -1,6 +1,6 @@
 //! Runs the queries for a chart of measures or of a ratio, and collects the numbers in a [`ChartTable`].
 //!
-//! A *group* is the rows with the same values of the grouping fields, such as one service, and has one *line* in the
+//! A *group* is the rows with the same values of the grouping fields, such as one service, and has one line in the
 //! table. A download gets every group. A page gets only the top groups, in two steps: one query ranks the groups, and
 //! another reads their values, with all remaining rows combined in a line "(other)".
 use super::table::{CURRENT, ChartTable, Line, PREVIOUS};

@@ -1,8 +1,8 @@
 //! Draws metrics, whether they were sent or scraped: over time, as bars or as big numbers.
 //!
 //! *Sent* metrics are pushed to metlog, for example in the statsd protocol, and are queried with SQL. *Scraped* metrics
-//! are Prometheus samples, and are queried with PromQL. Both are read into a [`ChartTable`], which has a *line* for
-//! each metric and group, and a column for each statistic.
+//! are Prometheus samples, and are queried with PromQL. Both are read into a [`ChartTable`], which has a line for each
+//! metric and group, and a column for each statistic.
 use super::drawing::{Drawing, Form, Look, Order};
 use super::points::{self, Point, Survey};
 use super::table::{Buckets, CURRENT, ChartTable, Line};

@@ -1,7 +1,6 @@
-//! Reads the points of a metric's chart: *sent* metrics with SQL, and *scraped* ones (Prometheus samples) with PromQL.
+//! Reads the points of a metric's chart: sent metrics with SQL, and scraped ones with PromQL.
 //!
-//! Sent metrics are those that programs push to metlog, and are in the table `metrics`. Each row there sums up the
-//! samples of a short interval, its *window*.
+//! Sent metrics are in the table `metrics`, with a row for each window.
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible_plain;

@@ -15,7 +15,7 @@ pub(crate) use metlog_reports::exceptions::TRACE_KEYS;
 use metlog_reports::telling;
 use sha2::{Digest, Sha256};
 
-/// Queries for lists of messages cut each *payload* (a message's text) to this many characters.
+/// Queries for lists of messages cut each payload to this many characters.
 pub(crate) const LISTED_CHARACTERS_MAX: usize = 65_536;
 
 /// The number of hex digits in a message's ID.

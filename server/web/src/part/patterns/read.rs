@@ -15,7 +15,7 @@ pub(super) struct Pattern {
     pub(super) counts: [f64; 2],
     pub(super) first: i64,
     pub(super) last: i64,
-    /// The number of messages in each *bucket* (an interval of time), by the bucket's start.
+    /// The number of messages in each bucket, by the bucket's start.
     pub(super) trend: BTreeMap<i64, f64>,
 }
 

@@ -1,8 +1,7 @@
-//! Builds the links of a *described chart*, which is defined by keys instead of SQL. They lead to the chart's controls,
-//! rows and query, and to the forms that save the chart.
+//! Builds the links of a described chart. They lead to the chart's controls, rows and query, and to the forms that save
+//! the chart.
 //!
-//! The *keys* are settings such as `kind=measure` and `by=service`. They appear as the parameters of a chart page's
-//! URL, and with a prefix as the fields of the report form.
+//! The chart's keys appear as the parameters of a chart page's URL, and with a prefix as the fields of the report form.
 use super::{alert_link, report_links};
 use crate::part::block;
 use crate::part::source::in_explore;

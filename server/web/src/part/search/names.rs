@@ -1,8 +1,8 @@
 //! Resolves the short field names in a chart's settings to full names, and says which names the chart's rows lack.
 //!
-//! The settings are called *keys*, as in `by=route`. If the rows have only `fields.http.route`, the name `route`
-//! resolves to that field. If they have nothing like it, the name is [`Missing`]. The keys that hold a search, such as
-//! `filter`, are *written out*: translated from the free-form text of a search box into a filter with full names.
+//! Take the key `by=route`. If the rows have only `fields.http.route`, the name `route` resolves to that field. If they
+//! have nothing like it, the name is [`Missing`]. The keys that hold a search, such as `filter`, are written out with
+//! full names.
 //!
 //! [`metlog_read::places`] has the rules. A name is resolved when it is typed, so that what is saved means the same in
 //! a chart, a file and an alert.

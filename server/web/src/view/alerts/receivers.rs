@@ -1,6 +1,4 @@
 //! The card of configured receivers, and the handler that sends a test notification.
-//!
-//! A *receiver* is a destination of alerts' notifications, such as a webhook, Slack or a mail address.
 use super::{notice, to_the_second};
 use crate::part::scroll::ScrollTable;
 use crate::request::RequestContext;

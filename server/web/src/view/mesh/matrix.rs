@@ -3,7 +3,7 @@
 //!
 //! The source sends probes (test packets) to the target, and reports the results at a fixed interval. A cell without a
 //! value gives the reason: the source has stopped reporting, the source does not probe this target, or the target is
-//! leaving the *mesh*, the set of nodes that probe each other.
+//! leaving the mesh.
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The quantity that the heat map shows.

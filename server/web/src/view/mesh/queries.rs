@@ -1,7 +1,6 @@
 //! The SQL of the Mesh page's heat map, and of its tables of the probers' overhead.
 //!
-//! Each node runs a *prober*, which sends test packets to other nodes and waits for the replies. A row of `pings` sums
-//! up the probes from one `source` to one `target` in one interval.
+//! A row of `pings` sums up the probes from one `source` to one `target` in one interval.
 use super::matrix::Measure;
 use crate::request::RequestContext;
 use metlog_model::sql;

@@ -1,9 +1,8 @@
 //! The status banner: one word for the pipeline's state and, for each problem, what is wrong, since when, and where to
 //! read more.
 //!
-//! The *pipeline* is the path of messages from clients through *listeners* (the processes that receive them) into the
-//! *warehouse* (the storage). The problems come from this server's listener, the other listeners (the *fleet*), the
-//! warehouse and the alerts. Losses are read from each listener's *ledger*, its counts of what became of the messages.
+//! The problems come from this server's listener, the rest of the fleet, the warehouse and the alerts. Losses are read
+//! from each listener's ledger.
 use super::fleet::PendingStatus;
 use crate::cell::to_the_second;
 use crate::live::Snapshot;

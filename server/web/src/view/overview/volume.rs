@@ -1,9 +1,7 @@
 //! The Volume page: the loggers and patterns that take the most bytes, each with a rule that would drop its messages,
 //! and counts of what existing rules have dropped.
 //!
-//! A *pattern* is a message's text with numbers, IDs and addresses masked, such as `took <*>`. A *rule* is a
-//! `[[rules]]` entry in the configuration of the *listeners*, the processes that receive messages. The page prints it
-//! for the user to copy.
+//! Each rule is a `[[rules]]` entry for the listeners' configuration. The page prints it for the user to copy.
 mod read;
 
 use crate::part::bars::track;

@@ -1,8 +1,7 @@
 //! The card that shows how much the warehouse holds, and how far the merging of small objects into larger ones lags
 //! behind.
 //!
-//! Listeners write many small objects, the *originals*. The *compactor* periodically merges these into larger objects,
-//! deletes expired ones, and records the status that the card shows.
+//! The compactor records the status that the card shows.
 use crate::part::scroll::ScrollTable;
 use crate::text::visible;
 use maud::{Markup, html};

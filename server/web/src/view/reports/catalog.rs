@@ -1,5 +1,5 @@
-//! Finds all reports (saved queries): built in, in the configured folder, and saved by users in the *warehouse*, the
-//! storage that the servers share. The reports are read again for every request.
+//! Finds all reports (saved queries): built in, in the configured folder, and saved by users in the warehouse. The
+//! reports are read again for every request.
 use crate::request::RequestContext;
 use metlog_reports::report::{Problem, Report, ReportFile, files_in, is_rule_file, name_of};
 use metlog_reports::saved::{self, Item, Kind, Library};

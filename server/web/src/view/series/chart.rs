@@ -1,8 +1,5 @@
 //! Draws the selected metrics, with one chart for each type, since milliseconds and counts cannot share an axis. A
 //! scraped metric gets a chart of its own for each statistic.
-//!
-//! *Scraped* metrics are Prometheus samples, and *sent* metrics are pushed to metlog, for example in the statsd
-//! protocol. A chart is described by settings called *keys*, such as `name=api.time` and `stat=p95`.
 use super::choice::Choice;
 use super::names::{self, Name};
 use crate::part::block;

@@ -1,7 +1,5 @@
 //! Reads the names and tags of the available metrics, both sent (the table `metrics`) and scraped (the table
 //! `samples`).
-//!
-//! *Sent* metrics are pushed to metlog, for example in the statsd protocol. *Scraped* metrics are Prometheus samples.
 use super::choice::Choice;
 use crate::query::ViewError;
 use crate::request::RequestContext;

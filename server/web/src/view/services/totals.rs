@@ -1,7 +1,6 @@
 //! Aggregates messages, spans and metrics into one common shape: a count, errors and duration percentiles.
 //!
-//! A row of metrics sums up one series over an interval, the *flush window*. The row keeps durations in a *sketch*, a
-//! compact histogram from which percentiles can be estimated.
+//! A row of metrics sums up one series over a window, and keeps durations in a sketch.
 use super::access_log;
 use super::service::{ERRORS, filter};
 use crate::part::durations::{self, PERCENTILES};

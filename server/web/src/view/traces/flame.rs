@@ -1,9 +1,8 @@
 //! Draws a trace as a flame graph.
 //!
-//! Spans share a box if they have the same service and name, and their parents share a box. A span's *self time* is the
-//! time not spent in its children. A box's width is the total self time of its spans and all their descendants, so
-//! concurrent spans add up and never hide each other. For example, two parallel `get` calls of 90 ms, under a root span
-//! of 100 ms, give:
+//! Spans share a box if they have the same service and name, and their parents share a box. A box's width is the total
+//! self time of its spans and all their descendants, so concurrent spans add up and never hide each other. For example,
+//! two parallel `get` calls of 90 ms, under a root span of 100 ms, give:
 //!
 //! ```text
 //! [ root: 190 ms, self 10 ms             ]
