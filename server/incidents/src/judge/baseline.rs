@@ -74,7 +74,7 @@ pub(super) struct Baseline {
 impl Baseline {
     /// Computes one operation's baseline for the time that `system` covers.
     ///
-    /// `earlier` has the operation's requests from before the `recent` minutes, summed in *buckets* of ten minutes. It
+    /// `earlier` has the operation's requests from before the `recent` minutes, summed in buckets of ten minutes. It
     /// has some hours of each earlier day, and single buckets from 1, 3, 6 and 12 hours before the recent minutes.
     pub(super) fn new(system: &System, recent: &Minutes, earlier: &Minutes) -> Baseline {
         let mut buckets = days::buckets(system, earlier);

@@ -4,8 +4,8 @@
 //! An oddity that recurs is a *habit*, such as a nightly backup, and is expected today too. Any other oddity was a
 //! fault, and is removed from its day so that a fault today does not look usual.
 //!
-//! Only a few hours of each earlier day are read, around the present time of day. Their requests are summed in
-//! *buckets* of ten minutes. A *sample* is one stored request, and is *bad* if it failed or was slow.
+//! Only a few hours of each earlier day are read, around the present time of day. Their requests are summed in buckets
+//! of ten minutes. A *sample* is one stored request.
 //!
 //! | no requests came | verdict |
 //! |---|---|

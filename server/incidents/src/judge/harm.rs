@@ -56,8 +56,8 @@ pub struct Harm {
 }
 
 impl Harm {
-    /// Rates an episode, a period with too many *bad* (failed or slow) requests, that has not ended yet. Returns `None`
-    /// if about as many requests are bad as usual.
+    /// Rates an episode, a period with too many bad requests, that has not ended yet. Returns `None` if about as many
+    /// requests are bad as usual.
     ///
     /// `judged` has the counts by minute and the usual share of bad requests. `part` is the share of the service's
     /// requests that the episode is about, which is below 1 for a single operation among several.

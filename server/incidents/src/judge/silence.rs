@@ -7,12 +7,12 @@
 //! | 5 for three minutes | a silence with a trickle |
 //! | 25 for five minutes | a drop |
 //!
-//! The *recent* rows are those of the last few hours. What is usual comes from the sender's [`Habits`], which are
-//! learned from the same hours on a few *earlier days*. `count` estimates the real number of rows, and `samples` is the
-//! number that was stored after sampling. Only the samples count as statistical evidence.
+//! What is usual comes from the sender's [`Habits`], which are learned from the same hours on a few earlier days.
+//! `count` estimates the real number of rows, and `samples` is the number that was stored after sampling. Only the
+//! samples count as statistical evidence.
 //!
 //! A *pause* is any time between two rows, and is a silence only if it is unusually long and misses enough samples. A
-//! *trickle* is under a tenth of the usual rows. A *scrape* is Prometheus's periodic request for a service's metrics.
+//! *trickle* is under a tenth of the usual rows.
 use super::days::{DAYS, SLACK, is_weekend_somewhere};
 use super::figures::{Figures, Micros, Minutes};
 use super::harm::LASTING;

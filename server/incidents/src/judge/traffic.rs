@@ -1,10 +1,9 @@
 //! Works out the usual traffic of a sender, which is a service or some of its operations: how many rows (requests or
 //! messages) to expect at some time, and how long the sender may pause.
 //!
-//! Both are learned from the same hours on a few earlier [`days`], whose rows are counted in *buckets* of several
+//! Both are learned from the same hours on a few earlier [`days`], whose rows are counted in buckets of several
 //! minutes. A *hole* is a time in which a day lacks far more rows than chance explains. A hole that recurs is a habit.
-//! Any other was an outage, and is filled in at the day's mean rate so that it does not make outages look usual. The
-//! *typical* day is the second worst, since the worst may have had a fault throughout.
+//! Any other was an outage, and is filled in at the day's mean rate so that it does not make outages look usual.
 //!
 //! How long a pause may be depends on the pauses that the sender ordinarily makes:
 //!

@@ -1,5 +1,5 @@
-//! Reads what the services sent at the same time of day on earlier days. That shows what is usual for the *recent
-//! minutes*, the last few hours, in which incidents are looked for.
+//! Reads what the services sent at the same time of day on earlier days. That shows what is usual for the recent
+//! minutes, in which incidents are looked for.
 //!
 //! Each query covers whole hours, in coarse buckets. The results are cached by [`Kept`], so most searches for incidents
 //! run none of these queries. The first search of an hour reads one more hour of each day.

@@ -2,8 +2,8 @@
 //!
 //! The query is shaped so that it rarely reads the spans themselves. The query engine caches the result of an aggregate
 //! for each stored Parquet object, and can reuse it for any time range if the range appears only as a filter. An object
-//! that is not cached yet is answered from its *tallies*, aggregates that were computed when the object was written.
-//! That works only while the tallies have every key that the query groups by.
+//! that is not cached yet is answered from its tallies. That works only while the tallies have every key that the query
+//! groups by.
 use super::operations::Chosen;
 use super::warehouse::{Error, Row};
 use crate::judge::baseline::Durations;

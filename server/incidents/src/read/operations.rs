@@ -1,6 +1,5 @@
 //! Chooses the operations, or span names, that are judged for incidents by themselves. A service's other operations are
-//! pooled and judged together, which keeps the *figures* (a row of counts and durations per operation and minute) few
-//! even if every span has a different name.
+//! pooled and judged together, which keeps the figures few even if every span has a different name.
 use super::spans::Digests;
 use super::warehouse::{Error, Row, Warehouse, condition, one_of, select, within};
 use crate::judge::figures::Micros;

@@ -1,5 +1,5 @@
-//! Runs queries about spans, and caches their results. A *judgement* is one search for incidents. An alert rule runs
-//! one periodically, with mostly the same queries as before.
+//! Runs queries about spans, and caches their results. An alert rule runs a judgement periodically, with mostly the
+//! same queries as before.
 //!
 //! The query engine has its own cache, which avoids reading rows again, but that cache holds a partial result for each
 //! stored file, and these would still have to be merged each time. This module caches the merged results.
