@@ -1,7 +1,5 @@
 //! The tree of a parsed expression. Each of PromQL's types has its own kind of node, so a tree is always well typed.
 //! Durations have already been computed, and are in milliseconds.
-//!
-//! A *step* is one of the times at which the query is evaluated.
 use crate::functions::native::Statistic;
 use crate::functions::pointwise::Pointwise;
 use crate::functions::range::RangeFunction;

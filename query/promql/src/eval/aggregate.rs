@@ -1,8 +1,7 @@
 //! Evaluates aggregations across series. Most consume one series at a time, and only `quantile`, `topk` and `bottomk`
 //! hold their whole input in memory.
 //!
-//! A series is an array with one value for each *step*, a time at which the query is evaluated. Each step is aggregated
-//! on its own, and a series without a value at that step is left out:
+//! Each step is aggregated on its own, and a series without a value at that step is left out:
 //!
 //! ```text
 //! step       0    1    2

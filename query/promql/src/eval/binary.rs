@@ -1,7 +1,6 @@
 //! Evaluates binary operators that have a vector on at least one side.
 //!
-//! A series is an array with one value for each *step*, a time at which the query is evaluated. Two vectors are matched
-//! step by step, so a series can have different partners over time:
+//! Two vectors are matched step by step, so a series can have different partners over time:
 //!
 //! ```text
 //! step                          0    1    2
@@ -38,8 +37,8 @@ impl Evaluator<'_> {
     /// filter, which returns `kept` if the comparison holds, and otherwise `None`. The caller sets `kept` to the left
     /// vector's value, or to the only vector's value if the other operand is a scalar.
     ///
-    /// Either value can be a *handle*: a NaN that stands for a native histogram in `self.natives`. The histogram of
-    /// `own` is consumed. That of `other` is copied, because `other` may be combined with several series.
+    /// Either value can be a handle to a native histogram in `self.natives`. The histogram of `own` is consumed. That
+    /// of `other` is copied, because `other` may be combined with several series.
     #[inline]
     fn apply(&self, operation: Operation, own: f64, other: f64, is_own_left: bool, kept: f64) -> Option<f64> {
         let operator = operation.operator;

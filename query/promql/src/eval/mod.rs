@@ -1,5 +1,4 @@
-//! Evaluates an expression for all *steps* at once, one series at a time. The steps are the evenly spaced times for
-//! which the query asks.
+//! Evaluates an expression for all steps at once, one series at a time.
 //!
 //! A series is an array with one element per step. Each array flows from a selector up through the operators, which
 //! change it in place, until an aggregation absorbs it. Labels are handled once per series, never once per step. For

@@ -1,10 +1,10 @@
-//! Turns stored samples into one value for each *step*, a time at which the query is evaluated.
+//! Turns stored samples into one value for each step.
 //!
 //! A selector such as `up` takes the latest sample at or before each step. A function such as `rate(up[5m])` is applied
 //! to each step's *window*: the samples of the five minutes up to that step.
 //!
 //! Several processes may send a counter with the same labels, each with its own running total. Storage then returns the
-//! series as several *tracks*, so that those totals are not mixed. Functions such as `rate` are applied to each track,
+//! series as several tracks, so that those totals are not mixed. Functions such as `rate` are applied to each track,
 //! and the results are added.
 use super::series::{ABSENT, Emit, is_present, present};
 use super::{Evaluator, Limits};

@@ -1,6 +1,5 @@
-//! The form of series during evaluation: an array with one element for each *step*, a time at which the query is
-//! evaluated. For example, `[1.0, ABSENT, 3.0]` has no value at the second of three steps. A [`Grid`] maps labels to
-//! such arrays.
+//! The form of series during evaluation: an array with one element for each step. For example, `[1.0, ABSENT, 3.0]` has
+//! no value at the second of three steps. A [`Grid`] maps labels to such arrays.
 use super::limits::{Limits, Memory};
 use crate::error::unevaluable;
 use crate::labels::Labels;

@@ -14,8 +14,7 @@ use crate::timing::seconds;
 /// A counter reset: the time of the first sample after the reset, and the last value before the reset.
 pub(crate) type Reset = (i64, f64);
 
-/// The samples of one series in the window of one *step*, a time at which the query is evaluated. There is at least one
-/// sample.
+/// The samples of one series in the window of one step. There is at least one sample.
 pub(crate) struct RangeSamples<'a> {
     pub(crate) times: &'a [i64],
     pub(crate) values: &'a [f64],

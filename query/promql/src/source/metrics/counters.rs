@@ -1,10 +1,10 @@
 //! Collects the rows of a counter or histogram during a scan, and turns them into *tracks*. Several processes may send
 //! the same series, each counting on its own. A [`Track`] is a sequence of samples in which such counts are not mixed.
 //!
-//! An *increment* is the amount that was added during one period. statsd and OTLP's delta points provide increments, as
-//! do the OTLP rows that earlier releases stored without totals. The module `windows` puts the increments on one
-//! track. A cumulative *point* is an OTLP measurement that reports a running total, although its row usually stores
-//! only the increment. The module `writers` adds up such rows to recover each sender's totals.
+//! statsd and OTLP's delta points provide increments, the amounts that were added during one period, as do the OTLP
+//! rows that earlier releases stored without totals. The module `windows` puts the increments on one track. An OTLP
+//! cumulative point reports a running total, although its row usually stores only the increment. The module `writers`
+//! adds up such rows to recover each sender's totals.
 //!
 //! Functions such as `rate` use the tracks separately. Everything else sees one series, the sum of the tracks. In this
 //! example, the increments give the running totals 1, 3 and 3, which are added to a track of totals:

@@ -1,5 +1,5 @@
-//! Chooses the bucket bounds for timers that are stored as sketches. A sketch is a compact summary of a timer's values.
-//! Unlike a Prometheus histogram, it comes with no bucket bounds.
+//! Chooses the bucket bounds for timers that are stored as sketches. Unlike a Prometheus histogram, a sketch comes with
+//! no bucket bounds.
 //!
 //! The *ladder* is a fixed list of candidate bounds, and a *step* is an index into that list. A query gets only the
 //! bounds just above and just below the values in its series. For example, values of 42 ms and 250 ms give buckets with

@@ -23,7 +23,7 @@ use metlog_model::sent::{Link, idle};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How late a statsd row can arrive, measured from the end of its *window*: the period that the row sums up.
+/// How late a statsd row can arrive, measured from the end of its window.
 const CLOSING_MILLISECONDS: i64 = 2_000;
 
 /// What a series was sent as. If statsd metrics of several kinds share a name, only the first kind in this order is
@@ -268,9 +268,8 @@ impl Visitor<'_, '_> {
         if self.is_selected(times) { (self.visit)(labels, SeriesSamples::Floats(times, values)) } else { Ok(()) }
     }
 
-    /// Builds a counter's *tracks*, and records any warnings. A track is a sequence of samples, and processes that
-    /// count at the same time get separate tracks, so that their totals are not mixed. Returns `None` if no sample is
-    /// in the selected range.
+    /// Builds a counter's tracks, and records any warnings. Processes that count at the same time get separate tracks,
+    /// so that their totals are not mixed. Returns `None` if no sample is in the selected range.
     fn tracks<T: Amount>(&mut self, counter: Counter<T>, pace: Pace) -> Option<Vec<Track<T>>> {
         if !self.reading.has_values {
             return Some(Vec::new());

@@ -5,12 +5,10 @@
 //! `wait_count`, `wait_sum`, `wait_bucket` and `wait{quantile="…"}`. A route is set only if the *selection*, the PromQL
 //! selector that is being read, wants that series.
 //!
-//! A timer's row holds a *sketch*, which counts the values in narrow bins. Buckets and quantiles that were not stored
-//! are computed from the sketch.
+//! A timer's buckets and quantiles that were not stored are computed from the sketch.
 //!
-//! A *point* is one measurement that an OTLP sender exported, and is stored as one row. A *cumulative* point reports a
-//! running *total*, but its row usually holds only the *increase* since the sender's previous point. The row's [`Link`]
-//! says how to get the total back:
+//! Each point of an OTLP sender is stored as one row. A cumulative point reports a running total, but its row usually
+//! holds only the increase since the sender's previous point. The row's [`Link`] says how to get the total back:
 //!
 //! ```text
 //! total sent   increase   link
@@ -53,8 +51,7 @@ enum Form {
     /// statsd, with the divisor that converts a timer's values to seconds where they are durations.
     Statsd(f64),
     Otlp(Description),
-    /// Guessed to be OTLP. The series consists of *older rows*, which an earlier release stored without a description
-    /// of how they were sent.
+    /// Guessed to be OTLP. The series consists of older rows.
     Older,
 }
 
@@ -70,8 +67,7 @@ pub(super) struct Routes {
     is_kept: bool,
     count: Option<usize>,
     sum: Option<usize>,
-    /// The index of the histogram behind the `_bucket` series, and the index of a *layer* within it. A histogram has
-    /// one layer of rows for each set of bucket bounds.
+    /// The index of the histogram behind the `_bucket` series, and the index of a layer within it.
     buckets: Option<(usize, usize)>,
     native: Option<usize>,
     /// The `target_info` series, whose labels are the attributes of the sender's OTLP resource.
@@ -86,8 +82,8 @@ pub(super) struct Routes {
 struct Names<'r> {
     reading: &'r Reading<'r>,
     labels: Labels,
-    /// The *former* labels: those that earlier releases gave to the series, by guessing how it was sent. Selectors that
-    /// were written for these labels keep working. `None` if the labels are the same as `labels`.
+    /// The former labels, which earlier releases gave to the series. Selectors that were written for these labels keep
+    /// working. `None` if the labels are the same as `labels`.
     former: Option<Labels>,
     /// The value of [`TYPE`] for a statsd series, and empty for OTLP.
     statsd_kind: &'r str,
@@ -330,7 +326,7 @@ impl Metrics<'_> {
             // An older row without a sketch is from a summary, which has no buckets.
             Form::Older if row.sketch.is_none() && (count > 0.0 || row.quantiles().next().is_some()) => return,
             _ => {
-                // Cut the row's sketch into buckets at the bounds of the *ladder*, a fixed list of candidate bounds.
+                // Cut the row's sketch into buckets at the bounds of the ladder.
                 //
                 // Unless the row ends the series, clear the stamp's `point`, so that only the row's increase is used.
                 // An exponential histogram's totals are unusable here: when its scale changes, values that were already

@@ -55,7 +55,7 @@ pub(super) struct Row<'b> {
     pub(super) sum: Option<f64>,
     pub(super) min: Option<f64>,
     pub(super) value: Option<f64>,
-    /// A timer's *sketch*, still encoded: the counts of the timer's values in narrow bins.
+    /// A timer's sketch, still encoded.
     pub(super) sketch: Option<&'b [u8]>,
     /// The encoded description of an OTLP metric, such as its type and the origin of each tag. `None` for statsd, and
     /// for the OTLP rows that earlier releases stored without a description.

@@ -1,8 +1,7 @@
-//! Builds `target_info`: one series for each OTLP *resource*, the process or host that sends metrics. The labels are
-//! the resource's attributes, and there is a sample for each time at which the resource sent a measurement.
+//! Builds `target_info`: one series for each OTLP resource. The labels are the resource's attributes, and there is a
+//! sample for each time at which the resource sent a measurement.
 //!
-//! A *target* is a pair of `job` and `instance`. *Older rows* were stored by earlier releases, which did not mark the
-//! tags that belong to the resource.
+//! A *target* is a pair of `job` and `instance`. Older rows do not mark the tags that belong to the resource.
 use super::names::TARGET_INFO;
 use crate::labels::{Labels, NAME};
 use crate::storage::STALE;

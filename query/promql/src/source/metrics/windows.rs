@@ -1,5 +1,4 @@
-//! Makes regular samples for series that have a row only for the windows in which a value arrived. A *window* is the
-//! period that one row sums up, such as statsd's flush interval.
+//! Makes regular samples for series that have a row only for the windows in which a value arrived.
 //!
 //! Prometheus would scrape such a series even while it is [`idle`]. So an idle counter gets increments of zero, and an
 //! idle gauge repeats its value, until the series expires. With windows of 10 s:

@@ -1,13 +1,12 @@
 //! Reconstructs the totals of a cumulative series from its stored rows, and arranges the totals on tracks.
 //!
-//! An OTLP sender of a *cumulative* series reports a running total in each *point*, together with the time at which it
-//! began counting. A *writer* is a process with one such start time. Each point is stored as a row, but most rows hold
+//! An OTLP sender of a cumulative series reports a running total in each point, together with the time at which it
+//! began counting. A writer is a process with one such start time. Each point is stored as a row, but most rows hold
 //! only the increase since the writer's previous row. The totals are therefore found by adding up a *chain* of rows,
 //! which begins with a row whose total is known.
 //!
-//! A *track* is a sequence of totals that functions such as `rate` can read as one counter. Writers that follow each
-//! other share a track, as they would share a series in Prometheus. Writers that overlap get a track each, whereas
-//! Prometheus would mix their totals:
+//! Functions such as `rate` read a track as one counter. Writers that follow each other share a track, as they would
+//! share a series in Prometheus. Writers that overlap get a track each, whereas Prometheus would mix their totals:
 //!
 //! ```text
 //! time        10         20         30           40
@@ -40,8 +39,7 @@ struct Sample<T> {
 struct Writer<T> {
     samples: Vec<Sample<T>>,
     /// The indexes of the *tips*: the last samples of chains, which a later row can continue. There can be several,
-    /// because the writer's points may reach several listeners (metlog's receiving processes), and each stores its own
-    /// chain.
+    /// because the writer's points may reach several listeners, and each stores its own chain.
     chain_tips: Vec<usize>,
     /// The times, in ms, at which the sender marked the series as ended.
     end_times: Vec<i64>,
