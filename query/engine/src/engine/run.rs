@@ -35,6 +35,7 @@ use crate::scan::snapshot::{Snapshot, Sources};
 use crate::scan::spans;
 use crate::scan::store::{Gaps, QueryStore};
 use arrow::array::RecordBatch;
+use arrow::error::ArrowError;
 use datafusion::error::DataFusionError;
 use datafusion::execution::disk_manager::DiskManagerBuilder;
 use datafusion::execution::memory_pool::MemoryPool;
@@ -440,7 +441,7 @@ impl Run {
                     // them.
                     run.recover(DataFusionError::Execution("a rollup or summary cannot be read".to_owned()))?;
                 }
-                Ok(Err(error)) => run.recover(error)?,
+                Ok(Err(error)) => run.recover(error).map_err(|error| run.with_advice(error))?,
             }
             drop(rows);
             release(&run.plan, &run.memory).await;
@@ -503,6 +504,18 @@ impl Run {
         }
         self.sharing = Sharing::UnlessAggregated;
         Ok(())
+    }
+
+    /// Tells how to end a recursion in time, if `error` is an overflow in a query that has one.
+    fn with_advice(&self, error: DataFusionError) -> DataFusionError {
+        let Statement::Sql(sql) = &self.statement else { return error };
+        let DataFusionError::ArrowError(cause, _) = root_of(&error) else { return error };
+        if !matches!(**cause, ArrowError::ArithmeticOverflow(_)) || !sql.to_ascii_lowercase().contains("recursive") {
+            return error;
+        }
+        let error = Error::from(error);
+        let advice = "a recursion can run on past a LIMIT outside it, so give its step a bound, as in WHERE n < 1000";
+        Error { message: format!("{}; {advice}", error.message), ..error }.into()
     }
 
     /// Returns an out-of-memory error that names the limit, which some of DataFusion's own errors do not.

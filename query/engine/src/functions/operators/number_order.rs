@@ -45,9 +45,9 @@ const DIGITS: char = '2';
 /// The first character of the key of a text that sorts after the digits, such as `ann`.
 const AFTER_DIGITS: char = '3';
 
-/// A text of at least this many letters and digits may be a short hash. For example, `123e45` is therefore not read as
-/// a number with an exponent.
-const HASH_BYTES_MIN: usize = 6;
+/// A text of at least this many letters and digits may be a hash: git abbreviates to no fewer. So `0e77` is not
+/// read as a number with an exponent.
+const HASH_BYTES_MIN: usize = 4;
 
 /// Returns the two SQL functions behind [`to_key`] and [`from_key`].
 pub(crate) fn functions() -> [Arc<ScalarUDF>; 2] {
@@ -186,9 +186,12 @@ mod tests {
 
     #[test]
     fn hashes_of_one_length_sort_as_text() {
-        let hash = |bits: u64| (0..7).map(|at| char::from(b"00159aee"[(bits >> (3 * at)) as usize % 8])).collect();
-        let mut texts: Vec<String> = scattered().map(hash).collect();
-        texts.sort_by_cached_key(|text| key(text));
-        assert!(texts.is_sorted());
+        for length in 4..=8 {
+            let digit = |bits: u64, at: usize| char::from(b"00159aee"[(bits >> (3 * at)) as usize % 8]);
+            let hash = |bits: u64| (0..length).map(|at| digit(bits, at)).collect();
+            let mut texts: Vec<String> = scattered().map(hash).collect();
+            texts.sort_by_cached_key(|text| key(text));
+            assert!(texts.is_sorted(), "{length}");
+        }
     }
 }

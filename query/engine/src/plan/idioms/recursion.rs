@@ -102,21 +102,46 @@ fn stays_true(condition: &Expr, step: &Cte) -> bool {
 }
 
 /// Returns how a positive value of the step's column `at` compares with its value of the iteration before: `Greater`
-/// for `n + 1` and `n * 2`, and `Less` for `n - 1`. Returns `None` if the expression is not that simple.
+/// for `n + 1` and `3 * n + 1`, and `Less` for `n - 1`. Returns `None` if the expression is not that simple.
 fn trend(step: &Cte, at: usize) -> Option<Ordering> {
     let next_value = leading_columns(&sides(step)?.1.projection).nth(at)?;
-    let Expr::BinaryOp { left, op, right } = next_value else { return None };
-    let constant: f64 = match &**right {
-        Expr::Interval(_) if !right.to_string().contains('-') => 1.0,
-        other => other.to_string().parse().ok()?,
-    };
-    match op {
-        _ if place_of(left, step) != Some(at) => None,
-        BinaryOperator::Plus => constant.partial_cmp(&0.0),
-        BinaryOperator::Minus => constant.partial_cmp(&0.0).map(Ordering::reverse),
-        BinaryOperator::Multiply if constant > 1.0 => Some(Ordering::Greater),
-        _ => None,
+    if place_of(next_value, step).is_some() {
+        return None;
     }
+    trend_of(next_value, step, at)
+}
+
+/// Returns how `value` compares with the step's column `at`, if that is positive.
+fn trend_of(value: &Expr, step: &Cte, at: usize) -> Option<Ordering> {
+    let (left, op, right) = match value {
+        Expr::Nested(inner) => return trend_of(inner, step, at),
+        Expr::BinaryOp { left, op, right } => (left, op, right),
+        column => return (place_of(column, step)? == at).then_some(Ordering::Equal),
+    };
+    let (so_far, operand) = match trend_of(left, step, at) {
+        Some(so_far) => (so_far, right),
+        None if *op != BinaryOperator::Minus => (trend_of(right, step, at)?, left),
+        None => return None,
+    };
+    let constant: Option<f64> = match &**operand {
+        Expr::Interval(_) if !operand.to_string().contains('-') => Some(1.0),
+        other => other.to_string().parse().ok(),
+    };
+    let change = match (op, constant) {
+        (BinaryOperator::Plus, Some(constant)) => constant.partial_cmp(&0.0)?,
+        (BinaryOperator::Minus, Some(constant)) => constant.partial_cmp(&0.0)?.reverse(),
+        (BinaryOperator::Multiply, Some(constant)) if constant > 1.0 && so_far.is_ge() => Ordering::Greater,
+        (BinaryOperator::Plus, None) if is_never_negative(operand, step) => Ordering::Greater,
+        _ => return None,
+    };
+    let is_undone = so_far.is_ne() && change == so_far.reverse();
+    (!is_undone).then_some(so_far.then(change))
+}
+
+/// True for a column of a step that begins with constants, and has no minus sign, as in Fibonacci's `a + b`.
+fn is_never_negative(column: &Expr, step: &Cte) -> bool {
+    let begins_with_constants = sides(step).is_some_and(|(first, _)| first.from.is_empty());
+    place_of(column, step).is_some() && begins_with_constants && !step.query.body.to_string().contains('-')
 }
 
 fn reads_only_step(next: &Select, step: &Cte) -> bool {

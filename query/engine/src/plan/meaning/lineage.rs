@@ -266,6 +266,7 @@ impl Lineage<'_> {
             | Expr::InSubquery(InSubquery { subquery, .. })
             | Expr::SetComparison(SetComparison { subquery, .. }) => operands.extend(self.of_plan(&subquery.subquery)),
             Expr::ScalarFunction(call) => self.mistakes.extend(mistakes::in_call(call)),
+            Expr::BinaryExpr(operation) => self.mistakes.extend(mistakes::in_operator(operation.op)),
             _ => (),
         }
         if operands.iter().any(|operand| operand.text_of.is_some()) && may_order_numbers_as_text(expr, input.schema) {

@@ -7,7 +7,7 @@ use arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{
-    Cast, Distinct, Expr, ExprSchemable, LogicalPlan, RecursiveQuery, TryCast, WindowFunctionDefinition,
+    Cast, Distinct, Expr, ExprSchemable, LogicalPlan, Operator, RecursiveQuery, TryCast, WindowFunctionDefinition,
 };
 use std::collections::BTreeSet;
 
@@ -169,6 +169,11 @@ pub(super) fn in_call(call: &ScalarFunction) -> Option<&'static str> {
         }
         _ => return None,
     })
+}
+
+/// Returns a note if an operator means something else in PostgreSQL and PromQL.
+pub(super) fn in_operator(operator: Operator) -> Option<&'static str> {
+    (operator == Operator::BitwiseXor).then_some("a ^ b is exclusive or, as in Hive: for a power, write power(a, b).")
 }
 
 fn is_path(key: &str) -> bool {

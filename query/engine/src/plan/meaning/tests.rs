@@ -163,7 +163,10 @@ async fn a_lost_zone_or_fraction_and_a_misspelt_day_are_noted() {
         format!("with recursive r (n) as ({step}) select n from r limit 3")
     };
     let beside_local = |day: &str| format!("values ({day} '2026-12-28'), (now() at time zone 'Asia/Tokyo')");
+    let megabytes = |divisor: &str| format!("select sum(pid) / {divisor} from messages");
     for (mistake, meant, advice) in [
+        (megabytes("1024^2"), megabytes("power(1024, 2)"), "write power(a, b)"),
+        ("select 5242880 / 1024^2".to_owned(), "select 5242880 / 1024".to_owned(), "write power(a, b)"),
         (series("n > 0"), series("n < 9"), "ORDER BY is ignored"),
         (beside_local("date"), beside_local("timestamp"), "becomes a time in UTC"),
         (choice("timestamp at time zone 'Asia/Tokyo'"), choice("timestamp"), "only one zone"),
