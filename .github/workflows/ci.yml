@@ -69,4 +69,5 @@ jobs:
         # A run that was started by hand, or by a forced push, has no base.
         run: |
           if git cat-file -e "$BASE^{commit}"; then set -- --since "$BASE"; else set -- --all; fi
+          if [ "$GITHUB_EVENT_NAME" = schedule ]; then set -- "$@" --keep-going; fi
           .ci/run "$@" ${{ inputs.artifact && '--binary /opt/metlog/bin/metlog' || '' }} ${{ inputs.stages }}

@@ -42,7 +42,7 @@ jobs:
       matrix:
         stages:
           - page clients pytest openapi engines graphite kills tracers flight iceberg otlp alerts statsd notebook
-          - path manual manual-full mesh kafka carbon s3
+          - path manual manual-full mesh kafka carbon s3 chart
           - pytest-full prometheus
           - views logs fleet warehouse queries metrics cluster
           - deploy

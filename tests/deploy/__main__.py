@@ -5,7 +5,8 @@ Usage: deploy BINARY CACHE [CHECK…]
 import os, sys
 
 sys.path.append(os.path.dirname(sys.path[0]))
-if os.geteuid() != 0:
+ONLY_RENDERS = sys.argv[3:] and set(sys.argv[3:]) <= {"chart", "values", "settings"}
+if os.geteuid() != 0 and not ONLY_RENDERS:
     sys.exit("these tests create containers and network namespaces: run them as root")
 
 from archives import archives

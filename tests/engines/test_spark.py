@@ -8,10 +8,9 @@ import sys
 import tomllib
 from pathlib import Path
 
-import pyarrow.fs
 import pyspark
 import pytest
-from s3_server import CREDENTIALS, create_bucket
+from s3_server import CREDENTIALS, create_bucket, upload
 from sample_warehouse import OLD_DAY, REPOSITORY, SKETCH_JAR, TABLES, TODAY
 from stub_store import RemoteMetlog
 
@@ -94,7 +93,7 @@ def attach(name, uri, more):
 def move_to_bucket(warehouse, endpoint):
     """Copies the warehouse to S3 and exports it there. Returns the settings with which Spark reads it."""
     files, warehouse.store_options = create_bucket(endpoint, "logs")
-    pyarrow.fs.copy_files(str(warehouse.root), "logs/metlog", destination_filesystem=files)
+    upload(warehouse.root, files, "logs/metlog")
     warehouse.url = "s3://logs/metlog"
     warehouse.run("compact")
     return {

@@ -1,6 +1,7 @@
 """SeaweedFS as an S3 server on loopback, with dummy credentials."""
 
 import contextlib
+import functools
 import os
 import subprocess
 
@@ -49,3 +50,21 @@ def create_bucket(endpoint, name):
     files.create_dir(name)
     options = f'endpoint = "{endpoint}", region = "local", access_key_id = "{key}", secret_access_key = "{secret}"'
     return files, f"options = {{ {options} }}\n"
+
+
+def upload(directory, files, prefix):
+    """Copies a directory to the server. PyArrow can drop the error of an upload, so each object is read back."""
+    for path in sorted(path for path in directory.rglob("*") if path.is_file()):
+        key = f"{prefix}/{path.relative_to(directory)}"
+        until(f"{key} is uploaded", functools.partial(try_upload, files, key, path.read_bytes()), 120)
+
+
+def try_upload(files, key, content):
+    try:
+        with files.open_output_stream(key, compression=None) as stream:
+            stream.write(content)
+        with files.open_input_file(key) as stored:
+            return stored.read() == content
+    except OSError as error:
+        print(f"{key}: {error}")
+        return False

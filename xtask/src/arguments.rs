@@ -2,7 +2,8 @@
 use std::path::PathBuf;
 
 /// Options that take no value.
-const FLAGS: [&str; 7] = ["--again", "--all", "--check", "--full", "--lz4", "--split", "--without-lnav"];
+const FLAGS: [&str; 8] =
+    ["--again", "--all", "--check", "--full", "--keep-going", "--lz4", "--split", "--without-lnav"];
 
 #[derive(Clone, Default)]
 pub struct Arguments {

@@ -1,6 +1,12 @@
 //! Runs work on several threads.
 #![allow(clippy::disallowed_types, reason = "xtask has no dependencies, so that it builds at once")]
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
+
+/// The cores that this process may use. Tests mostly wait, so even one core runs as many as two.
+pub fn cores() -> usize {
+    std::thread::available_parallelism().map_or(2, |cores| cores.get().max(2))
+}
 
 pub fn both<A: Send, B>(first: impl FnOnce() -> A + Send, second: impl FnOnce() -> B) -> (A, B) {
     std::thread::scope(|scope| {
@@ -25,9 +31,26 @@ pub fn in_parallel<I, R: Send>(
     })
 }
 
+/// Like [`in_parallel`], but begins no further item once one has failed. Those that have begun still finish.
+pub fn until_failure<I, R: Send, E: Send>(
+    width: usize,
+    items: impl Iterator<Item = I> + Send,
+    work: impl Fn(I) -> Result<R, E> + Sync,
+) -> Vec<Result<R, E>> {
+    let has_failed = AtomicBool::new(false);
+    let items = items.take_while(|_| !has_failed.load(Ordering::Relaxed));
+    in_parallel(width, items, |item| work(item).inspect_err(|_| has_failed.store(true, Ordering::Relaxed)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn nothing_begins_after_a_failure() {
+        let results = until_failure(1, 0..5, |item| if item == 2 { Err(item) } else { Ok(item) });
+        assert_eq!(results, [Ok(0), Ok(1), Err(2)]);
+    }
 
     #[test]
     fn a_long_item_holds_up_no_others() {

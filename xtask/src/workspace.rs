@@ -1,5 +1,6 @@
 //! How Cargo and git are called on the workspace.
 use crate::command::{output, run};
+use crate::parallel::cores;
 use crate::paths::{root, target};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::PathBuf;
@@ -20,7 +21,10 @@ pub fn cargo(arguments: &[&str]) -> Command {
 /// The README's test command, with a time limit and the time of each test.
 pub fn cargo_test(arguments: &[&str]) -> Command {
     let runner = "target.'cfg(unix)'.runner='.ci/timed-tests'";
-    cargo(&[&["test", "--workspace", "--locked", "--config", runner], arguments].concat())
+    let mut test = cargo(&[&["test", "--workspace", "--locked", "--config", runner], arguments].concat());
+    // Many tests wait for a window or a peer.
+    test.env("RUST_TEST_THREADS", (3 * cores()).to_string());
+    test
 }
 
 /// Builds `metlog` for benchmarks and the full tier, with `metlog-agent` beside it.

@@ -1,5 +1,5 @@
 //! Builds the packages and archives, and tests everything in `docker/` without a Docker engine.
-use super::{Context, kafka};
+use super::{Context, HELM, kafka};
 use crate::TaskResult;
 use crate::command::run;
 use crate::paths::cache;
@@ -32,6 +32,15 @@ pub const NEEDS: &[Tool] = &[
     Tool::Conda("deploy", CONDA),
     kafka::BROKER,
 ];
+
+pub const CHART_NEEDS: &[Tool] = &[PYTHON, HELM];
+
+/// The checks of the Helm chart that only render it, and so need neither root nor containers.
+pub fn chart(context: &Context) -> TaskResult {
+    let mut script = context.script(PYTHON, "tests/deploy");
+    let path = format!("{}/bin:{}", HELM.path().display(), std::env::var("PATH").unwrap_or_default());
+    run(script.env("PATH", path).arg(cache()).args(["chart", "values", "settings"]))
+}
 
 /// Writes the packages that are named, or both, into `directory`.
 pub fn package(binary: &Path, directory: &Path, names: &[String]) -> TaskResult {

@@ -19,6 +19,7 @@ mod tracing;
 use crate::TaskResult;
 use crate::arguments::Arguments;
 use crate::command::{output, run};
+use crate::parallel::cores;
 use crate::paths::{cache, root};
 use crate::tools::Tool::{Conda, Jars, Node, Python, Root};
 use crate::tools::{CHROMIUM, IP, JAVA, NFTABLES, PYTHON, Tool, ZOOKEEPER};
@@ -50,9 +51,9 @@ pub enum Tier {
 /// When a stage runs. The stages of a lane start in the order of [`STAGES`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Lane {
-    /// First, before anything is built. If a stage fails here, the other lanes do not run.
+    /// First, before anything is built.
     Static,
-    /// After the build, whose dependencies clippy reads. If a stage fails here, the later lanes do not run.
+    /// After the build, whose dependencies clippy reads.
     Lint,
     /// For stages that compile what they test.
     Source,
@@ -62,10 +63,18 @@ pub enum Lane {
     Alone,
 }
 
+/// A run cannot end before its longest stage does, so further cores go to the tests within the stages.
+const SYSTEM_STAGES_MAX: usize = 6;
+
 impl Lane {
-    /// How many of the lane's stages run at a time. Many stages also run several tests at once.
+    /// How many of the lane's stages run at a time.
     pub fn width(self) -> usize {
-        if self == System { 2 } else { 1 }
+        if self == System { cores().min(SYSTEM_STAGES_MAX) } else { 1 }
+    }
+
+    /// The cores that each of the lane's running stages has for its tests.
+    pub fn cores_per_stage(self) -> usize {
+        cores() / self.width()
     }
 }
 
@@ -173,6 +182,7 @@ pub const STAGES: &[Stage] = &[
     ci("otlp", System, tracing::OTLP_NEEDS, tracing::otlp),
     ci("carbon", System, &[GRAPHITE], |_| carbon()),
     ci("s3", System, &[], |_| s3()),
+    ci("chart", System, deploy::CHART_NEEDS, deploy::chart),
     ci("alerts", System, &[PYTHON], |it| run(&mut it.script(PYTHON, "tests/query/alerts.py"))),
     ci("statsd", System, &[GRAPHITE, Node("statsd")], statsd),
     ci("notebook", System, &[NOTEBOOK], |it| run(&mut it.script(NOTEBOOK, "tests/query/notebook.py"))),

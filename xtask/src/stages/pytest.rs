@@ -1,5 +1,5 @@
 //! The system tests named `test_*.py`: how pytest is called for each stage, and which tools the stage needs.
-use super::{Context, FAKETIME, JOURNAL_REMOTE, OPENSSL, PYTEST, page, pytest_command, subjects};
+use super::{Context, FAKETIME, JOURNAL_REMOTE, Lane, OPENSSL, PYTEST, page, pytest_command, subjects};
 use crate::TaskResult;
 use crate::command::run;
 use crate::tools::Tool::{self, Jars, Node, Python, System};
@@ -64,8 +64,9 @@ impl Area {
 }
 
 /// Most tests spend their time waiting for windows and segments, but a single page keeps two cores busy.
-fn in_parallel(stage: &str) -> [&'static str; 3] {
-    ["--dist=worksteal", "--numprocesses", if stage == VIEWS.stage { "2" } else { "3" }]
+fn in_parallel(stage: &str) -> [String; 2] {
+    let per_core = if stage == VIEWS.stage { 2 } else { 3 };
+    ["--dist=worksteal".to_owned(), format!("--numprocesses={}", per_core * Lane::System.cores_per_stage())]
 }
 
 /// The areas in which pytest may find tests, given these arguments. Without a path, pytest looks everywhere.

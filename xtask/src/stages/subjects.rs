@@ -9,30 +9,31 @@ use std::path::Path;
 #[rustfmt::skip]
 const SUBJECTS: &[(&str, &str, &str)] = &[
     ("page", "", "tests/page server/web server/reports server/incidents server/src cli/src/commands/up"),
-    ("views", "tests/page", "server/web server/reports server/incidents query/filter query/engine"),
-    ("clients", "clients/js clients/python", "schemas/examples schemas/wire listener/src/senders"),
+    ("views", "tests/page", "server/web server/reports server/incidents query/filter query/engine query/promql query/read"),
+    ("clients", "clients/js clients/python", "metlog schemas/examples schemas/wire listener/src/senders"),
     ("oldest-rust", "", "metlog schemas/wire"),
-    ("logs", "tests/logs tests/rules tests/tracing", "listener schemas/formats query/filter cli/src cli/daemon"),
-    ("fleet", "tests/fleet tests/reload", "server/fleet server/http query/read listener/src sink cli/daemon cli/agent"),
+    ("logs", "tests/logs tests/rules tests/tracing", "listener schemas/formats query/filter server/http cli/src cli/daemon"),
+    ("fleet", "tests/fleet tests/reload", "server/fleet server/http server/reports server/src query/read listener/src sink cli/src cli/daemon cli/agent"),
     ("warehouse", "tests/warehouse tests/stores", "warehouse sink listener/src query/engine cli/src cli/daemon"),
-    ("queries", "tests/query tests/graphite", "query warehouse server/reports sink/src/graphite"),
-    ("metrics", "tests/metrics tests/prometheus", "query/promql query/engine listener/src schemas/formats warehouse server/reports"),
+    ("queries", "tests/query tests/graphite", "query warehouse server/reports server/incidents server/http server/src sink/src/graphite cli/src cli/daemon"),
+    ("metrics", "tests/metrics tests/prometheus", "query/promql query/engine listener/src schemas/formats warehouse server/reports cli/src cli/daemon"),
     ("cluster", "tests/cluster", "server/cluster server/fleet query/engine cli/src/startup"),
     ("manual", "tests/manual", "README.md docs/start docs/guides docs/reference/deploying.md docker cli server/http"),
     ("openapi", "tests/query/openapi.py", "query server/http server/src server/fleet listener/src"),
     ("engines", "tests/query/engines.py", "warehouse sink/src/parquet cli/src/commands/ddl"),
-    ("mesh", "tests/mesh mesh/src/discovery/tests", "mesh cli/src/commands/mesh server/web/reports"),
-    ("kafka", "tests/pipeline/kafka_sink.py sink/tests/peers", "sink listener/src/delivery"),
+    ("mesh", "tests/mesh mesh/src/discovery/tests", "mesh metlog cli/src/commands/mesh server/web/reports"),
+    ("kafka", "tests/pipeline/kafka_sink.py sink/tests/peers", "sink listener/src/delivery cli/daemon/src/config/sinks"),
     ("graphite", "", "tests/graphite query/graphite"),
+    ("chart", "", "tests/deploy docker/helm cli/daemon/src/config"),
     ("tracers", "", "tests/tracing schemas/formats listener/src/intake listener/src/sampling query/traces"),
     ("flight", "", "tests/query query/engine server/http server/src"),
     ("iceberg", "tests/engines", "warehouse server/http"),
-    ("otlp", "", "tests/tracing schemas/formats listener/src/intake query/traces query/engine"),
+    ("otlp", "", "tests/tracing metlog schemas/formats listener/src/intake query/traces query/engine"),
     ("s3", "sink/s3-tests cli/tests/binary/s3.rs", "sink warehouse cli/daemon"),
     ("notebook", "tests/query/notebook.py", "query/engine clients/python/src docs/reference/querying.md"),
 ];
 /// The code that every stage builds on.
-const FOUNDATIONS: &str = "Cargo. rust-toolchain.toml schemas/model support/runtime xtask/src/stages \
+const FOUNDATIONS: &str = "Cargo. rust-toolchain.toml schemas/model support/ xtask/src/stages \
                            tests/support tests/environments tests/conftest.py tests/pytest.ini";
 
 /// The paths of a stage's own tests.
@@ -77,8 +78,20 @@ mod tests {
     #[test]
     fn code_calls_for_the_stages_that_check_it() {
         assert_eq!(added_by("server/web/src/view/mod.rs"), ["page", "views"]);
-        assert_eq!(added_by("server/incidents/src/lib.rs"), ["page", "views"]);
+        assert_eq!(added_by("server/incidents/src/lib.rs"), ["page", "views", "queries"]);
+        assert!(added_by("cli/daemon/src/config/alert.rs").contains(&"queries"));
+        assert!(added_by("docker/helm/metlog/values.yaml").contains(&"chart"));
         assert_eq!(added_by("Cargo.lock").len(), SUBJECTS.len());
+    }
+
+    /// `oldest-rust` only compiles, and the facades only re-export.
+    #[test]
+    fn all_product_code_calls_for_a_stage_that_runs_it() {
+        let elsewhere = "xtask benches tests schemas/src schemas/fuzz";
+        let mut files = crate::workspace::files().unwrap();
+        files.retain(|file| file.iter().any(|part| part == "src") && !is_test(file) && !has_prefix(file, elsewhere));
+        files.retain(|file| added_by(&file.to_string_lossy()).iter().all(|stage| *stage == "oldest-rust"));
+        assert_eq!(files, [Path::new(""); 0]);
     }
 
     #[test]

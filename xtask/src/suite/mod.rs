@@ -7,7 +7,7 @@ mod record;
 
 use crate::arguments::Arguments;
 use crate::command::run;
-use crate::parallel::{both, in_parallel};
+use crate::parallel::{both, in_parallel, until_failure};
 use crate::paths::cache;
 use crate::stages::{Context, Lane, STAGES, Stage, Tier, subjects};
 use crate::workspace::{cargo_test, tree_hash};
@@ -94,11 +94,15 @@ pub fn test(arguments: &Arguments) -> TaskResult {
     for job in &proven {
         eprintln!("stage {}: passed before, with the same inputs", job.stage.name);
     }
-    let results = run_jobs(&due)?;
+    let results = run_jobs(&due, arguments.has("--keep-going"))?;
     eprintln!("all stages took {} s", start.elapsed().as_secs());
     let count = |verdict: Verdict| results.iter().filter(|result| **result == Ok(verdict)).count();
     let passed = proven.len() + count(Verdict::Passed);
     let skipped = count(Verdict::Skipped);
+    let not_run = due.len() - results.len();
+    if not_run > 0 {
+        eprintln!("{not_run} stages did not run after the failure; `--keep-going` runs them too");
+    }
     let failures: Vec<String> = results.into_iter().filter_map(Result::err).collect();
     println!("stages: {passed} passed, {} failed, {skipped} skipped", failures.len());
     if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
@@ -124,13 +128,13 @@ fn called_for(arguments: &Arguments) -> Result<Vec<Job>, String> {
     Ok(called_for)
 }
 
-/// Runs one lane after the other. A failed static check, build or lint ends the run, since the rest takes far longer.
-fn run_jobs(jobs: &[Job]) -> Result<Vec<Result<Verdict, String>>, String> {
+/// Runs one lane after the other. A failed build ends the run, and so does a failed stage unless it `keeps_going`.
+fn run_jobs(jobs: &[Job], keeps_going: bool) -> Result<Vec<Result<Verdict, String>>, String> {
     let (checks, tests): (Vec<&Job>, Vec<&Job>) = jobs.iter().partition(|job| job.stage.lane == Lane::Static);
     let mut results = Vec::new();
     for check in checks {
         results.push(check.run(&tools::install(check.stage.needs)));
-        if results.iter().any(Result::is_err) {
+        if !keeps_going && results.iter().any(Result::is_err) {
             return Ok(results);
         }
     }
@@ -142,8 +146,13 @@ fn run_jobs(jobs: &[Job]) -> Result<Vec<Result<Verdict, String>>, String> {
     compiled?;
     for lane in [Lane::Lint, Lane::Source, Lane::System, Lane::Alone] {
         let selected = tests.iter().zip(&installed).filter(|(job, _)| job.stage.lane == lane);
-        results.extend(in_parallel(lane.width(), selected, |(job, installed)| job.run(installed)));
-        if lane == Lane::Lint && results.iter().any(Result::is_err) {
+        let run_job = |(job, installed): (&&Job, &TaskResult)| job.run(installed);
+        if keeps_going {
+            results.extend(in_parallel(lane.width(), selected, run_job));
+            continue;
+        }
+        results.extend(until_failure(lane.width(), selected, run_job));
+        if results.iter().any(Result::is_err) {
             break;
         }
     }
