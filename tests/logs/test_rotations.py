@@ -9,7 +9,9 @@ import gzip
 import json
 import os
 import random
+import signal
 import subprocess
+from pathlib import Path
 
 import pytest
 from metlog_process import until
@@ -165,6 +167,32 @@ def test_random_rotations_keep_each_line_with_its_log(start_metlog, tmp_path, se
     until("the last line arrives", lambda: {row[0] for row in site.rows} <= set(payloads(metlog)))
     rows = metlog.sql("select payload, logger, fields['email'] as email from messages order by 1")
     assert [tuple(row.values()) for row in rows] == site.rows, site.options
+
+
+def test_an_open_file_is_not_read_again_from_its_unreadable_archive(start_metlog, tmp_path):
+    log = tmp_path / "logs/app.log"
+    log.parent.mkdir()
+    append(log, "a")
+    metlog = start_metlog(extra=f'[[listener.files]]\npaths = ["{log}*"]\n', before_exec=obey_permissions)
+    config = tmp_path / "logrotate.conf"
+    config.write_text(f"{log} {{\nrotate 9\ncreate\ncompress\n}}\n")
+    config.chmod(0o644)
+    rotate = ["logrotate", "--force", "--state", tmp_path / "state", config]
+    wait_for(metlog, "a")
+    subprocess.run(rotate, check=True)
+    descriptors = Path(f"/proc/{metlog.process.pid}/fd")
+    until("the empty file is open", lambda: any(os.path.realpath(it) == str(log) for it in descriptors.iterdir()))
+    metlog.process.send_signal(signal.SIGSTOP)
+    log.chmod(0)
+    append(log, "b")
+    subprocess.run(rotate, check=True)
+    metlog.process.send_signal(signal.SIGCONT)
+    wait_for(metlog, "ab")
+    for path in log.parent.iterdir():
+        path.chmod(0o644)
+    append(log, "c")
+    until("the last line arrives", lambda: "c" in payloads(metlog))
+    assert payloads(metlog) == ["a", "b", "c"]
 
 
 @pytest.mark.parametrize("pattern", ["*/*.log", "**/*.log", "*/app.log", "app/*.log"])

@@ -109,6 +109,8 @@ pub struct Identification<'s> {
     rotations: Rotations,
     /// The logs whose lost files may be among the new files that cannot be read yet.
     waiting: HashSet<usize>,
+    /// The files of which this scan was not allowed to take a sample.
+    denied: HashSet<FileId>,
     failures: Vec<String>,
     notices: Vec<(PathBuf, String)>,
 }
@@ -158,6 +160,7 @@ impl<'s> Identification<'s> {
             starts: None,
             rotations: Rotations::default(),
             waiting: HashSet::new(),
+            denied: HashSet::new(),
             failures: Vec::new(),
             notices: Vec::new(),
         };
@@ -526,7 +529,11 @@ impl<'s> Identification<'s> {
         if let Some(sample) = self.cache.get(&key) {
             return Ok(sample.clone());
         }
-        let sample = Sample::take(&candidate.open()?, offset)?;
+        let file = candidate.open();
+        if file.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied) {
+            self.denied.insert(candidate.id);
+        }
+        let sample = Sample::take(&file?, offset)?;
         if sample.is_compressed {
             self.cache.insert(key, sample.clone());
         }

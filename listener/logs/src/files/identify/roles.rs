@@ -93,15 +93,22 @@ impl Identification<'_> {
         if namesakes.is_empty() || candidate.uncompressed_path().is_some_and(|original| original.exists()) {
             return false;
         }
-        let Some(error) = denial(candidate) else { return false };
-        let is_in_doubt =
-            |entry: &Entry| entry.position.offset > 0 && entry.found.as_ref().is_none_or(|file| denial(file).is_some());
+        let error = denial(candidate);
+        // A permission that came during this scan was too late for the comparison with the known files.
+        if error.is_none() && !self.denied.contains(&candidate.id) {
+            return false;
+        }
+        let is_in_doubt = |entry: &Entry| {
+            // An open file is read to its end even after it was compressed and deleted.
+            let gives_lines = entry.position.offset > 0 || entry.file.is_some();
+            gives_lines && entry.found.as_ref().is_none_or(|file| denial(file).is_some())
+        };
         let logs: Vec<usize> = namesakes.iter().copied().filter(|log| self.family(*log).any(is_in_doubt)).collect();
         if logs.is_empty() {
             return false;
         }
         self.waiting.extend(logs);
-        self.failures.push(format!("{}: {error}", candidate.path.display()));
+        self.failures.extend(error.map(|error| format!("{}: {error}", candidate.path.display())));
         true
     }
 
