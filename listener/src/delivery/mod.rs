@@ -188,10 +188,15 @@ async fn deliver_segment(
     // Count the rows against the memory budget for as long as the write takes, with all its retries.
     let bytes = metlog_model::streams::memory_bytes(batch.rows.iter().flat_map(|(_, rows)| rows)) as u64;
     let charged = outbox.config().budget.charge(Use::Sinks, bytes);
+    let began = Instant::now();
     let written = match sink.destination() {
         Destination::Parquet(store) => store::write(outbox, syncer, store, &batch, states).await,
         Destination::Gateways(_) | Destination::Other => write(sink, &batch, states).await,
     };
+    if let Ok(Receipt { written, set_aside }) = &written {
+        let took = began.elapsed();
+        tracing::info!(sink = sink.name(), segment = number, written, set_aside, rows = ?rows_by_table(&batch), ?took, "delivered");
+    }
     drop((batch, charged));
     if let Err(error) = &written {
         let messages = outbox.expected(number);
@@ -207,6 +212,11 @@ async fn deliver_segment(
         wait_for_room(outbox, name, states).await?;
     }
     Ok(true)
+}
+
+fn rows_by_table(batch: &Batch) -> BTreeMap<&'static str, u64> {
+    let counts = Table::ALL.into_iter().map(|table| (table.name(), batch.row_count(table)));
+    counts.filter(|(_, rows)| *rows > 0).collect()
 }
 
 /// Pauses a sink until the directory `set_aside` has room.

@@ -50,7 +50,8 @@ impl Rejects {
             return;
         }
         let text = String::from_utf8_lossy(&bytes[..bytes.len().min(BYTES_MAX)]).into_owned();
-        tracing::debug!(target: "metlog::rejected", reason, source = ?source, text, "rejected");
+        let from = source.map(tracing::field::display);
+        tracing::info!(target: "metlog::rejected", reason, from, bytes = bytes.len(), "rejected");
         let mut kept = self.kept.lock();
         if kept.len() >= KEPT_MAX {
             kept.pop_front();

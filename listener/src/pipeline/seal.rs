@@ -129,7 +129,7 @@ impl Sealer {
         let Active { gate, clock, writer, outbox, background, .. } = &*self.active;
         // The gate keeps workers out, so that every journaled record is applied. First complete the old segment: close
         // the statsd window if it is due, and collect the rows from the workers' slots.
-        let _gate = gate.exclusive();
+        let gate = gate.exclusive();
         let now = clock.now();
         self.active.close_window_gated(now);
         let mut segments = outbox.segments.lock();
@@ -170,9 +170,11 @@ impl Sealer {
         // Leave the slow work to the background threads, and wake the intake and the sinks that wait for the seal.
         background.queue_state(number, window_snapshot, senders);
         background.queue_spare(number + 1);
-        drop(segments);
+        drop((segments, gate));
         self.memory.sealed();
         outbox.notify();
+        let Totals { received, rejected, dropped, .. } = &begin.totals;
+        tracing::info!(segment = number - 1, bytes, received, ?rejected, dropped, "sealed; the counts are totals");
         Ok(())
     }
 

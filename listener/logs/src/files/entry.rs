@@ -32,6 +32,17 @@ pub(super) enum Role {
     Copy,
 }
 
+impl Role {
+    /// What the log says about a new file with this role.
+    pub fn explanation(self) -> &'static str {
+        match self {
+            Role::Read => "a new file is read",
+            Role::Ignored => "a file is not read: it is named like a rotation, but none was seen",
+            Role::Copy => "a file is not read: it is a copy of one that is",
+        }
+    }
+}
+
 /// One tracked file. Fields marked `serde(skip)` last only as long as the process.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Entry {

@@ -338,6 +338,7 @@ impl<'s> Identification<'s> {
             self.unclaimed.remove(&candidate.id.number());
             let entry = &mut self.tracked.files[at];
             if !entry.id.is(candidate.id) {
+                tracing::info!(file = %candidate.path.display(), log = %entry.log.name.display(), offset = entry.position.offset, "a file is known by its content");
                 entry.file = None;
             }
             if let Some(sample) = sample {
@@ -502,6 +503,7 @@ impl<'s> Identification<'s> {
                 entry.log = self.logs[log].clone();
             }
         }
+        let was_current = entry.is_current;
         entry.id = found.id;
         set_stamp(entry, Some(found.stamp));
         // A file that this run does not name is still the current one of its log.
@@ -509,6 +511,9 @@ impl<'s> Identification<'s> {
             Some(log) => found.named == Some(log),
             None => found.path == entry.log.target,
         };
+        if was_current && !entry.is_current {
+            tracing::info!(log = %entry.log.name.display(), to = %found.path.display(), "a log was rotated");
+        }
         entry.is_anchored = entry.position.offset > 0;
     }
 

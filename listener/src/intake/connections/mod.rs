@@ -6,6 +6,7 @@
 //! Each port has a `Roster` of its open connections, in which a `Peer` stands for one connection. If the port is full,
 //! the roster either refuses a new connection or *evicts* (closes) an old one, preferably an idle one. `TimedBody`
 //! limits how long a client may take to send a body, and `TimedWriter` how long it may leave a response unread.
+mod log;
 mod roster;
 pub(super) mod service;
 
@@ -197,7 +198,7 @@ async fn handshake(
     limits: Limits,
 ) -> Option<TlsStream<TcpStream>> {
     let accepted = tokio::time::timeout(limits.head, tls.accept(stream)).await.ok()?;
-    accepted.inspect_err(|error| tracing::debug!("{name}: {}: {error}", peer.address)).ok()
+    accepted.inspect_err(|error| tracing::info!(from = %peer.address, %error, "{name}: no TLS handshake")).ok()
 }
 
 /// Accepts connections within the limits, each served by a task of its own.
@@ -259,6 +260,7 @@ fn service(
 > {
     hyper::service::service_fn(move |mut request: hyper::Request<Incoming>| {
         request.extensions_mut().insert(ConnectInfo(peer.address));
+        let span = log::span(&request, peer.address);
         let busy = peer.busy();
         let is_http1 = request.version() < Version::HTTP_2;
         let is_sending = !request.headers().contains_key(header::EXPECT);
@@ -274,7 +276,8 @@ fn service(
             let _busy = &busy;
             error
         };
-        router.clone().oneshot(request).map_ok(|response| response.map(|body| Body::new(body.map_err(hold))))
+        let response = log::answer(span, router.clone().oneshot(request));
+        response.map_ok(|response| response.map(|body| Body::new(body.map_err(hold))))
     })
 }
 

@@ -80,6 +80,7 @@ impl Submit {
         if is_final && !matches!(failure, Failure::Empty | Failure::Unsigned) {
             self.refuse(reason, source, format!("{path}: {failure}").as_bytes());
         }
+        tracing::info!(reason, is_final, "refused");
         let Some(count) = self.refusals.add(reason) else { return };
         let input = self.input.unwrap_or("http");
         let sender = source.map(|peer| format!(" from {}", peer.ip())).unwrap_or_default();

@@ -28,6 +28,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
+use tracing::Instrument;
 
 /// The extra time that a query gets to notice its own timeout, before the worker is killed.
 const GRACE: Duration = Duration::from_millis(500);
@@ -93,7 +94,10 @@ pub(crate) async fn start(
         hot: None,
         basis: query.basis.clone(),
     };
-    tokio::spawn(exchange.run());
+    // The query's text is left out, since it has the words that a user searches for.
+    let language = query.evaluator.as_deref().unwrap_or("sql");
+    let span = tracing::info_span!("query", language, is_restricted = query.permissions.is_restricted());
+    tokio::spawn(exchange.run().instrument(span));
     // If this future is dropped, so is `chunks`, which ends the exchange.
     match begun.await {
         Ok(begin) => Ok(Reply { begin: begin?, chunks, is_complete, failure }),
@@ -129,8 +133,8 @@ struct Exchange {
 
 /// How an exchange ended.
 enum ExchangeEnd {
-    /// The worker has finished. If `is_clean`, the worker can take another query.
-    Answered { is_clean: bool },
+    /// The worker has finished.
+    Answered(Done),
     /// The worker reported an error. If `is_clean`, the worker can take another query.
     Failed { error: Error, is_clean: bool },
     /// The channel closed, or carried invalid data.
@@ -143,17 +147,36 @@ enum ExchangeEnd {
     Stalled,
 }
 
+impl ExchangeEnd {
+    /// Logs only the kind of a query's error, whose message may quote a stored value.
+    fn log(&self, took: Duration) {
+        match self {
+            ExchangeEnd::Answered(Done { scanned: Some(scanned), .. }) => {
+                let Scanned { objects, objects_pruned, objects_cached, rows, bytes, .. } = scanned;
+                tracing::info!(objects, objects_pruned, objects_cached, rows, bytes, ?took, "done");
+            }
+            ExchangeEnd::Answered(_) => tracing::info!(?took, "done"),
+            ExchangeEnd::Failed { error, .. } => tracing::info!(kind = ?error.kind, ?took, "failed"),
+            ExchangeEnd::Broken(error) => tracing::info!(%error, ?took, "the worker has gone"),
+            ExchangeEnd::TooLate => tracing::info!(?took, "ended at its time limit"),
+            ExchangeEnd::Left | ExchangeEnd::Stalled => tracing::info!(?took, "given up by its reader"),
+        }
+    }
+}
+
 impl Exchange {
     async fn run(mut self) {
+        let began = Instant::now();
         let outcome = self.serve().await;
+        outcome.log(began.elapsed());
         let counts = &self.pool.counts;
         let count = |count: &AtomicU64| {
             count.fetch_add(1, Ordering::Relaxed);
         };
         let mut is_clean = false;
         let error = match outcome {
-            ExchangeEnd::Answered { is_clean: clean } => {
-                is_clean = clean;
+            ExchangeEnd::Answered(done) => {
+                is_clean = done.is_clean;
                 self.is_complete.store(true, Ordering::Release);
                 None
             }
@@ -161,8 +184,7 @@ impl Exchange {
                 is_clean = clean;
                 Some(error)
             }
-            ExchangeEnd::Broken(error) => {
-                tracing::debug!(%error, "the channel to a worker");
+            ExchangeEnd::Broken(_) => {
                 let failure = self.worker.why_it_ended(self.pool.config.query.memory_bytes).await;
                 count(if failure.error.kind == ErrorKind::Limit { &counts.over_memory } else { &counts.broken });
                 let pool = Arc::clone(&self.pool);
@@ -241,9 +263,7 @@ impl Exchange {
                     None
                 }),
                 FrameKind::Body => Ok(self.pass_on(frame.payload).await),
-                FrameKind::Done => {
-                    frame.value::<Done>().map(|done| Some(ExchangeEnd::Answered { is_clean: done.is_clean }))
-                }
+                FrameKind::Done => frame.value().map(|done| Some(ExchangeEnd::Answered(done))),
                 FrameKind::Failed => frame.value::<Failed>().map(|failed| {
                     let is_clean = failed.is_clean;
                     Some(ExchangeEnd::Failed { error: failed.error(), is_clean })

@@ -11,6 +11,7 @@ use crate::memory::spill::Spill;
 use crate::output::Format;
 use crate::permissions::Permissions;
 use crate::plan::distribution::Terms;
+use crate::plan::statistics::Scanned;
 use crate::scan::hot::HotReply;
 use crate::service::{self, Rules};
 use crate::trace::find::SpanScan;
@@ -108,6 +109,8 @@ pub struct Query {
     pub(crate) prefers_spilling: bool,
     /// True if the query must not use other servers.
     pub(crate) is_alone: bool,
+    /// True if the server logs what each query has read.
+    pub(crate) is_logged: bool,
     /// If set, `sql` is not SQL, but a request for the worker's [`super::Evaluator`] of this name.
     pub(crate) evaluator: Option<String>,
     /// If set, this scan runs instead of `sql`. Both have the same result, but the scan needs no planning.
@@ -142,6 +145,7 @@ impl Query {
             is_for_influxdb: false,
             prefers_spilling: false,
             is_alone: false,
+            is_logged: tracing::enabled!(tracing::Level::INFO),
             evaluator: None,
             spans: None,
             loan: None,
@@ -240,6 +244,8 @@ pub(crate) struct Begin {
 pub(crate) struct Done {
     /// True if the worker can take another query, because no work is left running and enough memory is free.
     pub(crate) is_clean: bool,
+    /// What a query in SQL has read, if [`Query::is_logged`].
+    pub(crate) scanned: Option<Scanned>,
 }
 
 /// Reports that the query failed, before or during the result.

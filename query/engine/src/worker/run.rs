@@ -9,6 +9,7 @@ use crate::engine::result::{CurrentPlan, ResultRows};
 use crate::engine::{Config, Engine, Statement};
 use crate::error::{Error, ErrorKind};
 use crate::plan::distribution::JoinCluster;
+use crate::plan::statistics::Scanned;
 use crate::scan::hot::Source;
 use metlog_model::hot::Decoder;
 use object_store::ObjectStore;
@@ -179,7 +180,7 @@ async fn serve(
         let is_calm = !has_run || (is_quiet() && confine::data_bytes()? <= little);
         let is_clean = is_calm && !is_broken;
         let last = match outcome {
-            Ok(()) => Frame::json(FrameKind::Done, 0, &Done { is_clean })?,
+            Ok(scanned) => Frame::json(FrameKind::Done, 0, &Done { is_clean, scanned })?,
             Err(error) => Frame::json(FrameKind::Failed, 0, &Failed::new(error, is_clean))?,
         };
         line.send(last).await?;
@@ -204,7 +205,7 @@ async fn run(
     evaluator: Option<Evaluator>,
     query: Query,
     line: &Arc<Channel>,
-) -> (Result<(), Error>, bool) {
+) -> (Result<Option<Scanned>, Error>, bool) {
     let engine = engine.at(query.as_of, query.basis_number);
     let engine = if query.is_for_influxdb { engine.for_influxdb() } else { engine };
     let engine = if query.prefers_spilling { engine.spilling() } else { engine };
@@ -213,7 +214,7 @@ async fn run(
     let mut task = JoinSet::new();
     task.spawn(async move {
         if let Some((loan, terms)) = query.loan {
-            return (engine.assist(loan, terms).await, true);
+            return (engine.assist(loan, terms).await.map(|()| None), true);
         }
         let rows = match query.evaluator.is_some() {
             true => evaluate(evaluator, &engine, &query).await,
@@ -223,11 +224,14 @@ async fn run(
             }
         };
         match rows {
-            Ok(mut rows) if query.is_only_planned => {
-                rows.leave_out_rows();
-                (write(rows, &query, engine.config(), &line).await, true)
+            Ok(mut rows) => {
+                if query.is_only_planned {
+                    rows.leave_out_rows();
+                }
+                let plan = (query.is_logged && query.evaluator.is_none()).then(|| rows.current_plan());
+                let written = write(rows, &query, engine.config(), &line).await;
+                (written.map(|()| plan.as_ref().map(CurrentPlan::scanned)), true)
             }
-            Ok(rows) => (write(rows, &query, engine.config(), &line).await, true),
             Err(error) => {
                 let has_run = query.evaluator.is_some() || error.kind == ErrorKind::Timeout;
                 (Err(error), has_run)

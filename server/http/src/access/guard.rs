@@ -159,6 +159,7 @@ async fn in_iceberg(rejected: Response) -> Response {
 }
 
 fn rejection(status: StatusCode, kind: &str, message: &str) -> Box<Response> {
+    tracing::info!(reason = message, "refused");
     Box::new(crate::error::response(status, kind, message))
 }
 

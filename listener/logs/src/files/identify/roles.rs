@@ -37,6 +37,8 @@ impl Identification<'_> {
         let heritage = if role == Role::Read { self.latest_plan(log) } else { Plan::default() };
         let log = self.logs[log].clone();
         let owner = if role == Role::Read { self.owner_of(&candidate) } else { None };
+        let of_log = owner.as_ref().unwrap_or(&log).name.display();
+        tracing::info!(file = %candidate.path.display(), log = %of_log, bytes = candidate.stamp.size, "{}", role.explanation());
         let found = Some(candidate);
         let entry = Entry { log, owner, role, position, heritage, is_compressed, found, ..Entry::default() };
         self.tracked.files.push(entry);

@@ -164,6 +164,8 @@ impl DayJob<'_> {
             Action::Delete(paths) => self.compactor.context.storage.delete(paths).await?,
             Action::Expire(listing) => {
                 self.expirer().delete_hour(hour, &listing).await?;
+                let directory = crate::layout::directory(self.table.name(), hour);
+                tracing::info!(hour = directory, objects = listing.len(), "deleted by the retention or the size cap");
                 self.expired.objects += listing.len() as u64;
                 self.expired.bytes += state.listed.bytes;
             }

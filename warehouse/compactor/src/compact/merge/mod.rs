@@ -245,6 +245,8 @@ impl HourMerger<'_> {
             if let Some(bytes) = policy::job_bytes_after(inputs.bytes, copy.size) {
                 self.table_job_bytes.insert(self.table, bytes.max(1));
             }
+            let hour = layout::directory(self.table.name(), Hour(job.hour));
+            tracing::info!(hour, new_objects = new, bytes_in = inputs.bytes, bytes_out = copy.size, "merged");
             self.uncommitted.push(UncommittedCopy::Merged { id: copy.id, new_originals: new });
             state.merged.push(copy.entry(self.context.now(), inputs, cover));
         }
