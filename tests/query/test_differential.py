@@ -98,16 +98,20 @@ def difference(metlog, reference, sql, for_duckdb=random_sql.for_duckdb):
     return f"{sql}: the order differs" if re.search(r"limit \d+$", sql) and found != expected else None
 
 
+# Parts of the messages with which a valid query may be refused, each with its row in the manual's list of refusals.
+ALLOWED_REFUSALS = []
+
+
 def check(metlog, reference, statements):
-    """None may be wrong, and fewer than one in a hundred refused."""
+    """None may be wrong, or be refused for a reason that is not listed."""
     differences = [found for sql in statements if (found := difference(metlog, reference, sql))]
-    refused = [found for found in differences if ": 400 b" in found]
+    refused = [found for found in differences if ": 400 b" in found and any(it in found for it in ALLOWED_REFUSALS)]
     print(
         *refused,
         f"{len(statements)} queries: {len(differences)} failed, of which {len(refused)} were refused",
         sep="\n",
     )
-    assert len(differences) == len(refused) < len(statements) / 100, "\n\n".join(differences)
+    assert differences == refused, "\n\n".join(differences)
 
 
 @pytest.fixture(params=[1, pytest.param(10, marks=pytest.mark.full)], ids=["few", "many"])

@@ -173,6 +173,7 @@ impl Scraper {
         }
         let started = Instant::now();
         let (time, outcome) = self.attempt_with_retries(plan, due, started).await;
+        tracing::info!(host = plan.url.host_str(), port = plan.url.port(), path = plan.url.path(), is_up = outcome.is_ok(), took = ?started.elapsed(), "scraped");
         let failure = match outcome {
             Ok(findings) => return findings,
             Err(failure) => failure,

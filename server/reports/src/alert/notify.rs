@@ -204,7 +204,10 @@ async fn post(receiver: &Receiver, pacing: &mut Pacing, group: Group, to: Audien
         }
         pacing.count_request(rate);
         match receiver.post(&part, now).await {
-            Ok(()) => accepted.alerts.extend(part.alerts),
+            Ok(()) => {
+                tracing::info!(rule, receiver = receiver.name, alerts = part.alerts.len(), "notified");
+                accepted.alerts.extend(part.alerts);
+            }
             Err(error) => {
                 let outcome = receiver.outcome(&error);
                 let problem = format!("a notification of {rule} to {} {}: {error}", receiver.name, outcome.describe());

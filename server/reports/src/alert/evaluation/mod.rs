@@ -24,11 +24,12 @@ use crate::statement::Language;
 use examine::{Examination, Occasion, Outcome};
 use futures::future::join_all;
 use metlog_engine::{Error, Permissions};
-use metlog_model::time::{MINUTE, SECOND};
+use metlog_model::time::{MINUTE, SECOND, rfc3339};
 use metlog_runtime::boxed;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::time::Instant;
+use tracing::Instrument;
 
 /// A rule whose last result lacked rows is evaluated at least this often, to notice when the rows are back.
 const RETRY_INTERVAL: Micros = MINUTE;
@@ -197,7 +198,9 @@ impl Alerts {
         let _running = Running(&self.schedule, &rule.name);
         let before = self.state.lock().rules.get(&rule.name).and_then(|known| known.examined);
         let examination = Examination::new(self, rule, user, occasion, now - details.query_offset);
-        let outcome = self.schedule.in_turn(served, examination.run(before)).await;
+        let span = tracing::info_span!("rule", name = rule.name);
+        let outcome = self.schedule.in_turn(served, examination.run(before)).instrument(span.clone()).await;
+        span.in_scope(|| self.log_outcome(job, &outcome));
         // Discard the result if, while the query ran, the rule was edited or its permissions changed. The permissions
         // decide who may see the rule's alerts, so the result could otherwise reach the wrong users.
         let has_same_access = self.saved_rules.permissions(&rule.name).is_some_and(|it| it.loggers() == user.loggers());
@@ -240,6 +243,25 @@ impl Alerts {
             Err(error) => state.failed(&rule.name, Some(rule), &error.message, now),
         }
         self.claim(&mut state, &rule.name, is_new);
+    }
+
+    /// Logs numbers only: an alert's labels are users' data, and an error's message may quote a stored value.
+    fn log_outcome(&self, Job { rule, route, .. }: &Job, outcome: &Result<Outcome, Error>) {
+        match outcome {
+            Ok(Outcome { findings, gap, examined, .. }) => {
+                let present = findings.last().map(|finding| &finding.evaluation);
+                tracing::info!(
+                    up_to = rfc3339(examined.partly),
+                    has_rows = present.is_some_and(|it| it.worst.is_some()),
+                    breaches = present.map_or(0, |it| it.breaches.len()),
+                    is_partial = gap.is_some(),
+                    for_seconds = rule.hold / SECOND,
+                    receivers = ?Vec::from_iter(route.names().filter(|name| self.receiver(name).is_some())),
+                    "evaluated"
+                );
+            }
+            Err(error) => tracing::info!(kind = ?error.kind, "cannot be evaluated; the rule's page has the error"),
+        }
     }
 
     /// If `rule` is a saved rule, [marks](RuleState::claim_for_saved_rule) the state under that name as the saved
