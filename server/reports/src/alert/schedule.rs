@@ -131,6 +131,13 @@ impl Schedule {
         evaluation.await
     }
 
+    /// Runs a recording rule's query once it has a permit from `slots`. Recording rules run one after another, and each
+    /// would otherwise wait for the turns of all alert rules that have become due meanwhile.
+    pub async fn out_of_turn<T>(&self, query: impl Future<Output = T>) -> T {
+        let _slot = self.slots.acquire().await;
+        query.await
+    }
+
     pub fn metrics_text(&self) -> String {
         let rules = self.rules.lock();
         let mut page = Exposition::default();

@@ -115,7 +115,7 @@ impl<'p> Pass<'p> {
         let timing = Timing::instant(time / 1_000).map_err(|error| Failure::OfRule(error.message))?;
         let request = metlog_promql::json_request(&rule.expression, timing);
         let query = Query::batches(request, &Permissions::everything()).for_evaluator();
-        let found = self.schedule.in_turn(1, self.round.query(&self.recorder.pool, query)).await;
+        let found = self.schedule.out_of_turn(self.round.query(&self.recorder.pool, query)).await;
         let why = match found.map(|found| found.report(|_| ())) {
             Ok(found) => match found.partial {
                 Some(why) => why,
