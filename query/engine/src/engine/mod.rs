@@ -252,6 +252,12 @@ impl Engine {
         Engine { as_of, basis_number, ..self.clone() }
     }
 
+    /// Returns a number that only queries of one [`crate::Round`] have in common, and `None` outside a round.
+    #[doc(hidden)]
+    pub fn round_number(&self) -> Option<u64> {
+        self.view_number
+    }
+
     /// Returns the limits with which the engine was created.
     pub fn config(&self) -> &Config {
         &self.config

@@ -7,9 +7,12 @@
 mod conditions;
 mod metrics;
 mod packed;
+mod round;
 mod samples;
 #[cfg(test)]
 mod tests;
+
+pub(crate) use round::{Rule, Shared};
 
 use crate::error::unevaluable;
 use crate::labels::{BOUND, Comparison, Labels, Matcher, NAME};
@@ -23,10 +26,12 @@ use metlog_model::table::Table;
 use metlog_model::time::rfc3339;
 use metrics::warnings::MIXED_BUCKETS;
 use metrics::{Metrics, Reading, SharedSteps};
+use parking_lot::Mutex;
 pub use samples::recorded::RECORDED_LABEL;
-use samples::{Samples, Wanted};
+use samples::{Samples, Wanted, only_name};
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Instant;
 
 const HOUR_MILLISECONDS: i64 = 3_600_000;
@@ -46,6 +51,8 @@ pub(crate) struct Source {
     warnings: RefCell<BTreeSet<String>>,
     /// Why some data could not be read, if a scan returned only a partial result. Only the first reason is kept.
     gap: OnceCell<String>,
+    shared: Arc<Mutex<Shared>>,
+    rule: Option<Rule>,
 }
 
 /// Detects duplicate series within a selection. Holds `None` if all series are from `samples`, where duplicates cannot
@@ -86,6 +93,8 @@ impl Source {
             steps,
             warnings,
             gap: OnceCell::new(),
+            shared: Arc::default(),
+            rule: None,
         }
     }
 
@@ -106,7 +115,11 @@ impl Source {
     ) -> Result<G, Error> {
         let bytes_max = self.engine.config().memory_bytes;
         let add = |gathered: &mut G, table, rows: &RecordBatch| {
-            if add(gathered, table, rows)? <= bytes_max {
+            let bytes = add(gathered, table, rows)?;
+            if bytes > bytes_max / 2 {
+                self.shared.lock().release();
+            }
+            if bytes <= bytes_max {
                 return Ok(());
             }
             let message = format!(
@@ -145,21 +158,20 @@ impl Source {
 
     /// Finds the selected series in both tables, `samples` and `metrics`.
     fn both<'s>(&self, selection: &Selection<'s>, wanted: Wanted<'s>) -> Result<(Samples<'s>, Metrics<'s>), Error> {
-        self.both_with(selection, wanted, Vec::new())
+        let reading = self.reading(selection, false);
+        self.both_from(selection, wanted, self.samples(selection, wanted).scan().into_iter().chain([reading.scan()]))
     }
 
-    /// Like [`Source::both`], with `further` scans of `metrics`.
-    fn both_with<'s>(
+    /// Gathers the selected series from these scans of both tables.
+    fn both_from<'s>(
         &self,
         selection: &Selection<'s>,
         wanted: Wanted<'s>,
-        further: Vec<SeriesScan>,
+        scans: impl IntoIterator<Item = SeriesScan>,
     ) -> Result<(Samples<'s>, Metrics<'s>), Error> {
         let has_values = wanted == Wanted::Samples;
-        let scans =
-            self.samples(selection, wanted).scan().into_iter().chain([self.reading(selection, has_values).scan()]);
         let new = || (self.samples(selection, wanted), Metrics::new(self.reading(selection, has_values)));
-        self.gather(scans.chain(further), new, |(samples, metrics), table, rows| {
+        self.gather(scans, new, |(samples, metrics), table, rows| {
             if table == Table::Metrics { metrics.add(rows) } else { samples.add(rows) }?;
             Ok(samples.memory_bytes().max(metrics.memory_bytes()))
         })
@@ -168,6 +180,15 @@ impl Source {
     /// Reads the selected series with their samples, including the gauges that keep a value from before the range.
     fn with_samples<'s>(&self, selection: &Selection<'s>) -> Result<(Samples<'s>, Metrics<'s>), Error> {
         let reading = self.reading(selection, true);
+        let mut samples = self.samples(selection, Wanted::Samples);
+        let times = samples.times();
+        let start = selection.start.saturating_sub(samples.margin());
+        if let Some(metric) = self.shared(&Selection { start, ..*selection }, false, times) {
+            for series in &metric.series {
+                samples.add_series(&series.key, &series.labels, series.within(times));
+            }
+            return Ok((samples, Metrics::new(reading)));
+        }
         let before = reading.before();
         let listed = self.gather(
             [before.scan_of_gauges()],
@@ -176,7 +197,19 @@ impl Source {
         )?;
         let further = reading.scans_of_last_reports(&listed);
         drop(listed);
-        self.both_with(selection, Wanted::Samples, further)
+        self.both_from(selection, Wanted::Samples, samples.scan().into_iter().chain([reading.scan()]).chain(further))
+    }
+
+    /// Returns the selection's one metric name if it has series in these whole hours, and otherwise no name. Returns
+    /// `None` if the round's shared read cannot tell.
+    fn shared_names(&self, selection: &Selection<'_>) -> Option<Vec<String>> {
+        let name = only_name(selection).filter(|_| selection.matchers.len() == 1)?;
+        let hours = whole_hours(selection);
+        let times = conditions::times(hours.start, hours.end);
+        // One sample is enough, so a metric that exists need not be read for the whole hours.
+        let metric = self.kept(&name).filter(|metric| metric.has_sample_within(times));
+        let metric = metric.or_else(|| self.shared(selection, true, times))?;
+        Some(Vec::from_iter(metric.has_sample_within(times).then_some(name)))
     }
 
     /// Returns the metric names in `samples` that a selection may want. Autocompletion asks for all names, so this
@@ -267,6 +300,11 @@ impl Storage for Source {
     }
 
     fn label_values(&self, name: &str, selection: &Selection<'_>) -> Result<Vec<String>, Error> {
+        if name == NAME
+            && let Some(names) = self.shared_names(selection)
+        {
+            return Ok(names);
+        }
         let selection = &whole_hours(selection);
         if name != NAME || selection.matchers.iter().any(|matcher| matcher.name != NAME) {
             return self.texts(selection, Wanted::Values(name));

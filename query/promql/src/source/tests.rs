@@ -14,22 +14,34 @@ use metlog_model::table::{RowBuilder, Table, TableMap};
 use sketches_ddsketch::DDSketch;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 type Selected = BTreeMap<String, Vec<(i64, f64)>>;
 
-struct Listener(TableMap<Vec<RecordBatch>>);
+/// Has rows, and counts the snapshots that queries take of them.
+#[derive(Default)]
+pub(super) struct Listener {
+    pub(super) batches: Mutex<TableMap<Vec<RecordBatch>>>,
+    pub(super) snapshots: AtomicUsize,
+}
 
 impl Hot for Listener {
     fn rows(&self) -> BoxFuture<'_, Result<HotRows, ArrowError>> {
-        Box::pin(async {
-            Ok(HotRows { listener: "a".into(), first_segment: 1, batches: self.0.clone(), cold: Vec::new() })
-        })
+        self.snapshots.fetch_add(1, Ordering::Relaxed);
+        let batches = self.batches.lock().clone();
+        Box::pin(async { Ok(HotRows { listener: "a".into(), first_segment: 1, batches, cold: Vec::new() }) })
     }
 
     fn senders(&self) -> Result<RecordBatch, ArrowError> {
         metlog_model::status::SenderRow::batch(&[])
     }
+}
+
+pub(super) fn engine(listener: Arc<Listener>, config: Config) -> Engine {
+    let hot: (Arc<dyn Hot>, metlog_engine::Decoder) = (listener, Arc::new(|_, _| Ok(TableMap::default())));
+    let store = Arc::new(object_store::memory::InMemory::new());
+    Engine::new(config, store, Default::default(), Some(hot)).unwrap()
 }
 
 /// Runs a test with a source over these rows, on a thread that may block.
@@ -41,10 +53,7 @@ fn with_source(table: Table, rows: RecordBatch, config: Config, permissions: Per
     let batch = |first: usize| UInt32Array::from_iter_values(first as u32..rows.num_rows().min(first + 4_096) as u32);
     tables[table] =
         (0..rows.num_rows()).step_by(4_096).map(|first| take_record_batch(&rows, &batch(first)).unwrap()).collect();
-    let hot: (Arc<dyn Hot>, metlog_engine::Decoder) =
-        (Arc::new(Listener(tables)), Arc::new(|_, _| Ok(TableMap::default())));
-    let store = Arc::new(object_store::memory::InMemory::new());
-    let engine = Engine::new(config, store, Default::default(), Some(hot)).unwrap();
+    let engine = engine(Arc::new(Listener { batches: Mutex::new(tables), ..Listener::default() }), config);
     test(&Source::new(engine, permissions, Instant::now() + Duration::from_secs(600)));
 }
 
@@ -55,7 +64,7 @@ fn with_metrics(rows: &[Row<'_>], test: impl FnOnce(&Source)) {
 }
 
 /// Builds rows of `samples`. Each has a name, a job that is also the instance, a time in ms and a value.
-fn samples(rows: &[(&str, &str, i64, Option<f64>)]) -> RecordBatch {
+pub(super) fn samples(rows: &[(&str, &str, i64, Option<f64>)]) -> RecordBatch {
     let text = |of: fn(&str, &str) -> String| -> ArrayRef {
         Arc::new(StringArray::from_iter_values(rows.iter().map(|row| of(row.0, row.1))))
     };
@@ -149,7 +158,7 @@ fn samples_beyond_the_memory_are_an_error() {
 }
 
 /// Builds the row of a ten-second statsd window that ends at `end`, in seconds.
-fn window<'a>(name: &'a str, kind: &'static str, hostname: &'a str, end: i64) -> Row<'a> {
+pub(super) fn window<'a>(name: &'a str, kind: &'static str, hostname: &'a str, end: i64) -> Row<'a> {
     Row { time: end * 1_000_000, start: (end - 10) * 1_000_000, name, kind, hostname, ..Row::default() }
 }
 

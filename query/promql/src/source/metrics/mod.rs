@@ -20,12 +20,14 @@ mod names;
 mod output;
 mod routes;
 mod rows;
+mod stored_names;
 mod targets;
 pub(super) mod warnings;
 mod windows;
 mod writers;
 
 pub(super) use ladder::SharedSteps;
+pub(super) use stored_names::StoredNames;
 
 use super::conditions;
 use crate::eval::LOOKBACK;

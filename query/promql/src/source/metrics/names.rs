@@ -220,25 +220,26 @@ fn statsd_word(text: &str) -> String {
 /// moves [`TOTAL`] and [`RATIO`] to the end. For example, `wait_milliseconds_total` can be stored as `wait.total` or as
 /// `total.wait`.
 pub(super) fn condition(selection: &Selection<'_>) -> Option<TextCondition> {
-    // For one selected name or prefix, returns the prefixes that a stored name can have, and a pattern that it must
-    // match. For a whole name, the pattern accepts that name's words in any order, with any separators.
-    let term = |values: &Values| {
-        let (Values::Exactly(name) | Values::StartingWith(name)) = values;
-        let mut words: Vec<&str> = name.split(|letter: char| !letter.is_ascii_alphanumeric()).collect();
-        let first = Some(words[0]).filter(|first| !first.is_empty())?;
-        words.retain(|word| !word.is_empty());
-        let is_whole = matches!(values, Values::Exactly(_));
-        let moved = [TOTAL, RATIO].into_iter().filter(|moved| !is_whole || words.last() == Some(moved));
-        let starts: Vec<&str> = [first, "_"].into_iter().chain(moved).collect();
-        let pattern = match is_whole {
-            true => format!("^_*(({})([^A-Za-z0-9]+|$))+$", words.join("|")),
-            false => format!("^({})", starts.join("|")),
-        };
-        Some((starts.into_iter().map(|start| Values::StartingWith(start.to_owned())).collect::<Vec<_>>(), pattern))
-    };
     let values = conditions::values(selection, NAME).filter(|values| values.len() <= PATTERNS_MAX)?;
-    let (starts, patterns): (Vec<_>, Vec<_>) = values.iter().map(term).collect::<Option<_>>()?;
+    let (starts, patterns): (Vec<_>, Vec<_>) = values.iter().map(stored_as).collect::<Option<_>>()?;
     Some(TextCondition::new("name", starts.concat()).matching(patterns.join("|")))
+}
+
+/// For one selected name or prefix, returns the prefixes that a stored name can have, and a pattern that it must match.
+/// For a whole name, the pattern accepts that name's words in any order, with any separators.
+pub(super) fn stored_as(values: &Values) -> Option<(Vec<Values>, String)> {
+    let (Values::Exactly(name) | Values::StartingWith(name)) = values;
+    let mut words: Vec<&str> = name.split(|letter: char| !letter.is_ascii_alphanumeric()).collect();
+    let first = Some(words[0]).filter(|first| !first.is_empty())?;
+    words.retain(|word| !word.is_empty());
+    let is_whole = matches!(values, Values::Exactly(_));
+    let moved = [TOTAL, RATIO].into_iter().filter(|moved| !is_whole || words.last() == Some(moved));
+    let starts: Vec<&str> = [first, "_"].into_iter().chain(moved).collect();
+    let pattern = match is_whole {
+        true => format!("^_*(({})([^A-Za-z0-9]+|$))+$", words.join("|")),
+        false => format!("^({})", starts.join("|")),
+    };
+    Some((starts.into_iter().map(|start| Values::StartingWith(start.to_owned())).collect(), pattern))
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ const SEPARATOR: u8 = 0xff;
 const CONDITIONS_MAX: usize = 4;
 
 /// Overwrites `key` with the key of a series, reusing the buffer.
-pub(super) fn write(name: &str, labels: &str, key: &mut Vec<u8>) {
+pub(in crate::source) fn write(name: &str, labels: &str, key: &mut Vec<u8>) {
     key.clear();
     key.extend_from_slice(name.as_bytes());
     key.push(SEPARATOR);
@@ -34,13 +34,13 @@ impl Borrow<str> for Text<'_> {
 }
 
 /// The labels parsed from a key.
-pub(super) struct Pairs<'k> {
+pub(in crate::source) struct Pairs<'k> {
     name: Cow<'k, str>,
     others: BTreeMap<Text<'k>, Text<'k>>,
 }
 
 impl<'k> Pairs<'k> {
-    pub(super) fn parse(key: &'k [u8]) -> Result<Pairs<'k>, Error> {
+    pub(in crate::source) fn parse(key: &'k [u8]) -> Result<Pairs<'k>, Error> {
         let (name, labels) = key.split_at(key.iter().position(|byte| *byte == SEPARATOR).unwrap_or_default());
         let name = String::from_utf8_lossy(name);
         let invalid = |why| Error::new(ErrorKind::Storage, format!("a row of `{name}` has invalid labels: {why}"));
@@ -57,7 +57,7 @@ impl<'k> Pairs<'k> {
         [(NAME, &*self.name)].into_iter().chain(self.others.iter().map(|(name, value)| (&*name.0, &*value.0)))
     }
 
-    pub(super) fn labels(&self) -> Labels {
+    pub(in crate::source) fn labels(&self) -> Labels {
         Labels::new(self.iter())
     }
 }

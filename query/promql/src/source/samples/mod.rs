@@ -2,13 +2,13 @@
 //!
 //! Stored rows come in long *runs* of one series, so the series is looked up only once per run. Apart from a bounded
 //! cache, only the series that the selector accepts take up memory.
-mod keys;
+pub(super) mod keys;
 pub(super) mod recorded;
 mod replicas;
 
 use super::packed::{Packed, put_in_order};
 use super::{column, conditions};
-use crate::labels::NAME;
+use crate::labels::{Labels, NAME};
 use crate::settings::Settings;
 use crate::storage::{STALE, Selection, Visit};
 use arrow::array::{Array, AsArray, Float64Array, Int32DictionaryArray, RecordBatch};
@@ -83,6 +83,8 @@ struct Series {
     /// Slices of decoded batches: times in µs, and the corresponding values.
     runs: Vec<(ScalarBuffer<i64>, ScalarBuffer<f64>)>,
     packed: Packed,
+    /// The labels, if they have been parsed before and none of them is hidden.
+    labels: Option<Labels>,
 }
 
 impl Series {
@@ -111,7 +113,7 @@ fn run_length(keys: &[i32]) -> usize {
 }
 
 /// Returns the metric name if the selection can match only one.
-fn only_name(selection: &Selection<'_>) -> Option<String> {
+pub(super) fn only_name(selection: &Selection<'_>) -> Option<String> {
     match conditions::values(selection, NAME).as_deref() {
         Some([Values::Exactly(name)]) => Some(name.clone()),
         _ => None,
@@ -139,11 +141,32 @@ impl<'s> Samples<'s> {
         }
     }
 
+    /// Returns how far beyond either end of the selection rows are needed, in ms.
+    pub(super) fn margin(&self) -> i64 {
+        if self.wanted == Wanted::Samples && self.replica_label.is_some() { replicas::MARGIN } else { 0 }
+    }
+
+    /// Returns the inclusive range of the rows that are needed, in µs.
+    pub(super) fn times(&self) -> (i64, i64) {
+        let Selection { start, end, .. } = self.selection;
+        conditions::times(start.saturating_sub(self.margin()), end.saturating_add(self.margin()))
+    }
+
+    /// Adds a whole series, with sorted times in ms, if the selection accepts it.
+    pub(super) fn add_series(&mut self, key: &[u8], labels: &Labels, (times, values): (&[i64], &[f64])) {
+        if times.is_empty() || !self.selection.accepts(labels) {
+            return;
+        }
+        let run = (times.iter().map(|time| time * 1_000).collect(), values.to_vec().into());
+        let is_shown_whole = self.replica_label.is_none() && labels.get(recorded::RECORDED_LABEL).is_empty();
+        let labels = is_shown_whole.then(|| labels.clone());
+        self.known.insert(key.into(), self.samples.len());
+        self.samples.push(Series { runs: vec![run], packed: Packed::default(), labels });
+    }
+
     /// Returns the scan for the selection, or `None` in a build without the `samples` table.
     pub(super) fn scan(&self) -> Option<SeriesScan> {
-        let Selection { start, end, .. } = self.selection;
         let has_values = self.wanted == Wanted::Samples;
-        let margin = if has_values && self.replica_label.is_some() { replicas::MARGIN } else { 0 };
         let condition = |(label, column)| Some(TextCondition::new(column, conditions::values(&self.selection, label)?));
         let of_columns = [(NAME, "name"), ("instance", "instance")].into_iter().filter_map(condition);
         let columns = [("labels", true), ("name", self.name.is_none()), ("value", has_values)];
@@ -151,7 +174,7 @@ impl<'s> Samples<'s> {
             table: Table::from_name("samples")?,
             columns: columns.into_iter().filter_map(|(name, is_read)| is_read.then_some(name)).collect(),
             dictionary: Some("labels"),
-            times: conditions::times(start.saturating_sub(margin), end.saturating_add(margin)),
+            times: self.times(),
             conditions: of_columns.chain(keys::conditions(&self.selection)).collect(),
             needs_all_rows: has_values,
         })
@@ -168,6 +191,7 @@ impl<'s> Samples<'s> {
         all.sort_unstable();
         let mut series = Replica::default();
         for copies in all.chunk_by(|a, b| a.0 == b.0) {
+            let labels = self.samples[copies[0].2].labels.take();
             if let [(.., at)] = copies {
                 std::mem::take(&mut self.samples[*at]).unpack(&mut series);
             } else {
@@ -181,7 +205,11 @@ impl<'s> Samples<'s> {
             let first = times.partition_point(|time| *time < self.selection.start);
             let inside = first..times.partition_point(|time| *time <= self.selection.end).max(first);
             if !inside.is_empty() || self.wanted != Wanted::Samples {
-                visit(Pairs::parse(&copies[0].0)?.labels(), &times[inside.clone()], &values[inside])?;
+                let labels = match labels {
+                    Some(labels) => labels,
+                    None => Pairs::parse(&copies[0].0)?.labels(),
+                };
+                visit(labels, &times[inside.clone()], &values[inside])?;
             }
         }
         Ok(())
@@ -251,7 +279,7 @@ impl<'s> Samples<'s> {
             };
             keys::write(name.or(self.name.as_deref()).unwrap_or_default(), texts.value(keys[start] as usize), &mut key);
             if let Some((place, values)) = self.place(&key)?.zip(values) {
-                let Series { runs, packed } = &mut self.samples[place];
+                let Series { runs, packed, .. } = &mut self.samples[place];
                 let count = end - start;
                 // A short run at either end of a batch probably continues in another batch. Keep such a run as a slice
                 // too, because packed samples are appended after all slices, and the series would then need sorting.
