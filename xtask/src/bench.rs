@@ -27,6 +27,8 @@ const FILES: [&str; 6] = ["--victoria-logs", "--victoria-metrics", "--prometheus
 const FAKETIME: Tool = Tool::System("faketime", "faketime");
 /// What `files` is compared with.
 const LNAV: Tool = Tool::System("lnav", "lnav");
+/// What `alerts` is compared with.
+const PROMETHEUS: Tool = Tool::System("prometheus", "prometheus");
 
 /// Name, environment, script, and what precedes the binary among its arguments. Any other name is a shape of the flood.
 const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
@@ -51,6 +53,7 @@ const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
     ("otlp", PYTHON, "benches/pipeline/otlp_bench.py", &["--binary"]),
     ("points", PYTHON, "benches/pipeline/bench_points.py", &[]),
     ("series", PYTHON, "benches/query/bench_series.py", &[]),
+    ("alerts", PYTHON, "benches/query/bench_alerts.py", &[]),
     ("shippers", PYTHON, "benches/pipeline/bench_shippers.py", &[]),
     ("rules", PYTHON, "benches/pipeline/bench_rules.py", &[]),
     ("syslog", PYTHON, "benches/pipeline/bench_syslog.py", &[]),
@@ -73,6 +76,9 @@ pub fn measure(arguments: &Arguments) -> TaskResult {
         }
         if *name == "files" {
             tools::install(&[LNAV])?;
+        }
+        if *name == "alerts" {
+            tools::install(&[PROMETHEUS])?;
         }
         let mut script = script(*python, file);
         script.args(*before).arg(arguments.binary_or(checks_binaries)?);
