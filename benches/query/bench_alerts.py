@@ -220,6 +220,8 @@ def main() -> None:
         for name in pids:
             cost = with_rules[name] - without[name]
             print(f"{name}: {cost:.2f} CPU seconds a minute ({with_rules[name]:.2f} with the rules)")
+        # In Prometheus, a group begins up to a minute late, and its alerts then wait for their `for`.
+        feed.cpu_per_minute(pids, max(2.25 - options.minutes, 0.01))
         expected = identities([it["labels"] for it in api(peer.url, "alerts")["alerts"] if it["state"] == "firing"])
         for name, metlog in builds.items():
             found = firing(metlog)
