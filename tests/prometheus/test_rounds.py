@@ -21,6 +21,7 @@ RULES = [
     "none",
     "shop_pool",
 ]
+RECORDINGS = {f"copy:{nth}": rule for nth, rule in enumerate(RULES[:6])} | {"chained": "copy:0 + copy:1"}
 
 
 def test_rules_equal_single_queries_on_merged_stored_and_late_samples(start_metlog, tmp_path):
@@ -40,8 +41,8 @@ def test_rules_equal_single_queries_on_merged_stored_and_late_samples(start_metl
                 request += series(name, sorted(samples), job=job, instance=instance)
         write(port, request)
 
-    def of_queries():
-        results = [api(url_of(metlog), "query", query=rule)["result"] for rule in RULES]
+    def of_queries(rules=RULES):
+        results = [api(url_of(metlog), "query", query=rule)["result"] for rule in rules]
         return [sorted(float(it["value"][1]) for it in result) for result in results]
 
     def of_rules():
@@ -52,12 +53,15 @@ def test_rules_equal_single_queries_on_merged_stored_and_late_samples(start_metl
     def compare():
         expected = of_queries()
         until(f"the rules have the values {expected}", lambda: of_rules() == expected, 60)
+        expected_copies = of_queries([*RULES[:6], f"{RULES[0]} + {RULES[1]}"])
+        until("the recorded results are equal", lambda: of_queries(RECORDINGS) == expected_copies, 60)
         return [len(values) for values in expected]
 
     send("a", "b")
     all_stored(metlog)
     subprocess.run([metlog.binary, "compact", "--config", metlog.config], check=True, capture_output=True)
     rules = [{"alert": f"R{nth}", "expr": rule} for nth, rule in enumerate(RULES)]
+    rules += [{"record": name, "expr": rule} for name, rule in RECORDINGS.items()]
     (folder / "team.yml").write_text(json.dumps({"groups": [{"name": "team", "interval": "2s", "rules": rules}]}))
     assert compare() == [4, 4, 2, 2, 4, 0, 1, 0, 0]
     send("a", "b")

@@ -114,6 +114,9 @@ impl Shared {
 
     fn expire(&mut self, round: u64, now: i64) {
         self.kept.retain(|(_, other, _), _| *other != round);
+        for prediction in self.predictions.values_mut().filter(|it| it.tried == Some(round)) {
+            prediction.tried = None;
+        }
         self.predictions.retain(|_, prediction| (now - prediction.time).abs() < 2 * HOUR_MILLISECONDS);
     }
 }
@@ -171,7 +174,8 @@ impl Source {
         let end = floor_hour(now + 2 * NEAR_MILLISECONDS) + HOUR_MILLISECONDS - 1;
         let leave_out = |name: &str| self.shared.lock().pause(&self.permissions, name, starts[name], now);
         // After a failure, or if rows are missing, each selector reads for itself, and reports only what concerns it.
-        for (name, metric) in read::metrics(self, starts, end, bytes_max, &leave_out).unwrap_or_default() {
+        let Ok(metrics) = read::metrics(self, starts, end, bytes_max, &leave_out) else { return };
+        for (name, metric) in metrics {
             self.shared.lock().kept.insert((self.permissions.clone(), round, name), Arc::new(metric));
         }
         let shared = Arc::clone(&self.shared);
