@@ -532,7 +532,7 @@ def test_alerts_of_charts_fire_and_a_silent_group_is_zero(start_metlog):
             "<",
             50,
             {},
-            0,
+            None,
         ),
         (
             "Silent share",
@@ -540,7 +540,7 @@ def test_alerts_of_charts_fire_and_a_silent_group_is_zero(start_metlog):
             "<",
             50,
             {"plan": "free"},
-            0,
+            None,
         ),
         (
             "All fail",

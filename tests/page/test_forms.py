@@ -65,14 +65,15 @@ def test_an_alert_on_a_timer_takes_one_percentile(metlog):
     fields = dict(PostedForm(form).fields)
     assert fields["query.stat"] == "p99" and "It fires when the p99 is > 10 ms" in text(form)
     save(metlog, address, fields | {"query.stat": "p95"})
-    assert "render: p95" in metlog.get("/reports").decode()
+    assert "render: p95" not in metlog.get("/reports").decode()
+    until("it is listed", lambda: "render: p95" in metlog.get("/alerts").decode())
 
 
 def test_a_saved_alert_keeps_the_controls_that_a_new_one_lacks(metlog):
     address, form = follow(metlog, "/series?name=orders&show=number&gaps=zero", "Alert on this")
     assert '<select name="query.show">' not in form
     save(metlog, address, dict(PostedForm(form).fields))
-    report = dict(links(metlog.get("/reports").decode()))["orders: rate"]
+    report = until("it is listed", lambda: dict(links(metlog.get("/alerts").decode())).get("orders: rate"))
     _, form = follow(metlog, report, "Edit")
     fields = dict(PostedForm(form).fields)
     assert (fields["query.show"], choices(form, "query.show")) == ("number", ["time", "number"])

@@ -95,7 +95,7 @@ def test_notification_links_to_its_value_and_the_past_is_replayed(start_metlog):
     [alert] = json.loads(receiver.documents["/"][0])["alerts"]
     assert (alert["annotations"]["description"], alert["annotations"]["threshold"]) == ("See the runbook", "> 10")
     link = urllib.parse.urlsplit(alert["generatorURL"])
-    assert link.path == path and link.query.endswith("label.logger=shop")
+    assert link.path == path.replace("/reports/", "/alerts/rules/") and link.query.endswith("label.logger=shop")
     assert ">12<" in card(metlog, f"{path}?{link.query}", "result")
     assert "firing" in metlog.get(f"{path}?{link.query}").decode().split('id="alert-state"')[1].split("</ul>")[0]
 

@@ -255,7 +255,7 @@ def test_mail_needs_a_trusted_server_and_the_right_password(start_metlog, tmp_pa
         assert starttls.logins == 3, "two mails, and the wrong password once"
         mail = starttls.messages[0]
         assert (mail["From"], mail["To"], mail["Bcc"]) == ("metlog <metlog@example.org>", "jo@example.org", None)
-        assert line in mail.get_content() and f"http://127.0.0.1:{metlog.http}/reports/rule?" in mail.get_content()
+        assert line in mail.get_content() and f"http://127.0.0.1:{metlog.http}/alerts/rules/rule?" in mail.get_content()
         submit(metlog, "/alerts/test", {"receiver": "implicit"})
         assert "Test notification from root" in implicit.messages[2]["Subject"]
         assert stranger.messages == plain.messages == []
@@ -359,4 +359,4 @@ def test_teams_gets_a_card_within_its_size_limit(start_metlog, reports):
     card = json.loads(sent.body)["attachments"][0]["content"]
     first, *_, last = (block["inlines"][0]["text"] for block in card["body"])
     assert first.startswith("[FIRING, page] Orders: 1") and "does not fit" in last and len(sent.body) < 20_000
-    assert "/reports/rule?" in card["actions"][0]["url"]
+    assert "/alerts/rules/rule?" in card["actions"][0]["url"]

@@ -250,6 +250,7 @@ const SAVING: &[Line] = &[
     ("GET /alerts/new", Refused, "/alerts/new"),
     ("POST /alerts/new", Refused, "/alerts/new sql=select+*+from+messages"),
     ("POST /alerts/test", Nothing, "/alerts/test receiver=x"),
+    ("GET /alerts/rules/{name}", Nothing, "/alerts/rules/top-tokens"),
     ("GET /alerts/silence", Nothing, "/alerts/silence?rule=x"),
     ("POST /alerts/silence", Nothing, "/alerts/silence?rule=x until=1h"),
     ("POST /alerts/silence/end", Nothing, "/alerts/silence/end name=x"),

@@ -5,7 +5,7 @@ use chrono::{DateTime, SecondsFormat, Utc};
 pub(crate) const MONTH: &str = "1mo";
 /// The mean length of a month. As the length of a bucket, this number stands for the months of the calendar.
 pub const MONTH_SECONDS: i64 = 2_629_746;
-const BYTE_UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
+pub(crate) const BYTE_UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
 
 /// Formats a count with a noun whose plural is regular: `1 file`, `1,200 files`.
 pub fn counted(count: u64, noun: &str) -> String {
@@ -80,7 +80,7 @@ fn percentage(value: f64) -> String {
 }
 
 /// Separates the thousands in the digits of a number.
-fn with_commas(number: &str) -> String {
+pub(crate) fn with_commas(number: &str) -> String {
     let (sign, digits) = number.split_at(usize::from(number.starts_with('-')));
     let (whole, fraction) = digits.split_at(digits.find('.').unwrap_or(digits.len()));
     whole.parse().map_or_else(|_| number.to_owned(), |whole| format!("{sign}{}{fraction}", grouped(whole)))

@@ -1,5 +1,6 @@
 //! Finds the unit of a chart from a name such as `took_ms` or from what an OpenTelemetry sender declares, and converts
-//! input such as `2s` or `500MB` to that unit.
+//! input such as `2s` or `500MB` to that unit. Writes thresholds and bounds, which must stay exact, in a fitting unit.
+use crate::number::{BYTE_UNITS, decimal, with_commas};
 
 /// The units that can be converted into each other, in families, each unit with its size.
 #[rustfmt::skip]
@@ -81,6 +82,62 @@ pub fn read(text: &str, unit: &str) -> Result<f64, String> {
     }
 }
 
+/// Returns true for the unit of a duration.
+pub(crate) fn is_of_time(unit: &str) -> bool {
+    sizes(unit, "s").is_some()
+}
+
+/// Returns the unit in which `value` reads best: how many of `unit` it is, and its name. Milliseconds and seconds stay
+/// as they are, as in tables.
+pub(crate) fn fitting(value: f64, unit: &str) -> (f64, String) {
+    match unit {
+        "bytes" => largest(value, unit, &BYTE_UNITS),
+        "bytes/s" => {
+            let (size, name) = fitting(value, "bytes");
+            (size, name + "/s")
+        }
+        "ns" | "us" | "µs" if value != 0.0 => largest(value, unit, &["ns", "µs", "ms", "s"]),
+        "ratio" => (0.01, "%".to_owned()),
+        _ => (1.0, unit.to_owned()),
+    }
+}
+
+/// Returns the size and name of the largest unit among `names` that `value` reaches, or else of the first.
+fn largest(value: f64, unit: &str, names: &[&str]) -> (f64, String) {
+    let size = |name: &str| sizes(name, unit).map_or(1.0, |(large, small)| large / small);
+    let name = names.iter().rfind(|name| size(name) <= value.abs()).unwrap_or(&names[0]);
+    (size(name), (*name).to_owned())
+}
+
+/// Joins a number and a unit that may be empty.
+pub(crate) fn joined(number: &str, unit: &str) -> String {
+    format!("{number} {unit}").trim_end().to_owned()
+}
+
+/// Divides without the noise of floating point: 0.07 / 0.01 is 7.
+fn quotient(value: f64, size: f64) -> f64 {
+    if size == 1.0 { value } else { format!("{:.14e}", value / size).parse().unwrap_or(value / size) }
+}
+
+/// Formats a bound without rounding it. Bytes are binary or decimal, whichever is shorter: `1.5 KiB`, but `200 kB`.
+pub fn exactly(value: f64, unit: &str) -> String {
+    let written = |(size, name): (f64, String)| joined(&with_commas(&quotient(value, size).to_string()), &name);
+    let usual = written(fitting(value, unit));
+    let in_thousands = (unit == "bytes").then(|| written(largest(value, unit, &["B", "kB", "MB", "GB", "TB"])));
+    in_thousands.filter(|text| text.len() < usual.len()).unwrap_or(usual)
+}
+
+/// Adds the unit to an alert's condition, such as `> 5`. Only bytes are rounded, to hundredths of their unit.
+pub fn condition(text: &str, unit: &str) -> String {
+    let Some((comparison, Ok(value))) = text.split_once(' ').map(|(sign, number)| (sign, number.parse())) else {
+        return text.to_owned();
+    };
+    let (size, name) = fitting(value, unit);
+    let number =
+        if unit.starts_with("bytes") && size > 1.0 { decimal(value / size) } else { quotient(value, size).to_string() };
+    format!("{comparison} {}", joined(&number, &name))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -108,6 +165,25 @@ mod tests {
         {
             assert!(read(text, unit).unwrap_err().contains(text), "{text}");
         }
+    }
+
+    #[test]
+    fn bounds_and_conditions_are_written_in_a_fitting_unit() {
+        for (value, unit, bound, threshold) in [
+            (0.0, "bytes", "0 B", "> 0 B"),
+            (1_536.0, "bytes", "1.5 KiB", "> 1.5 KiB"),
+            (5e8, "bytes", "500 MB", "> 476.84 MiB"),
+            (1_000_010.0, "bytes", "1.00001 MB", "> 976.57 KiB"),
+            (-2_097_152.0, "bytes/s", "-2 MiB/s", "> -2 MiB/s"),
+            (2.5e9, "ns", "2.5 s", "> 2.5 s"),
+            (1_001.0, "us", "1.001 ms", "> 1.001 ms"),
+            (2_000.0, "ms", "2,000 ms", "> 2000 ms"),
+            (0.07, "ratio", "7 %", "> 7 %"),
+            (99.9999, "", "99.9999", "> 99.9999"),
+        ] {
+            assert_eq!([exactly(value, unit), condition(&format!("> {value}"), unit)], [bound, threshold]);
+        }
+        assert_eq!(condition("any", "ms"), "any");
     }
 
     #[test]

@@ -11,6 +11,8 @@ const DRAG_MIN_PX = 6;
 const MONTH_SECONDS = 2_629_746;
 /** The distances between the ticks of an axis of whole numbers, on which 2.5 would mean nothing. */
 const WHOLE_STEPS = [...Array(20).keys()].flatMap((power) => [1, 2, 5].map((step) => step * 10 ** power));
+/** Those of an axis of bytes, whose ticks are then round in KiB, MiB and GiB. */
+const BYTE_STEPS = [...Array(57).keys()].map((power) => 2 ** (power - 6));
 
 /** What all charts of the page mark, the latest first.
  * @type {{at: number, service: string, label: string}[]} */
@@ -321,7 +323,9 @@ export function chart(figure, choose) {
     font: "11px system-ui, sans-serif",
   });
   const isCounted = data.unit === "" && data.values.flat().every((value) => Number.isInteger(value ?? 0));
-  const isBytes = data.unit.startsWith("bytes");
+  // With at most eight ticks, none needs more than three digits.
+  const ofBytes = { size: 76, incrs: BYTE_STEPS, space: (_, __, ___, ____, height) => Math.max(24, height / 8) };
+  const steps = data.unit.startsWith("bytes") ? ofBytes : isCounted && { incrs: WHOLE_STEPS };
   const options = {
     width: place.clientWidth,
     height: place.clientHeight,
@@ -338,7 +342,7 @@ export function chart(figure, choose) {
     },
     axes: [
       { ...axis(), size: 36, gap: 2, space: 90, values: ticks },
-      { ...axis(), size: isBytes ? 76 : 56, ...(isCounted && { incrs: WHOLE_STEPS }), values: (_, ticks) => ticks.map((tick) => onAxis(tick, data.unit)) },
+      { ...axis(), size: 56, ...steps, values: (_, ticks) => ticks.map((tick) => onAxis(tick, data.unit)) },
     ],
     padding: [14, null, 0, null],
     series: [{}, ...series],

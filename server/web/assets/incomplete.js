@@ -1,7 +1,7 @@
 // Marks the buckets of a chart that its time range cuts, whose low values would otherwise look like a fall.
 
 /** What the server sends with a chart.
- * @typedef {{cut: [boolean, boolean], times: number[], bucket: number, values: (number | null)[][], current: number}} Data */
+ * @typedef {{cut: [boolean, boolean], begun: number, times: number[], bucket: number, values: (number | null)[][], current: number}} Data */
 
 /** What is used of uPlot.
  * @typedef {object} Plot
@@ -12,8 +12,8 @@
 /** For each bucket that is cut, its index and that of its neighbour.
  * @param {Data} data
  * @returns {number[][]} */
-function cutBuckets({ cut: [isFirstCut, isLastCut], times: { length } }) {
-  if (length === 1) return isFirstCut || isLastCut ? [[0, 0]] : [];
+function cutBuckets({ cut: [isFirstCut, isLastCut], begun: length }) {
+  if (length < 2) return length === 1 && (isFirstCut || isLastCut) ? [[0, 0]] : [];
   return [...(isFirstCut ? [[0, 1]] : []), ...(isLastCut ? [[length - 1, length - 2]] : [])];
 }
 

@@ -1,7 +1,9 @@
 // Draws a chart again as soon as one of its controls changes. The form stays as it is, so typing can go on.
-import { all, around } from "./elements.js";
+import { all, around, create } from "./elements.js";
 
 let pending = new AbortController();
+/** The query string that the page shows. */
+let drawnFor = "";
 
 /** Gives the links and the other forms of the page the address that the fresh page has.
  * @param {Document} fresh */
@@ -50,18 +52,20 @@ async function redraw(form, enliven) {
   pending.abort();
   pending = new AbortController();
   const { signal } = pending;
-  // The old chart stays dimmed if no new one comes, since it no longer fits the controls.
   place.setAttribute("aria-busy", "true");
-  const response = await send(form, signal);
-  const fresh = new DOMParser().parseFromString(await response.text(), "text/html");
+  const response = await send(form, signal).catch(() => null);
+  const fresh = new DOMParser().parseFromString(await response?.text().catch(() => "") ?? "", "text/html");
+  if (signal.aborted) return;
+  // The old chart goes even if no new one comes, since it no longer fits the controls.
   const drawn = fresh.querySelector(selector);
-  if (!drawn || signal.aborted) return;
-  if (selector === ".redrawn") {
-    history.replaceState(null, "", response.url);
+  if (drawn && response && selector === ".redrawn") {
+    if (new URL(response.url).search !== location.search) history.pushState(null, "", response.url);
+    drawnFor = location.search;
     follow(fresh);
   }
   renew(form, fresh);
-  place.replaceChildren(...drawn.childNodes);
+  const fault = create("p", { className: "fault", role: "alert" }, "This could not be loaded, because the connection to the server failed. Reload the page.");
+  place.replaceChildren(...drawn?.childNodes ?? [fault]);
   place.removeAttribute("aria-busy");
   enliven(place);
 }
@@ -71,9 +75,12 @@ export function redrawOnChange(enliven) {
   /** @param {Element | null} control */
   const redrawFor = (control) => {
     const form = control?.closest("form");
-    // The form's button tries again, and shows what is wrong.
-    if (form) redraw(form, enliven).catch(() => undefined);
+    if (form) redraw(form, enliven);
   };
+  drawnFor = location.search;
+  window.addEventListener("popstate", () => {
+    if (location.search !== drawnFor && document.querySelector(".redrawn")) location.replace(location.pathname + location.search);
+  });
   document.addEventListener("change", ({ target }) => {
     // These choose other rows, and with them other controls, so the whole page is loaded.
     if (target instanceof window.HTMLSelectElement || target instanceof window.HTMLInputElement) {

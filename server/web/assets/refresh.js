@@ -81,7 +81,9 @@ export function refreshEvery(seconds, enliven) {
       return;
     }
     // All of this happens before the next frame is painted, so nothing flickers.
-    for (const [shown, fresh] of parts(new DOMParser().parseFromString(text, "text/html"))) {
+    const page = new DOMParser().parseFromString(text, "text/html");
+    document.querySelector("a.permalink")?.replaceWith(one(page, "a.permalink"));
+    for (const [shown, fresh] of parts(page)) {
       const restore = remember(shown);
       shown.replaceChildren(...fresh.childNodes);
       enliven(shown);

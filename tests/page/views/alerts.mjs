@@ -1,4 +1,4 @@
-// Alerts: rules with state and value, active alerts, history, and the way to a rule's report.
+// Alerts: rules with state and value, active alerts, history, and the way to a rule's page.
 import { renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { check } from "../browser.mjs";
@@ -42,7 +42,11 @@ export default async function alerts(browser, server) {
     check(history.join() === "resolved,firing", `newest first: ${history}`);
     await browser.judge(page, "alerts");
     await page.locator("#rules").getByRole("link", { name: "Error rate" }).click();
-    await page.waitForURL(/\/reports\/rate/);
+    await page.waitForURL(/\/alerts\/rules\/rate/);
+    check(await page.locator("nav [aria-current=page]").first().textContent() === "Alerts", "the page is under Alerts");
+    check(await page.locator("#alert-state h2").textContent() === "1 firing Value: 0.333", "it has the state");
+    check(await page.locator("#history tbody tr").count() === 3, "and only its own history");
+    await browser.judge(page, "alert");
 
     const sql = "select time_bucket(:bucket, timestamp) as time, count(*) / 1000.0 as thousands from messages where timestamp >= :from and timestamp < :to and logger = 'shop.payments' and severity <= 3 group by 1";
     writeRule(server, "slow", "Failed payments", sql, 'window = "5m"');

@@ -3,6 +3,7 @@ use super::details::{DESCRIPTION, Details, PREFIXED, RUNBOOK};
 use super::instances::{Labels, label_name};
 use super::rule::{BUCKET, Comparison, DEFAULT_SEVERITY, PROMQL_MARK, Rule, RuleError};
 use super::template::Template;
+use super::units::Units;
 use crate::chart::{InvalidChart, TABLE};
 use crate::parameter::{INTERVAL, RATE_INTERVAL, Value as Literal, bucket_seconds};
 use crate::range::{Micros, Range, usual_length};
@@ -120,7 +121,8 @@ impl Definition {
             rule.parameters.push((BUCKET.to_owned(), Literal::Seconds(seconds)));
         }
         let receivers = alert.read("receiver", |value| list(value, any_text)).unwrap_or_default();
-        let details = details(report, &mut alert);
+        let chart = report.description.as_ref().and_then(|template| template.fill(&rule.parameters, &lists).ok());
+        let details = details(report, Units::new(report, chart), &mut alert);
         if details.paging == Some(true) && !crate::incidents::is_read_by(&rule.sql) {
             alert.problem("paging", "needs a query that reads `:incidents`");
         }
@@ -129,7 +131,7 @@ impl Definition {
     }
 }
 
-fn details(report: &Report, alert: &mut Section<'_>) -> Details {
+fn details(report: &Report, units: Units, alert: &mut Section<'_>) -> Details {
     let runbook = alert.read("runbook", any_text).unwrap_or_default();
     let mut annotations =
         Labels::from([(DESCRIPTION.to_owned(), report.answers.clone()), (RUNBOOK.to_owned(), runbook)]);
@@ -158,6 +160,7 @@ fn details(report: &Report, alert: &mut Section<'_>) -> Details {
         is_from_prometheus,
         written_with_prefix: PREFIXED.into_iter().filter(has_prefix).collect(),
         is_chart: report.description.as_ref().is_some_and(|chart| chart.keys.kind() != "incidents"),
+        units,
         ..Details::default()
     }
 }

@@ -12,6 +12,7 @@
 //! | an invalid template in a label | makes the rule invalid | stays as written, and the rule has a note |
 use super::instances::{Labels, label_name};
 use super::template::{Error, OUTPUT_BYTES_MAX, Server, Style, Template};
+use super::units::Units;
 use crate::incidents::RULE_SQL;
 use crate::range::Micros;
 use regex::{Captures, Regex};
@@ -60,6 +61,7 @@ pub struct Details {
     pub(super) is_chart: bool,
     /// The server that evaluates the rule.
     pub(super) server: Server,
+    pub(super) units: Units,
 }
 
 /// The value and the filled-in annotations of one alert.

@@ -8,6 +8,7 @@
 //! - `definition` makes a `rule` and its `details` from a report's `[alert]` table.
 //! - `window` chooses the time range that a rule reads, and `instances` finds the threshold breaches in the rows.
 //! - `template` fills in the labels and annotations of each alert.
+//! - `units` finds the unit of the value.
 //! - `state` decides which alerts are pending, firing or resolved.
 //! - `payload` formats alerts for each kind of receiver, and `listing` for Prometheus's API.
 //!
@@ -50,6 +51,7 @@ mod state;
 mod template;
 #[cfg(test)]
 mod tests;
+mod units;
 mod urgency;
 mod window;
 
@@ -69,3 +71,4 @@ pub use saved::SavedRules;
 pub use shared::NotificationLog;
 pub use silence::{AUTHOR_MAX, REASON_MAX, SavedSilence, Silence, SilenceError};
 pub use state::{Alert, OUTAGE, Phase, RuleState, Tracked};
+pub use units::{compared_value, implied_unit, value_in_unit};

@@ -10,6 +10,7 @@ use super::urgency::Urgency;
 use crate::exceptions::PAGE;
 use crate::number::iso;
 use crate::range::Micros;
+use crate::unit;
 use metlog_model::time::rfc3339;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC};
 use serde_json::{Map, Value, json};
@@ -70,7 +71,7 @@ fn fingerprint(labels: &Map<String, Value>) -> String {
     format!("{hash:016x}")
 }
 
-/// Returns a link to the report at the time of `alerts`. The link for a single alert includes the alert's labels.
+/// Returns a link to the rule's page at the time of `alerts`. The link for a single alert includes the alert's labels.
 ///
 /// An alert about an exception links to that exception's page instead, and one about an incident to the incidents page.
 /// If there is no report, as for a test notification, the link opens the list of alerts.
@@ -92,7 +93,7 @@ fn link(url: &str, group: &Group, alerts: &[&Tracked]) -> String {
     if group.rule == crate::incidents::RULE {
         return format!("{url}/alerts");
     }
-    let mut link = format!("{url}/reports/{}", escaped(&group.rule));
+    let mut link = format!("{url}/alerts/rules/{}", escaped(&group.rule));
     let ranges = alerts.iter().filter_map(|tracked| Some(tracked.context.as_ref()?.range));
     if let Some([from, to]) = ranges.reduce(|one, two| [one[0].min(two[0]), one[1].max(two[1])]) {
         link.push_str(&format!("?from={}&to={}", iso(from), iso(to)));
@@ -165,7 +166,7 @@ fn headline(tracked: &Tracked) -> String {
     let labels: Vec<String> =
         tracked.labels().iter().map(|(name, value)| format!("{name}={}", shortened(value))).collect();
     let labels = if labels.is_empty() { String::new() } else { format!(" ({})", labels.join(", ")) };
-    let threshold = tracked.context.as_ref().and_then(|it| it.threshold.as_ref());
+    let threshold = tracked.context.as_ref().and_then(|it| Some(unit::condition(it.threshold.as_ref()?, &it.unit)));
     let threshold = threshold.map(|threshold| format!(", threshold {threshold}")).unwrap_or_default();
     format!("{summary}{threshold}{labels}").replace(is_unprintable, " ")
 }

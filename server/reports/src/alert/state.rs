@@ -138,6 +138,9 @@ pub struct Context {
     pub description: String,
     /// The threshold, such as `> 5`. `None` if every row is an alert.
     pub threshold: Option<String>,
+    /// The unit of the value and the threshold, or the empty string.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub unit: String,
     /// The time range that the alert's link opens.
     pub range: [Micros; 2],
     /// The URL of the rule's runbook.
@@ -261,6 +264,9 @@ pub struct RuleState {
     pub error: Option<String>,
     /// The worst value of the last evaluation, whether or not it breached the threshold.
     pub value: Option<f64>,
+    /// The unit of the value and the threshold, or the empty string.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub unit: String,
     /// The rule's alerts, keyed by their serialised labels, title, severity and receiver.
     pub alerts: BTreeMap<String, Tracked>,
     /// The latest transitions, with the newest first.

@@ -426,14 +426,14 @@ impl Grouped {
 
     /// Returns the query for an alert's value in each combination of `groups`.
     ///
-    /// If the whole is 0, a ratio would be null, which crosses no threshold. So a ratio of counts or sums is then 100 %
-    /// if the part is above 0, and else 0. For example, an alert on failures per success must fire when all requests
-    /// fail, and one on a low share of successes when the traffic stops.
+    /// If the whole is 0, a ratio would be null, which crosses no threshold. That is right for an idle one. But an alert
+    /// on failures per success must fire when all requests fail, so a ratio of counts or sums is 100 % if only its part
+    /// is above 0.
     fn alert_select(&self, groups: &[String]) -> String {
         let mut values = self.values(None);
         if self.ratio.is_some() && self.measures[0].measure.is_total() {
             let part = self.aggregates(&self.measures[0], ONLY_PART).concat();
-            values = vec![format!("coalesce({}, case when {part} > 0 then 100.0 else 0.0 end)", values.concat())];
+            values = vec![format!("coalesce({}, case when {part} > 0 then 100.0 end)", values.concat())];
         }
         self.select_values(&self.rows(":from"), groups.to_vec(), values)
     }
@@ -447,16 +447,14 @@ impl Grouped {
         let is_by_service = self.by.iter().any(|field| field.name == "service");
         let service = if is_by_service { String::new() } else { service_label(&self.events.filter) };
         let columns = self.columns();
-        let is_share_of_totals = self.ratio.is_some() && self.measures[0].measure.is_total();
-        let is_zero_if_idle = |column: &Column| column.is_total || is_share_of_totals;
-        if self.by.is_empty() || !columns.iter().any(is_zero_if_idle) || !is_zero_a_breach {
+        if self.by.is_empty() || !columns.iter().any(|column| column.is_total) || !is_zero_a_breach {
             return format!("select {service}* from ({})", self.alert_select(&self.named_keys()));
         }
         let keys = self.keys().join(", ");
         let sums = Vec::from_iter(columns.iter().map(|column| format!("sum({0}) as {0}", identifier(&column.name))));
         let mut idle = Vec::new();
         for (at, column) in columns.iter().enumerate() {
-            idle.push(format!("{} as idle_{at}", if is_zero_if_idle(column) { "0" } else { "null" }));
+            idle.push(format!("{} as idle_{at}", if column.is_total { "0" } else { "null" }));
         }
         format!(
             "select {service}* from (select {}, {}\n\

@@ -1,16 +1,19 @@
 //! The chart kind `histogram`, which counts the values of a numeric field in bins of equal width. As a heat map, it has
-//! the same bins for each *bucket*, one step of the time axis.
+//! the same bins for each *bucket*, one step of the time axis. There, durations have a logarithmic scale.
 use super::events::{Events, of_heat_map};
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};
 use crate::calendar::interval;
 use crate::range::Range;
+use crate::unit;
 
 pub(super) const KEYS: &[&str] = &["of", "filter", "field", "width", "scaled", "unit", "show", "every"];
 /// About how many bins there are, unless their width is chosen.
 const BINS: usize = 25;
 /// The most bins if the user chooses the width. The numbers beyond these bins go into one extra bin at each end.
 pub const BINS_MAX: usize = 100;
+/// Where the bins of a logarithmic scale begin, within each power of ten.
+pub const LOGARITHMIC_STEPS: [f64; 6] = [1.0, 1.5, 2.0, 3.0, 5.0, 7.0];
 
 /// The settings of a histogram.
 #[derive(Debug, Clone)]
@@ -50,6 +53,12 @@ impl Histogram {
         self.is_heat_map.then(|| of_heat_map(self.every, range))
     }
 
+    /// Returns true if the bins grow with the numbers. Durations differ by factors, so that bins of equal width would
+    /// put nearly all into the lowest.
+    pub fn is_logarithmic(&self) -> bool {
+        self.is_heat_map && self.width.is_none() && unit::is_of_time(&self.unit)
+    }
+
     /// Returns a title that names the field and the search.
     pub fn title(&self) -> String {
         self.events.titled(&format!("Distribution of {}", self.field.name))
@@ -62,6 +71,17 @@ impl Histogram {
         let bucket = self.buckets(range).map(|seconds| format!("{} as time, ", self.events.bucket(&interval(seconds))));
         let time = if bucket.is_some() { "time, " } else { "" };
         let weight = self.events.weight(self.is_scaled).unwrap_or("1");
+        let numbers = format!(
+            "with numbers as (\n  select * from (select {bucket}{number} as x, {weight} as weight\n      \
+               from {rows})\n  \
+               where x is not null)",
+            bucket = bucket.unwrap_or_default(),
+            number = self.field.finite_number(),
+            rows = self.events.since(":from"),
+        );
+        if self.is_logarithmic() {
+            return logarithmic_sql(&numbers);
+        }
         // The query's steps: `numbers` reads the values, and `ends` finds their extremes and the percentiles 1 and 99.
         // `bounds` and `extent` cut the range at these percentiles if outliers lie far beyond them. `scale` chooses the
         // width, by default 1, 2 or 5 times a power of ten. The last step counts the values in each bin.
@@ -75,9 +95,7 @@ impl Histogram {
         // The small offset puts 0.3 into the right bin. In floating point, 0.3 / 0.1 is slightly less than 3.
         let bin = |number: &str| format!("floor({number} / width + 1e-9)");
         format!(
-            "with numbers as (\n  select * from (select {bucket}{number} as x, {weight} as weight\n      \
-               from {rows})\n  \
-               where x is not null),\n\
+            "{numbers},\n\
              ends as (\n  select min(x) as minimum, max(x) as highest, binned_quantile(x, 0.99, 1) as p99,\n         \
                binned_quantile(x, 0.01, 1) as p1, bool_and(x = floor(x)) as are_whole from numbers),\n\
              bounds as (\n  select *, case when p99 > p1 and p1 - minimum > p99 - p1 then p1 \
@@ -94,12 +112,31 @@ impl Histogram {
                {of_first} as first_bin, {of_last} as last_bin, width, weight\n      \
                from scale cross join numbers)\n\
              group by {time}bin, first_bin, last_bin, width\norder by {time}at_least nulls first",
-            bucket = bucket.unwrap_or_default(),
-            number = self.field.finite_number(),
-            rows = self.events.since(":from"),
             of_number = bin("x"),
             of_first = bin("lowest"),
             of_last = bin("last"),
         )
     }
+}
+
+/// Counts `numbers` in the bins of [`LOGARITHMIC_STEPS`]. Zeros and negative numbers get one bin below the others.
+fn logarithmic_sql(numbers: &str) -> String {
+    let ends = LOGARITHMIC_STEPS[1..].iter().chain(&[10.0]);
+    let mut lower = String::new();
+    let mut upper = String::new();
+    for (start, end) in LOGARITHMIC_STEPS.iter().zip(ends) {
+        lower.push_str(&format!(" when digits < {end:?} then {start:?}"));
+        upper.push_str(&format!(" when digits < {end:?} then {end:?}"));
+    }
+    // The small factor puts 0.3 into the right bin. In floating point, 0.3 / 0.1 is slightly less than 3.
+    format!(
+        "{numbers},\n\
+         raised as (select time, weight, case when x >= 1e-6 then x * (1 + 1e-12) end as x from numbers),\n\
+         split as (\n  select *, x / power_of_ten as digits\n  \
+           from (select *, power(10.0, floor(log10(x))) as power_of_ten from raised)),\n\
+         bins as (\n  select time, round(power_of_ten * case{lower} end, 9) as at_least,\n         \
+           round(power_of_ten * case{upper} end, 9) as below, sum(weight) as count\n  from split group by 1, 2, 3)\n\
+         select time, at_least, coalesce(below, min(at_least) over (), 1e-6) as below, count\n\
+         from bins order by time, at_least nulls first"
+    )
 }

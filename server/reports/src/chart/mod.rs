@@ -34,7 +34,7 @@ pub use events::{Events, POINTS_MAX, Source, all_of, in_words};
 pub use field::Field;
 pub use funnel::{Funnel, STEPS_MAX};
 pub use grouped::{Column, Group, Grouped, Show};
-pub use histogram::{BINS_MAX, Histogram};
+pub use histogram::{BINS_MAX, Histogram, LOGARITHMIC_STEPS};
 pub use keys::{COMPARISONS, InvalidChart, Keys, MEASURE_KEYS, is_search};
 pub use list::{List, Order};
 pub use measure::{MEASURES, Measure, Measured};

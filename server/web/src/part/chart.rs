@@ -26,6 +26,11 @@ const USUAL_DISTANCES_MAX: i64 = 4;
 /// The width and height of the static SVG, in `viewBox` units.
 const SIZE: (f64, f64) = (800.0, 200.0);
 
+/// Returns true if a bucket that starts at this time may be drawn.
+pub(crate) fn has_begun(start: i64) -> bool {
+    start <= chrono::Utc::now().timestamp_micros()
+}
+
 /// How values are drawn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Shape {
@@ -151,8 +156,22 @@ impl Chart {
         if self.times.is_empty() || shown.is_empty() {
             return crate::part::block::empty("No data in this time range.", "");
         }
+        // The future has no zeros, and no line. Rows that are dated ahead keep their bars, and their place in the table.
+        let begun = self.times.partition_point(|at| has_begun(*at));
+        let mut listed = shown.to_vec();
+        for value in listed.iter_mut().take(current).flat_map(|series| series.values.iter_mut().skip(begun)) {
+            value.take_if(|value| *value == 0.0);
+        }
+        let mut shown = listed.clone();
+        for series in shown.iter_mut().take(current).filter(|_| self.shape == Shape::Line) {
+            series.values.iter_mut().skip(begun).for_each(|value| *value = None);
+        }
         let names: Vec<_> = shown.iter().map(|series| visible_plain(&series.name)).collect();
         let values: Vec<&[Option<f64>]> = shown.iter().map(|series| series.values.as_slice()).collect();
+        let has_more = listed
+            .iter()
+            .zip(&shown)
+            .any(|(all, drawn)| all.values.iter().flatten().count() > drawn.values.iter().flatten().count());
         let seconds = |micros: i64| micros as f64 / 1e6;
         let colours = self.colours(current, links);
         let style = |(at, colour): (usize, &&str)| format!("{colour}{}", if at < current { "" } else { " earlier" });
@@ -168,6 +187,7 @@ impl Chart {
             "colours": colours,
             "bucket": seconds(bucket),
             "cut": cut,
+            "begun": begun,
             "links": links.series,
             "unit": self.unit,
             "stack": self.shape == Shape::Stack,
@@ -179,19 +199,20 @@ impl Chart {
         html! {
             figure.chart data-chart=(data.to_string()) {
                 figcaption.sr { (visible(&self.caption)) }
-                div.plot { (self.drawn(shown, &styles, marks, levels)) }
+                div.plot { (self.drawn(&shown, &styles, marks, levels)) }
                 ul.legend { @for (series, style) in shown.iter().zip(&styles) {
                     li class=(style) { @if series.name.is_empty() { "(empty)" } @else { (visible(&series.name)) } }
                 } }
                 @if self.series.len() > SERIES_MAX {
                     p.banner.warn { "Showing " (SERIES_MAX) " of " (self.series.len()) " series." }
                 }
+                @if has_more { p.note { "Values after the present are only in the data table." } }
                 @if let Some(marks) = marks { (marks.note(&self.unit)) }
                 @if !levels.is_empty() { p.note.levels { @for (value, class, name) in levels.iter().rev() {
                     span class={ "threshold " (class) } { (name) " at " (with_unit(*value, &self.unit)) } " "
                 } } }
                 div.below {
-                    (self.table(shown))
+                    (self.table(&listed))
                     @if !links.all.is_empty() { a.behind href=(links.all) { "Show rows" span.sr { ": " (visible(&self.caption)) } } }
                 }
             }

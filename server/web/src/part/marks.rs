@@ -13,9 +13,10 @@ use crate::query::ResultSet;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_reports::alert::{Rule, compared_column};
-use metlog_reports::number::{counted, span, with_unit};
+use metlog_reports::number::{counted, span};
 use metlog_reports::range::{Micros, Range};
 use metlog_reports::statement::Language;
+use metlog_reports::unit;
 use std::collections::BTreeMap;
 
 /// The start and end of a period.
@@ -99,7 +100,7 @@ impl Marks {
     pub(crate) fn note(&self, unit: &str) -> Markup {
         html! { p.note.threshold {
             "Alert when a value is "
-            @if self.threshold.is_some() { (in_unit(&self.condition, unit)) } @else { "returned at all" }
+            @if self.threshold.is_some() { (visible(&unit::condition(&self.condition, unit))) } @else { "returned at all" }
             @if self.hold > 0 { " for " (span(self.hold as f64 / 1e6)) }
             ". "
             @match self.firing.last() {
@@ -114,16 +115,6 @@ impl Marks {
             }
             @if self.is_zero_a_breach { " A gap is not 0: missing rows never fire." }
         } }
-    }
-}
-
-/// Adds a unit to a number, or to a condition such as `> 5`. The number is not rounded again, since that could take it
-/// across the threshold. Bytes are the exception, so their tooltip has the number as given.
-pub(crate) fn in_unit(text: &str, unit: &str) -> Markup {
-    let (comparison, number) = text.split_at(text.find(' ').map_or(0, |at| at + 1));
-    match (number.parse(), unit) {
-        (Ok(value), "bytes" | "bytes/s") => html! { span title=(number) { (comparison) (with_unit(value, unit)) } },
-        _ => html! { (text) @if !matches!(unit, "" | "ratio") { " " (visible(unit)) } },
     }
 }
 

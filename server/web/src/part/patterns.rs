@@ -4,7 +4,7 @@
 mod read;
 
 use super::measure::{self, Measure, Unit};
-use super::spark::spark;
+use super::spark;
 use crate::cell::to_the_second;
 use crate::part::block;
 use crate::part::scroll::ScrollTable;
@@ -41,7 +41,7 @@ pub(crate) async fn table(request: &RequestContext, filter: &Filter) -> Result<M
             tr {
                 td.pattern data-pattern=(text) { a href=(links[0]) { (masked(text)) } }
                 (Measure { unit: Unit::Count, values: pattern.counts.map(Some), links }.cell())
-                td.course { (spark(&trend, &trend_title)) }
+                td.course { (spark::until_now(&starts, &trend, &trend_title)) }
                 @for at in [pattern.first, pattern.last] { td.t { (to_the_second(at)) } }
             }
         } }))

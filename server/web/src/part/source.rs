@@ -15,7 +15,7 @@ use crate::query::ResultSet;
 use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_engine::Measure;
-use metlog_reports::alert::Rule;
+use metlog_reports::alert::{Rule, implied_unit};
 use metlog_reports::bucket;
 use metlog_reports::parameter::{bucket_seconds, fill, names, of_range};
 use metlog_reports::statement::{Language, Statement};
@@ -121,7 +121,10 @@ impl<'o> Origin<'o> {
             chart.series.iter_mut().for_each(|series| series.name = severity_label(&series.name));
         }
         chart.series.iter_mut().for_each(|series| series.name = self.legend(pivot, &series.name));
-        chart.unit.clone_from(&self.style.unit);
+        chart.unit = match (self.rule, &pivot.values[..]) {
+            (Some(rule), [column]) if self.style.unit.is_empty() => implied_unit(rule, column),
+            _ => self.style.unit.clone(),
+        };
         let has_repeats = pivot.has_repeats(rows);
         let links = Links { bucket, all, series };
         let markup = html! {

@@ -1,8 +1,15 @@
 //! A sparkline for a row or tile, with a text description.
+use crate::part::chart::has_begun;
 use maud::{Markup, html};
 
 /// The width and height in `viewBox` units.
 const SIZE: (f64, f64) = (120.0, 24.0);
+
+/// Draws the counts of the buckets that begin at `starts`, up to the present.
+pub(crate) fn until_now(starts: &[i64], counts: &[f64], title: &str) -> Markup {
+    let drawn = starts.iter().zip(counts).map(|(start, count)| if has_begun(*start) { *count } else { f64::NAN });
+    spark(&Vec::from_iter(drawn), title)
+}
 
 /// Draws evenly spaced values as a line, with gaps at values that are not finite. `title` is for screen readers.
 pub fn spark(values: &[f64], title: &str) -> Markup {

@@ -1,6 +1,6 @@
 //! Applies a report's display settings (unit, legend and thresholds) to values, and renders big numbers.
 use super::measure::{Periods, change};
-use super::spark::spark;
+use super::spark;
 use crate::cell::{Cell, to_the_second};
 use crate::text::visible;
 use maud::{Markup, html};
@@ -92,8 +92,13 @@ impl Style {
             Summary::Min => (all.reduce(f64::min), html! { "lowest" }),
             Summary::Max => (all.reduce(f64::max), html! { "highest" }),
         };
-        let course = Vec::from_iter(points.iter().map(|(_, value)| value.unwrap_or(f64::NAN)));
-        Some(self.tile(name, value, html! { span.note { (note) } (spark(&course, "Its course over the time range")) }))
+        let (starts, course): (Vec<_>, Vec<_>) =
+            points.iter().map(|(at, value)| (*at, value.unwrap_or(f64::NAN))).unzip();
+        Some(self.tile(
+            name,
+            value,
+            html! { span.note { (note) } (spark::until_now(&starts, &course, "Its course over the time range")) },
+        ))
     }
 
     /// Renders a big number, coloured by the threshold that the value has reached.

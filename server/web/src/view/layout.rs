@@ -5,12 +5,13 @@ use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use crate::view;
 use maud::{Markup, html};
+use metlog_model::time::{HOUR, SECOND};
 use metlog_reports::calendar::Calendar;
 use metlog_reports::number::iso;
 use metlog_reports::range::{CALENDAR, Micros, QUICK, Zone, moment_in};
 
 /// The longest time range for which charts mark deploys.
-const DEPLOYS_RANGE_MAX: Micros = 7 * 24 * metlog_model::time::HOUR;
+const DEPLOYS_RANGE_MAX: Micros = 7 * 24 * HOUR;
 
 /// Renders the `<head>` element, with the title, scripts and styles.
 pub(crate) fn head(
@@ -125,13 +126,17 @@ fn seen(request: &RequestContext) -> String {
     }
 }
 
+/// Returns true if an end of a time range means the same instant whenever it is read.
+fn is_fixed(request: &RequestContext, typed: &str) -> bool {
+    let [long_ago, today] = [0, request.now].map(|now| moment_in(request.calendar(), typed, now));
+    today.is_some() && long_ago == today
+}
+
 /// Renders the time range in words. An absolute end is shown as a time in the user's zone.
 pub(crate) fn range_title(request: &RequestContext) -> Markup {
     let range = &request.range;
-    let calendar = request.calendar();
-    let is_fixed = |typed: &str, at: Micros| moment_in(calendar, typed, 0) == Some(at);
-    let end = |typed: &str, at: Micros| if is_fixed(typed, at) { time(at) } else { visible(typed) };
-    match is_fixed(&range.from, range.start) || is_fixed(&range.to, range.end) {
+    let end = |typed: &str, at: Micros| if is_fixed(request, typed) { time(at) } else { visible(typed) };
+    match is_fixed(request, &range.from) || is_fixed(request, &range.to) {
         true => html! { (end(&range.from, range.start)) " to " (end(&range.to, range.end)) },
         false => visible(&range.title()),
     }
@@ -196,6 +201,10 @@ fn picker(request: &RequestContext, refresh_menu: Option<Markup>) -> Markup {
                         button type="submit" { "Apply" }
                     }
                 }
+            }
+            @if [&request.range.from, &request.range.to].iter().any(|end| !is_fixed(request, end)) {
+                @let [from, to] = [request.range.start, request.range.end + SECOND - 1].map(|at| iso(at - at.rem_euclid(SECOND)));
+                a.permalink href=(request.here_with(&[("from", &from), ("to", &to)])) title="Fix this time range, for a link that lasts" { "#" span { " Permalink" } }
             }
             details.preferences {
                 summary title="Time zone and appearance" { span.zone-name { (zone) } }

@@ -222,11 +222,27 @@ impl<'e> Examination<'e> {
         let evaluation = instances(rule, if certainty == Certainty::Nothing { &[] } else { &rows });
         let evaluation = evaluation.map_err(|error| Error::new(ErrorKind::Request, error.to_string()))?;
         let measure = rule.measure(&rows);
+        let name = |batch: &RecordBatch| {
+            Some(batch.schema_ref().field(compared_column(rule, batch.schema_ref()).ok()?).name().clone())
+        };
+        let column = rows.last().and_then(name).unwrap_or_default();
         let notes = rows.last().into_iter().flat_map(|batch| metlog_engine::notes(batch.schema_ref()));
         let notes = notes.map(str::to_owned).collect();
         let withstands_gaps = withstands_gaps || (self.reports_absence() && self.arrivals.are_silent(&lacking));
         let was_missed = false;
-        Ok(Finding { end, evaluation, certainty, lacking, withstands_gaps, was_missed, gap, measure, notes, incidents })
+        Ok(Finding {
+            end,
+            evaluation,
+            certainty,
+            lacking,
+            withstands_gaps,
+            was_missed,
+            gap,
+            measure,
+            column,
+            notes,
+            incidents,
+        })
     }
 
     fn reports_absence(&self) -> bool {
@@ -250,7 +266,7 @@ impl<'e> Examination<'e> {
         }
     }
 
-    fn rows(
+    pub(super) fn rows(
         &self,
         query: Prepared,
         gap: Arc<OnceLock<String>>,

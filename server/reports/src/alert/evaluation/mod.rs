@@ -137,6 +137,7 @@ impl Alerts {
             // that it is not applied to rows from before the edit.
             if let Some(own) = state.rules.get_mut(&rule.name).filter(|_| previous.is_some_and(|it| it != rule)) {
                 own.examined = None;
+                own.unit.clear();
             }
             // Evaluate a newly saved or edited rule at once, since the author expects to see the effect.
             if self.saved_rules.contains(&rule.name) && previous != Some(rule) {
@@ -198,22 +199,38 @@ impl Alerts {
         let _running = Running(&self.schedule, &rule.name);
         let before = self.state.lock().rules.get(&rule.name).and_then(|known| known.examined);
         let examination = Examination::new(self, rule, user, occasion, now - details.query_offset);
+        let read = async {
+            let outcome = examination.run(before).await;
+            let Some(found) = outcome.as_ref().ok().and_then(|it| it.findings.last()) else { return (outcome, None) };
+            let run = |query| examination.rows(query, Arc::default());
+            let unit = details.units.read(rule, &found.column, found.end, run).await;
+            (outcome, unit)
+        };
         let span = tracing::info_span!("rule", name = rule.name);
-        let outcome = self.schedule.in_turn(served, examination.run(before)).instrument(span.clone()).await;
+        let (outcome, unit) = self.schedule.in_turn(served, read).instrument(span.clone()).await;
         span.in_scope(|| self.log_outcome(job, &outcome));
         // Discard the result if, while the query ran, the rule was edited or its permissions changed. The permissions
         // decide who may see the rule's alerts, so the result could otherwise reach the wrong users.
         let has_same_access = self.saved_rules.permissions(&rule.name).is_some_and(|it| it.loggers() == user.loggers());
         if has_same_access && self.rules.lock().contains(rule) {
-            self.record(job, outcome, now);
+            self.record(job, outcome, unit, now);
         }
     }
 
-    fn record(&self, Job { rule, details, route, user }: &Job, outcome: Result<Outcome, Error>, now: Micros) {
+    fn record(
+        &self,
+        Job { rule, details, route, user }: &Job,
+        outcome: Result<Outcome, Error>,
+        unit: Option<String>,
+        now: Micros,
+    ) {
         let mut state = self.state.lock();
         let is_new = !state.rules.contains_key(&rule.name);
         let own = state.rules.entry(rule.name.clone()).or_default();
         own.route = route.clone();
+        if let Some(unit) = unit {
+            own.unit = unit;
+        }
         // An owner's loggers can change at any moment, so the state must name those that this result was read with.
         if self.saved_rules.origin(&rule.name).is_some_and(|origin| origin.owner.is_some()) {
             own.follow(&PresentScope { scope: Scope { loggers: user.loggers().cloned() }, is_unowned: false });

@@ -14,6 +14,7 @@ use super::{BROKEN, Context, Phase, RuleState, Tracked};
 use crate::alert::details::{DESCRIPTION, Described, Details, RUNBOOK, SUMMARY};
 use crate::alert::instances::{Evaluation, Labels, shortened};
 use crate::alert::rule::{Comparison, Rule};
+use crate::alert::units::value_in_unit;
 use crate::range::Micros;
 use metlog_engine::Measure;
 use metlog_incidents::Incident;
@@ -54,6 +55,8 @@ pub struct Finding {
     pub gap: Option<String>,
     /// What kind of value was compared, which decides the time range of the alert's link.
     pub measure: Measure,
+    /// The name of the compared column, if the result has one.
+    pub column: String,
     /// The *incidents*, periods in which a service's requests fail or are slow, if the rule's query read the table
     /// `:incidents`.
     pub incidents: Vec<Incident>,
@@ -75,6 +78,7 @@ impl RuleState {
             measure,
             notes,
             incidents,
+            ..
         } = finding;
         self.title.clone_from(&rule.title);
         self.evaluated = Some(now);
@@ -129,13 +133,15 @@ impl RuleState {
             let mut annotations = annotations.clone();
             annotations.retain(|_, text| !text.is_empty());
             let summary = annotations.remove(SUMMARY);
-            let summary = summary.unwrap_or_else(|| format!("{}: {}", rule.title, compared.format_value(value)));
+            let summary =
+                summary.unwrap_or_else(|| format!("{}: {}", rule.title, value_in_unit(rule, value, &self.unit)));
             let alert = &mut tracked.alert;
             alert.value = Some(value);
             alert.summary = incident.map_or(summary, Incident::text) + &caveat;
             tracked.context = Some(Context {
                 description: annotations.remove(DESCRIPTION).unwrap_or_default(),
                 threshold: threshold.clone(),
+                unit: self.unit.clone(),
                 range: time_in_question(alert.since),
                 runbook: annotations.remove(RUNBOOK),
                 annotations,

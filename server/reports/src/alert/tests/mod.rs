@@ -290,7 +290,7 @@ async fn a_notification_has_description_threshold_labels_and_the_time_in_questio
         assert_eq!(alert["annotations"]["description"], "9 errors: https://runbook");
         assert_eq!(alert["annotations"]["threshold"], "> 5");
         let query = "from=1970-01-01T00:05:00Z&to=1970-01-01T00:10:00Z&label.logger=a&label.team=of%20a";
-        assert_eq!(alert["generatorURL"], format!("https://logs.example/reports/errors?{query}"));
+        assert_eq!(alert["generatorURL"], format!("https://logs.example/alerts/rules/errors?{query}"));
         *outcome.lock() = Ok(Vec::new());
     }
 }

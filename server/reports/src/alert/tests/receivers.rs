@@ -129,7 +129,7 @@ async fn slack_gets_text_in_which_labels_mention_nobody() {
     server.run(0, &["<!channel>\n&"]).await;
     server.run(10, &[]).await;
     let texts: Vec<Value> = server.team.taken().iter().map(|body| body["text"].clone()).collect();
-    let rest = "Error rate: 9, threshold &gt; 5 (logger=&lt;!channel&gt; &amp;)\nhttps://logs.example/reports/errors\
+    let rest = "Error rate: 9, threshold &gt; 5 (logger=&lt;!channel&gt; &amp;)\nhttps://logs.example/alerts/rules/errors\
                 ?from=1969-12-31T23:00:00Z&amp;to=1970-01-01T00:00:00Z&amp;label.logger=%3C%21channel%3E%0A%26";
     assert_eq!(texts, [format!("[FIRING, page] {rest}"), format!("[RESOLVED] {rest}")]);
 

@@ -117,8 +117,13 @@ impl<'c> Controls<'c> {
     /// Renders a line for each measure, and a menu for dividing one measure by another.
     fn measures(&self) -> Markup {
         let offered = if self.source == Source::Counters { &MEASURES[..1] } else { &MEASURES[..] };
-        // Order the quotients by the higher of their two measure numbers: 2/1, 1/2, 3/1, and so on.
-        let pairs = (2..=MEASURE_KEYS.len()).flat_map(|high| (1..high).flat_map(move |low| [(high, low), (low, high)]));
+        // Only a measure that is chosen, and has a single value, can be divided.
+        let is_single =
+            |number: &usize| self.keys.get(MEASURE_KEYS[number - 1][0]).map_or(*number == 1, |it| !it.contains(','));
+        let numbers = Vec::from_iter((1..=MEASURE_KEYS.len()).filter(is_single));
+        let pairs = numbers
+            .iter()
+            .flat_map(|above| numbers.iter().filter(move |it| *it != above).map(move |below| (above, below)));
         let quotients = pairs.map(|(above, below)| (format!("{above}/{below}"), format!("measure {above} by {below}")));
         let quotients = Vec::from_iter([(String::new(), "nothing".to_owned())].into_iter().chain(quotients));
         html! {
@@ -127,7 +132,7 @@ impl<'c> Controls<'c> {
                     (self.measure(at, offered))
                     (self.input("Only of", only, Takes::Search, "all of these rows"))
                 } }
-                (self.select("Divide", "divide", &borrowed(&quotients)))
+                div data-follows="quotients" { (self.select("Divide", "divide", &borrowed(&quotients))) }
             }
         }
     }

@@ -20,14 +20,13 @@ use arrow::array::{ArrayRef, AsArray, Float64Array};
 use maud::{Markup, html};
 use metlog_model::sent::sketch;
 use metlog_reports::calendar::is_whole_days;
-use metlog_reports::chart::{Description, Kind};
+use metlog_reports::chart::{Description, Kind, LOGARITHMIC_STEPS};
 use metlog_reports::number::{length, with_unit};
 use metlog_reports::range::{Micros, Range};
+use metlog_reports::unit::exactly;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The bounds of a timer's bins within each power of ten.
-const STEPS: [f64; 6] = [1.0, 1.5, 2.0, 3.0, 5.0, 7.0];
 /// The most labels on the axis of numbers, and on the axis of time.
 const LABELS_MAX: (usize, usize) = (6, 3);
 
@@ -63,10 +62,15 @@ fn of_cumulative(points: Vec<Point>) -> Vec<Bin> {
     bins.collect()
 }
 
-/// Counts the values in each bucket's sketch, in the bins that [`STEPS`] gives from the least value to the greatest.
+/// Returns the bounds of all bins of a logarithmic scale.
+fn logarithmic_bounds() -> Vec<f64> {
+    let round = |power: i32| LOGARITHMIC_STEPS.map(|step| (step * 10_f64.powi(power + 9)).round() / 1e9);
+    Vec::from_iter((-6..15).flat_map(round))
+}
+
+/// Counts the values in each bucket's sketch, on a logarithmic scale.
 fn of_sketches(rows: &ResultSet) -> Result<Vec<Bin>, ViewError> {
-    let round = |power: i32| STEPS.map(|step| (step * 10_f64.powi(power + 9)).round() / 1e9);
-    let bounds = Vec::from_iter((-6..15).flat_map(round));
+    let bounds = logarithmic_bounds();
     let sketches = rows.batches.iter().filter_map(|it| it.column_by_name("sketch")?.as_binary_opt::<i32>()).flatten();
     let mut counts: BTreeMap<(Option<Micros>, usize), f64> = BTreeMap::new();
     let mut read = sketch::Bins::default();
@@ -79,11 +83,8 @@ fn of_sketches(rows: &ResultSet) -> Result<Vec<Bin>, ViewError> {
             *counts.entry((time, bounds.partition_point(|bound| *bound <= 1.0102 * value))).or_default() += count;
         }
     }
-    // Bin 0 holds the zeros. Its upper bound is raised to where the lowest other bin in use begins. Each bin from that
-    // one to the highest gets a cell with no time and a count of 0, so that empty bins get a row too.
-    let used = BTreeSet::from_iter(counts.keys().map(|(_, bin)| *bin).filter(|bin| *bin > 0));
-    let [first, last] = [used.first(), used.last()].map(|bin| bin.copied().unwrap_or(1));
-    counts.extend((first..last).map(|bin| ((None, bin), 0.0)));
+    // Bin 0 holds the zeros. Its upper bound is raised to where the lowest other bin in use begins.
+    let first = counts.keys().map(|(_, bin)| *bin).filter(|bin| *bin > 0).min().unwrap_or(1);
     let bin = |((time, bin), count): ((_, usize), _)| Bin {
         time,
         at_least: bounds[..bin].last().copied(),
@@ -118,7 +119,8 @@ pub(super) async fn draw(request: &RequestContext, chart: &Description, style: &
     let mut bins = cells.clone();
     bins.sort_by(|one, two| lower(one).total_cmp(&lower(two)));
     bins.dedup_by_key(|bin| bin.at_least);
-    let bins = histogram::filled(bins);
+    let is_logarithmic = matches!(chart.kind, Kind::Metric(_)) || of_events.is_some_and(|it| it.is_logarithmic());
+    let bins = histogram::filled(bins, &if is_logarithmic { logarithmic_bounds() } else { Vec::new() });
     // `grid` maps the start of each bucket to its count in each bin.
     let empty = vec![0.0; bins.len()];
     let mut grid = BTreeMap::from_iter(request.bucket_starts(seconds).into_iter().map(|start| (start, empty.clone())));
@@ -170,7 +172,7 @@ pub(super) async fn draw(request: &RequestContext, chart: &Description, style: &
                 }
                 @for (row, bin) in bins.iter().enumerate().step_by(bins.len().div_ceil(LABELS_MAX.0)) {
                     @if let Some(bound) = bin.at_least {
-                        text x="-6" y=(y(bins.len() - row)) dy="4" text-anchor="end" { (with_unit(bound, &unit)) }
+                        text x="-6" y=(y(bins.len() - row)) dy="4" text-anchor="end" { (exactly(bound, &unit)) }
                     }
                 }
             }

@@ -12,6 +12,7 @@ use maud::{Markup, html};
 use metlog_reports::chart::{BINS_MAX, Description, Histogram, Source, all_of};
 use metlog_reports::number::with_unit;
 use metlog_reports::range::Micros;
+use metlog_reports::unit::exactly;
 use serde::Deserialize;
 
 /// The most labels on the horizontal axis.
@@ -32,7 +33,7 @@ pub(super) struct Bin {
 impl Bin {
     /// Describes the bounds. They are not rounded, because rounding would make the bounds of narrow bins equal.
     pub(super) fn bounds(&self, unit: &str) -> String {
-        let exact = |bound: f64| format!("{bound} {unit}").trim_end().to_owned();
+        let exact = |bound: f64| exactly(bound, unit);
         match (self.at_least.map(exact), self.below.map(exact)) {
             (Some(start), Some(end)) => format!("{start} to under {end}"),
             (Some(start), None) => format!("{start} or more"),
@@ -47,23 +48,20 @@ impl Bin {
     }
 }
 
-/// Inserts the empty bins, which the query does not return.
-pub(super) fn filled(found: Vec<Bin>) -> Vec<Bin> {
-    let width = found.iter().find_map(|bin| Some(bin.below? - bin.at_least?));
+/// Inserts the empty bins, which the query does not return. `scale` has the bounds of all bins, unless they are equally
+/// wide.
+pub(super) fn filled(found: Vec<Bin>, scale: &[f64]) -> Vec<Bin> {
+    let width = found.iter().find_map(|bin| Some(bin.below? - bin.at_least?)).unwrap_or(f64::INFINITY);
     let mut all: Vec<Bin> = Vec::new();
     for bin in found {
-        if let Some(&Bin { below: Some(end), .. }) = all.last()
-            && let Some(start) = bin.at_least
-            && let Some(width) = width
-        {
-            let bound = |step: usize| ((end + step as f64 * width) * 1e9).round() / 1e9;
-            let missing = (((start - end) / width).round() as usize).min(BINS_MAX);
-            all.extend((0..missing).map(|step| Bin {
-                at_least: Some(bound(step)),
-                below: Some(bound(step + 1)),
-                count: 0.0,
-                ..bin
-            }));
+        let limit = all.len() + BINS_MAX;
+        while let Some(&Bin { below: Some(end), .. }) = all.last().filter(|_| all.len() < limit) {
+            let next = scale.iter().copied().find(|bound| *bound > end * (1.0 + 1e-9));
+            let next = next.unwrap_or(((end + width) * 1e9).round() / 1e9);
+            if bin.at_least.is_none_or(|start| start < end.midpoint(next)) {
+                break;
+            }
+            all.push(Bin { at_least: Some(end), below: Some(next), count: 0.0, ..bin });
         }
         all.push(bin);
     }
@@ -76,7 +74,7 @@ pub(super) async fn draw(
     histogram: &Histogram,
     unit: &str,
 ) -> Result<Markup, ViewError> {
-    let bins = filled(request.run(&described::prepared(request, chart)).await?.parse()?);
+    let bins = filled(request.run(&described::prepared(request, chart)).await?.parse()?, &[]);
     if bins.is_empty() {
         return Ok(empty(request, chart).await);
     }
@@ -97,7 +95,7 @@ pub(super) async fn draw(
                     }
                 }
                 @if let Some(bound) = bin.at_least.filter(|_| at % bins.len().div_ceil(LABELS_MAX) == 0) {
-                    span { (with_unit(bound, unit)) }
+                    span { (exactly(bound, unit)) }
                 }
             } } }
             details.numbers {

@@ -5,7 +5,7 @@ mod receivers;
 mod silences;
 
 use crate::cell::to_the_second;
-use crate::part::alert::{badge, labels, report_link};
+use crate::part::alert::{self, Row, count, report_link, state_badge};
 use crate::part::block;
 use crate::part::scroll::ScrollTable;
 use crate::request::RequestContext;
@@ -16,18 +16,12 @@ use crate::view::route::Route;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
-use metlog_reports::alert::{
-    Alerts, CANNOT_RECORD, DEFAULT_RECEIVER, Labels, OUTAGE, Phase, Rule, RuleState, SavedSilence,
-};
-use metlog_reports::number::{counted, rounded, span};
+use metlog_reports::alert::{Alerts, CANNOT_RECORD, DEFAULT_RECEIVER, Labels, OUTAGE, Phase, SavedSilence};
+use metlog_reports::number::{counted, span};
+use metlog_reports::unit;
 use std::cmp::Reverse;
 
 const REFRESH_SECONDS: u32 = 5;
-/// The most changes of state that the history lists, for all rules together.
-const HISTORY_MAX: usize = 100;
-
-/// A rule's name, state and definition. The definition is `None` if the rule has no valid file.
-type Row = (String, RuleState, Option<Rule>);
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
@@ -37,9 +31,9 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get(import::IMPORT, import::show),
         Route::post(import::IMPORT, import::submit),
         Route::post(receivers::TEST, receivers::test),
-        Route::get(silences::NEW, silences::new),
-        Route::post(silences::NEW, silences::create),
-        Route::post(silences::END, silences::end),
+        Route::get(alert::NEW_SILENCE, silences::new),
+        Route::post(alert::NEW_SILENCE, silences::create),
+        Route::post(alert::END_SILENCE, silences::end),
     ]
 }
 
@@ -80,9 +74,9 @@ async fn show(request: RequestContext) -> Page {
     rows.sort_by_key(|(_, state, _)| Reverse([Phase::Firing, Phase::Pending].map(|phase| count(state, phase) > 0)));
     page.now(rules(&request, alerts, &rows, &silenced));
     page.now(active::card(&request, alerts));
-    page.now(silences::card(&request, &rows, &silenced, error.as_deref()));
+    page.now(alert::silences(&request, &rows, &silenced, error.as_deref()));
     page.now(receivers::card(&request, alerts));
-    page.now(history(&request, &rows));
+    page.now(alert::history(&request, &rows));
     page
 }
 
@@ -95,10 +89,6 @@ fn notice(request: &RequestContext, title: &str, status: StatusCode, text: &str)
         p { a href=(request.link("/alerts", &[])) { "All alerts" } }
     });
     page.into_response()
-}
-
-fn count(state: &RuleState, phase: Phase) -> usize {
-    state.alerts.values().filter(|tracked| tracked.alert.phase == phase).count()
 }
 
 fn rules(request: &RequestContext, alerts: &Alerts, rows: &[Row], silenced: &[SavedSilence]) -> Markup {
@@ -118,56 +108,16 @@ fn rules(request: &RequestContext, alerts: &Alerts, rows: &[Row], silenced: &[Sa
                         br; span.note { (visible(remark)) }
                     }
                 }
-                td.n { @match state.value {
-                    Some(value) => { span title=(value) {
-                        (rule.as_ref().map_or_else(|| rounded(value), |rule| rule.format_value(value)))
-                    } }
-                    None if state.error.is_some() || state.gap.is_some() => { span.null { "unknown" } }
-                    None => { span.null { "no rows" } }
-                } }
+                td.n { (alert::value(state, rule.as_ref())) }
                 td.t { @if let Some(rule) = rule {
-                    code { (rule.condition()) }
+                    code { (visible(&unit::condition(&rule.with_own_threshold().as_ref().unwrap_or(rule).condition(), &state.unit))) }
                     @if rule.hold > 0 { " for " (span(rule.hold as f64 / 1e6)) }
                 } }
                 td.n { @if let Some(rule) = rule { (span(rule.every as f64 / 1e6)) } }
                 td.t { @if let Some(at) = state.evaluated { (to_the_second(at)) } }
                 td.t { (receivers::of_rule(&state.route, has_default)) }
-                @if request.rights.can_edit() { td.t.action { (silences::link(request, name, &Labels::new())) } }
+                @if request.rights.can_edit() { td.t.action { (alert::silence_link(request, name, &Labels::new())) } }
             } } }))
-        }
-    }
-}
-
-fn state_badge(state: &RuleState, is_defined: bool) -> Markup {
-    match (count(state, Phase::Firing), count(state, Phase::Pending)) {
-        _ if state.error.is_some() => html! { span.badge.bad { "error" } },
-        _ if !is_defined => html! { span.badge { "removed" } },
-        (0, 0) if state.gap.is_some() => html! { span.badge.warn { "partial" } },
-        (0, 0) => html! { span.badge.good { "normal" } },
-        (0, pending) => html! { span.badge.warn { (pending) " pending" } },
-        (firing, _) => html! { span.badge.bad { (firing) " firing" } },
-    }
-}
-
-fn history(request: &RequestContext, rows: &[Row]) -> Markup {
-    let mut transitions: Vec<_> = rows
-        .iter()
-        .flat_map(|(name, state, _)| state.history.iter().map(move |transition| (name, transition)))
-        .collect();
-    transitions.sort_by_key(|(_, transition)| Reverse(transition.at));
-    transitions.truncate(HISTORY_MAX);
-    html! {
-        section.card #history {
-            div.card-head { h2 { "Recent history" } }
-            @if transitions.is_empty() { p.note { "No alert has fired yet." } } @else {
-                @let table = ScrollTable::new("Recent history", "data").texts(["time", "state", "alert", "labels"]);
-                (table.show(html! { @for (rule, transition) in transitions { tr {
-                    td.t { (to_the_second(transition.at)) }
-                    td.t { (badge(transition.phase)) }
-                    td.wide { a href=(report_link(request, rule)) { (visible(&transition.summary)) } }
-                    td.wide { (labels(&transition.labels)) }
-                } } }))
-            }
         }
     }
 }

@@ -1,62 +1,16 @@
-//! The card of active silences, the form for a new silence, and the handler that ends a silence early. A silence holds
-//! back a rule's notifications until a given time.
-use super::{Row, notice, to_the_second};
-use crate::part::alert::labels;
-use crate::part::alert::report_link;
-use crate::part::scroll::ScrollTable;
+//! The form for a new silence, and the handler that ends a silence early.
+use super::notice;
+use crate::part::alert::{LABEL, labels, report_link};
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::reports::draft::{Fields, status};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
-use maud::{Markup, html};
-use metlog_reports::alert::{AUTHOR_MAX, Labels, REASON_MAX, SavedSilence, Silence, SilenceError};
+use maud::html;
+use metlog_reports::alert::{AUTHOR_MAX, Labels, REASON_MAX, Silence, SilenceError};
 use metlog_reports::calendar::Calendar;
 use metlog_reports::range::{Micros, moment, moment_in};
 use metlog_reports::saved::Error;
-
-pub(super) const NEW: &str = "/alerts/silence";
-pub(super) const END: &str = "/alerts/silence/end";
-/// The prefix of the URL parameters that limit a silence to alerts with certain labels.
-const LABEL: &str = "label.";
-
-/// Renders a link to the silence form. Without labels, the silence covers the whole rule. Renders nothing for users who
-/// cannot save.
-pub(super) fn link(request: &RequestContext, rule: &str, labels: &Labels) -> Markup {
-    // Prefix each value with `=`, because a label's value can be empty and links omit empty parameters.
-    let narrowed: Vec<_> = labels.iter().map(|(name, value)| (format!("{LABEL}{name}"), format!("={value}"))).collect();
-    let mut fields = vec![("rule", rule)];
-    fields.extend(narrowed.iter().map(|(name, value)| (name.as_str(), value.as_str())));
-    html! { @if request.rights.can_edit() { a.button.save href=(request.link(NEW, &fields)) { "Silence" } } }
-}
-
-/// Renders the card of silences, or nothing if there are no silences and no error.
-pub(super) fn card(request: &RequestContext, rules: &[Row], silences: &[SavedSilence], error: Option<&str>) -> Markup {
-    let title = |rule: &str| rules.iter().find(|(name, ..)| name == rule).map(|(_, state, _)| state.title.clone());
-    html! { @if !silences.is_empty() || error.is_some() {
-        section.card #silences {
-            div.card-head { h2 { "Silences" } }
-            @if let Some(why) = error { p.banner.warn { "Silences may be missing. " (visible(why)) } }
-            @let table = ScrollTable::new("Silences", "data").texts(["rule", "alerts", "until", "author", "reason"])
-                .actions(request.rights.can_edit());
-            (table.show(html! { @for SavedSilence { silence, item, .. } in silences { tr {
-                td.wide { @match title(&silence.rule) {
-                    Some(title) => { a href=(report_link(request, &silence.rule)) { (visible(&title)) } }
-                    None => { (visible(&silence.rule)) }
-                } }
-                td.wide { @if silence.labels.is_empty() { "all" } @else { (labels(&silence.labels)) } }
-                td.t { (to_the_second(silence.until)) }
-                td.t { (visible(&silence.author)) }
-                td.wide { (visible(&silence.reason)) }
-                @if request.rights.can_edit() { td.t.action {
-                    form method="post" action=(request.link(END, &[])) {
-                        button.button.save type="submit" name="name" value=(item.name) { "End now" }
-                    }
-                } }
-            } } }))
-        }
-    } }
-}
 
 /// Reads the labels from the form's URL. In a form field, a browser would change a label's line breaks, and the label
 /// would no longer match.

@@ -12,7 +12,7 @@ use crate::cell::{ago, time, to_the_second};
 use crate::part::block;
 use crate::part::save::described;
 use crate::part::scroll::ScrollTable;
-use crate::part::spark::spark;
+use crate::part::spark;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -167,7 +167,7 @@ async fn list(request: &RequestContext, library: &Library) -> Result<Markup, Vie
                 (name_cell(request, exception, status(exception)))
                 td.t { (service_link(request, exception)) }
                 td.n data-label="count" { (grouped(exception.count.unsigned_abs())) }
-                td.course { (spark(&trend, &format!("Occurrences per {}", span(bucket as f64)))) }
+                td.course { (spark::until_now(&starts, &trend, &format!("Occurrences per {}", span(bucket as f64)))) }
                 td.t data-label="first seen" { (ago(exception.first)) }
                 td.version data-label="in version" { @if exception.version.is_empty() { span.null { "–" } } @else { (visible(&exception.version)) } }
                 td.t data-label="last seen" { (ago(exception.last)) }

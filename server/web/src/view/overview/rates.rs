@@ -7,7 +7,7 @@ use crate::part::block;
 use crate::part::chart::Series;
 use crate::part::pivot::{Missing, Pivot};
 use crate::part::scroll::ScrollTable;
-use crate::part::spark::spark;
+use crate::part::spark;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -27,7 +27,8 @@ pub(super) async fn by(request: RequestContext, column: &'static str) -> Result<
     let rows = read::by_column(&request, column, bucket).await?;
     let pivot =
         Pivot { time: "at", name: Some("what"), values: vec!["n"], bucket_seconds: bucket, missing: Missing::Zero };
-    let found = pivot.chart_for(&rows, &request)?.series;
+    let chart = pivot.chart_for(&rows, &request)?;
+    let found = chart.series;
     let total = found.len();
     let most: f64 = found.first().map_or(1.0, |largest| largest.values.iter().flatten().sum());
     let seconds = ((request.range.end - request.range.start) as f64 / 1e6).max(1.0);
@@ -43,7 +44,7 @@ pub(super) async fn by(request: RequestContext, column: &'static str) -> Result<
             th scope="row" { a href=(request.link("/messages", &[("filter", &term(column, "=", &name))])) { (visible(if name.is_empty() { "(empty)" } else { &name })) } (track(sum / most)) }
             td.n { (grouped(sum as u64)) }
             td.n { (rate(sum / seconds)) }
-            td.course { (spark(&counts, &format!("{name} over time"))) }
+            td.course { (spark::until_now(&chart.times, &counts, &format!("{name} over time"))) }
         } } }))
         @if total > LISTED_MAX { p.note { (total - LISTED_MAX) " more" } }
     })

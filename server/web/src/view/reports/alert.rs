@@ -1,26 +1,18 @@
-//! Shows the current state of a report's alert on the report's page, and prepares the query for a chart with the
-//! alert's threshold.
-//!
-//! A report with an `[alert]` table is also a *rule*: the server runs its query regularly, over a *window* of recent
-//! time, and compares the result with a threshold. Each series that crosses the threshold is an *alert*.
+//! What a report's page gains as the page of an alert: its state, silences and history, and a query for its chart.
 use crate::cell::to_the_second;
 use crate::part::alert::{self, badge, labels};
-use crate::part::bars::link_to;
 use crate::query::ViewError;
 use crate::request::RequestContext;
-use crate::text::{visible, visible_lines};
+use crate::text::visible;
 use arrow::array::RecordBatch;
 use maud::{Markup, html};
-use metlog_reports::alert::{Definition, Details, Labels, Phase, Rule, shortened};
+use metlog_reports::alert::{Definition, Details, Labels, Phase, Rule};
 use metlog_reports::calendar::Calendar;
 use metlog_reports::chart::POINTS_MAX;
 use metlog_reports::parameter::{Value, time_zone};
 use metlog_reports::range::{Micros, Range};
 use metlog_reports::report::Report;
 use metlog_reports::statement::{Language, Prepared, Statement};
-
-/// The most current alerts that are listed.
-const ALERTS_MAX: usize = 10;
 
 /// Returns the rule that is evaluated for a report. A built-in report's rule is never evaluated, and only serves as a
 /// template for copies.
@@ -74,48 +66,35 @@ pub(super) fn charted(report: &Report, query: &Statement, range: &Range) -> Opti
     Some(split.flatten().map_or((query, rule), |rule| (rule.statement(), rule)))
 }
 
-/// Renders the error, notes and current alerts of the rule `name`. `description` is the text at the top of the page.
-///
-/// The URL can name one alert by its labels, as in `label.service=web`. That alert is listed first, or is shown as
-/// resolved if it has ended.
+/// Renders the value, notes, current alerts and silences of the rule `name`. `description` is the text at the top of the
+/// page. An alert that the URL names by its labels is shown even if it has ended.
 pub(super) async fn status(request: RequestContext, name: String, description: String) -> Markup {
-    let Some((_, state, _)) = alert::with_silences(&request).await.into_iter().find(|(rule, ..)| *rule == name) else {
-        return html! {};
+    let mut silences = alert::read_silences(&request).await;
+    silences.retain(|saved| saved.silence.rule == name);
+    let rows = Vec::from_iter(row(&request, &name));
+    let [(_, state, rule)] = &rows[..] else {
+        return html! { p.note { "No state is shown: the rule has not run yet, or may read other loggers than yours." } };
     };
-    let named = request.parameters.iter().filter_map(|(key, value)| Some((key.strip_prefix("label.")?, value)));
-    let named: Labels = named.map(|(label, value)| (label.to_owned(), value.clone())).collect();
-    let is_named =
-        |labels: &Labels| labels.keys().eq(named.keys()) && labels.values().map(|it| shortened(it)).eq(named.values());
-    let mut current: Vec<_> = state.alerts.values().filter(|it| it.alert.phase != Phase::Resolved).collect();
-    current.sort_by_key(|it| (!is_named(&it.alert.labels), it.alert.phase != Phase::Firing));
-    let last = state.history.iter().find(|change| is_named(&change.labels) && change.at >= request.range.start);
-    let ended = last.filter(|change| change.phase == Phase::Resolved);
-    let remarks =
-        html! { @for remark in state.error.iter().chain(&state.notes) { p.banner.warn { (visible(remark)) } } };
-    html! { (remarks) @if !current.is_empty() || ended.is_some() {
-        ul.banner.alerts.bad[current.iter().any(|it| it.alert.phase == Phase::Firing)] #alert-state {
-            @if let Some(change) = ended { li {
-                (badge(change.phase)) " " (visible(&change.summary)) " " (labels(&change.labels))
-                span.note { "at " (to_the_second(change.at)) }
+    let last = state.history.iter().find(|it| alert::is_named(&request, &it.labels) && it.at >= request.range.start);
+    html! {
+        section.card #alert-state {
+            div.card-head {
+                h2 { (alert::state_badge(state, true)) " Value: " (alert::value(state, rule.as_ref())) }
+                (alert::silence_link(&request, &name, &Labels::new()))
+            }
+            @for remark in state.error.iter().chain(&state.gap).chain(&state.notes) { p.banner.warn { (visible(remark)) } }
+            @if let Some(change) = last.filter(|change| change.phase == Phase::Resolved) { p {
+                (badge(change.phase)) " " (visible(&change.summary)) " " (labels(&change.labels)) "at " (to_the_second(change.at))
             } }
-            @for tracked in current.iter().take(ALERTS_MAX) { li {
-                (alert::state(&tracked.alert, tracked.is_silenced)) " "
-                (link_to(alert::exception_link(&request, tracked), visible(&tracked.alert.summary))) " "
-                (labels(&tracked.alert.labels))
-                span.note { "since " (to_the_second(tracked.alert.since)) }
-                (alert::runbook_of(tracked))
-                // Show the alert's own description only if it differs from the one at the top of the page. It does if
-                // placeholders were filled in for this alert.
-                @if let Some(context) = tracked.context.as_ref().filter(|it| it.description != description) {
-                    div.note { (visible_lines(&context.description)) }
-                }
-                @for (name, text) in tracked.context.iter().flat_map(|it| &it.annotations) {
-                    div.note { (visible(name)) ": " (visible_lines(text)) }
-                }
-            } }
-            @if current.len() > ALERTS_MAX { li { (current.len() - ALERTS_MAX) " more" } }
+            (alert::current(&request, &rows, Some(&description)))
         }
-    } }
+        (alert::silences(&request, &rows, &silences, None))
+    }
+}
+
+/// Returns the state of a rule, if the user may see it.
+pub(super) fn row(request: &RequestContext, name: &str) -> Option<alert::Row> {
+    request.site.alerts.as_ref()?.snapshot_for(&request.rights).into_iter().find(|(rule, ..)| rule == name)
 }
 
 /// Reads the rows that a rule would compare at the time `at`, with the user's permissions.

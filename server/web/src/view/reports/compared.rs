@@ -7,7 +7,7 @@ use super::alert::rows;
 use super::draft::Fields;
 use super::{fields, form};
 use crate::part::chart::{Chart, Links, Series};
-use crate::part::marks::{Marks, in_unit};
+use crate::part::marks::Marks;
 use crate::part::measure::pinned;
 use crate::part::{block, chart_kinds};
 use crate::query::ViewError;
@@ -15,7 +15,7 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use futures::{StreamExt, stream};
 use maud::{Markup, html};
-use metlog_reports::alert::{Labels, Rule, values};
+use metlog_reports::alert::{Labels, Rule, compared_value, values};
 use metlog_reports::chart::{Column, Kind};
 use metlog_reports::number::span;
 use metlog_reports::range::Micros;
@@ -75,14 +75,8 @@ impl Values {
         self.columns.iter().map(|column| column.name.as_str())
     }
 
-    /// Returns the value that a rule compares: the one named `column`, or else the last. If the report sets a unit and
-    /// has only one value, that unit replaces the value's own.
     pub(super) fn compared(&self, column: Option<&str>) -> Column {
-        match self.columns.iter().rfind(|it| column.is_none_or(|name| it.name == name)) {
-            Some(found) if self.unit.is_empty() || self.columns.len() > 1 => found.clone(),
-            Some(only) => Column::new(only.name.clone(), &self.unit),
-            None => Column::new(column.unwrap_or("value").to_owned(), &self.unit),
-        }
+        compared_value(&self.columns, column, &self.unit)
     }
 
     /// Returns the fields with each threshold as a plain number: `2s` becomes `2000` for a value in ms.
@@ -121,7 +115,7 @@ pub(super) fn condition(rule: &Rule, value: &Column) -> Markup {
     let Statement { language, text } = rule.statement();
     html! {
         "the " (visible(&value.name)) " is "
-        @if rule.condition() == "any" { "returned at all" } @else { code { (in_unit(&rule.condition(), &value.unit)) } }
+        @if rule.condition() == "any" { "returned at all" } @else { code { (visible(&unit::condition(&rule.condition(), &value.unit))) } }
         @if language == Language::Sql || text.contains("$__range") { " over the last " (seconds(rule.window)) }
         @if let Some(bucket) = rule.bucket_seconds() { ", with buckets of " (span(bucket as f64)) }
         @if rule.hold > 0 { ", for " (seconds(rule.hold)) }

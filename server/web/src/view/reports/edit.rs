@@ -11,7 +11,6 @@ use super::threshold::{self, SUGGEST};
 use super::{alert, choices, dashboard, fields, form, owner, pasted};
 use crate::part::block;
 use crate::part::chart_kinds::controls;
-use crate::part::marks::in_unit;
 use crate::part::save::FOR_DASHBOARD;
 pub(in crate::view) use crate::part::save::NEW_ALERT;
 use crate::part::save::described::{self, PREFIX};
@@ -24,7 +23,9 @@ use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 use metlog_model::duration::millis;
 use metlog_model::time::DAY;
-use metlog_reports::alert::{DEFAULT_RECEIVER, Definition, Evaluation, RULES_MAX, Rule, compared_column, instances};
+use metlog_reports::alert::{
+    DEFAULT_RECEIVER, Definition, Evaluation, RULES_MAX, Rule, compared_column, instances, value_in_unit,
+};
 use metlog_reports::chart::{Column, Description, is_search};
 use metlog_reports::dashboard::Panel;
 use metlog_reports::number::counted;
@@ -395,7 +396,7 @@ async fn alert_preview(request: RequestContext, rule: Rule, value: Column) -> Re
             @if breaches.is_empty() { span.badge.good { "normal" } } @else { span.badge.bad { (counted(breaches.len() as u64, "alert")) } }
             " It fires when " (compared::condition(&rule, &value)) ". Now "
             @match worst {
-                Some(worst) => { "the worst value is " strong { (in_unit(&rule.format_value(worst), &value.unit)) } "." }
+                Some(worst) => { "the worst value is " strong { (visible(&value_in_unit(&rule, worst, &value.unit))) } "." }
                 None => { "there is no value, so nothing fires." }
             }
         }

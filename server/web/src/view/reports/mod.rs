@@ -35,7 +35,7 @@ use crate::part::style::Style;
 use crate::part::suggest::{columns_of, is_text};
 use crate::part::table::Table;
 use crate::query::ViewError;
-use crate::request::RequestContext;
+use crate::request::{RequestContext, segment};
 use crate::text::{visible, visible_lines};
 use crate::view::page::Page;
 use crate::view::route::Route;
@@ -58,6 +58,7 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get("/reports", list),
         Route::get("/reports/{name}", show),
+        Route::get("/alerts/rules/{name}", show),
         Route::get("/reports/-/new", edit::new),
         Route::post("/reports/-/new", edit::submit),
         Route::get("/reports/{name}/copy", edit::copy),
@@ -82,7 +83,7 @@ async fn list(library: Library, request: RequestContext) -> Page {
         @if !service.is_empty() { p.lead { "Reports with a service parameter are narrowed to " code { (visible(service)) } "." } }
         @if let Some(error) = &catalog.error { p.banner.bad role="alert" { "Saved reports are missing. " (visible(&error.to_string())) } }
         (broken(&request, &catalog.broken))
-        ul.reports { @for report in &catalog.reports {
+        ul.reports { @for report in catalog.reports.iter().filter(|report| !alert::is_rule(report)) {
             li.card {
                 h2 { a href=(request.link(&draft::path(Kind::Report, &report.name), &[("service", service)])) { (visible(&report.title)) } }
                 p { (visible(&Details::in_general(&report.answers))) }
@@ -91,7 +92,7 @@ async fn list(library: Library, request: RequestContext) -> Page {
             }
         } }
         p.note {
-            "A report can also be a file with a title, SQL and its parameters. "
+            "Those with a threshold are under " a href=(request.link("/alerts", &[])) { "Alerts" } ". A report can also be a file with a title, SQL and its parameters. "
             @match &request.site.reports {
                 Some(folder) => { "Yours are read from " code { (visible(&folder.display().to_string())) } " whenever this page is loaded." }
                 None => { "To add files, set a directory in the configuration: " code { "[web] reports = \"reports\"" } }
@@ -114,18 +115,21 @@ fn broken<'b>(request: &RequestContext, all: impl IntoIterator<Item = &'b Broken
 async fn show(Path(name): Path<String>, library: Library, mut request: RequestContext) -> Page {
     let catalog = ReportCatalog::with(&request, &library, &[&name]).await;
     let Some(report) = catalog.find(&name) else {
-        return match &catalog.error {
-            Some(error) => draft::refusal(&request, error),
-            None => {
-                let reasons = html! {
-                    (broken(&request, catalog.broken.iter().filter(|broken| broken.name() == name)))
-                    @if let Ok(Some(item)) = library.deleted(Kind::Report, &name).await { (draft::deleted(&request, Kind::Report, &item)) }
-                };
-                draft::not_found(&request, Kind::Report, reasons)
-            }
+        if let Some(error) = &catalog.error {
+            return draft::refusal(&request, error);
+        }
+        let reasons = html! {
+            (broken(&request, catalog.broken.iter().filter(|broken| broken.name() == name)))
+            @if let Ok(Some(item)) = library.deleted(Kind::Report, &name).await { (draft::deleted(&request, Kind::Report, &item)) }
+            // The alert about an invalid rule can be silenced too.
+            @if alert::row(&request, &name).is_some() { (alert::status(request.clone(), name, String::new()).await) }
         };
+        return draft::not_found(&request, Kind::Report, reasons);
     };
     request.open_saved(report.from.as_deref(), report.to.as_deref());
+    if alert::is_rule(report) {
+        request.path = format!("/alerts/rules/{}", segment(&name));
+    }
     let mut page = request.page(report.title.clone());
     let for_chart = owner::for_chart(&request, &library, report);
     let mut parameters = report.parameters.clone();
@@ -134,12 +138,15 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
     // The report's alert rule, if any, and the value that the rule compares with its threshold.
     let mut watched = None;
     if let Some(rule) = alert::rule_of(report) {
-        let value = Values::from_report(&request, report).await.compared(rule.column.as_deref());
+        let mut value = Values::from_report(&request, report).await.compared(rule.column.as_deref());
+        if let Some((_, state, _)) = alert::row(&request, &name).filter(|_| value.unit.is_empty()) {
+            value.unit = state.unit;
+        }
         watched = Some((rule, value));
     }
     page.now(html! {
         p.lead { (visible(&Details::in_general(&report.answers))) (alert::runbook(report)) }
-        (origin(&request, report, watched.as_ref()))
+        (origin(report, watched.as_ref()))
         @match report.saved.as_ref().filter(|_| alert::is_rule(report)) {
             Some(item) => (owner::counted(&request, &library, &item.origin)),
             None => (block::restricted(&request)),
@@ -169,14 +176,17 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
         }
         Err(error) => page.now(block::error(&error)),
     }
+    if let Some(row) = alert::row(&request, &name) {
+        page.now(crate::part::alert::history(&request, &[row]));
+    }
     page
 }
 
 /// Renders who saved the report, and the condition of the report's alert.
-fn origin(request: &RequestContext, report: &Report, rule: Option<&(Rule, Column)>) -> Markup {
+fn origin(report: &Report, rule: Option<&(Rule, Column)>) -> Markup {
     html! { @if report.saved.is_some() || rule.is_some() { p.note.origin {
         @if let Some(item) = &report.saved { (draft::saved_by(item)) @if rule.is_some() { " · " } }
-        @if let Some((rule, value)) = rule { a href=(request.link("/alerts", &[])) { "Alert" } " when " (compared::condition(rule, value)) }
+        @if let Some((rule, value)) = rule { "Alert when " (compared::condition(rule, value)) }
     } } }
 }
 
@@ -194,7 +204,7 @@ fn actions(request: &RequestContext, report: &Report, panel: &Panel, query: &Rep
         Some(chart) => described::file(request, chart, format),
         None => request.link_with_range("/explore/export", &[("format", format), query.pair()]),
     };
-    let copy = request.moved_to(&format!("{}/copy", request.path), &[]);
+    let copy = request.moved_to(&format!("{}/copy", draft::path(Kind::Report, &report.name)), &[]);
     html! {
         p.actions {
             @if let Some(item) = &report.saved { (draft::edit_link(request, Kind::Report, item, "Edit")) }

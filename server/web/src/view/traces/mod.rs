@@ -14,7 +14,6 @@ mod minimap;
 mod one;
 pub(super) mod peers;
 mod red;
-mod scatter;
 mod search;
 mod statistics;
 mod upload;

@@ -1,7 +1,7 @@
-//! The trace search page: a form whose state is in the URL, a scatter plot, and the results as traces or spans. Sorting
+//! The trace search page: a form whose state is in the URL, a chart, and the results as traces or spans. Sorting
 //! applies to all matches, not only to one page.
 use super::matches::Matches;
-use super::{colour, downloads, duration_terms, format, scatter, searched, tabs, traces};
+use super::{colour, downloads, duration_terms, format, searched, tabs, traces};
 use crate::cell::time;
 use crate::part::bars::track;
 use crate::part::block;
@@ -19,7 +19,7 @@ use metlog_engine::trace::{Span, Status, Value};
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
 use metlog_reports::chart::{Description, Keys, all_of};
-use metlog_reports::number::{counted, grouped};
+use metlog_reports::number::grouped;
 
 /// The number of results on a page, unless the URL gives another.
 const LIMIT: usize = 50;
@@ -221,13 +221,6 @@ async fn of_traces(request: &RequestContext, matches: &Matches) -> Result<Markup
         }
     };
     Ok(html! {
-        (scatter::show(request, found.iter().map(|trace| scatter::Dot {
-            at: trace.start,
-            nanos: trace.duration(),
-            is_error: trace.errors > 0,
-            title: format!("{}: {}, {}", trace.root_service, trace.root_name, counted(trace.spans, "span")),
-            link: request.link(&format!("/traces/{}", trace.id.short()), &[]),
-        }).collect()))
         @let table = ScrollTable::new("Traces", "data").cells(sorted(Order::Newest, "start")).texts(["trace"])
             .cells(sorted(Order::Longest, "duration")).cells(sorted(Order::MostSpans, "spans"))
             .cells(sorted(Order::MostErrors, "errors")).texts(["services"]);
@@ -295,13 +288,6 @@ async fn of_spans(request: &RequestContext, search: &Search) -> Result<Markup, V
     };
     Ok(html! {
         (block::partial(found.partial.as_deref()))
-        (scatter::show(request, spans.iter().map(|span| scatter::Dot {
-            at: span.start,
-            nanos: span.duration(),
-            is_error: span.status == Status::Error,
-            title: format!("{}: {}", span.service, span.name),
-            link: link(span),
-        }).collect()))
         @let table = ScrollTable::new("Spans", "data").texts([sorting("newest", "start")])
             .texts(["service", "operation", "kind"]).numbers([sorting("longest", "duration")]).texts(["status"]);
         (table.show(html! { @for span in &spans { tr {
