@@ -255,7 +255,7 @@ impl Engine {
     /// Returns a number that only queries of one [`crate::Round`] have in common, and `None` outside a round.
     #[doc(hidden)]
     pub fn round_number(&self) -> Option<u64> {
-        self.view_number
+        self.basis_number
     }
 
     /// Returns the limits with which the engine was created.
