@@ -41,6 +41,11 @@ def test_rules_equal_single_queries_on_merged_stored_and_late_samples(start_metl
                 request += series(name, sorted(samples), job=job, instance=instance)
         write(port, request)
 
+    def is_alive():
+        """Rules wait for a sender whose newest sample is old."""
+        write(port, series("up", [(clock.now(), 1)], job="x", instance="h0"))
+        return True
+
     def of_queries(rules=RULES):
         results = [api(url_of(metlog), "query", query=rule)["result"] for rule in rules]
         return [sorted(float(it["value"][1]) for it in result) for result in results]
@@ -52,11 +57,12 @@ def test_rules_equal_single_queries_on_merged_stored_and_late_samples(start_metl
 
     def compare():
         expected = of_queries()
-        until(f"the rules have the values {expected}", lambda: of_rules() == expected, 60)
+        until(f"the rules have the values {expected}", lambda: is_alive() and of_rules() == expected, 60)
         expected_copies = of_queries([*RULES[:6], f"{RULES[0]} + {RULES[1]}"])
-        until("the recorded results are equal", lambda: of_queries(RECORDINGS) == expected_copies, 60)
+        until("the recorded results are equal", lambda: is_alive() and of_queries(RECORDINGS) == expected_copies, 60)
         return [len(values) for values in expected]
 
+    is_alive()
     send("a", "b")
     all_stored(metlog)
     subprocess.run([metlog.binary, "compact", "--config", metlog.config], check=True, capture_output=True)
