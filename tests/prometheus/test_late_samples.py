@@ -8,7 +8,7 @@ import pytest
 from http_stub import Stub
 from metlog_process import free_port, until
 from pager import SILENCE, Pager, wait_for_rounds
-from remote_write import series, write
+from remote_write import api, series, url_of, write
 
 WATCHDOG = {"alert": "Watchdog", "expr": "vector(1)"}
 DOWN = {"alert": "Down", "expr": "up == 0"}
@@ -19,12 +19,12 @@ GONE = {"alert": "Gone", "expr": "absent(requests_total)"}
 class Sender(threading.Thread):
     """Scrapes a target every 2 s. Each metric has its own queue, which keeps what it cannot send."""
 
-    def __init__(self, clock, port, ahead=0, **labels):
+    def __init__(self, clock, port, ahead=0, blocked=(), **labels):
         super().__init__(daemon=True)
         self.now, self.port, self.labels = lambda: int(clock.now()) + ahead, port, labels
         self.values = {"up": lambda _: 0, "errors_total": lambda at: at, "requests_total": lambda at: at}
         self.queues = dict.fromkeys(self.values, int(clock.now()) - 90)
-        self.blocked, self.ended = set(), threading.Event()
+        self.blocked, self.ended = set(blocked), threading.Event()
         self.start()
 
     def run(self):
@@ -158,6 +158,73 @@ def test_one_of_two_senders_dies_and_the_other_goes_on(start, pager, clock, labe
     assert pager.statuses("Down b") == pager.statuses("Failing b") == ["firing"]
     clock.set(clock.now() + 3600)
     pager.expect("Down a", "Failing a", "Watchdog")
+
+
+def test_a_job_without_up_waits_for_the_senders_that_it_has_not_outlived(start, pager, clock):
+    metlog = start({"alert": "Pushed", "expr": "requests_total > 0"}, {"alert": "Own", "expr": '{"own.heat"} > 0'})
+    pushed = metlog.sender(job="batch", instance="pushed", blocked={"up"})
+    gateway = metlog.sender(job="gateway", blocked={"errors_total", "requests_total"})
+    write(pushed.port, series("own.heat", [(clock.now(), 0)], instance="own"))
+    pager.expect("Pushed pushed")
+    pushed.die()
+    gateway.die()
+    clock.set(clock.now() + 400)
+    pager.expect("Pushed pushed", SILENCE)
+    write(pushed.port, series("own.heat", [(clock.now(), 1)], instance="own"))
+    clock.set(clock.now() + 30)
+    pager.expect("Pushed pushed", "Own own", SILENCE)
+    assert pager.statuses("Pushed pushed") == ["firing"]
+
+
+def test_results_without_a_silent_sender_resolve_nothing_when_it_returns(start, pager, clock, tmp_path):
+    metlog = start({"alert": "Busy", "expr": "r:busy > 0"})
+    recording = {"name": "slow", "interval": "2m", "rules": [{"record": "r:busy", "expr": "rate(errors_total[30s])"}]}
+    clock.set(clock.now() // 120 * 120 + 120)
+    living, cut_off = (metlog.sender(job="shop", site=it, instance=it) for it in "ab")
+    until("both have sent", lambda: len(api(url_of(metlog), "query", query="up")["result"]) == 2, 60)
+    (tmp_path / "rules/slow.yml").write_text(json.dumps({"groups": [recording]}))
+    pager.expect("Busy a", "Busy b")
+    cut_off.blocked = set(cut_off.values)
+    clock.set(clock.now() // 120 * 120 + 360)
+    pager.expect("Busy a", "Busy b", SILENCE)
+    until("the result lacks it", lambda: len(api(url_of(metlog), "query", query="r:busy")["result"]) == 1, 60)
+    cut_off.blocked = set()
+    pager.expect("Busy a", "Busy b")
+    wait_for_rounds(metlog, 13)
+    living.values["errors_total"] = cut_off.values["errors_total"] = lambda _: 0
+    assert pager.statuses("Busy b") == ["firing"]
+    clock.set(clock.now() + 240)
+    pager.expect()
+
+
+def test_recording_rules_alone_wait_for_every_sender_after_a_restart(start, clock):
+    metlog = start({"record": "r:count", "expr": "count(rate(errors_total[30s]))"})
+
+    def counts():
+        found = api(url_of(metlog), "query", query="r:count[1h]")["result"]
+        return {at: value for it in found for at, value in it["values"]}
+
+    _, slow = metlog.sender(job="shop"), metlog.sender(job="bank")
+    both = until("both count", lambda: [at for at, value in counts().items() if value == "2"], 60)[0]
+    slow.blocked = set(slow.values)
+    restart(metlog, clock, 70)
+    started = clock.now()
+    until("the other's backlog counts", lambda: clock.now() > started + 14, 60)
+    slow.blocked = set()
+    until("it has caught up", lambda: max(counts()) > started, 120)
+    assert {value for at, value in counts().items() if at >= both} == {"2"}
+
+
+def test_watchdog_returns_with_one_of_the_senders(start, pager, clock):
+    metlog = start(DOWN, WATCHDOG)
+    senders = [metlog.sender(job=it, instance=it) for it in "ab"]
+    pager.expect("Down a", "Down b", "Watchdog")
+    for sender in senders:
+        sender.die()
+    clock.set(clock.now() + 400)
+    pager.expect("Down a", "Down b", SILENCE)
+    metlog.sender(job="a", instance="a")
+    pager.expect("Down a", "Down b", SILENCE, "Watchdog")
 
 
 def test_ended_targets_resolve_with_or_without_markers(start, pager, clock):

@@ -145,14 +145,15 @@ def test_no_alert_resolves_that_prometheus_keeps_firing(start_metlog, tmp_path, 
 
         last_firing = world.last_firing()
         for name, status, at in pager.told[settled:]:
-            if name not in (SILENCE, "Watchdog"):
-                assert name in last_firing and name != "Gone 0", f"{name} is false"
+            if name in ("Watchdog", "Gone 0"):
+                # On a busy machine, Prometheus can take so long to start that it is silent.
+                assert pager.statuses(SILENCE), f"{name} has changed, although no sender is silent"
+            elif name != SILENCE:
+                assert name in last_firing, f"{name} is false"
                 assert status == "firing" or last_firing[name] < at + PHASE_SECONDS, f"{name} resolved too early"
                 assert pager.statuses(name) in (["firing"], ["firing", "resolved"]), name
-        assert all(pager.statuses(name) for name in last_firing if not name.startswith("Gone")), (
-            last_firing,
-            pager.told,
-        )
+        missed = [name for name in last_firing if not name.startswith("Gone") and not pager.statuses(name)]
+        assert not missed, f"{missed} were not sent: {pager.told}\n{metlog.log()}"
 
         world.prometheus.kill()
         before = len(pager.told)

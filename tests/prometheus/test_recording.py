@@ -278,6 +278,11 @@ def test_recording_waits_for_a_backlog_and_leaves_no_hole(start, file):
         assert max(samples(metlog, "r:late")) <= clock.now() - 60
 
 
+def test_a_generated_file_may_be_large(start, file):
+    put(file, group("main", *(record(f"r:n{n}", "vector(1)", note="x" * 30_000) for n in range(20)), interval="1h"))
+    assert len(listed(start(), type="record")) == 20
+
+
 def test_a_hashed_label_is_not_hashed_again(start, file):
     put(file, group("main", record("r:logins", "sum by (user) (logins)")))
     metlog = start('[[privacy.rules]]\nfields = "^user$"\naction = "hash"\nkey = "0123456789abcdef0123456789abcdef"\n')

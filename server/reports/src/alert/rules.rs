@@ -5,7 +5,7 @@
 use super::definition::Definition;
 use super::details::Details;
 use super::rule::{Rule, RuleError};
-use crate::report::{FILE_BYTES_MAX, ReportFile, RuleGroup, files_in, is_rule_file, name_of};
+use crate::report::{RULE_FILE_BYTES_MAX, ReportFile, RuleGroup, files_in, is_rule_file, name_of};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -128,7 +128,7 @@ fn first_bytes(path: &Path) -> Option<Vec<u8>> {
         return None;
     }
     let mut bytes = Vec::new();
-    std::fs::File::open(path).ok()?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).ok()?;
+    std::fs::File::open(path).ok()?.take(RULE_FILE_BYTES_MAX + 1).read_to_end(&mut bytes).ok()?;
     Some(bytes)
 }
 

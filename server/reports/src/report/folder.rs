@@ -8,8 +8,10 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-/// Maximum size of a file.
+/// Maximum size of a report's file.
 pub const FILE_BYTES_MAX: u64 = 256 * 1024;
+/// Maximum size of a rule file, which a generator may fill with thousands of rules.
+pub(crate) const RULE_FILE_BYTES_MAX: u64 = 2 << 20;
 
 /// Matches the keys that tell a rule file from other YAML in the folder, even if the file has a syntax error.
 static RULE_KEYS: LazyLock<Regex> = LazyLock::new(|| {
@@ -80,8 +82,9 @@ impl ReportFile {
         if is_other_yaml(file) {
             return Ok(ReportFile::default());
         }
-        if file.metadata().is_ok_and(|metadata| !metadata.is_file() || metadata.len() > FILE_BYTES_MAX) {
-            return Err(Problem::from_message(format!("must be a regular file of at most {FILE_BYTES_MAX} bytes")));
+        let bytes_max = if is_rule_file(file) { RULE_FILE_BYTES_MAX } else { FILE_BYTES_MAX };
+        if file.metadata().is_ok_and(|metadata| !metadata.is_file() || metadata.len() > bytes_max) {
+            return Err(Problem::from_message(format!("must be a regular file of at most {bytes_max} bytes")));
         }
         let text = std::fs::read_to_string(file);
         let text = text.map_err(|error| Problem::from_message(format!("cannot be read: {error}")))?;

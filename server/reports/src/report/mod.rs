@@ -5,6 +5,7 @@ mod parameter;
 mod prometheus;
 
 pub use chart::{CHART_KINDS, Chart, ChartKind, SUMMARIES, Summary};
+pub(crate) use folder::RULE_FILE_BYTES_MAX;
 pub use folder::{FILE_BYTES_MAX, ReportFile, files_in, is_from_rule_file, is_other_yaml, is_rule_file, name_of};
 pub use metlog_document::Problem;
 pub use parameter::{InvalidInput, Parameter, ParameterType, chosen};

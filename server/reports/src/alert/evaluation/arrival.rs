@@ -9,11 +9,12 @@
 //! A rule with `absent()` is there to report a silence, so it goes on once its senders are silent, and may fire.
 //!
 //! Senders are found in the stored samples, so it does not matter which listener receives them, or whether metlog
-//! scrapes them itself.
+//! scrapes them itself. A job without `up`, as from a Pushgateway, may stem from any sender that it has not outlived.
 use super::senders::{Sender, Target};
 use crate::alert::instances::Labels;
 use crate::alert::runner::Alerts;
 use crate::range::Micros;
+use crate::report::promql_words;
 use crate::statement::Prepared;
 use arrow::array::{AsArray, RecordBatch};
 use arrow::compute::cast;
@@ -27,7 +28,8 @@ use std::sync::{Arc, OnceLock};
 /// A sender is *silent* once its samples are overdue by this much.
 const PATIENCE: Micros = 30 * SECOND;
 /// A backlog comes in several requests, and `up` may be in the first. So what a late sender has sent counts only after
-/// this time, which is twice Prometheus's longest wait between attempts.
+/// this time, which is twice Prometheus's longest wait between attempts. If the sender stalls again meanwhile, the
+/// rest of the backlog is held up too, and it counts only after [`PATIENCE`].
 const SETTLING: Micros = 10 * SECOND;
 /// How much of the past shows a sender's rhythm.
 const HISTORY: Micros = 10 * MINUTE;
@@ -43,8 +45,12 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 /// What a server remembers from one look at the senders to the next.
 #[derive(Default)]
 pub(in crate::alert) struct Watch {
-    /// The latest looks, back to one that is [`SETTLING`] old: the time, and each late sender's newest sample.
+    /// The latest looks, back to one that is [`PATIENCE`] old: the time, and each late sender's newest sample.
     looks: VecDeque<(Micros, BTreeMap<Labels, Micros>)>,
+    /// For each sender that has just stalled, the time of the last look that showed it, and its newest sample then.
+    stalls: BTreeMap<Labels, (Micros, Micros)>,
+    /// When the metrics' names were last read.
+    names_read: Micros,
     known: Arrivals,
 }
 
@@ -56,8 +62,10 @@ pub(in crate::alert) struct Arrivals {
     /// When rules were last evaluated before this process started, and when it started.
     downtime: Option<(Micros, Micros)>,
     senders: Vec<Progress>,
-    /// For each metric, the jobs that have it.
-    jobs: Arc<BTreeMap<String, BTreeSet<String>>>,
+    /// For each metric, the jobs that have it, each with the time of its newest known sample.
+    jobs: Arc<BTreeMap<String, BTreeMap<String, Micros>>>,
+    /// True if the query reads only jobs without `up`, whose senders are a guess.
+    lacks_up: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -66,20 +74,44 @@ struct Progress {
     until: Micros,
     /// The sender is silent for a rule that wants a later time than this.
     silent_after: Micros,
+    /// Recorded results lack the sender's samples up to this time.
+    unrecorded_until: Micros,
 }
 
 impl Arrivals {
     /// Keeps the senders of the metrics in `promql` that `user` may read. For SQL, `promql` is empty. `latest` is the
     /// time at which the rule would be evaluated if nothing were late.
     pub(in crate::alert) fn for_query(&self, promql: &str, user: &Permissions, latest: Micros) -> Arrivals {
-        let words = Vec::from_iter(promql.split(|it: char| !it.is_alphanumeric() && it != '_' && it != ':'));
-        let jobs = BTreeSet::from_iter(words.iter().filter_map(|word| self.jobs.get(*word)).flatten().map(|it| &**it));
-        // A series without a job, as recording rules make them, may stem from any sender.
-        let reads_all = is_heartbeat(promql) || words.contains(&"__name__") || jobs.contains("");
-        let is_read = |job: &str| reads_all || jobs.contains(job) || (job.is_empty() && !jobs.is_empty());
+        let jobs = Vec::from_iter(promql_words(promql).filter_map(|word| self.jobs.get(word)).flatten());
+        let with_up = BTreeSet::from_iter(self.senders.iter().map(|it| it.sender.job()).filter(|job| !job.is_empty()));
+        let reads_all = is_heartbeat(promql) || promql.contains("__name__");
+        let is_read = |progress: &Progress| {
+            let sender = &progress.sender;
+            jobs.iter().any(|&(job, &newest)| {
+                let has_ended_apart = is_late(sender, newest) || newest < sender.newest - HISTORY;
+                let is_ruled_out = with_up.contains(job.as_str()) || (self.is_silent(progress) && has_ended_apart);
+                job == sender.job() || sender.job().is_empty() || !is_ruled_out
+            })
+        };
         let mut own = Arrivals { present: self.present.min(latest), ..self.clone() };
-        own.senders.retain(|it| is_read(it.sender.job()) && user.sees_logger(it.sender.job()));
+        own.senders.retain(|it| (reads_all || is_read(it)) && user.sees_logger(it.sender.job()));
+        let is_without_up = |job: &str| !job.is_empty() && !with_up.contains(job);
+        own.lacks_up = !with_up.is_empty() && !jobs.is_empty() && jobs.iter().all(|(job, _)| is_without_up(job));
         own
+    }
+
+    /// Returns the labels of the silent senders that rules go on without.
+    pub(in crate::alert) fn left_behind(&self) -> Vec<Labels> {
+        let silent = self.senders.iter().filter(|it| self.is_silent(it));
+        if self.stands_still() { Vec::new() } else { silent.map(|it| it.sender.labels.clone()).collect() }
+    }
+
+    /// Notes up to what time the recorded results lack each sender, even if its backlog has arrived since.
+    pub(in crate::alert) fn doubt_results(&mut self, left_behind: &[(Labels, Micros)]) {
+        for progress in &mut self.senders {
+            let own = left_behind.iter().filter(|(labels, _)| *labels == progress.sender.labels);
+            progress.unrecorded_until = own.map(|(_, until)| *until).max().unwrap_or(0);
+        }
     }
 
     /// Returns the time up to which the data has arrived. Silent senders count only if there are no others.
@@ -132,11 +164,12 @@ impl Arrivals {
             start < end && end <= stop + interval + range.min(stop - start).min(RECOVERY_MAX)
         };
         // Data other than samples does not show whether it was lost while this process was down.
-        if self.senders.is_empty() && self.downtime.is_some_and(|it| it.1 - it.0 > every && spoils(it, 0)) {
+        let is_unwatched = self.senders.is_empty() || self.lacks_up;
+        if is_unwatched && self.downtime.is_some_and(|it| it.1 - it.0 > every && spoils(it, 0)) {
             return vec![Labels::new()];
         }
-        let lacks = |Progress { sender, until, .. }: &&Progress| {
-            *until < end || sender.holes.iter().any(|hole| spoils(*hole, sender.interval))
+        let lacks = |Progress { sender, until, unrecorded_until, .. }: &&Progress| {
+            *until < end || end < *unrecorded_until || sender.holes.iter().any(|hole| spoils(*hole, sender.interval))
         };
         self.senders.iter().filter(lacks).map(|it| it.sender.labels.clone()).collect()
     }
@@ -167,19 +200,28 @@ impl Watch {
         }
         let late = senders.iter().filter(|it| is_late(it, present));
         self.looks.push_back((now, late.map(|it| (it.labels.clone(), it.newest)).collect()));
-        while self.looks.get(1).is_some_and(|(at, _)| (now - at).abs() >= SETTLING) {
+        while self.looks.get(1).is_some_and(|(at, _)| (now - at).abs() >= PATIENCE) {
             self.looks.pop_front();
         }
+        self.stalls.retain(|_, (at, _)| (now - *at).abs() < SETTLING);
         self.known.senders.clear();
         for sender in senders {
-            let settled = self.looks.iter().find_map(|(_, late)| late.get(&sender.labels));
-            let until = sender.arrived_until(present).min(*settled.unwrap_or(&present));
+            let arrived = sender.arrived_until(present);
+            // Prometheus keeps samples for up to 5 s to fill a request.
+            if present - arrived > sender.interval + SETTLING / 2 {
+                self.stalls.insert(sender.labels.clone(), (now, sender.newest));
+            }
+            let stalled = self.stalls.get(&sender.labels).map(|(_, newest)| *newest);
+            let settling = if stalled.is_some() { PATIENCE } else { SETTLING };
+            let first = self.looks.iter().rposition(|(at, _)| (now - at).abs() >= settling).unwrap_or(0);
+            let settled = self.looks.range(first..).find_map(|(_, late)| late.get(&sender.labels).copied());
+            let until = arrived.min(settled.unwrap_or(present)).min(stalled.unwrap_or(present));
             // A sender could not deliver while this process was down, so its time begins again at the start, unless
             // it was silent before.
             let allowed = 2 * sender.interval + PATIENCE;
             let excuse = downtime.filter(|(stopped, _)| *stopped <= sender.newest + allowed);
             let silent_after = excuse.map_or(sender.newest, |(_, started)| started.max(sender.newest)) + allowed;
-            self.known.senders.push(Progress { sender, until, silent_after });
+            self.known.senders.push(Progress { sender, until, silent_after, unrecorded_until: 0 });
         }
     }
 }
@@ -249,18 +291,24 @@ impl Alerts {
         let newest = senders.iter().map(|it| it.newest).max().unwrap_or(now);
         senders.retain(|it| now - it.newest < WAIT_MAX && newest - it.newest.max(started) < WAIT_BESIDE_OTHERS);
 
-        // Reading all metrics' names is costly, and matters only when a sender is new, falls behind or returns.
+        // Reading all metrics' names is costly, and matters only when a sender is new, is behind or returns.
         let has_changed = |sender: &&Sender| {
             let was_late = watch.looks.back().is_some_and(|(_, late)| late.contains_key(&sender.labels));
             was_late != is_late(sender, watch.known.present)
                 || !watch.known.senders.iter().any(|it| it.sender.labels == sender.labels)
         };
-        if let Some(since) = senders.iter().filter(has_changed).map(|it| it.newest - 2 * it.interval - MINUTE).min() {
-            for batch in run("distinct name, job", since, &sent).await? {
-                for (name, job) in texts(&batch, 0)?.into_iter().zip(texts(&batch, 1)?) {
-                    Arc::make_mut(&mut watch.known.jobs).entry(name).or_default().insert(job);
+        let changed = senders.iter().filter(has_changed).map(|it| it.newest - 2 * it.interval).min();
+        let is_any_late = senders.iter().any(|it| is_late(it, watch.known.present));
+        let repeated = (is_any_late && now - watch.names_read >= PATIENCE).then_some(watch.names_read);
+        if let Some(since) = changed.or(repeated) {
+            for batch in run("name, job, max(timestamp)", since - MINUTE, &format!("{sent} group by 1, 2")).await? {
+                let times = cast(batch.column(2), &DataType::Int64)?;
+                let rows = texts(&batch, 0)?.into_iter().zip(texts(&batch, 1)?);
+                for ((name, job), newest) in rows.zip(times.as_primitive::<Int64Type>().values()) {
+                    Arc::make_mut(&mut watch.known.jobs).entry(name).or_default().insert(job, *newest);
                 }
             }
+            watch.names_read = now;
         }
         // A sender that a partial result lacks must not be forgotten.
         if gap.get().is_none() {
@@ -292,4 +340,43 @@ fn read_targets(batches: &[RecordBatch]) -> Result<Vec<Target>, Failure> {
         }
     }
     Ok(targets)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Looks once a second at a sender that scrapes each second. Returns how far its data counts at each second.
+    fn counted(newest: impl Fn(i64) -> i64) -> Vec<i64> {
+        let mut watch = Watch::default();
+        let look = |now: i64| {
+            let sender =
+                Sender { labels: Labels::new(), interval: SECOND, newest: newest(now) * SECOND, holes: Vec::new() };
+            watch.known.present = now * SECOND;
+            watch.update(vec![sender], now * SECOND);
+            watch.known.until() / SECOND
+        };
+        (0..100).map(look).collect()
+    }
+
+    #[test]
+    fn a_backlog_counts_once_the_sender_has_kept_up() {
+        let short = counted(|now| if (10..19).contains(&now) { 10 } else { now });
+        assert_eq!([short[19], short[27], short[28]], [10, 10, 28]);
+        let long = counted(|now| if (10..30).contains(&now) { 10 } else { now });
+        assert_eq!([long[30], long[39], long[40]], [10, 10, 40]);
+        let twice = counted(|now| match now {
+            10..30 => 10,
+            32..42 => 32,
+            _ => now,
+        });
+        assert_eq!([twice[40], twice[50], twice[51]], [10, 10, 51]);
+    }
+
+    #[test]
+    fn a_sender_that_batches_or_lags_never_stops_the_rules() {
+        assert_eq!(counted(|now| now / 5 * 5)[99], 95);
+        assert_eq!(counted(|now| now / 10 * 10)[99], 90);
+        assert_eq!(counted(|now| now - 20)[99], 49);
+    }
 }

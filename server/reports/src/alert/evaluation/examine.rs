@@ -99,7 +99,8 @@ impl<'e> Examination<'e> {
     ) -> Examination<'e> {
         let promql = if rule.statement().language == Language::Promql { rule.sql_at(latest) } else { String::new() };
         let (promql, recorded_until) = alerts.with_recording_rules(&promql, occasion.now);
-        let arrivals = occasion.arrivals.for_query(&promql, user, latest);
+        let mut arrivals = occasion.arrivals.for_query(&promql, user, latest);
+        arrivals.doubt_results(&alerts.left_behind_by_results(&promql));
         Examination {
             alerts,
             rule,
@@ -203,7 +204,8 @@ impl<'e> Examination<'e> {
         let incidents = Mutex::default();
         let as_of = self.moment(end);
         let range = if self.promql.is_empty() { self.window() } else { longest_range(&self.promql) };
-        let lacking = self.arrivals.lacking(end, range, rule.every);
+        let lacking =
+            if is_heartbeat(&self.promql) { Vec::new() } else { self.arrivals.lacking(end, range, rule.every) };
         let is_whole = is_settled && lacking.is_empty();
         let run = |query| self.rows_with_tables(Prepared { as_of, ..query }, &gap, is_whole, &incidents);
         let rows = rule.rows(end, run).await?;

@@ -104,8 +104,11 @@ impl Alerts {
         let before = std::mem::replace(&mut *self.rules.lock(), found.valid.clone());
         self.schedule.started.get_or_init(|| now);
         self.schedule.keep(&names);
+        self.schedule.downtime.get_or_init(|| {
+            let evaluated = self.state.lock().rules.values().filter_map(|it| it.evaluated).max();
+            Some((evaluated.or_else(|| self.recorder.as_ref()?.last_step())?, now))
+        });
         let mut state = self.state.lock();
-        self.schedule.downtime.get_or_init(|| Some((state.rules.values().filter_map(|it| it.evaluated).max()?, now)));
         state.backlogs_since.get_or_insert(now);
         state.keep_rules(&names, now);
         for (name, own) in &mut state.rules {

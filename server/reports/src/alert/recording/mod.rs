@@ -9,6 +9,7 @@ mod alerts_metric;
 mod result;
 mod step;
 
+use super::evaluation::arrival::Arrivals;
 use super::instances::Labels;
 use super::rule::{PROMQL_MARK, Rule, RuleError};
 use super::runner::Alerts;
@@ -83,6 +84,9 @@ pub(super) struct Recorder {
     /// When the last finished pass began.
     passed: watch::Sender<Micros>,
     alert_series: tokio::sync::Mutex<alerts_metric::Written>,
+    /// For a group's first rule and a silent sender that its steps went on without, the time by which later steps
+    /// replace those results.
+    left_behind: Mutex<BTreeMap<(String, Labels), Micros>>,
 }
 
 /// True for the name of an error about recording.
@@ -100,11 +104,26 @@ impl Recorder {
             last_results: tokio::sync::Mutex::default(),
             passed: watch::Sender::new(0),
             alert_series: tokio::sync::Mutex::default(),
+            left_behind: Mutex::default(),
         }
     }
 
     pub(super) fn state(&self, rule: &str) -> Option<RecordingState> {
         self.progress.lock().rules.get(rule).cloned()
+    }
+
+    pub(super) fn last_step(&self) -> Option<Micros> {
+        self.progress.lock().rules.values().map(|state| state.evaluated).max()
+    }
+
+    /// Notes the senders that a group's steps are about to go on without.
+    fn leave_behind(&self, group: &RuleGroup, arrivals: &Arrivals, now: Micros) {
+        let mut left_behind = self.left_behind.lock();
+        left_behind.retain(|_, until| now - *until < CATCH_UP_MAX);
+        let Some(first) = group.recordings.first() else { return };
+        // The further time is for the groups that read this one.
+        let replaced = step_at(group, arrivals.until()) + group.interval + group.interval.min(MINUTE);
+        left_behind.extend(arrivals.left_behind().into_iter().map(|sender| ((first.name.clone(), sender), replaced)));
     }
 
     /// Returns the time of a group's next step, or `None` if the group is new or the clock was set back.
@@ -196,10 +215,9 @@ impl Alerts {
                 groups.iter().filter(|it| !it.recordings.is_empty() && recorder.next_step(it, now) <= Some(now))
             {
                 let (promql, _) = self.with_recording_rules(&expressions(group), now);
-                due.push((
-                    &**group,
-                    arrivals.for_query(&promql, &Permissions::everything(), now - group.query_offset).until(),
-                ));
+                let own = arrivals.for_query(&promql, &Permissions::everything(), now - group.query_offset);
+                recorder.leave_behind(group, &own, now);
+                due.push((&**group, own.until()));
             }
             let pass = Pass::new(recorder, &self.schedule, &mut last_results, round);
             let outcome = recorder.take_steps(pass, &due, now).await;
@@ -252,6 +270,15 @@ impl Alerts {
             }
         }
         (whole, until)
+    }
+
+    /// Returns the senders that the results which an expression reads have lacked, each with the time up to which.
+    pub(super) fn left_behind_by_results(&self, promql: &str) -> Vec<(Labels, Micros)> {
+        let Some(recorder) = &self.recorder else { return Vec::new() };
+        let mut found = recorder.left_behind.lock().clone();
+        let read = if found.is_empty() { Vec::new() } else { self.groups_read_by(promql) };
+        found.retain(|(rule, _), _| read.iter().any(|it| it.recordings[0].name == *rule));
+        found.into_iter().map(|((_, sender), until)| (sender, until)).collect()
     }
 
     pub(super) fn reads_results(&self, rule: &Rule) -> bool {
