@@ -597,7 +597,7 @@ def test_charts_take_the_variables_of_a_dashboard(start_metlog):
     assert controls(metlog.get(f"{others}/edit").decode())["filter"] == "type=log and plan!=${plan}"
 
     layout = [{"report": path.rpartition("/")[2]} for path in [chosen, others, undeclared]]
-    board = {"title": "Plans", "layout": json.dumps(layout), "variables_filter_all": "false"}
+    board = {"title": "Plans", "layout": json.dumps(layout)}
     dashboard = save(metlog, "/dashboards/-/new", board)
     assert numbers(dashboard) == [7, 8, 8]
     assert numbers(dashboard, "pro", odd) == [6, 9, 8]

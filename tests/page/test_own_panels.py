@@ -6,7 +6,8 @@ import re
 import urllib.parse
 
 import pytest
-from metlog_process import until
+from metlog_process import free_port, until
+from remote_write import series, write
 from saved_reports import NEW, WITHIN, choose_dashboard, dashboard, minutes_ago, post, save, send
 from web_pages import PostedForm, card, links, text
 
@@ -93,6 +94,25 @@ def test_a_copy_and_an_added_report_do_not_change_with_the_report(metlog):
     add(metlog, report)
     save(metlog, f"{report}/edit", {"version": "1", "title": "Count"} | COUNT)
     assert [numbers(get(metlog, path)) for path in [first, copy]] == [[15, 3], [3]]
+
+
+def test_a_report_that_a_script_adds_stays_shared(metlog):
+    report = save(metlog, NEW, {"title": "Count", "query.filter": "service=shop"} | COUNT)
+    name = report.split("/")[-1]
+    path = save(metlog, "/dashboards/-/new", {"title": "Shop", "add": name})
+    save(metlog, f"/dashboards/-/new?add={name}", {"dashboard": path.split("/")[-1]})
+    save(metlog, f"{report}/edit", {"version": "1", "title": "Count"} | COUNT)
+    assert numbers(get(metlog, path)) == [15, 15]
+
+
+def test_the_duplicate_of_a_panel_that_was_changed_everywhere_is_independent(metlog):
+    report = save(metlog, NEW, {"title": "Count"} | COUNT)
+    path = dashboard(metlog, report)
+    editor = edit_panel(metlog, path, everywhere="true", **{"query.filter": "service=mail"})
+    editor = post(metlog, dict(links(editor))["Duplicate"], {"layout": dict(PostedForm(editor).fields)["layout"]}).text
+    assert submit(metlog, editor, path).status_code == 303
+    save(metlog, f"{report}/edit", {"version": "2", "title": "Count"} | COUNT)
+    assert numbers(get(metlog, path)) == [15, 8]
 
 
 def test_an_automatic_title_follows_the_chart(metlog):
@@ -191,7 +211,9 @@ def test_a_variable_filters_the_other_panels_except_on_a_released_dashboard(star
         page = get(metlog, path)
         return numbers(page), badges(page)
 
-    assert shown(dashboard(metlog, "one", "all")) == ([2, 2], [])
+    assert shown(dashboard(metlog, "one", "all")) == ([2, 3], ["not filtered by tier"])
+    form, layout = "/dashboards/-/new", json.dumps([{"report": "one"}, {"report": "all"}])
+    assert shown(submit(metlog, get(metlog, form), form, title="New", layout=layout).headers["location"]) == ([2, 2], [])
     form = "/dashboards/old/edit"
     submit(metlog, get(metlog, form), form, title="Renamed")
     assert shown("/dashboards/old") == ([2, 3], ["not filtered by tier"])
@@ -206,3 +228,29 @@ def test_a_picker_reaches_metrics(metlog):
     add(metlog, "/series?name=jobs&stat=count&show=number", title="Jobs")
     assert 'name="plan" value="gold"' in get(metlog, path) and "Not all choices" not in get(metlog, path)
     assert numbers(get(metlog, path, plan="pro")) == [6, 15, 5]
+
+
+def test_a_picker_reaches_scraped_metrics_and_promql(start_metlog):
+    port = free_port()
+    metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"')
+    send(metlog, [minutes_ago(2)] * 8, logger="mail", hostname="a")
+    sent = [("queue", 1, "shop", "a:1"), ("queue", 2, "mail", "b:1"), ("pool", 4, "db", "c:1"), ("up", 16, "web", "d:1")]
+    write(port, b"".join(series(name, [(minutes_ago(1), n)], job=job, instance=at) for name, n, job, at in sent))
+    until("the samples", lambda: metlog.one("select count(*) from samples") == 4)
+    scraped = 'title = "{0}"\n[query]\nkind = "scraped"\nname = "{0}"\nstat = "last"\nshow = "number"'
+    texts = ['title = "Logs"\n[query]\nshow = "number"', scraped.format("queue"), scraped.format("pool")]
+    layout = json.dumps([{"text": it} for it in texts])
+    path = save(metlog, "/dashboards/-/new", own(pickers="service, host", layout=layout))
+
+    def offered(name):
+        return re.findall(f'type="checkbox" name="{name}" value="([^"]*)"', get(metlog, path))
+
+    assert (offered("service"), offered("host")) == (["db", "mail", "shop"], ["a", "b", "c"])
+    for query, expected in [({}, [8, 3, 4]), ({"service": ["mail", "db"]}, [8, 2, 4]), ({"host": ["a", "c"]}, [8, 1, 4])]:
+        page = get(metlog, path, **query)
+        assert (numbers(page), badges(page)) == (expected, []), query
+
+    promql = {"query.kind": "", "language": "promql", "sql": 'sum(up{job="$service"})', "chart.type": "number"}
+    submit(metlog, edit_panel(metlog, path, **promql), path)
+    assert offered("service") == ["db", "mail", "shop", "web"]
+    assert [numbers(get(metlog, path, service=it)) for it in [[], ["web", "shop"]]] == [[16, 3, 4], [16, 1]]

@@ -1,5 +1,5 @@
 // Editing a dashboard in place: moving, resizing and removing panels.
-import "./draft.js";
+import { remember } from "./draft.js";
 import { all, around, one } from "./elements.js";
 
 const COLUMNS = 12;
@@ -29,6 +29,7 @@ function changed(what) {
   });
   one(form, "[name=layout]").setAttribute("value", JSON.stringify(layout));
   form.toggleAttribute("data-unsaved", true);
+  remember();
   one(form, "[role=status]").textContent = what;
 }
 

@@ -1,7 +1,7 @@
 // The forms for reports and dashboards: warns before unsaved changes are lost, takes a dashboard's unsaved panels along
 // within its editor, and keeps the threshold of the example for SQL away from PromQL.
 import "./completion.js";
-import { around } from "./elements.js";
+import { around, create } from "./elements.js";
 
 const form = /** @type {HTMLFormElement} */ (document.querySelector("form.draft, form.arrange"));
 let isTyped = false;
@@ -13,17 +13,39 @@ window.addEventListener("beforeunload", (event) => {
   losesNothing = false;
 });
 
+const layout = () => form.querySelector("[name=layout]")?.getAttribute("value") ?? "";
+/** @type {(address: URL) => boolean} */
+const isInEditor = (address) => layout() !== "" && address.pathname === location.pathname && address.searchParams.has("edit-version");
+
+/** @param {string} action
+ * @param {string} value The unsaved panels. */
+function post(action, value) {
+  losesNothing ||= !isTyped;
+  document.body.appendChild(create("form", { method: "post", action }, create("input", { type: "hidden", name: "layout", value }))).submit();
+}
+
+/** Keeps the unsaved panels in the browser's history, in place of the posted form, which Back would ask to send again. */
+export function remember() {
+  const address = new URL(location.href);
+  address.searchParams.delete("edit-duplicate");
+  if (isInEditor(address)) history.replaceState({ layout: layout() }, "", address);
+}
+
+// After Back or reloading, the server has drawn the saved panels.
+const remembered = history.state?.layout;
+remember();
+if (remembered && remembered !== layout()) {
+  history.replaceState(null, "");
+  post(location.href, remembered);
+}
+
 /** Posts the unsaved panels to an address in the dashboard's editor, in place of the event's own request.
  * @param {Event} event
  * @param {URL} address */
 function takeAlong(event, address) {
-  const layout = form.querySelector("[name=layout]");
-  if (!layout || address.pathname !== location.pathname || !address.searchParams.has("edit-version")) return;
+  if (!isInEditor(address)) return;
   event.preventDefault();
-  losesNothing ||= !isTyped;
-  const carrier = Object.assign(document.createElement("form"), { method: "post", action: address.href });
-  carrier.append(layout.cloneNode());
-  document.body.appendChild(carrier).submit();
+  post(address.href, layout());
 }
 
 document.addEventListener("click", (event) => {

@@ -2,6 +2,7 @@
 import { onServer, pathOf } from "./address.js";
 import { calendar } from "./calendar.js";
 import { chart, markDeploys } from "./chart.js";
+import { create } from "./elements.js";
 import "./menus.js";
 import { openRowsOnClick } from "./messages.js";
 import { redrawOnChange } from "./redraw.js";
@@ -16,7 +17,8 @@ function choose(from, to) {
   address.searchParams.set("from", iso(from));
   address.searchParams.set("to", iso(to));
   address.searchParams.delete(document.querySelector(".picker").getAttribute("data-paging") ?? "");
-  location.assign(address);
+  // As a link, so that a dashboard's editor can take its unsaved panels along.
+  document.body.appendChild(create("a", { href: address.href, hidden: true })).click();
 }
 
 let isAsking = false;

@@ -23,6 +23,28 @@ async function drag(page, handle, target) {
   await page.mouse.up();
 }
 
+/** Zooming, Back and reloading keep the unsaved panels. */
+async function zoomAndReturn(page) {
+  const unsaved = await layout(page);
+  const shows = (wanted) => page.waitForFunction((titles) => document.readyState === "complete"
+    && [...document.querySelectorAll(".panel h2")].map((it) => it.textContent).join() === titles, wanted.map((it) => it.replace(/ \S+$/, "")).join());
+  await Promise.all([page.waitForEvent("load"), drag(page, page.locator(".u-over"), (x, y) => [x + 30, y + 20])]);
+  assert.match(page.url(), /to=20/);
+  assert.deepEqual(await layout(page), unsaved);
+  await follow(page, link(page, "Duplicate: Errors"));
+  const accept = (dialog) => dialog.accept();
+  page.on("dialog", accept);
+  await page.reload();
+  await shows([...unsaved, unsaved[1]]);
+  await page.goBack();
+  await shows(unsaved);
+  await page.goBack();
+  await page.waitForURL((address) => !address.searchParams.has("to"));
+  await shows(unsaved);
+  assert.deepEqual(await layout(page), unsaved);
+  page.off("dialog", accept);
+}
+
 async function edit(browser, page) {
   await follow(page, link(page, "Edit"));
   await follow(page, link(page, "New panel"));
@@ -53,6 +75,7 @@ async function edit(browser, page) {
   await drag(page, button(page, "Move: By logger"), (_, y) => [column, y + 40]);
   assert.deepEqual(await layout(page), ["By logger 9×5", "Errors 3×3"]);
   await browser.judge(page, "dashboard-editing");
+  await zoomAndReturn(page);
 
   await follow(page, link(page, "Edit: Errors"));
   await field("title").fill("All errors");

@@ -87,9 +87,9 @@ impl Panel {
     /// to show. So does an alert, whose panel must show what the rule counts.
     #[must_use]
     pub fn independent(&self, shared: &[Report]) -> Panel {
-        let is_copied = |it: &Report| it.saved.is_some() && Rule::read(&it.name, &it.text) == Ok(None);
-        match self.shown(shared).filter(is_copied) {
-            Some(report) => Panel { report: String::new(), text: Some(report.text), ..self.clone() },
+        let is_saved = |it: &Report| it.saved.is_some() && Rule::read(&it.name, &it.text) == Ok(None);
+        match self.shown(shared).filter(|it| self.text.is_some() || is_saved(it)) {
+            Some(report) => Panel { report: String::new(), text: Some(report.text), replaces: None, ..self.clone() },
             None => self.clone(),
         }
     }
@@ -172,13 +172,14 @@ impl Dashboard {
     /// If a name is declared differently, a declaration with several values wins, then one with a query, and then the
     /// first.
     pub fn parameters(&self, shared: &[Report]) -> Vec<Parameter> {
-        let mut declared = Vec::new();
+        let mut declared: Vec<Parameter> = Vec::new();
         for panel in &self.panels {
             let all = panel.shown(shared).map(|report| report.parameters).unwrap_or_default();
             declared.extend(all.into_iter().filter(|parameter| !panel.parameters.contains_key(&parameter.name)));
         }
         let reports = self.reports(shared);
         for picker in self.pickers.iter().map(|field| picker::parameter(field, &reports)) {
+            declared.retain(|it| it.name != picker.name || !it.is_from_picker());
             // A panel that lists the choices itself keeps them, and its default.
             if declared.iter().all(|it| it.name != picker.name || (it.query.is_none() && it.choices.is_empty())) {
                 declared.push(picker);

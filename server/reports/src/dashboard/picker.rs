@@ -1,11 +1,25 @@
 //! Lists the values of a dashboard's picker, and says which panels a chosen value filters.
 use super::Dashboard;
-use crate::chart::{Description, Field, Kind};
+use crate::chart::Field;
 use crate::report::{Parameter, Report, chosen, is_built_in};
+use crate::statement::Language;
+use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_read::filter::quoted;
+use metlog_read::labels;
 use metlog_read::places::STANDARD;
 use std::collections::BTreeSet;
+
+/// The first line of a picker's query. A panel that names the picker gets a copy of the query, which other panels then
+/// outdate.
+const MARK: &str = "-- The picker keeps this query up to date.";
+
+impl Parameter {
+    /// Returns true if the choices are those of a dashboard's picker.
+    pub fn is_from_picker(&self) -> bool {
+        self.query.as_ref().is_some_and(|query| query.starts_with(MARK))
+    }
+}
 
 /// Returns the name of a picker's parameter: `http_route` for the field `http.route`.
 fn name_of(field: &str) -> String {
@@ -30,30 +44,45 @@ pub(super) fn parameter(field: &str, reports: &[Report]) -> Parameter {
     Parameter { name: name_of(field), title: field.to_owned(), query, is_multiple: true, ..Parameter::default() }
 }
 
-/// Returns the query that lists a field's values in the tables that the charts read, or else in the logs.
+/// Returns the query that lists a field's values in what the panels read, or else in the logs.
 fn choices_query(field: &str, reports: &[Report]) -> String {
-    let charts = Vec::from_iter(reports.iter().filter_map(|report| report.description.as_ref()));
-    if charts.iter().all(|chart| chart.keys.kind() == "scraped")
-        && let Some(Ok(Description { kind: Kind::Scraped(first), .. })) = charts.first().map(|it| it.fill(&[], &[]))
-        && let Some(metric) = first.metric.names.first()
-    {
-        let label = match field {
-            "service" => "job",
-            "host" => "instance",
-            other => other,
-        };
-        return format!("label_values({{__name__={metric:?}}}, {})", name_of(label));
-    }
-    let select = |table: Table| {
-        let value = Field::new(table, field).text();
-        let time = table.definition().time;
-        format!("select {value} as v from {} where {time} >= :from and {time} < :to", table.name())
+    let select = |value: &str, table: &str, time: &str| {
+        format!("select {value} as v from {table} where {time} >= :from and {time} < :to")
     };
-    let mut selects = BTreeSet::from_iter(charts.iter().map(|chart| select(chart.keys.table())));
-    if selects.is_empty() {
-        selects.insert(select(Table::Messages));
+    let of_table =
+        |table: Table, name: &str| select(&Field::new(table, name).text(), table.name(), table.definition().time);
+    let of_series = |value: &str| select(value, "sample_series", "timestamp");
+    let label = |name: &str| format!("json_get_str(labels, {})", string(name));
+    let mut selects = BTreeSet::new();
+    for report in reports {
+        match report.description.as_ref().map(|chart| &chart.keys) {
+            Some(keys) if keys.kind() == "scraped" => {
+                let names = labels::named(field).into_iter().chain([name_of(field)]);
+                let value = format!("coalesce({})", Vec::from_iter(names.map(|name| label(&name))).join(", "));
+                // Without its port, a host has the same name as in logs.
+                let value = if field == "host" { format!("regexp_replace({value}, ':[0-9]+$', '')") } else { value };
+                let metric = string(keys.get("name").unwrap_or_default());
+                selects.insert(format!("{} and name = {metric}", of_series(&value)));
+            }
+            Some(keys) => selects.extend([of_table(keys.table(), field)]),
+            None if report.query.language == Language::Promql => {
+                let (name, tag) = match field {
+                    "service" => ("job", "tags.service.name"),
+                    "host" => ("instance", "tags.service.instance.id"),
+                    other => (other, other),
+                };
+                selects.extend([of_series(&label(&name_of(name))), of_table(Table::Metrics, tag)]);
+            }
+            None if report.parameters.iter().any(|it| it.name == name_of(field)) => {
+                selects.insert(of_table(Table::Messages, field));
+            }
+            None => {}
+        }
     }
-    format!("select distinct v from ({}) where v != ''", Vec::from_iter(selects).join(" union all "))
+    if selects.is_empty() {
+        selects.insert(of_table(Table::Messages, field));
+    }
+    format!("{MARK}\nselect distinct v from ({}) where v != ''", Vec::from_iter(selects).join(" union all "))
 }
 
 /// A variable in which the reader has chosen values.

@@ -5,7 +5,7 @@
 use super::edit::{fields_of, panels_in};
 use crate::request::RequestContext;
 use crate::text::visible_plain;
-use crate::view::reports::dashboard::showing;
+use crate::view::reports::dashboard::{ADD_COPY, showing};
 use crate::view::reports::draft::{Draft, Fields, KEEP_RANGE};
 use crate::view::reports::edit::{as_meant, automatic_title, show, text_to_save};
 use crate::view::reports::form;
@@ -48,7 +48,7 @@ pub(super) async fn apply(
     if let Some(at) = asked.get(DUPLICATE).and_then(position).filter(|_| has_room) {
         let copy = dashboard.panels[at].independent(shared);
         dashboard.panels.insert(at + 1, copy);
-    } else if let Some(name) = posted.text("add").filter(|_| has_room) {
+    } else if let Some(name) = posted.text(ADD_COPY).filter(|_| has_room) {
         dashboard.panels.push(Panel::from_name(&name).independent(shared));
     }
     None
@@ -140,7 +140,7 @@ pub(super) fn bar(request: &RequestContext, dashboard: &Dashboard, shared: &[Rep
                 a.button.cancel href=(request.here_with(&[(VERSION, ""), ("edit-layout", "")])) { "Cancel" }
                 a.button href=(request.here_with(&[(PANEL, "new"), ("query.kind", "measure")])) { "New chart" }
                 a.button href=(request.here_with(&[(PANEL, "new")])) { "New panel" }
-                select name="add" aria-label="A report to add" {
+                select name=(ADD_COPY) aria-label="A report to add" {
                     option value="" { "Existing report…" }
                     @for report in shared { option value=(report.name) { (visible_plain(&report.title)) } }
                 }

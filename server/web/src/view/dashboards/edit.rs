@@ -2,7 +2,7 @@
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::reports::catalog::ReportCatalog;
-use crate::view::reports::dashboard::{CHOSEN, add_to_chosen, added};
+use crate::view::reports::dashboard::{ADD_COPY, CHOSEN, add_to_chosen, added};
 use crate::view::reports::draft::{Draft, Fields, RESTORE, not_found, refusal};
 use crate::view::reports::edit::{range_of, text_to_save};
 use crate::view::reports::fields::{chosen, field};
@@ -29,7 +29,7 @@ pub(super) async fn open(name: Option<Path<String>>, library: Library, request: 
     let shared = ReportCatalog::all(&request, &library).await.reports;
     let read = |text: &str| Dashboard::read(text).map(|dashboard| fields_of(&dashboard));
     let mut draft = match (name, request.get("copy")) {
-        (None, None) => Draft::new(Kind::Dashboard, None, first_range(&request, &shared)),
+        (None, None) => Draft::new(Kind::Dashboard, None, first_fields(&request, &shared)),
         (None, Some(original)) => match library.get(Kind::Dashboard, original).await {
             Ok(item) => match item.and_then(|item| Dashboard::from_item(&item).ok()) {
                 Some(it) => {
@@ -47,16 +47,16 @@ pub(super) async fn open(name: Option<Path<String>>, library: Library, request: 
         },
     };
     let mut dashboard = dashboard_of(&draft.fields);
-    dashboard.panels.extend(added(&request).map(|panel| panel.independent(&shared)));
+    dashboard.panels.extend(added(&request, &shared));
     draft.read_choices(&request, &library).await;
     show(&request, &shared, &draft, &dashboard)
 }
 
-/// Returns the initial time range of a new dashboard: the range in which the first panel was viewed, or else a day. A
+/// Returns the settings of a new dashboard. It has the time range in which the first panel was viewed, or else a day. A
 /// range of fixed times, as after zooming, would freeze the dashboard.
-fn first_range(request: &RequestContext, shared: &[Report]) -> Fields {
-    let mut fields = Fields(vec![("from".to_owned(), "-24h".to_owned())]);
-    if let Some(report) = added(request).and_then(|panel| panel.shown(shared)) {
+fn first_fields(request: &RequestContext, shared: &[Report]) -> Fields {
+    let mut fields = Fields(vec![("from".to_owned(), "-24h".to_owned()), (FILTER_ALL.to_owned(), "true".to_owned())]);
+    if let Some(report) = added(request, shared).and_then(|panel| panel.shown(shared)) {
         let mut request = request.clone();
         request.open_saved(report.from.as_deref(), report.to.as_deref());
         if request.range.is_trailing() || request.range.is_named() {
@@ -80,12 +80,14 @@ pub(super) async fn submit(
     let mut draft = Draft::new(Kind::Dashboard, name.map(|Path(name)| name), Fields::posted(&body));
     let shared = ReportCatalog::all(&request, &library).await.reports;
     // The "Add to dashboard" menu posts the chosen dashboard as a field, and has the panel in the URL.
-    if let Some(panel) = draft.fields.find(CHOSEN).and(added(&request)) {
-        return add_to_chosen(&request, &library, &draft.fields, panel.independent(&shared)).await.into_response();
+    if let Some(panel) = draft.fields.find(CHOSEN).and(added(&request, &shared)) {
+        return add_to_chosen(&request, &library, &draft.fields, panel).await.into_response();
     }
     let mut dashboard = dashboard_of(&draft.fields);
     // Add the report that is selected in the menu, even if Add was not pressed.
-    dashboard.panels.extend(draft.fields.text("add").map(|name| Panel::from_name(&name).independent(&shared)));
+    dashboard.panels.extend(draft.fields.text(ADD_COPY).map(|name| Panel::from_name(&name).independent(&shared)));
+    // A script's report stays shared.
+    dashboard.panels.extend(draft.fields.text("add").as_deref().map(Panel::from_name));
     // Keep only the defaults that differ from the panels' own, so that later changes to those apply. A default for an
     // unknown parameter is dropped, unless a report is missing, which may have the parameter and may come back.
     let own = Dashboard { defaults: BTreeMap::new(), ..dashboard.clone() }.parameters(&shared);
@@ -180,8 +182,7 @@ fn dashboard_of(fields: &Fields) -> Dashboard {
         to: fields.text("to"),
         refresh: fields.text("refresh"),
         pickers: fields.get("pickers").replace(',', " ").split_whitespace().map(str::to_owned).collect(),
-        // Without the field, only a new dashboard has it, so that an old one keeps its numbers.
-        variables_filter_all: fields.get(FILTER_ALL).parse().unwrap_or(fields.text("version").is_none()),
+        variables_filter_all: fields.get(FILTER_ALL) == "true",
         defaults: defaults.into_iter().map(|(name, values)| (name.to_owned(), values.join("\n"))).collect(),
         panels: panels_in(fields.get("layout")).filter(|it| !it.is_empty()).unwrap_or(listed),
     }

@@ -12,7 +12,7 @@ use metlog_reports::number::counted;
 use metlog_reports::saved::{Item, Kind, Library};
 
 pub(super) async fn show(library: Library, request: RequestContext) -> Page {
-    if added(&request).is_some() && request.rights.can_edit() {
+    if added(&request, &[]).is_some() && request.rights.can_edit() {
         let form = request.moved_to(NEW, &[]);
         return menu(&request, &library, &form, html! {}, html! { a href=(form) { "New dashboard" } }).await;
     }

@@ -49,7 +49,7 @@ impl Variable {
         }
         // Choosing nothing means all choices. The dashboard has read only the variable's choices. If this report lists
         // its choices with another query, "all" would give it the wrong values.
-        let has_other_choices = own.query.is_some() && own.query != self.declared.query;
+        let has_other_choices = own.query.is_some() && own.query != self.declared.query && !own.is_from_picker();
         if own.is_multiple && has_other_choices && self.chosen_count() == 0 {
             return Err(ViewError::new(format!("Choose values of {}: another report lists them.", own.title)));
         }

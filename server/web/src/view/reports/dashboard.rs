@@ -7,11 +7,14 @@ use crate::view::page::Page;
 use axum::response::Redirect;
 use maud::{Markup, html};
 use metlog_reports::dashboard::{Dashboard, Panel};
+use metlog_reports::report::Report;
 use metlog_reports::saved::{Kind, Library};
 
 /// The URL parameter that holds the fixed parameter values of a panel being added, as JSON.
 pub(super) const ADD_WITH: &str = "add-with";
-/// The URL parameter that holds the text of a panel being added. `add` names a report instead.
+/// The URL parameter or field that names a report to copy into a panel. `add` names a report to share instead.
+pub(in crate::view) const ADD_COPY: &str = "add-copy";
+/// The URL parameter that holds the text of a panel being added.
 const ADD_TEXT: &str = "add-text";
 /// The field in a new panel's form that names the dashboard.
 pub(in crate::view) const CHOSEN: &str = "dashboard";
@@ -28,10 +31,11 @@ pub(in crate::view) fn new_chart(request: &RequestContext, dashboard: &Dashboard
 }
 
 /// Returns the panel that the URL asks to add.
-pub(in crate::view) fn added(request: &RequestContext) -> Option<Panel> {
+pub(in crate::view) fn added(request: &RequestContext, shared: &[Report]) -> Option<Panel> {
     let parameters = serde_json::from_str(request.get(ADD_WITH).unwrap_or_default()).unwrap_or_default();
-    let shared = request.get("add").map(|report| Panel { parameters, ..Panel::from_name(report) });
-    shared.or_else(|| Some(Panel::from_text(request.get(ADD_TEXT)?.to_owned())))
+    let copy = request.get(ADD_COPY).map(|report| Panel::from_name(report).independent(shared));
+    let own = request.get(ADD_TEXT).map(|text| Panel::from_text(text.to_owned()));
+    Some(Panel { parameters, ..request.get("add").map(Panel::from_name).or(copy).or(own)? })
 }
 
 /// Renders a warning that lists the dashboards showing a report, for a user who is about to change or delete it.

@@ -42,7 +42,7 @@ use crate::view::route::Route;
 use axum::extract::Path;
 use catalog::{Broken, ReportCatalog};
 use compared::Values;
-use dashboard::ADD_WITH;
+use dashboard::{ADD_COPY, ADD_WITH};
 use fields::ReportQuery;
 use maud::{Markup, html};
 use metlog_reports::alert::{Details, Rule};
@@ -210,7 +210,7 @@ fn actions(request: &RequestContext, report: &Report, panel: &Panel, query: &Rep
             @if let Some(item) = &report.saved { (draft::edit_link(request, Kind::Report, item, "Edit")) }
             @if request.rights.can_edit() {
                 a.button href=(copy) { "Save a copy" }
-                a.button href=(request.link("/dashboards", &[("add", &report.name), (ADD_WITH, &panel.parameters_json())])) data-menu { "Add to dashboard" }
+                a.button href=(request.link("/dashboards", &[(ADD_COPY, &report.name), (ADD_WITH, &panel.parameters_json())])) data-menu { "Add to dashboard" }
             }
             @let in_editor = read.link_with_range("/explore", &[query.pair()]);
             @if let Some(chart) = chart {
