@@ -91,7 +91,7 @@ mod tests {
         let mut files = crate::workspace::files().unwrap();
         files.retain(|file| file.iter().any(|part| part == "src") && !is_test(file) && !has_prefix(file, elsewhere));
         files.retain(|file| added_by(&file.to_string_lossy()).iter().all(|stage| *stage == "oldest-rust"));
-        assert_eq!(files, [Path::new(""); 0]);
+        assert!(files.is_empty(), "{files:?}");
     }
 
     #[test]
