@@ -23,7 +23,7 @@ from ._spans import Span, current_context
 from ._timer import Timer
 from .propagation import Context
 
-__version__ = "0.1.0"
+__version__ = "0.1.1"
 __all__ = [
     "Captured", "Client", "ConfigError", "Context", "Destination", "Outcome", "Span", "Stats", "Timer",
     "close", "count", "current_context", "decr", "default", "flush", "gauge", "gauge_delta", "histogram", "incr",
