@@ -54,7 +54,7 @@ def plain_log(metlog, service):
         logs(metlog, {"service.name": service, "deployment.environment.name": place}, records)
 
 
-def timer(metlog, service):
+def timer(metlog, service, key):
     for place in PLACES:
         points = [
             {"startTimeUnixNano": str(at * 10**9), "timeUnixNano": str((at + 15) * 10**9), "count": 30}
@@ -64,7 +64,7 @@ def timer(metlog, service):
         ]
         histogram = {"aggregationTemporality": 1, "dataPoints": points}
         metric = {"name": "http.server.request.duration", "unit": "ms", "histogram": histogram}
-        resource = {"attributes": attributes({"service.name": service, "deployment.environment.name": place})}
+        resource = {"attributes": attributes({"service.name": service, key: place})}
         send_otlp(
             metlog, "metrics", {"resourceMetrics": [{"resource": resource, "scopeMetrics": [{"metrics": [metric]}]}]}
         )
@@ -90,20 +90,39 @@ def test_a_failure_in_staging_is_not_one_in_production_whatever_counts_the_reque
     metlog = start(listener=f'http = "127.0.0.1:{port}"\n')
     access_log(metlog, "by-resource", "deployment.environment.name", True)
     access_log(metlog, "by-field", "env", False)
-    timer(metlog, "timed")
+    access_log(metlog, "by-namespace", "k8s.namespace.name", True)
+    timer(metlog, "timed", "deployment.environment.name")
+    timer(metlog, "timed-pod", "k8s.namespace.name")
+    with_page = ["by-resource", "by-field", "by-namespace", "timed", "timed-pod"]
     histogram(port, "scraped", "environment")
     histogram(port, "scraped-env", "env")
     found = {it["cause"]: (it["environment"], it["severity"]) for it in incidents(metlog, RANGE)}
-    assert found == dict.fromkeys(
-        ["by-resource", "by-field", "timed", "scraped", "scraped-env"], ("staging", "critical")
-    )
+    assert found == dict.fromkeys([*with_page, "scraped", "scraped-env"], ("staging", "critical"))
 
-    for service in ["by-resource", "by-field", "timed"]:
+    for service in with_page:
         page = f"/services?service={service}&{RANGE}"
         tabs = dict(links(metlog.get(page).decode()))
         rates = [re.search(r"error rate (\S+) %", text(card(metlog, tabs[place], "summary")))[1] for place in PLACES]
         assert [round(float(rate)) for rate in rates] == [0, 25], service
         assert [service in listed(metlog, tabs[place]) for place in PLACES] == [False, True]
+
+
+def test_an_environment_that_got_its_name_hours_ago_is_not_silent_but_a_dead_one_is(start):
+    metlog, change = start(), PAST - 5 * 3600
+    times = [*range(PAST - 29 * 3600, PAST - 21 * 3600, 10), *range(change - 3600, PAST, 10)]
+    for service, before, after in [
+        ("named", [""], ["production"]),
+        ("renamed", ["prod", "staging"], ["production", "staging"]),
+        ("dead", ["production", "staging"], ["staging"]),
+    ]:
+        lines = [(at, {"env": place} if place else {}) for at in times for place in (before if at < change else after)]
+        records = [
+            {"timeUnixNano": str(at * 10**9), "attributes": attributes(own | {"method": "GET", "status": "200"})}
+            for at, own in lines
+        ]
+        logs(metlog, {"service.name": service}, records)
+    found = [(it["cause"], it["state"], it["environment"]) for it in incidents(metlog, RANGE)]
+    assert found == [("dead", "silent", "production")]
 
 
 def test_error_messages_count_for_the_environments_that_have_them(start):

@@ -17,7 +17,8 @@ const ENVIRONMENT_FIELDS: [&str; 4] =
     ["resource.deployment.environment.name", "resource.deployment.environment", "service.environment", "namespace"];
 /// Further fields in which a request in an access log may name its environment. The counts that are stored with
 /// messages lack them, so a query about all messages would have to read each row.
-const ACCESS_FIELDS: [&str; 4] = ["deployment.environment.name", "deployment.environment", "environment", "env"];
+const ACCESS_FIELDS: [&str; 5] =
+    ["deployment.environment.name", "deployment.environment", "environment", "env", "resource.k8s.namespace.name"];
 const ENVIRONMENT_ATTRIBUTES: [&str; 3] =
     ["deployment.environment.name", "deployment.environment", "k8s.namespace.name"];
 /// The labels in which a Prometheus series may name its environment, with the likeliest first.
@@ -48,7 +49,8 @@ fn environment_keys(table: Table) -> (&'static str, Vec<&'static str>) {
     } else if table == Table::Spans {
         ("resource_attributes", ENVIRONMENT_ATTRIBUTES.into())
     } else {
-        ("tags", [&ENVIRONMENT_ATTRIBUTES[..2], &ENVIRONMENT_LABELS].concat())
+        let (named, namespace) = ENVIRONMENT_ATTRIBUTES.split_at(2);
+        ("tags", [named, &ENVIRONMENT_LABELS, namespace].concat())
     }
 }
 

@@ -344,6 +344,8 @@ fn silences(system: &System, service: &str, sent: &Sent) -> Vec<Finding> {
     // The trickle may consist of health checks. The search below leaves these out, and gives a clearer finding.
     findings.retain(|it| it.trickle_max.is_none());
     let count = |all: &[&Minutes]| all.iter().flat_map(|minutes| minutes.values()).map(|it| it.count).sum::<f64>();
+    let known = BTreeSet::from_iter(earlier.requests.keys().map(|it| &it.environment));
+    let has_new_environment = requests.keys().any(|it| !known.contains(&it.environment));
     for environment in BTreeSet::from_iter(operations.iter().map(|it| &it.environment)) {
         let busy_min = MISSED_SHARE * count(&of_users(requests, environment, None));
         let is_busy =
@@ -358,7 +360,9 @@ fn silences(system: &System, service: &str, sent: &Sent) -> Vec<Finding> {
                 // successor must be in another environment.
                 let heirs = requests.iter().filter(|(it, _)| name.is_some() || it.environment != *environment);
                 let near = since.max(system.read_from + 2 * LASTING) - LASTING..since + CALM;
-                let is_renamed = heirs.filter_map(|(_, minutes)| minutes.keys().next()).any(|at| near.contains(at));
+                let has_heir = heirs.filter_map(|(_, minutes)| minutes.keys().next()).any(|at| near.contains(at));
+                // If the environment ended before the time that was read, its successor is one that earlier days lack.
+                let is_renamed = has_heir || (recent.is_empty() && has_new_environment);
                 // A wider silence that has ended does not cover a narrower one that is still open. The wider one may
                 // have ended only because health checks or a trickle came back.
                 let is_open = finding.episode.until.is_none();
