@@ -165,10 +165,10 @@ impl Diagnosis {
         let worst = members[0].clone();
         let chosen =
             |is_wanted: &dyn Fn(&Explained) -> bool| Vec::from_iter(members.iter().filter(|it| is_wanted(it)).cloned());
-        // Choose the findings that describe the cause. The three views are: the cause's own findings except those about
-        // its calls; all its own findings; and the calls of the service in which the fault first shows. Take the first
-        // view that has a current finding. Current means open, unless all findings have ended.
-        let views = [
+        // Choose the findings that describe the cause. The three choices are: the cause's own findings except those
+        // about its calls; all its own findings; and the calls of the service in which the fault first shows. Take the
+        // first choice that has a current finding. Current means open, unless all findings have ended.
+        let choices = [
             chosen(&|it| it.service() == node && !it.is_of_calls()),
             chosen(&|it| it.service() == node),
             chosen(&|it| {
@@ -179,7 +179,8 @@ impl Diagnosis {
         // A loss of traffic that follows from a slowdown does not describe the cause by itself.
         let state = |it: &Explained| (it.finding.episode.until.is_some(), it.verdict.follows_slowdown);
         let is_current = |it: &Explained| state(it) == state(&worst);
-        let findings = views.into_iter().find(|view| view.iter().any(is_current)).unwrap_or_else(|| members.clone());
+        let findings =
+            choices.into_iter().find(|choice| choice.iter().any(is_current)).unwrap_or_else(|| members.clone());
         let mut others: BTreeMap<Node, Vec<Explained>> = BTreeMap::new();
         for member in chosen(&|it| it.service() != node && !it.is_of_calls()) {
             others.entry(member.service()).or_default().push(member);

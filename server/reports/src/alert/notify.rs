@@ -111,9 +111,9 @@ impl Alerts {
         self.forget_unsendable();
         let receivers = self.receivers();
         let mut pacings = Vec::from_iter(receivers.iter().map(|_| Pacing::default()));
-        let rounds =
+        let sends =
             Vec::from_iter(receivers.iter().zip(&mut pacings).map(|(to, pacing)| self.tell_one(to, pacing, now)));
-        join_all(rounds).await.into_iter().all(|it| it)
+        join_all(sends).await.into_iter().all(|it| it)
     }
 
     /// Drops the resolved alerts whose receiver is not configured, since their resolution can never be sent.
@@ -121,10 +121,7 @@ impl Alerts {
         self.state.lock().forget_resolved(|name| self.receiver(name).is_none());
     }
 
-    /// Like [`Alerts::tell`], for one receiver.
-    ///
-    /// The background task sends in *rounds* of about a second, so that a new urgent alert need not wait behind many
-    /// others. If `pacing` has begun such a round, sending stops at the end of that round.
+    /// Like [`Alerts::tell`], for one receiver. If `pacing` has begun a burst, sending stops at its end.
     pub(super) async fn tell_one(&self, receiver: &Receiver, pacing: &mut Pacing, mut now: Micros) -> bool {
         let repeat = receiver.repeat_interval();
         let expires = receiver.is_alertmanager();
@@ -140,7 +137,7 @@ impl Alerts {
                 tokio::time::sleep(pause).await;
                 now += pause.as_micros() as Micros;
             }
-            if pacing.is_round_over() {
+            if pacing.is_burst_over() {
                 break;
             }
         }
@@ -230,9 +227,9 @@ async fn post(receiver: &Receiver, pacing: &mut Pacing, group: Group, to: Audien
                 }
             }
         }
-        // Stop when the round's time is up, unless a request has failed. A failure makes the whole rule back off, so
+        // Stop when the burst's time is up, unless a request has failed. A failure makes the whole rule back off, so
         // any alert left unsent now would have to wait for the retry too.
-        if failure.is_none() && pacing.is_round_over() {
+        if failure.is_none() && pacing.is_burst_over() {
             break;
         }
     }

@@ -27,15 +27,15 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_sec
 const RESOLUTION_TIME: Micros = 5 * MINUTE;
 /// The length of the sliding window in which requests count towards a [`Rate`].
 const RATE_WINDOW: Duration = Duration::from_mins(1);
-/// Notifications are sent in rounds, each of which starts with the most urgent alerts. A round ends after this time, so
-/// that a new urgent alert need not wait until all less urgent ones have been sent.
-const ROUND_TIME: Duration = Duration::from_secs(1);
+/// Notifications are sent in *bursts*, each of which starts with the most urgent alerts. A burst ends after this time,
+/// so that a new urgent alert need not wait until all less urgent ones have been sent.
+const BURST_TIME: Duration = Duration::from_secs(1);
 
-/// What the background task that sends to one receiver remembers from one round of sending to the next.
+/// What the background task that sends to one receiver remembers from one burst to the next.
 #[derive(Default)]
 pub(super) struct Pacing {
-    /// When the current round ends. `None` if the round runs until everything due is sent.
-    round_end: Option<Instant>,
+    /// When the current burst ends. `None` if the burst runs until everything due is sent.
+    burst_end: Option<Instant>,
     /// The times of the latest requests. Only recorded for a receiver with a rate limit.
     requests: VecDeque<Instant>,
     /// Until this time, only the most urgent alerts ([`Urgency::Page`]) are sent. The rest of the receiver's rate limit
@@ -82,13 +82,13 @@ impl Failure {
 }
 
 impl Pacing {
-    /// Begins a round of [`ROUND_TIME`].
-    pub(super) fn begin_round(&mut self) {
-        self.round_end = Some(Instant::now() + ROUND_TIME);
+    /// Begins a burst of [`BURST_TIME`].
+    pub(super) fn begin_burst(&mut self) {
+        self.burst_end = Some(Instant::now() + BURST_TIME);
     }
 
-    pub(super) fn is_round_over(&self) -> bool {
-        self.round_end.is_some_and(|end| end <= Instant::now())
+    pub(super) fn is_burst_over(&self) -> bool {
+        self.burst_end.is_some_and(|end| end <= Instant::now())
     }
 
     /// Records a request. If the last minute has had `rate.shared_per_minute` requests, holds back the less urgent

@@ -375,7 +375,7 @@ async fn evaluate_periodically(alerts: Weak<Alerts>, peers: Option<Arc<dyn Peers
                 None => None,
             };
             let (readers, others): (Vec<_>, _) = jobs.into_iter().partition(|job| alerts.reads_results(&job.rule));
-            // These rules form a later round, since an earlier view of the rows would lack the newest results.
+            // These rules form a later round, since an earlier one would lack the newest results.
             let after_recording = async {
                 if !readers.is_empty() {
                     alerts.wait_for_results(now).await;
@@ -412,12 +412,12 @@ async fn notify_periodically(alerts: Weak<Alerts>, name: String) {
     loop {
         let Some(alerts) = alerts.upgrade() else { return };
         let mut replacements = alerts.receivers.subscribe();
-        pacing.begin_round();
+        pacing.begin_burst();
         if let Some(receiver) = alerts.receiver(&name).filter(|_| !pacing.is_paused()) {
             alerts.tell_one(&receiver, &mut pacing, now()).await;
         }
         drop(alerts);
-        let wait = if pacing.is_round_over() { Duration::ZERO } else { POLL_INTERVAL };
+        let wait = if pacing.is_burst_over() { Duration::ZERO } else { POLL_INTERVAL };
         if tokio::time::timeout(wait, replacements.changed()).await.is_ok() {
             pacing = Pacing::default();
         }

@@ -5,9 +5,9 @@
 //! in the warehouse. The rules that are due together form a *round*, and their queries share one listing of the
 //! warehouse's files.
 pub(super) mod arrival;
+mod baselines;
 mod examine;
 mod reach;
-mod rounds;
 mod senders;
 
 use super::details::Details;

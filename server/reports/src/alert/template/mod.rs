@@ -32,8 +32,8 @@ pub(super) const OUTPUT_BYTES_MAX: usize = 16 * 1024;
 const WORK_BYTES_MAX: usize = 256 * 1024;
 /// What a value counts towards [`WORK_BYTES_MAX`] besides its text.
 const VALUE_BYTES: usize = 64;
-/// The most rounds of all loops in one run.
-const ROUNDS_MAX: u64 = 1_000;
+/// The most iterations of all loops in one run.
+const ITERATIONS_MAX: u64 = 1_000;
 /// The most `else` in a template. `gotmpl` limits other nesting, but recurses for each `else if`.
 const BRANCHES_MAX: usize = 50;
 
@@ -96,7 +96,7 @@ impl Template {
             .func(CHECKED, move |piped| checked(&piped[0], &counter))
             .func(PRINTED, move |piped| printed(&piped[0], style).map(Value::from))
             .func("printf", move |arguments| printf(arguments, style))
-            .max_range_iters(ROUNDS_MAX)
+            .max_range_iters(ITERATIONS_MAX)
             .add_parse_tree("alert", tree);
         Ok(Template { program, work })
     }

@@ -143,9 +143,9 @@ fn column_named_like_a_built_in_label_keeps_rows_apart() {
 fn undelivered_resolutions_and_history_are_bounded() {
     let rule = rule("threshold = 5");
     let mut state = State::new();
-    for round in 0..7 {
-        let breach = |row| (BTreeMap::from([("id".to_owned(), format!("{round}.{row}"))]), 9.0);
-        state.evaluated(&rule, Evaluation { breaches: (0..1_000).map(breach).collect(), worst: None }, round);
+    for turn in 0..7 {
+        let breach = |row| (BTreeMap::from([("id".to_owned(), format!("{turn}.{row}"))]), 9.0);
+        state.evaluated(&rule, Evaluation { breaches: (0..1_000).map(breach).collect(), worst: None }, turn);
         due(&mut state);
         state.prepare("errors", "default");
     }

@@ -1,9 +1,9 @@
-//! Looks for incidents in the background whenever neither the web UI nor an alert rule has done so for a while. Each
-//! such search is called a round, and notifies nobody.
+//! Looks for incidents in the background whenever neither the web UI nor an alert rule has done so for a while. Such a
+//! search notifies nobody.
 //!
 //! A search reads only a limited history, and saves the baseline, which is what was usual in the hours before, when it
-//! first finds an incident. Without these rounds, a long incident might first be seen when the healthy hours have left
-//! that history, and would then look usual.
+//! first finds an incident. Without these searches, a long incident might first be seen when the healthy hours have
+//! left that history, and would then look usual.
 use crate::alert::runner::Alerts;
 use crate::incidents::{Baselines, Reader};
 use crate::range::{Micros, Range};
@@ -15,7 +15,7 @@ use metlog_model::time::{HOUR, MINUTE};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// The time between rounds, which is a quarter of the shortest history that a search for incidents reads.
+/// The time between searches, which is a quarter of the shortest history that a search for incidents reads.
 const INTERVAL: Micros = 30 * MINUTE;
 /// How often the wall clock is checked. Unlike a timer, the wall clock also advances while the host is suspended.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -28,25 +28,25 @@ impl Alerts {
 
     /// Looks for incidents periodically, until the last reference to `self` is dropped. Needs a Tokio runtime.
     ///
-    /// Requests to an object store cost money, so the rounds pause when no rows arrive. One more round runs after the
-    /// last rows, because that silence may itself be an incident. If there are several listeners, `peers` supplies the
-    /// number of rows that all listeners received. Otherwise `received` supplies this server's number.
+    /// Requests to an object store cost money, so the searches pause when no rows arrive. One more search runs after
+    /// the last rows, because that silence may itself be an incident. If there are several listeners, `peers` supplies
+    /// the number of rows that all listeners received. Otherwise `received` supplies this server's number.
     pub fn watch_incidents(
         self: &Arc<Alerts>,
         peers: Option<Arc<dyn Peers>>,
         received: impl Fn() -> Option<u64> + Send + 'static,
     ) {
         let alerts = Arc::downgrade(self);
-        // The numbers of received rows at the last two rounds, with the older first.
+        // The numbers of received rows at the last two searches, with the older first.
         let mut counts = [Some(0); 2];
-        let mut last_round = chrono::Utc::now().timestamp_micros();
+        let mut last_search = chrono::Utc::now().timestamp_micros();
         tokio::spawn(async move {
             loop {
                 tokio::time::sleep(POLL_INTERVAL).await;
                 let Some(alerts) = alerts.upgrade() else { return };
                 let now = chrono::Utc::now().timestamp_micros();
-                last_round = last_round.max(alerts.baselines.judged()).min(now);
-                if now - last_round < INTERVAL {
+                last_search = last_search.max(alerts.baselines.judged()).min(now);
+                if now - last_search < INTERVAL {
                     continue;
                 }
                 let count = match &peers {
@@ -57,7 +57,7 @@ impl Alerts {
                     alerts.judge_services(now).await;
                 }
                 counts = [counts[1], count];
-                last_round = now;
+                last_search = now;
             }
         });
     }
