@@ -69,18 +69,18 @@ impl fmt::Display for Labels {
             name.starts_with(|c: char| !c.is_ascii_digit())
                 && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == also)
         };
-        let mut parts = Vec::new();
+        let mut items = Vec::new();
         match self.get(NAME) {
             "" => (),
             name if is_plain(name, ':') && self.0.len() == 1 => return f.write_str(name),
             name if is_plain(name, ':') => f.write_str(name)?,
-            name => parts.push(format!("{name:?}")),
+            name => items.push(format!("{name:?}")),
         }
-        parts.extend(self.iter().filter(|(name, _)| *name != NAME).map(|(name, value)| match is_plain(name, '_') {
+        items.extend(self.iter().filter(|(name, _)| *name != NAME).map(|(name, value)| match is_plain(name, '_') {
             true => format!("{name}={value:?}"),
             false => format!("{name:?}={value:?}"),
         }));
-        write!(f, "{{{}}}", parts.join(", "))
+        write!(f, "{{{}}}", items.join(", "))
     }
 }
 

@@ -20,7 +20,7 @@ const ROUTINE: &str = "agent caller cloud code container dropped_attributes ecs 
     pod process resource scope service service_version severity_text span span_id spanId spanid stream telemetry \
     thread time timestamp trace trace_flags trace_id traceId traceid";
 
-fn last_part(key: &str) -> &str {
+fn last_segment(key: &str) -> &str {
     key.rsplit('.').next().unwrap_or(key)
 }
 
@@ -31,7 +31,7 @@ pub fn kind(of_message: &str) -> Option<&str> {
 
 /// True for a field that holds an HTTP status code.
 pub fn is_status(key: &str, value: &str) -> bool {
-    STATUS.contains(&last_part(key)) && value.parse().is_ok_and(|code: u16| (100..600).contains(&code))
+    STATUS.contains(&last_segment(key)) && value.parse().is_ok_and(|code: u16| (100..600).contains(&code))
 }
 
 /// Returns the fields to show: a request's status, method, path and duration, and then other short fields whose values
@@ -46,10 +46,10 @@ pub fn fields<'m>(payload: &str, all: impl Iterator<Item = (&'m str, &'m str)>) 
         |value: &str| value.len() <= VALUE_BYTES_MAX && !value.contains('\n') && !value.starts_with(['{', '[']);
     // A very short value is kept even if the payload contains it, since that may be chance, but a method is not.
     let is_repeated =
-        |key: &str, value: &str| (value.len() >= 4 || last_part(key) == "method") && payload.contains(value);
+        |key: &str, value: &str| (value.len() >= 4 || last_segment(key) == "method") && payload.contains(value);
     let is_news = |key: &str, value: &str| !matches!(value, "" | "-") && !is_repeated(key, value);
     let mut telling: Vec<_> = all.filter(|(key, value)| !is_routine(key) && is_short(value)).collect();
-    let rank = |key: &str| OF_REQUEST.iter().position(|names| names.contains(&last_part(key))).unwrap_or(usize::MAX);
+    let rank = |key: &str| OF_REQUEST.iter().position(|names| names.contains(&last_segment(key))).unwrap_or(usize::MAX);
     telling.sort_by_key(|(key, _)| rank(key));
     telling.into_iter().filter(|(key, value)| is_news(key, value)).take(FIELDS_MAX).collect()
 }

@@ -132,11 +132,11 @@ pub fn of_kept_gauges(range: &Range) -> String {
     fill(&format!("{} and {}", kept_before(), idle::is_kept_sql()), &of_range(range)).sql
 }
 
-/// Splits each range into up to three parts, and returns the union of one query for each part. `select` writes that
-/// query, given the condition on time. The added column `period` has the range's index.
+/// Splits each range into up to three stretches, and returns the union of one query for each stretch. `select` writes
+/// that query, given the condition on time. The added column `period` has the range's index.
 ///
-/// The whole hours within a range form a separate part. That part needs no test for overlap, so the engine can read it
-/// from rollups.
+/// The whole hours within a range form a separate stretch. That stretch needs no test for overlap, so the engine can
+/// read it from rollups.
 ///
 /// `ranges[0]` is the current range, and the others are earlier ranges for comparison. A window that crosses the end of
 /// an earlier range does not count for that range, since it may already count for the current one.
@@ -146,11 +146,11 @@ pub fn over(ranges: &[Range], select: impl Fn(&str) -> String) -> String {
         let first = range.start.div_euclid(HOUR) * HOUR + HOUR;
         let last = range.end.div_euclid(HOUR) * HOUR;
         let late = range.end + if period == 0 { LATE.1 } else { 1 };
-        let parts = match first < last {
+        let stretches = match first < last {
             true => vec![ending(range, range.start, first), within(&(first..last)), ending(range, last, late)],
             false => vec![ending(range, range.start, late)],
         };
-        queries.extend(parts.iter().map(|time| format!("select {period} as period, * from ({})", select(time))));
+        queries.extend(stretches.iter().map(|time| format!("select {period} as period, * from ({})", select(time))));
     }
     queries.join(" union all ")
 }

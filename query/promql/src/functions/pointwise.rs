@@ -56,21 +56,21 @@ fn of_number(name: &str) -> Option<Pointwise> {
 
 fn of_date(name: &str) -> Option<Pointwise> {
     let function: Pointwise = match name {
-        "minute" => |value, _| part(value, |date| date.minute()),
-        "hour" => |value, _| part(value, |date| date.hour()),
-        "day_of_week" => |value, _| part(value, |date| date.weekday().num_days_from_sunday()),
-        "day_of_month" => |value, _| part(value, |date| date.day()),
-        "day_of_year" => |value, _| part(value, |date| date.ordinal()),
-        "days_in_month" => |value, _| part(value, |date| date.num_days_in_month()),
-        "month" => |value, _| part(value, |date| date.month()),
-        "year" => |value, _| part(value, |date| date.year()),
+        "minute" => |value, _| date_field(value, |date| date.minute()),
+        "hour" => |value, _| date_field(value, |date| date.hour()),
+        "day_of_week" => |value, _| date_field(value, |date| date.weekday().num_days_from_sunday()),
+        "day_of_month" => |value, _| date_field(value, |date| date.day()),
+        "day_of_year" => |value, _| date_field(value, |date| date.ordinal()),
+        "days_in_month" => |value, _| date_field(value, |date| date.num_days_in_month()),
+        "month" => |value, _| date_field(value, |date| date.month()),
+        "year" => |value, _| date_field(value, |date| date.year()),
         _ => return None,
     };
     Some(function)
 }
 
 /// Returns a part of the UTC date at `seconds` since 1970, or NaN if the number is not a valid date.
-fn part<T: Into<f64>>(seconds: f64, of: fn(DateTime<Utc>) -> T) -> Option<f64> {
+fn date_field<T: Into<f64>>(seconds: f64, of: fn(DateTime<Utc>) -> T) -> Option<f64> {
     let date = DateTime::from_timestamp(seconds as i64, 0).filter(|_| !seconds.is_nan());
     Some(date.map_or(f64::NAN, |date| of(date).into()))
 }

@@ -92,8 +92,8 @@ impl<'t> Cursor<'t> {
         self.word(is_word)
     }
 
-    fn word(&mut self, is_part: fn(char) -> bool) -> Option<&'t str> {
-        let length = self.rest.find(|c| !is_part(c)).unwrap_or(self.rest.len());
+    fn word(&mut self, is_in_word: fn(char) -> bool) -> Option<&'t str> {
+        let length = self.rest.find(|c| !is_in_word(c)).unwrap_or(self.rest.len());
         (length > 0 && !self.rest.starts_with(|c: char| c.is_ascii_digit())).then(|| self.advance(length))
     }
 

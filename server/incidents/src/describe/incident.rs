@@ -137,14 +137,14 @@ impl Incident {
 }
 
 impl Loss {
-    fn new(system: &System, Contribution { part, amount, repeats, .. }: &Contribution) -> Loss {
-        let service = &part.service;
-        let place = match &part.callee {
+    fn new(system: &System, Contribution { site, amount, repeats, .. }: &Contribution) -> Loss {
+        let service = &site.service;
+        let place = match &site.callee {
             None => format!("in {service}"),
             Some(callee) if repeats.is_some() => format!("in more calls from {service} to {}", system.name(callee)),
             Some(Node::Service(callee)) => format!("between {service} and {callee}"),
             Some(peer) => format!("in calls from {service} to {}", system.name(peer)),
         };
-        Loss { place, operation: part.name.clone(), ms: *amount }
+        Loss { place, operation: site.name.clone(), ms: *amount }
     }
 }

@@ -256,18 +256,18 @@ impl Writer<'_> {
             verdict.contributions.iter().find(|it| it.repeats.is_some() && verdict.cause.as_ref() == Some(&it.node));
         let Some(top) = repeated.or(verdict.contributions.first()) else { return };
         let total: f64 = verdict.contributions.iter().map(|contribution| contribution.amount).sum();
-        let name = &top.part.name;
+        let name = &top.site.name;
         if verdict.cause.is_none() {
             let explains = if is_over { "explained" } else { "explains" };
             self.say(&format!(" No single service or dependency {explains} most of it."));
         } else if let Some(Repeats { now, usually }) = top.repeats {
-            let calls = match &top.part.callee {
+            let calls = match &top.site.callee {
                 _ if top.is_statement => "queries".to_owned(),
                 Some(callee) => format!("calls to {}", self.system.name(callee)),
                 None => "calls".to_owned(),
             };
             // The span of an HTTP call is often named only by its method, such as `GET`, which is not worth quoting.
-            let is_method = top.part.callee.is_some() && name.split(' ').all(|word| HTTP_WORDS.contains(&word));
+            let is_method = top.site.callee.is_some() && name.split(' ').all(|word| HTTP_WORDS.contains(&word));
             let named = if is_method { String::new() } else { format!(": “{name}”") };
             self.say(&format!(" That {is} {now} {calls} for a request, usually {usually}{named}."));
         } else if top.is_statement && matches!(top.node, Node::Peer(_)) && top.amount >= STATEMENT_SHARE_MIN * total {

@@ -2,10 +2,10 @@
 //! cause is the [`Node`], a service or a dependency, in which most of the time was lost or most of the failures began.
 //!
 //! Traces from the start of the finding, its onset, are compared with traces from just before. Each request is divided
-//! into [`Part`]s: the services' own work, and their calls. For example, the parts of a request to `web` may take these
+//! into [`Site`]s: the services' own work, and their calls. For example, the sites of a request to `web` may take these
 //! times:
 //!
-//! | part | before | during | lost |
+//! | site | before | during | lost |
 //! |---|---|---|---|
 //! | the work of `web` | 20 ms | 20 ms | 0 ms |
 //! | the work of `cart` | 10 ms | 110 ms | 100 ms |
@@ -14,7 +14,7 @@
 //! Redis accounts for more than half of the lost time, so Redis is the cause.
 use super::findings::{Finding, Measure};
 use super::rules::Symptom;
-use super::sample::{Part, Placed, Role, Sample};
+use super::sample::{Placed, Role, Sample, Site};
 use super::system::Node;
 use super::tally::FACTOR;
 use metlog_model::sent::sketch;
@@ -32,10 +32,10 @@ const OTHER_CALLS_MIN: f64 = 0.15;
 /// long loop.
 const CHILDREN_MAX: usize = 100;
 
-/// What one part contributed to a finding.
+/// What one site contributed to a finding.
 #[derive(Debug, Clone)]
 pub(crate) struct Contribution {
-    pub(crate) part: Part,
+    pub(crate) site: Site,
     /// The node that is blamed for this contribution.
     pub(crate) node: Node,
     /// For an average bad request: the ms lost here, or the chance that its failure began here.
@@ -56,7 +56,7 @@ pub(crate) struct Repeats {
 pub(crate) struct Verdict {
     /// `None` if no single node explains most of the finding.
     pub(crate) cause: Option<Node>,
-    /// What each part contributed, with the largest amount first. Empty if no trace shows the finding.
+    /// What each site contributed, with the largest amount first. Empty if no trace shows the finding.
     pub(crate) contributions: Vec<Contribution>,
     /// For a silence, in which a service's requests have stopped, the service that used to send most of the requests.
     pub(crate) caller: Option<String>,
@@ -68,7 +68,7 @@ pub(crate) struct Verdict {
     pub(crate) follows_slowdown: bool,
 }
 
-/// How a part behaved before the onset.
+/// How a site behaved before the onset.
 #[derive(Debug, Clone, Copy, Default)]
 struct Usual {
     median_ms: f64,
@@ -76,13 +76,13 @@ struct Usual {
     mostly_fails: bool,
 }
 
-type Amounts<'s> = BTreeMap<&'s Part, f64>;
+type Amounts<'s> = BTreeMap<&'s Site, f64>;
 
 /// A comparison of the traces during an onset with the traces before the onset.
 pub(crate) struct Comparison<'s> {
     before: &'s Sample,
     during: &'s Sample,
-    usual: BTreeMap<&'s Part, Usual>,
+    usual: BTreeMap<&'s Site, Usual>,
     /// The pairs of caller and callee for which the caller is blamed for the time that the calls lose.
     slow_callers: Vec<(&'s String, &'s Node)>,
 }
@@ -108,27 +108,27 @@ fn majority<K: Ord>(amounts: impl IntoIterator<Item = (K, f64)>) -> Option<K> {
 
 impl<'s> Comparison<'s> {
     pub(crate) fn new(before: &'s Sample, during: &'s Sample) -> Comparison<'s> {
-        let mut by_part: BTreeMap<&Part, Vec<&Placed>> = BTreeMap::new();
-        before.spans.iter().for_each(|placed| by_part.entry(&placed.part).or_default().push(placed));
-        let usual = by_part.into_iter().map(|(part, spans)| {
+        let mut by_site: BTreeMap<&Site, Vec<&Placed>> = BTreeMap::new();
+        before.spans.iter().for_each(|placed| by_site.entry(&placed.site).or_default().push(placed));
+        let usual = by_site.into_iter().map(|(site, spans)| {
             let times = Vec::from_iter(spans.iter().map(|placed| placed.own_ms));
             let mostly_fails = 2 * spans.iter().filter(|placed| placed.span.has_failed).count() > spans.len();
-            (part, Usual { median_ms: quantile(times.clone(), 0.5), p90_ms: quantile(times, 0.9), mostly_fails })
+            (site, Usual { median_ms: quantile(times.clone(), 0.5), p90_ms: quantile(times, 0.9), mostly_fails })
         });
         let mut comparison = Comparison { before, during, usual: usual.collect(), slow_callers: Vec::new() };
         comparison.slow_callers = comparison.find_slow_callers();
         comparison
     }
 
-    fn usual(&self, part: &Part) -> Usual {
-        self.usual.get(part).copied().unwrap_or_default()
+    fn usual(&self, site: &Site) -> Usual {
+        self.usual.get(site).copied().unwrap_or_default()
     }
 
     /// Returns the ms that a span lost in its own time, which is the time in which it waited for no child. The loss is
     /// measured from the usual median. Only a time above the usual 90th percentile counts, so that the ordinary scatter
     /// of many spans does not add up to a loss.
     fn lost_ms(&self, placed: &Placed) -> f64 {
-        let usual = self.usual(&placed.part);
+        let usual = self.usual(&placed.site);
         if placed.own_ms > usual.p90_ms { placed.own_ms - usual.median_ms } else { 0.0 }
     }
 
@@ -141,7 +141,7 @@ impl<'s> Comparison<'s> {
         let mut in_calls: BTreeMap<Node, f64> = BTreeMap::new();
         let mut in_own_work: BTreeMap<Node, f64> = BTreeMap::new();
         for placed in self.during.awaited() {
-            let Part { service, callee, .. } = &placed.part;
+            let Site { service, callee, .. } = &placed.site;
             let lost = self.lost_ms(placed);
             let sums = if callee.is_some() { &mut in_calls } else { &mut in_own_work };
             *sums.entry(Node::Service(service.clone())).or_default() += lost;
@@ -162,10 +162,10 @@ impl<'s> Comparison<'s> {
         of_calls.into_keys().collect()
     }
 
-    /// Returns the node that is blamed for the time that a part loses.
-    fn slow_end(&self, part: &Part) -> Node {
-        let callee = part.callee.as_ref().filter(|callee| !self.slow_callers.contains(&(&part.service, callee)));
-        callee.cloned().unwrap_or_else(|| Node::Service(part.service.clone()))
+    /// Returns the node that is blamed for the time that is lost at a site.
+    fn slow_end(&self, site: &Site) -> Node {
+        let callee = site.callee.as_ref().filter(|callee| !self.slow_callers.contains(&(&site.service, callee)));
+        callee.cloned().unwrap_or_else(|| Node::Service(site.service.clone()))
     }
 
     pub(crate) fn verdict(&self, finding: &Finding) -> Verdict {
@@ -195,12 +195,12 @@ impl<'s> Comparison<'s> {
         }
     }
 
-    /// Returns the time lost in each part or, after a gradual slowdown, the whole time spent in each part.
+    /// Returns the time lost at each site or, after a gradual slowdown, the whole time spent there.
     ///
     /// `bad` has the indices of the finding's bad spans in `during`.
     ///
     /// A slowdown that built up over hours is in the `before` traces too, so the comparison explains little. In that
-    /// case, compare with an empty sample, so that all time counts as lost. The part that now takes most of the time is
+    /// case, compare with an empty sample, so that all time counts as lost. The site that now takes most of the time is
     /// thus assumed to have grown.
     fn losses_or_times(&self, finding: &Finding, bad: &[usize]) -> Vec<Contribution> {
         let losses = self.losses(finding, bad);
@@ -225,21 +225,21 @@ impl<'s> Comparison<'s> {
 
     fn losses(&self, finding: &Finding, bad: &[usize]) -> Vec<Contribution> {
         let repeated = self.repeated_calls(finding, bad);
-        let mut lost: BTreeMap<(&Part, Node), Contribution> = BTreeMap::new();
+        let mut lost: BTreeMap<(&Site, Node), Contribution> = BTreeMap::new();
         for top in bad {
             self.during.walk(*top, |placed, weight| {
-                let part = &placed.part;
-                let repeats = repeated.get(part).copied();
+                let site = &placed.site;
+                let repeats = repeated.get(site).copied();
                 let caller = placed.parent.filter(|_| repeats.is_some()).map_or(placed, |at| &self.during.spans[at]);
                 let node = match self.retried_call(caller) {
                     Some(failed) => self.origin(failed).1,
                     // A service that repeats a successful call is blamed for all the work that the repeats cause.
-                    None if repeats.is_some() => Node::Service(part.service.clone()),
-                    None => self.slow_end(part),
+                    None if repeats.is_some() => Node::Service(site.service.clone()),
+                    None => self.slow_end(site),
                 };
                 let ms =
                     repeats.map_or_else(|| self.lost_ms(placed), |it| placed.span.ms * (1.0 - it.usually / it.now));
-                lost.entry((part, node.clone()))
+                lost.entry((site, node.clone()))
                     .or_insert_with(|| Contribution { repeats, ..Contribution::new(placed, node) })
                     .amount += weight * ms;
                 repeats.is_none()
@@ -253,20 +253,20 @@ impl<'s> Comparison<'s> {
     fn retried_call(&self, caller: &Placed) -> Option<usize> {
         let spans = &self.during.spans;
         let calls = caller.children.iter().copied().take(CHILDREN_MAX).filter(|at| spans[*at].span.is_call());
-        let is_new_failure = |at: &usize| spans[*at].span.has_failed && !self.usual(&spans[*at].part).mostly_fails;
+        let is_new_failure = |at: &usize| spans[*at].span.has_failed && !self.usual(&spans[*at].site).mostly_fails;
         let failed = calls.clone().find(is_new_failure)?;
-        let attempts = Vec::from_iter(calls.filter(|at| spans[*at].part == spans[failed].part));
+        let attempts = Vec::from_iter(calls.filter(|at| spans[*at].site == spans[failed].site));
         let failures = attempts.iter().filter(|at| spans[**at].span.has_failed).count();
         (attempts.len() > 1 && 2 * failures >= attempts.len()).then_some(failed)
     }
 
     /// Returns the calls that most bad requests make far more often than any request in `before` did.
-    fn repeated_calls(&self, finding: &Finding, bad: &[usize]) -> BTreeMap<&'s Part, Repeats> {
+    fn repeated_calls(&self, finding: &Finding, bad: &[usize]) -> BTreeMap<&'s Site, Repeats> {
         let count = |sample: &'s Sample, top: usize| {
             let mut calls = Amounts::new();
             sample.walk(top, |placed, _| {
                 if placed.span.is_call() {
-                    *calls.entry(&placed.part).or_default() += 1.0;
+                    *calls.entry(&placed.site).or_default() += 1.0;
                 }
                 true
             });
@@ -275,22 +275,22 @@ impl<'s> Comparison<'s> {
         let earlier = Vec::from_iter(self.alike_before(finding, bad).into_iter().map(|top| count(self.before, top)));
         let later = Vec::from_iter(bad.iter().map(|top| count(self.during, *top)));
         let frequent: Amounts<'s> =
-            later.iter().flatten().map(|(part, n)| (*part, *n)).filter(|(_, n)| *n >= REPEATED).collect();
-        let repeats = frequent.into_keys().filter_map(|part| {
+            later.iter().flatten().map(|(site, n)| (*site, *n)).filter(|(_, n)| *n >= REPEATED).collect();
+        let repeats = frequent.into_keys().filter_map(|site| {
             let counts =
-                |requests: &[Amounts<'s>]| Vec::from_iter(requests.iter().map(|it| *it.get(part).unwrap_or(&0.0)));
+                |requests: &[Amounts<'s>]| Vec::from_iter(requests.iter().map(|it| *it.get(site).unwrap_or(&0.0)));
             let most = counts(&earlier).into_iter().reduce(f64::max)?;
             let repeats = Repeats { now: quantile(counts(&later), 0.5), usually: quantile(counts(&earlier), 0.5) };
-            (repeats.now >= REPEATED * most.max(1.0)).then_some((part, repeats))
+            (repeats.now >= REPEATED * most.max(1.0)).then_some((site, repeats))
         });
         repeats.collect()
     }
 
     fn failures(&self, bad: &[usize]) -> Vec<Contribution> {
-        let mut began: BTreeMap<(&Part, Node), Contribution> = BTreeMap::new();
+        let mut began: BTreeMap<(&Site, Node), Contribution> = BTreeMap::new();
         for top in bad {
             let (placed, node) = self.origin(*top);
-            began.entry((&placed.part, node.clone())).or_insert_with(|| Contribution::new(placed, node)).amount += 1.0;
+            began.entry((&placed.site, node.clone())).or_insert_with(|| Contribution::new(placed, node)).amount += 1.0;
         }
         began.into_values().collect()
     }
@@ -299,8 +299,8 @@ impl<'s> Comparison<'s> {
     fn origin(&self, top: usize) -> (&'s Placed, Node) {
         let deepest = std::iter::successors(Some(top), |at| self.failed_child(*at)).last().unwrap_or(top);
         let failed = &self.during.spans[deepest];
-        match (self.held_up_by(deepest), &failed.part.callee) {
-            (Some(slow), _) => (slow, self.slow_end(&slow.part)),
+        match (self.held_up_by(deepest), &failed.site.callee) {
+            (Some(slow), _) => (slow, self.slow_end(&slow.site)),
             (None, Some(callee)) => (failed, callee.clone()),
             (None, None) => (failed, Node::Service(failed.span.service.clone())),
         }
@@ -310,13 +310,13 @@ impl<'s> Comparison<'s> {
     ///
     /// - The search descends through *steps* (spans of a service's internal work) that did not fail, since these often
     ///   have no status.
-    /// - A span whose part mostly failed before the onset too is skipped, because it cannot explain why a span that
+    /// - A span whose site mostly failed before the onset too is skipped, because it cannot explain why a span that
     ///   used to succeed fails now.
     /// - A failed step without children is the last choice. Such a step may only report the failure, as `http send`
     ///   does in Python web applications that use the ASGI interface.
     fn failed_child(&self, parent: usize) -> Option<usize> {
         let spans = &self.during.spans;
-        let is_new = |at: usize| !self.usual(&spans[at].part).mostly_fails;
+        let is_new = |at: usize| !self.usual(&spans[at].site).mostly_fails;
         let mut failed = Vec::new();
         let mut next = spans[parent].children.clone();
         while let Some(at) = next.pop() {
@@ -336,8 +336,8 @@ impl<'s> Comparison<'s> {
         let top = &self.during.spans[failed];
         let mut slow = None;
         self.during.walk(failed, |placed, weight| {
-            let is_unusual = self.usual.get(&placed.part).is_some_and(|usual| placed.own_ms > 2.0 * usual.p90_ms);
-            if is_unusual && placed.part != top.part && weight * self.lost_ms(placed) > MOST * top.span.ms {
+            let is_unusual = self.usual.get(&placed.site).is_some_and(|usual| placed.own_ms > 2.0 * usual.p90_ms);
+            if is_unusual && placed.site != top.site && weight * self.lost_ms(placed) > MOST * top.span.ms {
                 slow = Some(placed);
             }
             true
@@ -349,6 +349,6 @@ impl<'s> Comparison<'s> {
 impl Contribution {
     fn new(placed: &Placed, node: Node) -> Contribution {
         let is_statement = !placed.span.statement.is_empty();
-        Contribution { part: placed.part.clone(), node, amount: 0.0, is_statement, repeats: None }
+        Contribution { site: placed.site.clone(), node, amount: 0.0, is_statement, repeats: None }
     }
 }

@@ -72,11 +72,12 @@ impl Figures {
         self.bins.extend(&other.bins);
     }
 
-    /// Returns the figures with every count multiplied by `part`.
-    pub(crate) fn scaled(&self, part: f64) -> Figures {
-        let bins = self.bins.iter().map(|bin| Bin { ms: bin.ms, count: part * bin.count, failed: part * bin.failed });
+    /// Returns the figures with every count multiplied by `factor`.
+    pub(crate) fn scaled(&self, factor: f64) -> Figures {
+        let bins =
+            self.bins.iter().map(|bin| Bin { ms: bin.ms, count: factor * bin.count, failed: factor * bin.failed });
         let [count, errors, stored, stored_errors] =
-            [self.count, self.errors, self.stored, self.stored_errors].map(|count| part * count);
+            [self.count, self.errors, self.stored, self.stored_errors].map(|count| factor * count);
         Figures { count, errors, stored, stored_errors, first: self.first, last: self.last, bins: bins.collect() }
     }
 

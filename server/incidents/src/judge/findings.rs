@@ -180,7 +180,7 @@ impl Finding {
         }
         let (name, worst) = *self.worst_operations().first()?;
         let has_nearly_all =
-            |part: fn(&Outcome) -> f64| part(worst) >= NEARLY_ALL * self.outcomes.values().map(part).sum::<f64>();
+            |count: fn(&Outcome) -> f64| count(worst) >= NEARLY_ALL * self.outcomes.values().map(count).sum::<f64>();
         (!name.is_empty() && has_nearly_all(|it| it.bad) && !has_nearly_all(|it| it.all)).then_some(name)
     }
 

@@ -59,9 +59,9 @@ impl Harm {
     /// Rates an episode, a period with too many bad requests, that has not ended yet. Returns `None` if about as many
     /// requests are bad as usual.
     ///
-    /// `judged` has the counts by minute and the usual share of bad requests. `part` is the share of the service's
+    /// `judged` has the counts by minute and the usual share of bad requests. `fraction` is the share of the service's
     /// requests that the episode is about, which is below 1 for a single operation among several.
-    pub(super) fn new(episode: &Episode, judged: &Judged, shares: Shares, part: f64) -> Option<Harm> {
+    pub(super) fn new(episode: &Episode, judged: &Judged, shares: Shares, fraction: f64) -> Option<Harm> {
         let start = minute_of(episode.since);
         let own = &judged.minutes[judged.minutes.partition_point(|minute| minute.first < start)..];
         let minutes = &own[own.len().saturating_sub(MINUTES_MAX)..];
@@ -80,7 +80,7 @@ impl Harm {
         // Short of a clear outage, a fault pages if it is still harmful after `LASTING` (`is_late`), is more than one
         // brief burst (`is_spread`), and cannot be chance even without its worst minutes (`is_certain`).
         let pages = outage.is_some() || (minutes.iter().any(is_late) && is_spread && is_certain);
-        let unserved = part * all.share().max(outage.unwrap_or_default());
+        let unserved = fraction * all.share().max(outage.unwrap_or_default());
         let (severity, size) = match episode.symptom {
             Symptom::Failing if unserved >= OUTAGE => (Severity::Critical, unserved),
             Symptom::Failing => (Severity::Error, unserved),

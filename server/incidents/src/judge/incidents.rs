@@ -173,7 +173,7 @@ impl Diagnosis {
             chosen(&|it| it.service() == node),
             chosen(&|it| {
                 it.is_of_calls()
-                    && it.verdict.contributions.first().is_none_or(|top| top.part.service == it.finding.service)
+                    && it.verdict.contributions.first().is_none_or(|top| top.site.service == it.finding.service)
             }),
         ];
         // A loss of traffic that follows from a slowdown does not describe the cause by itself.
@@ -306,9 +306,9 @@ impl Group {
             self.members.iter().any(|major| {
                 let is_small =
                     minor.symptom() == Symptom::Slow && minor.finding.weight < SIDE_EFFECT * major.finding.weight;
-                let mut parts = major.verdict.contributions.iter().map(|contribution| &contribution.part);
+                let mut sites = major.verdict.contributions.iter().map(|contribution| &contribution.site);
                 let is_involved =
-                    major.service() == minor.service() || parts.any(|it| it.service == minor.finding.service);
+                    major.service() == minor.service() || sites.any(|it| it.service == minor.finding.service);
                 let is_outlasted = minor.finding.episode.until.is_some() || major.finding.episode.until.is_none();
                 let is_alike = major.symptom() == minor.symptom() && major.overlaps(minor) && is_outlasted;
                 is_alike && is_involved && major.verdict.cause.is_some() && (is_small || minor.verdict.cause.is_none())

@@ -1,9 +1,9 @@
-//! A sample of whole traces, in which each moment of a request is assigned to one [`Part`]: a service's own work, or a
+//! A sample of whole traces, in which each moment of a request is assigned to one [`Site`]: a service's own work, or a
 //! call. A span's own time is the time in which it waits for no child.
 //!
 //! Say a request to `web` takes 100 ms, and makes one call to `cart`:
 //!
-//! | span | duration | own time | part |
+//! | span | duration | own time | site |
 //! |---|---|---|---|
 //! | the request to `web` | 100 ms | 20 ms | the work of `web` |
 //! | the call from `web` to `cart` | 80 ms | 50 ms | between the two services |
@@ -93,7 +93,7 @@ impl Span {
 
 /// A place where time is spent, or a failure begins.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Part {
+pub(crate) struct Site {
     pub(crate) service: String,
     /// What the service calls; `None` for its own work.
     pub(crate) callee: Option<Node>,
@@ -105,7 +105,7 @@ pub(crate) struct Part {
 #[derive(Debug)]
 pub(super) struct Placed {
     pub(super) span: Span,
-    pub(super) part: Part,
+    pub(super) site: Site,
     pub(super) parent: Option<usize>,
     /// The children that the span waited for.
     pub(super) children: Vec<usize>,
@@ -144,13 +144,13 @@ impl Sample {
                 _ => None,
             };
             let name = if span.statement.is_empty() { &span.name } else { &span.statement };
-            let part = Part { service: span.service.clone(), callee, name: name.clone() };
+            let site = Site { service: span.service.clone(), callee, name: name.clone() };
             let awaited = awaited(&spans, &children, at);
             let covered = covered_ms(awaited.iter().map(|child| &spans[*child])).min(span.ms);
             let total: f64 = awaited.iter().map(|child| spans[*child].ms).sum();
             let children_weight = if total > 0.0 { covered / total } else { 1.0 };
             let own_ms = span.ms - covered;
-            Placed { span: span.clone(), part, parent: parents[at], children: awaited, own_ms, children_weight }
+            Placed { span: span.clone(), site, parent: parents[at], children: awaited, own_ms, children_weight }
         };
         Sample { spans: spans.iter().enumerate().map(place).collect() }
     }
@@ -158,8 +158,8 @@ impl Sample {
     /// Maps each caller, span name and peer to the service that answers the calls, or to `None` if several services do.
     fn callees(&self) -> BTreeMap<(&str, &str, usize), Option<&Node>> {
         let mut callees = BTreeMap::new();
-        for Placed { span, part, .. } in &self.spans {
-            if let (Role::Call(peer), Some(callee @ Node::Service(_))) = (span.role, &part.callee) {
+        for Placed { span, site, .. } in &self.spans {
+            if let (Role::Call(peer), Some(callee @ Node::Service(_))) = (span.role, &site.callee) {
                 let known = callees.entry((&*span.service, &*span.name, peer)).or_insert(Some(callee));
                 known.take_if(|known| *known != callee);
             }

@@ -146,8 +146,8 @@ impl<'s> Series<'s> {
         let awaits_users = open.has_paged && self.measure == Measure::Requests;
         let now = if awaits_users { last_row(users).unwrap_or(open.episode.since) } else { end };
         // The episode of a call or an operation also ends when its traffic stops, as after a rollback.
-        let is_part = question.operation.is_some() || self.measure != Measure::Requests;
-        match silence::given_up(&minutes, open.episode.since, now).filter(|_| is_part) {
+        let is_subset = question.operation.is_some() || self.measure != Measure::Requests;
+        match silence::given_up(&minutes, open.episode.since, now).filter(|_| is_subset) {
             Some(until) => findings.push(finding(Episode { until: Some(until), ..open.episode })),
             // Drop the finding, since no rows have shown for a long time whether the fault persists.
             None if now - last_row([&minutes]).unwrap_or(open.episode.since) > 2 * SETTLED => (),

@@ -82,13 +82,13 @@ fn pauses(rows: &[Rows]) -> impl Iterator<Item = Range<Micros>> {
 /// short to count as steady traffic.
 fn filling(day: &[Rows], hole: &Range<Micros>) -> Option<Rows> {
     let length = hole.end - hole.start;
-    let part = length as f64 / (day.last()?.last - day[0].first - length) as f64;
+    let fraction = length as f64 / (day.last()?.last - day[0].first - length) as f64;
     let mut filling = Rows { first: hole.start, last: hole.end - 1, count: 0.0, samples: 0.0 };
     for rows in day.iter().filter(|rows| !hole.contains(&rows.first)) {
-        filling.count += part * rows.count;
-        filling.samples += part * rows.samples;
+        filling.count += fraction * rows.count;
+        filling.samples += fraction * rows.samples;
     }
-    (part <= FACTOR).then_some(filling)
+    (fraction <= FACTOR).then_some(filling)
 }
 
 /// Returns the buckets with ordinary traffic, between which holes are looked for.

@@ -85,8 +85,8 @@ pub(super) async fn add(
             for figures in sent.requests.values_mut().filter_map(|minutes| minutes.get_mut(&last)) {
                 // The read was rounded up to a whole minute. If `end` is in the past, the last minute therefore
                 // includes requests from after `end`, so scale it down to the part before.
-                let part = if is_present { 1.0 } else { (end - last) as f64 / MINUTE as f64 };
-                *figures = Figures { last: end - 1, ..figures.scaled(part) };
+                let fraction = if is_present { 1.0 } else { (end - last) as f64 / MINUTE as f64 };
+                *figures = Figures { last: end - 1, ..figures.scaled(fraction) };
             }
             system.services.entry(job).or_default().offer(sent);
         }

@@ -107,7 +107,7 @@ fn hours(time: &Range<Micros>) -> impl Iterator<Item = Range<Micros>> {
 /// timestamp 10:00 is read with the hour from 10:00, but its bucket lies just before 10:00, since the timestamp is the
 /// end of the time that the row covers.
 fn split(batches: &[RecordBatch], column: TimeColumn, hours: &[Range<Micros>]) -> Result<Vec<Vec<RecordBatch>>, Error> {
-    let mut parts = vec![Vec::new(); hours.len()];
+    let mut by_hour = vec![Vec::new(); hours.len()];
     for batch in batches {
         let mut places = Vec::new();
         for time in times_in(batch, column.name)? {
@@ -115,11 +115,11 @@ fn split(batches: &[RecordBatch], column: TimeColumn, hours: &[Range<Micros>]) -
             places
                 .push((0..hours.len()).min_by_key(|place| (hours[*place].start - at).max(at + 1 - hours[*place].end)));
         }
-        for (place, part) in parts.iter_mut().enumerate().filter(|(place, _)| places.contains(&Some(*place))) {
-            part.push(copy(batch, |row| places[row] == Some(place)).map_err(Error::new)?);
+        for (place, of_hour) in by_hour.iter_mut().enumerate().filter(|(place, _)| places.contains(&Some(*place))) {
+            of_hour.push(copy(batch, |row| places[row] == Some(place)).map_err(Error::new)?);
         }
     }
-    Ok(parts)
+    Ok(by_hour)
 }
 
 /// Converts an exception to record batches, which is the only form that the cache stores.

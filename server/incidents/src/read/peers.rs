@@ -91,7 +91,7 @@ impl Peer {
 
 /// Returns the SQL columns for the parts of a span's [`Target`].
 pub(super) fn target_columns() -> String {
-    let [store, queue, port] = [Callee::Store, Callee::Queue, Callee::Port].map(|part| callee_sql(&[part]));
+    let [store, queue, port] = [Callee::Store, Callee::Queue, Callee::Port].map(|key| callee_sql(&[key]));
     let host = callee_sql(&[Callee::Host, Callee::Url, Callee::Service, Callee::Address]);
     format!("{store} as store,\n  {queue} as queue,\n  {host} as host,\n  {port} as port")
 }
@@ -260,14 +260,14 @@ mod tests {
             (["", "", "stock:8080", "8080"], "stock:8080 (host)"),
             (["", "", "", ""], ""),
         ];
-        let target = |parts: [&str; 4]| {
-            let [store, queue, host, port] = parts.map(str::to_owned);
+        let target = |texts: [&str; 4]| {
+            let [store, queue, host, port] = texts.map(str::to_owned);
             Target { store, queue, host, port }
         };
-        let names = names(&cases.iter().map(|(parts, _)| target(*parts)).collect());
-        for (parts, expected) in cases {
-            let found = names.get(&target(parts)).map(|name| format!("{} ({})", name.text, name.kind));
-            assert_eq!(found.unwrap_or_default(), expected, "{parts:?}");
+        let names = names(&cases.iter().map(|(texts, _)| target(*texts)).collect());
+        for (texts, expected) in cases {
+            let found = names.get(&target(texts)).map(|name| format!("{} ({})", name.text, name.kind));
+            assert_eq!(found.unwrap_or_default(), expected, "{texts:?}");
         }
     }
 }

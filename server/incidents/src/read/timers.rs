@@ -188,8 +188,8 @@ fn from_windows(windows: &[&Window], current: Option<&Source>) -> Option<Sent> {
 /// Returns the service that a name alone suggests, such as `shop` for `shop.http.request`.
 fn stem<'n>(warehouse: &dyn Warehouse, name: &'n str) -> Option<&'n str> {
     let is_own_name = |prefix: &&str| {
-        let part = prefix.rsplit('.').next().unwrap_or(prefix).to_ascii_lowercase();
-        part != "http" && !part.contains("request") && !part.contains("response")
+        let segment = prefix.rsplit('.').next().unwrap_or(prefix).to_ascii_lowercase();
+        segment != "http" && !segment.contains("request") && !segment.contains("response")
     };
     let stem = prefixes(name).take_while(is_own_name).filter(|prefix| warehouse.may_see(prefix)).last();
     stem.filter(|_| !conventions::is_standard(name) && !conventions::may_be_callee(name))

@@ -194,16 +194,16 @@ async fn post(receiver: &Receiver, pacing: &mut Pacing, group: Group, to: Audien
     let mut shortfall = None;
     let mut failure = None;
     let rate = receiver.rate();
-    let parts = if rate.takes_single_alerts { single_alerts(group, to, now) } else { vec![group] };
-    for part in parts {
-        if !part.alerts.iter().any(|(key, tracked)| pacing.admits(&rule, key, tracked)) {
+    let requests = if rate.takes_single_alerts { single_alerts(group, to, now) } else { vec![group] };
+    for request in requests {
+        if !request.alerts.iter().any(|(key, tracked)| pacing.admits(&rule, key, tracked)) {
             continue;
         }
         pacing.count_request(rate);
-        match receiver.post(&part, now).await {
+        match receiver.post(&request, now).await {
             Ok(()) => {
-                tracing::info!(rule, receiver = receiver.name, alerts = part.alerts.len(), "notified");
-                accepted.alerts.extend(part.alerts);
+                tracing::info!(rule, receiver = receiver.name, alerts = request.alerts.len(), "notified");
+                accepted.alerts.extend(request.alerts);
             }
             Err(error) => {
                 let outcome = receiver.outcome(&error);
@@ -216,11 +216,11 @@ async fn post(receiver: &Receiver, pacing: &mut Pacing, group: Group, to: Audien
                 let concerns_all = error.concerns_all();
                 match outcome {
                     Outcome::Delivered => {
-                        accepted.alerts.extend(part.alerts);
+                        accepted.alerts.extend(request.alerts);
                         shortfall = Some(error.to_string());
                     }
                     Outcome::Later => failure = Some(error),
-                    Outcome::Never => pacing.reject(&part, &error, now),
+                    Outcome::Never => pacing.reject(&request, &error, now),
                 }
                 if concerns_all {
                     break;

@@ -16,8 +16,8 @@
 //! | b | 100 | the first half | 50 | nothing |
 //! | c | 200 | the second half | 100 | 200 |
 //!
-//! Both sorts of series become *parts*, which [`statistic_sql`] combines. A part stands for some values of one line in
-//! one bucket. It has their mean as `value`, and `weight`, `low`, `high`, `part_of_sum` and `part_of_last`.
+//! Both sorts of series become *portions*, which [`statistic_sql`] combines. A portion stands for some values of one
+//! line in one bucket. It has their mean as `value`, and `weight`, `low`, `high`, `part_of_sum` and `part_of_last`.
 use super::events::{Buckets, LAST_INSTANT};
 use super::statistic::Statistic;
 use crate::window::{Windows, gauge_life, kept_before};
@@ -60,7 +60,7 @@ pub(super) fn lookback_sql(condition: &str) -> String {
     )
 }
 
-/// Returns the SQL aggregate for a statistic of parts.
+/// Returns the SQL aggregate for a statistic of portions.
 pub(super) fn statistic_sql(statistic: &Statistic) -> String {
     match statistic {
         Statistic::Rate | Statistic::Count => "max(cast(null as double))".to_owned(),
@@ -83,17 +83,17 @@ fn mean(low: &str, high: &str) -> String {
 }
 
 impl Gauges<'_> {
-    /// Returns a subquery of the parts.
-    pub(super) fn parts(&self) -> String {
-        let mut parts = self.reported_parts();
+    /// Returns a subquery of the portions.
+    pub(super) fn portions(&self) -> String {
+        let mut portions = self.reported_portions();
         if let Some(seconds) = self.lookback_seconds {
-            parts = format!("{parts}\n  union all\n  {}", self.kept_parts(seconds));
+            portions = format!("{portions}\n  union all\n  {}", self.kept_portions(seconds));
         }
         if self.statistics.contains(&Statistic::Deviation) {
             let centre = format!("sum(value * weight) over ({OF_LINE}) / sum(weight) over ({OF_LINE})");
-            parts = format!("select *, {centre} as centre from ({parts})");
+            portions = format!("select *, {centre} as centre from ({portions})");
         }
-        format!("({parts})")
+        format!("({portions})")
     }
 
     /// Returns the SQL for the start of the bucket that contains `time`.
@@ -108,8 +108,8 @@ impl Gauges<'_> {
         if self.statistics.iter().any(needs_values) { ", each_value" } else { "" }
     }
 
-    /// Returns a query for the parts of the series that count only while they report.
-    fn reported_parts(&self) -> String {
+    /// Returns a query for the portions of the series that count only while they report.
+    fn reported_portions(&self) -> String {
         let Gauges { condition, line, windows, .. } = self;
         let mut rows = format!(
             "(select *, value as each_value, {line} as line_name, {} as bucket_start from metrics
@@ -131,8 +131,8 @@ impl Gauges<'_> {
         )
     }
 
-    /// Returns a query for the parts of the kept series.
-    fn kept_parts(&self, lookback_seconds: i64) -> String {
+    /// Returns a query for the portions of the kept series.
+    fn kept_portions(&self, lookback_seconds: i64) -> String {
         let in_order = "partition by series_key order by moment, reported nulls first rows unbounded preceding";
         // From the innermost query outwards: give each moment the latest report; find when that value stops counting;
         // combine the values of a series in a bucket; find what they add to the line.

@@ -237,7 +237,7 @@ impl Metric {
         let value = |it: &Statistic| format!("{} as \"{}\"", gauges::statistic_sql(it), it.name());
         let values = Vec::from_iter(self.statistics.iter().map(value)).join(", ");
         let (time, groups) = if bucket_seconds.is_some() { ("bucket_start as time, ", "1, 2") } else { ("", "1") };
-        format!("select {time}line_name as series, {values}\n  from {}\n  group by {groups}", gauges.parts())
+        format!("select {time}line_name as series, {values}\n  from {}\n  group by {groups}", gauges.portions())
     }
 
     /// Returns a query whose one row has [`Metric::lookback_seconds`] as `seconds`, or `None` if the chart is not of a

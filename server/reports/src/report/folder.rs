@@ -103,8 +103,8 @@ impl ReportFile {
         };
         let mut reports = Vec::new();
         for TranslatedRule { title, severity, text, group } in alerts {
-            let parts = [title].into_iter().chain(severity).map(|part| part.replace([':', '/'], "_"));
-            let name = unique_name(Vec::from_iter(parts).join(":"));
+            let segments = [title].into_iter().chain(severity).map(|segment| segment.replace([':', '/'], "_"));
+            let name = unique_name(Vec::from_iter(segments).join(":"));
             groups[group].alerts.push(name.clone());
             reports.push((name, text));
         }

@@ -95,18 +95,18 @@ impl Names<'_> {
     /// are used only if the selector explicitly asks for a former name or label.
     fn wanted(&self, suffix: &str, open: &str) -> Option<Labels> {
         let matchers = self.reading.selection.matchers;
-        let part = |labels: &Labels| labels.with(NAME, &[labels.get(NAME), suffix].concat());
+        let suffixed = |labels: &Labels| labels.with(NAME, &[labels.get(NAME), suffix].concat());
         let is_accepted = |labels: &Labels| {
             // Match `__type__` against the statsd kind, although the series has no such label.
             let value = |name: &str| Some(self.statsd_kind).filter(|kind| name == TYPE && !kind.is_empty());
             let mut matchers = matchers.iter().filter(|matcher| matcher.name != open);
             matchers.all(|matcher| matcher.accepts(value(&matcher.name).unwrap_or(labels.get(&matcher.name))))
         };
-        let labels = part(&self.labels);
+        let labels = suffixed(&self.labels);
         if is_accepted(&labels) {
             return Some(labels);
         }
-        let former = self.former.as_ref().map(part).filter(is_accepted)?;
+        let former = self.former.as_ref().map(suffixed).filter(is_accepted)?;
         let is_former_label = |name: &str| labels.get(name).is_empty() && !former.get(name).is_empty();
         let has_former_name = former.get(NAME) != labels.get(NAME) && self.is_named(&former);
         (has_former_name || matchers.iter().any(|matcher| is_former_label(&matcher.name))).then_some(former)

@@ -33,7 +33,7 @@ pub(super) fn give_way(all: &mut [Entry], samples: &mut [Series]) -> Result<(), 
     let label = RECORDED_LABEL.as_bytes();
     let mut is_recorded = vec![false; samples.len()];
     for (key, replica, at) in all.iter_mut() {
-        if key.windows(label.len()).any(|part| part == label)
+        if key.windows(label.len()).any(|bytes| bytes == label)
             && let (shorter, Some(_)) = split_replica(key.clone(), Some(RECORDED_LABEL))?
         {
             *key = shorter;

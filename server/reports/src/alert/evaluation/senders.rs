@@ -39,7 +39,7 @@ impl Sender {
         for Target { labels, .. } in &targets {
             let shared = names.entry(labels.get("job")).or_insert_with(|| labels.keys().collect());
             shared.retain(|name| labels.contains_key(*name) && Some(name.as_str()) != replica_label);
-            shared.retain(|name| !OF_TARGETS.iter().any(|part| name.contains(part)));
+            shared.retain(|name| !OF_TARGETS.iter().any(|word| name.contains(word)));
         }
         let mut groups: BTreeMap<Labels, Vec<&[Micros]>> = BTreeMap::new();
         for target in &targets {

@@ -100,10 +100,10 @@ fn duration(seconds: f64) -> Result<String> {
     if whole < 60 {
         return Ok(humanize(seconds)? + "s");
     }
-    let parts = [(whole / 86_400, 'd'), (whole / 3_600 % 24, 'h'), (whole / 60 % 60, 'm'), (whole % 60, 's')];
-    let parts = parts.iter().skip_while(|(count, _)| *count == 0).map(|(count, unit)| format!("{count}{unit}"));
+    let counts = [(whole / 86_400, 'd'), (whole / 3_600 % 24, 'h'), (whole / 60 % 60, 'm'), (whole % 60, 's')];
+    let counts = counts.iter().skip_while(|(count, _)| *count == 0).map(|(count, unit)| format!("{count}{unit}"));
     let sign = if seconds < 0.0 { "-" } else { "" };
-    Ok(format!("{sign}{}", Vec::from_iter(parts).join(" ")))
+    Ok(format!("{sign}{}", Vec::from_iter(counts).join(" ")))
 }
 
 /// Formats seconds since 1970 as `2024-05-01 12:00:00.25 +0000 UTC`.

@@ -77,16 +77,16 @@ impl RuleFile {
         let mut file = RuleFile::default();
         for document in yaml::documents(text)? {
             // `kubectl get -o yaml` puts several resources under `items`.
-            for part in document.get("items").unwrap_or(&document).one_or_more() {
-                match (part.get("spec").unwrap_or(part).get("groups"), part.get("rules")) {
+            for item in document.get("items").unwrap_or(&document).one_or_more() {
+                match (item.get("spec").unwrap_or(item).get("groups"), item.get("rules")) {
                     (Some(_), Some(stray)) => return Err(stray.problem("`rules` must be inside a group")),
                     (Some(groups), None) => groups.items()?.iter().try_for_each(|group| file.add_group(group))?,
-                    (None, Some(_)) => file.add_group(part)?,
+                    (None, Some(_)) => file.add_group(item)?,
                     (None, None) => {
                         if file.groups.last().is_none_or(|last| !last.name.is_empty()) {
                             file.groups.push(RuleGroup::from_node(None));
                         }
-                        file.add_rule(part, None)?;
+                        file.add_rule(item, None)?;
                     }
                 }
             }

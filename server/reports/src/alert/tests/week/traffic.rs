@@ -57,17 +57,17 @@ impl Condition {
             call_slowness: 1.0,
         };
         for event in events.iter().filter(|event| event.node == node) {
-            let part = covered(event, time);
+            let fraction = covered(event, time);
             let progress = (time.start - event.time.start) as f64 / (event.time.end - event.time.start).max(1) as f64;
             match event.change {
-                Change::Fails(share) => it.failing = (it.failing + part * share).min(1.0),
-                Change::Slow(factor) => it.slowness *= 1.0 + part * (factor - 1.0),
-                Change::Creeps(factor) => it.slowness *= 1.0 + part * progress * (factor - 1.0),
-                Change::Dead => it.dead = it.dead.max(part),
-                Change::Idle => it.idle = it.idle.max(part),
-                Change::Loses(share) => it.idle = it.idle.max(part * share),
-                Change::CallsFail(share) => it.failing_calls = part * share,
-                Change::CallsWait => it.call_slowness = 1.0 + 30.0 * part,
+                Change::Fails(share) => it.failing = (it.failing + fraction * share).min(1.0),
+                Change::Slow(factor) => it.slowness *= 1.0 + fraction * (factor - 1.0),
+                Change::Creeps(factor) => it.slowness *= 1.0 + fraction * progress * (factor - 1.0),
+                Change::Dead => it.dead = it.dead.max(fraction),
+                Change::Idle => it.idle = it.idle.max(fraction),
+                Change::Loses(share) => it.idle = it.idle.max(fraction * share),
+                Change::CallsFail(share) => it.failing_calls = fraction * share,
+                Change::CallsWait => it.call_slowness = 1.0 + 30.0 * fraction,
                 Change::Late | Change::Sampled(..) | Change::Restart => (),
             }
         }
