@@ -152,7 +152,7 @@ impl Evaluator<'_> {
         if let Some(quantiles) = arguments.as_ref().filter(|_| function.name == range::QUANTILE) {
             self.check_quantiles(quantiles);
         }
-        let source = |emit: Emit<'_>| self.windows(function, range, arguments.as_deref(), timing, emit);
+        let source = |emit: Emit<'_>| self.apply_to_ranges(function, range, arguments.as_deref(), timing, emit);
         if function.keeps_name {
             source(emit)
         } else {
@@ -161,7 +161,7 @@ impl Evaluator<'_> {
     }
 
     /// Applies a range function to each step's window, and emits one series of results for each input series.
-    fn windows(
+    fn apply_to_ranges(
         &self,
         function: &RangeFunction,
         range: &Range,

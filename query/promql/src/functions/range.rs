@@ -120,38 +120,39 @@ pub(crate) static PRESENCE: RangeFunction = plain("absent_over_time", |_| Some(1
 pub(crate) const QUANTILE: &str = "quantile_over_time";
 
 static FUNCTIONS: [RangeFunction; 22] = [
-    plain("rate", |window| change(window, Change::Rate))
+    plain("rate", |samples| change(samples, Change::Rate))
         .of_counter()
-        .or_histograms(|window, all| change_of_histograms(window, all, Change::Rate)),
-    plain("increase", |window| change(window, Change::Increase))
+        .or_histograms(|samples, all| change_of_histograms(samples, all, Change::Rate)),
+    plain("increase", |samples| change(samples, Change::Increase))
         .of_counter()
-        .or_histograms(|window, all| change_of_histograms(window, all, Change::Increase)),
-    RangeFunction { scalar_at: Some(1), ..plain("rate_within", |window| within(window, Change::Rate)) }.of_counter(),
-    RangeFunction { scalar_at: Some(1), ..plain("increase_within", |window| within(window, Change::Increase)) }
+        .or_histograms(|samples, all| change_of_histograms(samples, all, Change::Increase)),
+    RangeFunction { scalar_at: Some(1), ..plain("rate_within", |samples| within(samples, Change::Rate)) }.of_counter(),
+    RangeFunction { scalar_at: Some(1), ..plain("increase_within", |samples| within(samples, Change::Increase)) }
         .of_counter(),
-    plain("delta", |window| change(window, Change::Delta))
-        .or_histograms(|window, all| change_of_histograms(window, all, Change::Delta)),
-    plain("resets", |window| Some(resets(window).len() as f64)).of_counter().or_counts(),
+    plain("delta", |samples| change(samples, Change::Delta))
+        .or_histograms(|samples, all| change_of_histograms(samples, all, Change::Delta)),
+    plain("resets", |samples| Some(resets(samples).len() as f64)).of_counter().or_counts(),
     plain("irate", instant_rate).of_counter().or_histograms(instant_rate_of_histograms),
-    plain("idelta", |window| window.values.last_chunk::<2>().map(|[before, last]| last - before))
+    plain("idelta", |samples| samples.values.last_chunk::<2>().map(|[before, last]| last - before))
         .or_histograms(|_, all| all.last_chunk::<2>().map(|[before, last]| difference(last, before))),
     plain("changes", changes).or_counts(),
-    plain("deriv", |window| regression(window, window.times[0]).map(|(slope, _)| slope)),
+    plain("deriv", |samples| regression(samples, samples.times[0]).map(|(slope, _)| slope)),
     RangeFunction { scalar_at: Some(1), ..plain("predict_linear", predict) },
-    plain("avg_over_time", |window| Some(Mean::of(window.values)))
+    plain("avg_over_time", |samples| Some(Mean::of(samples.values)))
         .or_histograms(|_, all| Some(sum_of_histograms(all).times(1.0 / all.len() as f64))),
-    plain("min_over_time", |window| Some(Min::of(window.values))),
-    plain("max_over_time", |window| Some(Max::of(window.values))),
-    plain("sum_over_time", |window| Some(Sum::of(window.values))).or_histograms(|_, all| Some(sum_of_histograms(all))),
-    plain("count_over_time", |window| Some(window.values.len() as f64)).or_counts(),
-    plain("stddev_over_time", |window| Some(Variance::of(window.values).sqrt())),
-    plain("stdvar_over_time", |window| Some(Variance::of(window.values))),
+    plain("min_over_time", |samples| Some(Min::of(samples.values))),
+    plain("max_over_time", |samples| Some(Max::of(samples.values))),
+    plain("sum_over_time", |samples| Some(Sum::of(samples.values)))
+        .or_histograms(|_, all| Some(sum_of_histograms(all))),
+    plain("count_over_time", |samples| Some(samples.values.len() as f64)).or_counts(),
+    plain("stddev_over_time", |samples| Some(Variance::of(samples.values).sqrt())),
+    plain("stdvar_over_time", |samples| Some(Variance::of(samples.values))),
     plain("present_over_time", |_| Some(1.0)).or_counts(),
     RangeFunction { scalar_at: Some(0), ..plain(QUANTILE, quantile) },
-    plain("first_over_time", |window| window.values.first().copied())
+    plain("first_over_time", |samples| samples.values.first().copied())
         .keeping_name()
         .or_histograms(|_, all| all.first().cloned()),
-    plain("last_over_time", |window| window.values.last().copied())
+    plain("last_over_time", |samples| samples.values.last().copied())
         .keeping_name()
         .or_histograms(|_, all| all.last().cloned()),
 ];
@@ -167,9 +168,9 @@ pub(crate) fn find_resets(times: &[i64], values: &[f64]) -> impl Iterator<Item =
 }
 
 /// Returns the resets that happened between the window's first and last sample.
-fn resets<'a>(window: &RangeSamples<'a>) -> &'a [Reset] {
-    let until = |limit: i64| window.resets.partition_point(|(time, _)| *time <= limit);
-    &window.resets[until(window.times[0])..until(window.end)]
+fn resets<'a>(samples: &RangeSamples<'a>) -> &'a [Reset] {
+    let until = |limit: i64| samples.resets.partition_point(|(time, _)| *time <= limit);
+    &samples.resets[until(samples.times[0])..until(samples.end)]
 }
 
 /// Which kind of change between the first and the last sample a function returns.
@@ -184,36 +185,36 @@ enum Change {
 
 /// Returns the factor that extrapolates a change to the ends of the window, and for a rate also divides by the seconds.
 /// Increments are not extrapolated.
-fn factor(window: &RangeSamples<'_>, change: f64, of: Change) -> Option<f64> {
-    if window.are_increments() {
-        return Some(if of == Change::Rate { 1.0 / window.seconds_of_increments() } else { 1.0 });
+fn factor(samples: &RangeSamples<'_>, change: f64, of: Change) -> Option<f64> {
+    if samples.are_increments() {
+        return Some(if of == Change::Rate { 1.0 / samples.seconds_of_increments() } else { 1.0 });
     }
-    let &[first_time, .., last_time] = window.times else { return None };
-    let first = window.values[0];
+    let &[first_time, .., last_time] = samples.times else { return None };
+    let first = samples.values[0];
     let covered = seconds(last_time - first_time);
-    let interval = covered / (window.times.len() - 1) as f64;
+    let interval = covered / (samples.times.len() - 1) as f64;
     // `gap` is the time between an end of the window and the nearest sample. Extrapolate across all of it if it is at
     // most about one sample interval. A longer gap means that the series began or ended inside the window, which is
     // assumed to have happened half an interval from the nearest sample.
     let reach = |gap: i64| if seconds(gap) < interval * 1.1 { seconds(gap) } else { interval / 2.0 };
-    let mut before = reach(first_time - window.start);
+    let mut before = reach(first_time - samples.start);
     if of != Change::Delta && change > 0.0 && first >= 0.0 {
         // A counter is never negative, so extrapolate back only as far as zero.
         before = before.min(covered * (first / change));
     }
-    let per = if of == Change::Rate { window.seconds() } else { 1.0 };
-    Some((covered + before + reach(window.end - last_time)) / covered / per)
+    let per = if of == Change::Rate { samples.seconds() } else { 1.0 };
+    Some((covered + before + reach(samples.end - last_time)) / covered / per)
 }
 
 /// Computes `rate`, `increase` or `delta`. A reset restarts a counter at 0, so the last value before each reset is
 /// added to the difference between the last and the first total.
-fn change(window: &RangeSamples<'_>, of: Change) -> Option<f64> {
-    if window.are_increments() {
-        return Some(Sum::of(window.values) / if of == Change::Rate { window.seconds_of_increments() } else { 1.0 });
+fn change(samples: &RangeSamples<'_>, of: Change) -> Option<f64> {
+    if samples.are_increments() {
+        return Some(Sum::of(samples.values) / if of == Change::Rate { samples.seconds_of_increments() } else { 1.0 });
     }
-    let &[first, .., last] = window.values else { return None };
-    let change = resets(window).iter().fold(last - first, |change, (_, lost)| change + lost);
-    Some(change * factor(window, change, of)?)
+    let &[first, .., last] = samples.values else { return None };
+    let change = resets(samples).iter().fold(last - first, |change, (_, lost)| change + lost);
+    Some(change * factor(samples, change, of)?)
 }
 
 /// Computes `increase_within` or `rate_within`: a counter's increase or rate in the *bucket*. The bucket is the last
@@ -221,43 +222,44 @@ fn change(window: &RangeSamples<'_>, of: Change) -> Option<f64> {
 ///
 /// The increase is counted from the last sample before the bucket, so the increases of adjacent buckets add up exactly.
 /// `increase` instead misses whatever happens between the last sample of one bucket and the first of the next.
-fn within(window: &RangeSamples<'_>, of: Change) -> Option<f64> {
-    let length = Some((window.argument * 1e3).round() as i64).filter(|length| *length > 0)?;
-    let start = window.end.saturating_sub(length).max(window.start);
-    let earlier = window.times.partition_point(|time| *time <= start);
+fn within(samples: &RangeSamples<'_>, of: Change) -> Option<f64> {
+    let length = Some((samples.argument * 1e3).round() as i64).filter(|length| *length > 0)?;
+    let start = samples.end.saturating_sub(length).max(samples.start);
+    let earlier = samples.times.partition_point(|time| *time <= start);
     let from = |first: usize| {
-        let starts = window.starts.get(first..).unwrap_or_default();
-        RangeSamples { times: &window.times[first..], values: &window.values[first..], starts, start, ..*window }
+        let starts = samples.starts.get(first..).unwrap_or_default();
+        RangeSamples { times: &samples.times[first..], values: &samples.values[first..], starts, start, ..*samples }
     };
-    let last_time = *window.times.last()?;
+    let last_time = *samples.times.last()?;
     // The series is taken to go on if its next sample is not overdue, allowing half an interval for a late scrape.
-    let goes_on = window.last_interval().is_some_and(|(interval, _)| seconds(window.end - last_time) < 1.5 * interval);
+    let goes_on =
+        samples.last_interval().is_some_and(|(interval, _)| seconds(samples.end - last_time) < 1.5 * interval);
     if last_time <= start {
         // The bucket has no sample. If the series goes on, use the rate between the last two samples. The increase is
         // 0, because the bucket with the next sample will count all the growth.
-        return if of == Change::Rate { instant_rate(window) } else { Some(0.0) }.filter(|_| goes_on);
+        return if of == Change::Rate { instant_rate(samples) } else { Some(0.0) }.filter(|_| goes_on);
     }
-    if window.are_increments() {
+    if samples.are_increments() {
         return change(&from(earlier), of);
     }
     let read = from(earlier.saturating_sub(1));
     let growth = resets(&read).iter().fold(read.values.last()? - read.values[0], |growth, (_, lost)| growth + lost);
     // If the series begins or ends within the bucket, count the rest of the bucket as idle time. When one process
     // replaces another, their two rates then add up to the true rate, instead of to twice as much.
-    let end = if goes_on { last_time } else { window.end };
+    let end = if goes_on { last_time } else { samples.end };
     Some(if of == Change::Rate { growth / seconds(end - read.times[0].min(start)) } else { growth })
 }
 
-fn change_of_histograms(window: &RangeSamples<'_>, all: &[Native], of: Change) -> Option<Native> {
-    let change = if window.are_increments() { sum_of_histograms(all) } else { growth_of_histograms(window, all) };
-    let factor = factor(window, change.count, of)?;
+fn change_of_histograms(samples: &RangeSamples<'_>, all: &[Native], of: Change) -> Option<Native> {
+    let change = if samples.are_increments() { sum_of_histograms(all) } else { growth_of_histograms(samples, all) };
+    let factor = factor(samples, change.count, of)?;
     Some(change.times(factor))
 }
 
 /// Returns the increase of a histogram over the window: the last total before each reset, plus the final total, minus
 /// the first total.
-fn growth_of_histograms(window: &RangeSamples<'_>, all: &[Native]) -> Native {
-    let resets = resets(window).iter().map(|(time, _)| window.times.partition_point(|other| other < time));
+fn growth_of_histograms(samples: &RangeSamples<'_>, all: &[Native]) -> Native {
+    let resets = resets(samples).iter().map(|(time, _)| samples.times.partition_point(|other| other < time));
     let mut lasts = resets.chain([all.len()]).map(|after| after - 1);
     // If a reset directly follows the first sample, that sample would be both added and subtracted. Skip it instead: a
     // sum of histograms has the coarsest resolution of its terms, so the sample could only cost precision.
@@ -279,44 +281,44 @@ fn difference(later: &Native, earlier: &Native) -> Native {
     difference
 }
 
-fn instant_rate(window: &RangeSamples<'_>) -> Option<f64> {
-    let (seconds, is_whole) = window.last_interval()?;
-    let [before, last] = window.values.last_chunk::<2>()?;
+fn instant_rate(samples: &RangeSamples<'_>) -> Option<f64> {
+    let (seconds, is_whole) = samples.last_interval()?;
+    let [before, last] = samples.values.last_chunk::<2>()?;
     Some(if is_whole { *last } else { last - before } / seconds)
 }
 
-fn instant_rate_of_histograms(window: &RangeSamples<'_>, all: &[Native]) -> Option<Native> {
-    let (seconds, is_whole) = window.last_interval()?;
+fn instant_rate_of_histograms(samples: &RangeSamples<'_>, all: &[Native]) -> Option<Native> {
+    let (seconds, is_whole) = samples.last_interval()?;
     let [before, last] = all.last_chunk::<2>()?;
     Some(if is_whole { last.clone() } else { difference(last, before) }.times(1.0 / seconds))
 }
 
-fn changes(window: &RangeSamples<'_>) -> Option<f64> {
+fn changes(samples: &RangeSamples<'_>) -> Option<f64> {
     let differs = |pair: &&[f64]| pair[0] != pair[1] && !(pair[0].is_nan() && pair[1].is_nan());
-    Some(window.values.windows(2).filter(differs).count() as f64)
+    Some(samples.values.windows(2).filter(differs).count() as f64)
 }
 
-fn predict(window: &RangeSamples<'_>) -> Option<f64> {
-    regression(window, window.now).map(|(slope, now)| slope * window.argument + now)
+fn predict(samples: &RangeSamples<'_>) -> Option<f64> {
+    regression(samples, samples.now).map(|(slope, now)| slope * samples.argument + now)
 }
 
-fn quantile(window: &RangeSamples<'_>) -> Option<f64> {
-    Some(statistics::quantile(window.argument, &mut window.values.to_vec()))
+fn quantile(samples: &RangeSamples<'_>) -> Option<f64> {
+    Some(statistics::quantile(samples.argument, &mut samples.values.to_vec()))
 }
 
 /// Fits a least-squares line, and returns the slope per second and the value at the time `origin`.
-fn regression(window: &RangeSamples<'_>, origin: i64) -> Option<(f64, f64)> {
-    let &[first, _, ..] = window.values else { return None };
-    if first.is_finite() && window.values.iter().all(|value| *value == first) {
+fn regression(samples: &RangeSamples<'_>, origin: i64) -> Option<(f64, f64)> {
+    let &[first, _, ..] = samples.values else { return None };
+    if first.is_finite() && samples.values.iter().all(|value| *value == first) {
         return Some((0.0, first));
     }
     let mut sums: [Sum; 4] = Default::default();
-    for (time, y) in window.times.iter().zip(window.values) {
+    for (time, y) in samples.times.iter().zip(samples.values) {
         let x = seconds(time - origin);
         sums.iter_mut().zip([x, *y, x * y, x * x]).for_each(|(sum, term)| sum.add(term));
     }
     let [x, y, xy, xx] = sums.map(|sum| sum.total());
-    let count = window.values.len() as f64;
+    let count = samples.values.len() as f64;
     let slope = (xy - x * y / count) / (xx - x * x / count);
     Some((slope, y / count - slope * x / count))
 }

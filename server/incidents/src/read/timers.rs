@@ -19,7 +19,7 @@ const QUANTILES: [(f64, f64); 4] = [(0.5, 0.75), (0.85, 0.15), (0.95, 0.07), (0.
 
 /// The counts and durations in one time bucket, for the series that share a name, an owner and an environment. The
 /// owner is the service to which a series belongs.
-pub(super) struct Window {
+pub(super) struct Summary {
     name: String,
     /// The values of the [`OWNER_TAGS`].
     tags: Vec<String>,
@@ -32,8 +32,8 @@ pub(super) struct Window {
     figures: Figures,
 }
 
-impl Window {
-    fn from_row(row: &Row<'_>) -> Result<Window, Error> {
+impl Summary {
+    fn from_row(row: &Row<'_>) -> Result<Summary, Error> {
         let count = row.number("n")?;
         let has_failed = row.optional_flag("has_failed")?;
         let failing = f64::from(u8::from(has_failed == Some(true)));
@@ -46,7 +46,7 @@ impl Window {
         let stored = row.optional_number("samples")?.map_or(count, |samples| samples.clamp(count.min(1.0), count));
         let first = row.time("earliest")?;
         let last = row.time("latest")?;
-        Ok(Window {
+        Ok(Summary {
             name: row.text("name")?,
             tags: (0..OWNER_TAGS.len()).map(|at| row.text(&format!("tag{at}"))).collect::<Result<_, _>>()?,
             environment: row.text("environment")?,
@@ -75,7 +75,7 @@ pub(super) async fn read(
     warehouse: &dyn Warehouse,
     times: &[Range<Micros>],
     bucket: Micros,
-) -> Result<Vec<Window>, Error> {
+) -> Result<Vec<Summary>, Error> {
     let of_requests = format!("kind in ('timer', 'counter') and {}", conventions::of_requests_sql());
     let sql = |time: &Range<Micros>| {
         format!(
@@ -115,9 +115,9 @@ pub(super) async fn read(
             bucket / SECOND
         )
     };
-    let mut windows = rows(&warehouse.query_buckets(times, &sql).await?, Window::from_row)?;
-    windows.retain(|window| names.contains(&window.name));
-    Ok(windows)
+    let mut summaries = rows(&warehouse.query_buckets(times, &sql).await?, Summary::from_row)?;
+    summaries.retain(|summary| names.contains(&summary.name));
+    Ok(summaries)
 }
 
 /// Returns the requests of each service that has a timer, up to `end`. `services` has the services known so far, each
@@ -125,48 +125,48 @@ pub(super) async fn read(
 pub(super) fn requests(
     warehouse: &dyn Warehouse,
     services: &BTreeMap<String, Sent>,
-    windows: &[Window],
+    summaries: &[Summary],
     end: Micros,
 ) -> Vec<(String, Sent)> {
-    let mut by_owner: BTreeMap<&str, Vec<&Window>> = BTreeMap::new();
-    let stems = BTreeSet::from_iter(windows.iter().filter_map(|window| stem(warehouse, &window.name)));
-    for window in windows.iter().filter(|window| window.at < end) {
-        let tags = OWNER_TAGS.into_iter().zip(window.tags.iter().map(String::as_str));
-        let named = rules().named_for_series(&window.name, tags.filter(|(_, value)| !value.is_empty()));
-        let known = prefixes(&window.name).filter(|owner| services.contains_key(*owner));
+    let mut by_owner: BTreeMap<&str, Vec<&Summary>> = BTreeMap::new();
+    let stems = BTreeSet::from_iter(summaries.iter().filter_map(|summary| stem(warehouse, &summary.name)));
+    for summary in summaries.iter().filter(|summary| summary.at < end) {
+        let tags = OWNER_TAGS.into_iter().zip(summary.tags.iter().map(String::as_str));
+        let named = rules().named_for_series(&summary.name, tags.filter(|(_, value)| !value.is_empty()));
+        let known = prefixes(&summary.name).filter(|owner| services.contains_key(*owner));
         let mut owners = BTreeSet::from_iter(named.chain(known));
-        if owners.is_empty() && stem(warehouse, &window.name).is_some() {
+        if owners.is_empty() && stem(warehouse, &summary.name).is_some() {
             // Take the shortest prefix that is the `stem` of any name. This gives `shop.api.request_time` and
             // `shop.response.500` the same owner, `shop`.
-            owners.extend(prefixes(&window.name).find(|prefix| stems.contains(prefix)));
+            owners.extend(prefixes(&summary.name).find(|prefix| stems.contains(prefix)));
         }
         // A series that the user may read can be tagged with a service that the user may not, so check the owners too.
         for owner in owners.into_iter().filter(|owner| warehouse.may_see(owner)) {
-            by_owner.entry(owner).or_default().push(window);
+            by_owner.entry(owner).or_default().push(summary);
         }
     }
-    let of_owner = |(owner, windows): (&str, Vec<&Window>)| {
-        Some((owner.to_owned(), from_windows(&windows, services.get(owner).map(|sent| &sent.source))?))
+    let of_owner = |(owner, summaries): (&str, Vec<&Summary>)| {
+        Some((owner.to_owned(), from_summaries(&summaries, services.get(owner).map(|sent| &sent.source))?))
     };
     by_owner.into_iter().filter_map(of_owner).collect()
 }
 
 /// Builds one service's requests from its series. Returns `None` if no series is a timer.
-fn from_windows(windows: &[&Window], current: Option<&Source>) -> Option<Sent> {
-    let name = busiest_timer(windows, current)?;
-    let mut own = windows.iter().filter(|it| it.is_timer && it.name == *name);
+fn from_summaries(summaries: &[&Summary], current: Option<&Source>) -> Option<Sent> {
+    let name = busiest_timer(summaries, current)?;
+    let mut own = summaries.iter().filter(|it| it.is_timer && it.name == *name);
     let has_own_statuses = own.clone().any(|it| it.has_statuses);
-    let counters = Vec::from_iter(windows.iter().filter(|it| !it.is_timer && !has_own_statuses));
+    let counters = Vec::from_iter(summaries.iter().filter(|it| !it.is_timer && !has_own_statuses));
     // Requests and their failures can be told apart by environment only if both name one.
-    let is_unnamed = |window: &&Window| window.environment.is_empty();
+    let is_unnamed = |summary: &&Summary| summary.environment.is_empty();
     let is_pooled = own.clone().all(is_unnamed) || (!counters.is_empty() && counters.iter().copied().all(is_unnamed));
-    let operation = |window: &Window| {
-        let environment = if is_pooled { String::new() } else { window.environment.clone() };
+    let operation = |summary: &Summary| {
+        let environment = if is_pooled { String::new() } else { summary.environment.clone() };
         Operation { environment, name: String::new() }
     };
     let mut requests = Operations::new();
-    for window in own.clone() {
-        requests.entry(operation(window)).or_default().entry(window.at).or_default().add(&window.figures);
+    for summary in own.clone() {
+        requests.entry(operation(summary)).or_default().entry(summary.at).or_default().add(&summary.figures);
     }
     for counter in &counters {
         if let Some(figures) = requests.get_mut(&operation(counter)).and_then(|minutes| minutes.get_mut(&counter.at)) {
@@ -198,10 +198,10 @@ fn stem<'n>(warehouse: &dyn Warehouse, name: &'n str) -> Option<&'n str> {
 /// Chooses the timer that stands for a service's requests. `current` is what the service's recent requests were counted
 /// from. If that is one of the timers, it wins, so that earlier days are read from the same timer and can be compared.
 /// Next, a timer that measures durations beats one that measures sizes, and then the busiest wins.
-fn busiest_timer<'w>(windows: &[&'w Window], current: Option<&Source>) -> Option<&'w String> {
+fn busiest_timer<'w>(summaries: &[&'w Summary], current: Option<&Source>) -> Option<&'w String> {
     let mut timers: BTreeMap<&String, Figures> = BTreeMap::new();
-    for window in windows.iter().filter(|window| window.is_timer) {
-        timers.entry(&window.name).or_default().add(&window.figures);
+    for summary in summaries.iter().filter(|summary| summary.is_timer) {
+        timers.entry(&summary.name).or_default().add(&summary.figures);
     }
     let busiest = timers.into_iter().rev().max_by_key(|(name, all)| {
         (matches!(current, Some(Source::Timer(own)) if own == *name), !all.bins.is_empty(), all.count as u64)

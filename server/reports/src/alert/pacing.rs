@@ -25,8 +25,8 @@ use tokio::time::Instant;
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(60));
 /// For how long an Alertmanager expects a resolution to be repeated.
 const RESOLUTION_TIME: Micros = 5 * MINUTE;
-/// The length of the sliding window in which requests count towards a [`Rate`].
-const RATE_WINDOW: Duration = Duration::from_mins(1);
+/// The length of the sliding period in which requests count towards a [`Rate`].
+const RATE_PERIOD: Duration = Duration::from_mins(1);
 /// Notifications are sent in *bursts*, each of which starts with the most urgent alerts. A burst ends after this time,
 /// so that a new urgent alert need not wait until all less urgent ones have been sent.
 const BURST_TIME: Duration = Duration::from_secs(1);
@@ -97,7 +97,7 @@ impl Pacing {
         let Some(limit) = rate.shared_per_minute else { return };
         self.requests.push_back(Instant::now());
         if self.requests.len() >= limit {
-            self.busy_until = self.requests.pop_front().map(|oldest| oldest + RATE_WINDOW);
+            self.busy_until = self.requests.pop_front().map(|oldest| oldest + RATE_PERIOD);
         }
     }
 
@@ -257,7 +257,7 @@ mod tests {
             assert_eq!(ready(&mut pacing, &state), ["d", "c", "b", "a"]);
             pacing.count_request(Rate { shared_per_minute: Some(5), ..Rate::default() });
         }
-        tokio::time::advance(RATE_WINDOW - Duration::from_secs(1)).await;
+        tokio::time::advance(RATE_PERIOD - Duration::from_secs(1)).await;
         assert_eq!(ready(&mut pacing, &state), ["d"]);
         tokio::time::advance(Duration::from_secs(1)).await;
         assert_eq!(ready(&mut pacing, &state), ["d", "c", "b", "a"]);

@@ -239,8 +239,8 @@ impl Description {
             Kind::Metric(metric) => (Language::Sql, metric.sql(range, now, metric.buckets(range))),
             Kind::Exceptions(overview) | Kind::Incidents(overview) => (Language::Sql, overview.sql.clone()),
             Kind::Scraped(scraped) => {
-                let window = self.buckets(range).map(|seconds| format!("{seconds}s"));
-                (Language::Promql, scraped.promql(window.as_deref().unwrap_or(scraped::WHOLE_RANGE)))
+                let length = self.buckets(range).map(|seconds| format!("{seconds}s"));
+                (Language::Promql, scraped.promql(length.as_deref().unwrap_or(scraped::WHOLE_RANGE)))
             }
         };
         Statement { language, text }

@@ -221,17 +221,17 @@ impl Scraped {
         }
     }
 
-    /// Returns the PromQL for the statistic of the metric `name`, over all samples in `window`.
-    fn measured(&self, name: &str, window: &str) -> String {
+    /// Returns the PromQL for the statistic of the metric `name`, over all samples in a bucket of this `length`.
+    fn measured(&self, name: &str, length: &str) -> String {
         // A histogram consists of three metrics, whose names end in `_bucket`, `_sum` and `_count`, and `ending`
         // chooses one. `growth` applies metlog's own `rate_within` or `increase_within`, which count from the last
-        // sample before the window.
+        // sample before the bucket.
         let family = name.strip_suffix("_bucket").filter(|_| self.kind == Type::Histogram);
         let growth = |function: &str, ending: &str| {
             let name = family.map_or(name.to_owned(), |family| format!("{family}{ending}"));
-            self.each(&name, &|series| format!("{function}_within({series}[{window} + {LOOKBACK}], {window})"))
+            self.each(&name, &|series| format!("{function}_within({series}[{length} + {LOOKBACK}], {length})"))
         };
-        let over_time = |function: &str| self.each(name, &|series| format!("{function}_over_time({series}[{window}])"));
+        let over_time = |function: &str| self.each(name, &|series| format!("{function}_over_time({series}[{length}])"));
         let each = |function: &str| if self.kind == Type::Gauge { over_time(function) } else { growth("rate", "") };
         let latest = self.each(name, &str::to_owned);
         let sum = |series: String| self.across("sum", &series);
@@ -240,7 +240,7 @@ impl Scraped {
         // and the pod that replaced it as if both ran at once. The sums are taken at up to 500 moments in a bucket, at
         // least 15 s apart. A very short bucket may contain no such moment, and then gets the sum at its end.
         let mean_over_time =
-            |total: String| format!("(avg_over_time({total}[{window}:15s + {window} / 500]) or {total})");
+            |total: String| format!("(avg_over_time({total}[{length}:15s + {length} / 500]) or {total})");
         let by = self.by.first().map(|by| format!(", {}", label(by))).unwrap_or_default();
         let bins = format!("sum by (le{by}) ({})", growth("increase", "_bucket"));
         let q = self.statistic().percent().unwrap_or_default() / 100.0;
@@ -269,16 +269,16 @@ impl Scraped {
                 self.across("quantile", &format!("{q}, {}", growth("rate", "")))
             }
             (Statistic::Percentile(_), Type::Gauge) => {
-                let own = self.each(name, &|series| format!("quantile_over_time({q}, {series}[{window}])"));
+                let own = self.each(name, &|series| format!("quantile_over_time({q}, {series}[{length}])"));
                 self.across("quantile", &format!("{q}, {own}"))
             }
         }
     }
 
-    /// Returns the PromQL for the value of the bucket that ends at the time of evaluation. `window` is its length.
-    pub(super) fn promql(&self, window: &str) -> String {
-        let part = self.measured(&self.metric.names[0], window);
-        let Some(whole) = self.per.as_ref().map(|per| self.measured(per, window)) else { return part };
+    /// Returns the PromQL for the value of the bucket of this `length` that ends at the time of evaluation.
+    pub(super) fn promql(&self, length: &str) -> String {
+        let part = self.measured(&self.metric.names[0], length);
+        let Some(whole) = self.per.as_ref().map(|per| self.measured(per, length)) else { return part };
         // A counter of failures often has no series until the first failure, so `or 0 * whole` makes a missing part 0.
         format!("100 * ({part} or 0 * {whole}) / ({whole} != 0)")
     }
