@@ -58,6 +58,7 @@ pub struct Rule {
     /// True if the selected rows are dropped and counted as filtered. No other action is then applied.
     pub drops: bool,
     /// True if the rule also drops a message of syslog or journald that only a level or a field in its text selects.
+    #[doc(hidden)]
     pub sees_syslog_text: bool,
     /// A pattern whose named groups become fields. In a message, a group `severity` that holds a valid severity sets
     /// the severity instead.

@@ -355,6 +355,7 @@ pub enum Revision {
     Fourth,
     /// The current rules, as each format's documentation describes them.
     #[default]
+    #[doc(hidden)]
     Fifth,
 }
 

@@ -124,6 +124,7 @@ impl Ports {
     }
 
     /// Makes the HTTP addresses work under a sub-path of a proxy's site.
+    #[doc(hidden)]
     pub fn serve_under(&mut self, sub_path: SubPath) {
         self.sub_path = Some(sub_path);
     }

@@ -186,9 +186,11 @@ pub fn prepare_within(
 }
 
 /// A sample that this process has made: valid labels, a time in ms, and a value or `None` for a staleness marker.
+#[doc(hidden)]
 pub type OwnSample = (BTreeMap<String, String>, i64, Option<f64>);
 
 /// Writes samples as a request of the format [`CODE`].
+#[doc(hidden)]
 pub fn encode(samples: &[OwnSample]) -> Vec<u8> {
     let mut request = Vec::new();
     for (labels, milliseconds, value) in samples {
