@@ -2,7 +2,7 @@
 //!
 //! [`Report::read`] takes a time and a [`Warehouse`] that runs SQL. `read` has the queries, `judge` has the rules, and
 //! `describe` turns the result into the [`Incident`] that pages, alerts and the API share. One such run is called a
-//! judgement. Between judgements, the caller keeps a [`Memory`], which records what was usual before each long
+//! *judgement*. Between judgements, the caller keeps a [`Memory`], which records what was usual before each long
 //! incident.
 //!
 //! This crate is internal: its API may change in any release.

@@ -1,5 +1,5 @@
-//! Runs one *judgement*, a search for incidents in all services. It reads their *figures* (counts and durations by
-//! minute), finds what is wrong, and looks for each fault's cause in traces.
+//! Runs one judgement of all services. It reads their figures, finds what is wrong, and looks for each fault's cause in
+//! traces.
 //!
 //! A page of the web UI runs a judgement when it is viewed, and an alert rule runs one periodically. A [`Memory`]
 //! carries long incidents from one judgement to the next.
@@ -121,8 +121,7 @@ impl Report {
     }
 }
 
-/// A judgement in progress. Each [`Finding`] is a period in which a service had one symptom, and traces then give each
-/// a [`Verdict`] about its cause.
+/// A judgement in progress. Traces give each [`Finding`] a [`Verdict`] about its cause.
 struct Search {
     /// The findings in the requested range. `verdicts` has the verdict for each finding at the same index.
     findings: Vec<Finding>,

@@ -1,7 +1,7 @@
 //! Infers the length of the time buckets in the result of a query that a user wrote.
 //!
-//! A *bucket* is the period that one row summarises. Empty buckets have no rows, so neighbouring rows can be several
-//! buckets apart. For example, for rows at 01:26 and 01:34:
+//! Empty buckets have no rows, so neighbouring rows can be several buckets apart. For example, for rows at 01:26 and
+//! 01:34:
 //!
 //! | the SQL has | length |
 //! |---|---|

@@ -1,7 +1,7 @@
-//! Connects the incident analysis, which finds failing or slow services and their causes, to reports and alerts.
+//! Connects the incident analysis to reports and alerts.
 //!
-//! - [`Reader`] runs the analysis with one user's permissions. One such run is called a *judgement*.
-//! - [`Baselines`] keeps the baselines of open incidents in a file. A baseline says what was usual before the incident.
+//! - [`Reader`] runs a judgement with one user's permissions.
+//! - [`Baselines`] keeps the baselines of open incidents in a file.
 //! - The parameter `:incidents` offers the incidents to SQL as a table.
 //! - [`RULE_SQL`] is the query of the built-in alert rule.
 use crate::exceptions;

@@ -12,14 +12,14 @@ use crate::range::{Range, timestamp};
 use regex::Regex;
 use std::sync::LazyLock;
 
-/// The parameter `:bucket` is the time that one point of a chart covers. It is chosen to give about this many points.
+/// The parameter `:bucket` is chosen to give a chart about this many points.
 const BUCKETS: i64 = 100;
 
 /// The parameter for the name of the reader's time zone.
 pub const TIME_ZONE: &str = "time_zone";
 
-/// The PromQL variables of the dashboard tool Grafana, which queries copied from there use: the window of a rate, the
-/// step between points, and the length of the time range.
+/// The PromQL variables of Grafana, which queries copied from there use: the window of a rate, the step between points,
+/// and the length of the time range.
 pub const OF_GRAFANA: [&str; 3] = [RATE_INTERVAL, INTERVAL, RANGE];
 pub(crate) const RATE_INTERVAL: &str = "__rate_interval";
 pub(crate) const INTERVAL: &str = "__interval";

@@ -140,8 +140,7 @@ impl Range {
         self.to == "now" && is_relative(&self.from)
     }
 
-    /// Returns a round bucket length, in seconds, that splits the range into at most about `count` *buckets*, the steps
-    /// of a chart's time axis.
+    /// Returns a round bucket length, in seconds, that splits the range into at most about `count` buckets.
     pub fn bucket_seconds(&self, count: i64) -> i64 {
         const LENGTHS: [i64; 22] = [
             1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1_800, 3_600, 7_200, 10_800, 21_600, 43_200, 86_400, 172_800,

@@ -1,5 +1,4 @@
-//! Writes the SQL that selects the rows of `metrics` for a time range. Each row sums up the samples of a short time,
-//! called its window.
+//! Writes the SQL that selects the rows of `metrics` for a time range.
 //!
 //! A row's `timestamp` is the end of its window. A window is selected if it overlaps the range, apart from the
 //! shortcuts in `Windows::new`. For a range from 10:00:05 to 10:00:25, and windows of ten seconds:
@@ -59,10 +58,10 @@ pub(crate) struct Windows {
 impl Windows {
     /// Chooses the condition for a range that is read at `now`.
     ///
-    /// Queries are faster if they can read rollups, the stored aggregates of many rows. Rollups do not record their
-    /// rows' windows, so they cannot serve the test for overlap, but they can serve [`PLAIN`]. That condition misses a
-    /// window that ends after the range. It is used if the range reaches the present, where no such window has arrived
-    /// yet, or lasts at least a day, where one window hardly matters.
+    /// Queries are faster if they can read rollups. Rollups do not record their rows' windows, so they cannot serve the
+    /// test for overlap, but they can serve [`PLAIN`]. That condition misses a window that ends after the range. It is
+    /// used if the range reaches the present, where no such window has arrived yet, or lasts at least a day, where one
+    /// window hardly matters.
     pub(crate) fn new(range: &Range, now: Micros) -> Windows {
         if range.end >= now {
             let present = if range.end == now { ":to" } else { "now()" };

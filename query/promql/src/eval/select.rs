@@ -90,8 +90,8 @@ impl Evaluator<'_> {
         })
     }
 
-    /// Visits the samples that the steps' windows cover. Staleness markers, the samples with which Prometheus marks the
-    /// end of a series, are left out. `function` names the function that the samples are for.
+    /// Visits the samples that the steps' windows cover. Staleness markers are left out. `function` names the function
+    /// that the samples are for.
     pub(super) fn samples(
         &self,
         range: &Range,

@@ -1,6 +1,6 @@
 //! Implements [`Storage`] on the query engine. Each selector scans the `samples` and `metrics` tables in one snapshot.
 //! The engine applies the user's permissions and skips data that cannot match. It also includes the rows that are not
-//! in files yet, but still in the memory of a listener, which is a process that receives data.
+//! in files yet, but still in the memory of a listener.
 //!
 //! Rows arrive in no particular order, so all series of a scan are gathered within the query's memory limit before any
 //! series is visited.

@@ -26,7 +26,7 @@ pub struct Incident {
     pub cause: String,
     /// The affected environments, joined by `and`. Empty if the rows name none.
     pub environment: String,
-    /// The current [`Harm`], which rates how urgent the incident is, in each affected environment.
+    /// The current [`Harm`] in each affected environment.
     pub environments: BTreeMap<String, Option<Harm>>,
     /// The worst symptom of the cause or of the affected services.
     pub symptom: Symptom,

@@ -1,5 +1,5 @@
 //! Builds links to the web UI, with the filters and the time range that show the rows behind a claim in an incident's
-//! description. Most links are about one [`Finding`], a period in which a service had one symptom.
+//! description. Most links are about one [`Finding`].
 use crate::judge::findings::{Finding, Measure};
 use crate::judge::rules::Symptom;
 use crate::judge::system::{Source, System};
@@ -13,8 +13,8 @@ use metlog_model::time::{MINUTE, SECOND, minute_of};
 /// If a service's traffic has stopped or dropped, the link's time range starts this long before, so that the page also
 /// shows the earlier traffic.
 const BEFORE_SILENCE: i64 = 10 * MINUTE;
-/// A link that compares bad (failed or slow) spans with good ones starts this long before the incident, since there may
-/// be hardly any good spans during it.
+/// A link that compares bad spans with good ones starts this long before the incident, since there may be hardly any
+/// good spans during it.
 const BEFORE_COMPARISON: i64 = 15 * MINUTE;
 
 /// A link to a page of the web UI.
@@ -52,8 +52,8 @@ fn time_range(system: &System, finding: &Finding, lead: i64) -> [(&'static str, 
     [("from", iso(start)), ("to", iso((end + SECOND - 1).div_euclid(SECOND) * SECOND))]
 }
 
-/// Returns a link to the calls to a peer, such as a database. `peer` is an index into `system.peers`. `more` is empty,
-/// or an SQL condition that begins with `and`.
+/// Returns a link to the calls to a peer. `peer` is an index into `system.peers`. `more` is empty, or an SQL condition
+/// that begins with `and`.
 pub(super) fn calls(system: &System, finding: &Finding, peer: usize, more: &str) -> Link {
     during(system, finding, "/explore", vec![("sql", system.peers[peer].listing(more))])
 }

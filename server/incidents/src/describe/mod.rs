@@ -1,4 +1,4 @@
-//! Puts a diagnosis, which is what the rules found out about one incident, into words.
+//! Puts a diagnosis into words.
 //!
 //! - `incident` defines the public value that describes an incident.
 //! - `sentence` writes the description.

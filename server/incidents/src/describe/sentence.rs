@@ -157,8 +157,7 @@ impl Writer<'_> {
         self.say(", ");
     }
 
-    /// Writes one clause for each group of [`Trouble`]s (affected services or dependencies) with the same symptoms, as
-    /// in `a and b fail, and c is slow`.
+    /// Writes one clause for each group of [`Trouble`]s with the same symptoms, as in `a and b fail, and c is slow`.
     fn clauses(&mut self, troubles: &[Trouble]) {
         let mut alike: BTreeMap<_, Vec<&Trouble>> = BTreeMap::new();
         for trouble in troubles {

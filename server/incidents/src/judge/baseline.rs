@@ -1,10 +1,9 @@
-//! Computes the baseline: how long an operation's requests usually take, and what share of them is usually *bad*, that
-//! is, failed or slow. An operation is the requests of one name, such as `GET /cart`.
+//! Computes the baseline: how long an operation's requests usually take, and what share of them is usually bad. An
+//! operation is the requests of one name, such as `GET /cart`.
 //!
-//! The requests that are checked for incidents are those of the last few hours, the *recent* minutes. Their baseline
-//! comes from the first of these sources that has enough requests:
+//! The baseline of the recent minutes comes from the first of these sources that has enough requests:
 //!
-//! 1. The same time of day on a few *earlier [`days`]*, after removing each day's faults. A fault that filled all the
+//! 1. The same time of day on a few earlier [`days`], after removing each day's faults. A fault that filled all the
 //!    hours that are read of a day goes unnoticed, so the worst day is not trusted. The second worst is called the
 //!    *typical* day.
 //! 2. The recent minutes themselves. They are cut into at most twelve consecutive *[`periods`]*, each with enough

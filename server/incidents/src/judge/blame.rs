@@ -1,9 +1,8 @@
-//! Uses traces to find the cause of a [`Finding`], a period in which a service had *bad* (failed or slow) requests. The
-//! cause is the [`Node`], a service or a dependency, in which most of the time was lost or most of the failures began.
+//! Uses traces to find the cause of a [`Finding`]. The cause is the [`Node`] in which most of the time was lost or most
+//! of the failures began.
 //!
 //! Traces from the start of the finding, its onset, are compared with traces from just before. Each request is divided
-//! into [`Site`]s: the services' own work, and their calls. For example, the sites of a request to `web` may take these
-//! times:
+//! into [`Site`]s. For example, the sites of a request to `web` may take these times:
 //!
 //! | site | before | during | lost |
 //! |---|---|---|---|
@@ -58,7 +57,7 @@ pub(crate) struct Verdict {
     pub(crate) cause: Option<Node>,
     /// What each site contributed, with the largest amount first. Empty if no trace shows the finding.
     pub(crate) contributions: Vec<Contribution>,
-    /// For a silence, in which a service's requests have stopped, the service that used to send most of the requests.
+    /// For a silence, the service that used to send most of the requests.
     pub(crate) caller: Option<String>,
     /// For a silence, true if the silent service's callers record a client span for each call.
     pub(crate) has_client_spans: bool,
@@ -124,9 +123,8 @@ impl<'s> Comparison<'s> {
         self.usual.get(site).copied().unwrap_or_default()
     }
 
-    /// Returns the ms that a span lost in its own time, which is the time in which it waited for no child. The loss is
-    /// measured from the usual median. Only a time above the usual 90th percentile counts, so that the ordinary scatter
-    /// of many spans does not add up to a loss.
+    /// Returns the ms that a span lost in its own time. The loss is measured from the usual median. Only a time above
+    /// the usual 90th percentile counts, so that the ordinary scatter of many spans does not add up to a loss.
     fn lost_ms(&self, placed: &Placed) -> f64 {
         let usual = self.usual(&placed.site);
         if placed.own_ms > usual.p90_ms { placed.own_ms - usual.median_ms } else { 0.0 }

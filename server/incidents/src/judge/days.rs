@@ -5,7 +5,7 @@
 //! fault, and is removed from its day so that a fault today does not look usual.
 //!
 //! Only a few hours of each earlier day are read, around the present time of day. Their requests are summed in buckets
-//! of ten minutes. A *sample* is one stored request.
+//! of ten minutes.
 //!
 //! | no requests came | verdict |
 //! |---|---|

@@ -1,6 +1,6 @@
-//! Defines a finding: a period in which one operation of a service, or all operations together, had one symptom. The
-//! period itself is an [`Episode`]. A finding adds the number of affected requests, and the baseline, which says how
-//! the requests usually behave. A request is called bad if it failed or was slow, depending on the symptom.
+//! A *finding* is a period in which one operation of a service, or all operations together, had one symptom. The period
+//! itself is an [`Episode`]. A finding adds the number of affected requests, and the baseline. A request is called
+//! *bad* if it failed or was slow, depending on the symptom.
 use super::deploys::Deploy;
 use super::figures::Micros;
 use super::harm::{Harm, LASTING};
@@ -19,7 +19,7 @@ pub(crate) const NEARLY_ALL: f64 = 0.8;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Measure {
     Requests,
-    /// The service's calls to a *peer*, such as a database or a host. The number is an index into `System::peers`.
+    /// The service's calls to a peer. The number is an index into `System::peers`.
     Calls(usize),
     /// How long the service's jobs waited in a queue.
     Waits,
@@ -45,7 +45,7 @@ pub(crate) struct Usually {
     pub(crate) share: Option<f64>,
     /// The median duration of the worst operation.
     pub(crate) ms: Option<f64>,
-    /// For a silence, in which requests or messages have stopped, the expected number of rows in a minute.
+    /// For a silence, the expected number of rows in a minute.
     pub(crate) per_minute: Option<f64>,
 }
 

@@ -1,5 +1,5 @@
-//! Rates how much a finding (a period in which requests fail or are slow, for example) harms requests or jobs. Also
-//! decides whether the harm is certain enough to *page*, that is, to notify somebody at once.
+//! Rates how much a finding harms requests or jobs. Also decides whether the harm is certain enough to *page*, that is,
+//! to notify somebody at once.
 //!
 //! | finding | severity | pages |
 //! |---|---|---|
@@ -56,8 +56,7 @@ pub struct Harm {
 }
 
 impl Harm {
-    /// Rates an episode, a period with too many bad requests, that has not ended yet. Returns `None` if about as many
-    /// requests are bad as usual.
+    /// Rates an episode that has not ended yet. Returns `None` if about as many requests are bad as usual.
     ///
     /// `judged` has the counts by minute and the usual share of bad requests. `fraction` is the share of the service's
     /// requests that the episode is about, which is below 1 for a single operation among several.

@@ -1,5 +1,5 @@
-//! Joins the [`Finding`]s that have the same cause at the same time, so that one fault is one incident. A finding is a
-//! period in which a service had one symptom. Its *weight* is the number of failures, or the time lost.
+//! Joins the [`Finding`]s that have the same cause at the same time, so that one fault is one incident. A finding's
+//! *weight* is the number of failures, or the time lost.
 //!
 //! For example, when Redis goes down:
 //!
@@ -80,7 +80,7 @@ impl Explained {
     }
 }
 
-/// What is wrong with one [`Node`], which is a service or something that services call.
+/// What is wrong with one [`Node`].
 #[derive(Debug, Clone)]
 pub(crate) struct Trouble {
     pub(crate) node: Node,
@@ -238,8 +238,8 @@ impl Diagnosis {
         self.origins.iter().flat_map(Trouble::current).flat_map(|finding| &finding.environments).collect()
     }
 
-    /// Returns the worst harm among the findings that *page*, that is, justify notifying somebody at once. If none
-    /// does, returns the worst harm of all. Returns `None` if no requests or jobs suffer.
+    /// Returns the worst harm among the findings that page. If none does, returns the worst harm of all. Returns `None`
+    /// if no requests or jobs suffer.
     ///
     /// Findings that began together page together. Otherwise one fault would be notified again as each of its symptoms
     /// becomes certain.
@@ -262,10 +262,9 @@ impl Diagnosis {
         harms.max_by(|one, two| rank(one).cmp(&rank(two)).then(one.size.total_cmp(&two.size)))
     }
 
-    /// Returns true if a silence, in which a service's requests have stopped, is certainly an outage. A brief silence
-    /// may only mean that rows are late. The silence must therefore have lasted for [`CLEAR_OUTAGE`], and have one of
-    /// two confirmations. Either calls to the service fail, or the services that it calls lack requests too (`effects`)
-    /// while other services' spans still arrive.
+    /// Returns true if a silence is certainly an outage. A brief silence may only mean that rows are late. The silence
+    /// must therefore have lasted for [`CLEAR_OUTAGE`], and have one of two confirmations. Either calls to the service
+    /// fail, or the services that it calls lack requests too (`effects`) while other services' spans still arrive.
     ///
     /// The other services' spans only have to show that not all rows stopped together. One span from more than
     /// [`SILENCE_MIN`] after the silence began is enough. If a later one were required, the alert would wait for the

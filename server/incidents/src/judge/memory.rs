@@ -1,5 +1,4 @@
-//! Keeps [`Finding`]s from one judgement (one run of the rules) to the next, so that an incident can last longer than
-//! the hours that are read.
+//! Keeps [`Finding`]s from one judgement to the next, so that an incident can last longer than the hours that are read.
 //!
 //! Say a service has been slow for ten hours, and a judgement reads the last three. All these rows are slow, so the
 //! slowness would look usual. The remembered finding still has the limits from before the slowdown, and keeps the
@@ -78,8 +77,8 @@ impl Memory {
     pub(crate) fn after(&self, system: &System, findings: &[Finding]) -> Memory {
         let is_long =
             |finding: &&Finding| finding.episode.until.is_none_or(|it| it - finding.episode.time().start >= SETTLED);
-        // This judgement's baseline, which says what is usual, fits only the time of day that was asked for. A finding
-        // that ended before that time may therefore be false, and is kept only if it was remembered already.
+        // This judgement's baseline fits only the time of day that was asked for. A finding that ended before that time
+        // may therefore be false, and is kept only if it was remembered already.
         let is_sound = |finding: &&Finding| {
             let is_same = |kept: &Kept| {
                 kept.finding.service == finding.service && kept.finding.episode.overlaps(&finding.episode)

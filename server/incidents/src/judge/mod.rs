@@ -1,8 +1,7 @@
 //! The rules that find incidents. They are pure functions, which run no query and read no clock. Their inputs are spans
 //! and *figures*, the counts and durations of requests.
 //!
-//! One run of the rules is called a judgement. It produces findings, which are periods in which a service or an
-//! operation had one symptom, and joins them into incidents. These are the steps:
+//! A judgement produces findings, and joins them into incidents. These are the steps:
 //!
 //! 1. `system` holds the `figures` of every service by minute.
 //! 2. `search` compares each `series`, such as the requests to one operation, with a `baseline` of what is usual, which

@@ -1,5 +1,5 @@
 //! Chooses the traces that can explain the [`Finding`]s: the minutes to read, and the spans that the traces must
-//! contain. A finding is a period in which a service had one symptom, such as *bad* (failed or slow) requests.
+//! contain.
 //!
 //! Findings that began together form an [`Onset`]. For each onset, traces are sought for a few [`Suspect`]s, such as
 //! the requests to one operation.
@@ -28,8 +28,7 @@ pub(crate) struct Onset {
     pub(crate) before: Range<Micros>,
     /// The time range of the traces that show the fault.
     pub(crate) during: Range<Micros>,
-    /// True if all the findings are silences, in which requests have stopped. The traces then only have to show who
-    /// sent the last requests.
+    /// True if all the findings are silences. The traces then only have to show who sent the last requests.
     pub(crate) is_silence: bool,
 }
 

@@ -1,6 +1,5 @@
-//! Finds the deploy that caused a [`Finding`], a period in which a service had one symptom, and the rollback that ended
-//! it. Where possible, a deploy is judged by comparing the old and the new version's shares of *bad* rows: failed or
-//! slow requests, or error messages.
+//! Finds the deploy that caused a [`Finding`], and the rollback that ended it. Where possible, a deploy is judged by
+//! comparing the old and the new version's shares of bad requests, or of error messages.
 use super::deploys::Deploy;
 use super::figures::{Micros, during};
 use super::findings::{Finding, Measure};

@@ -1,10 +1,8 @@
-//! Finds the [`Episode`]s, or periods, in which requests or calls were failing or slow, from figures by minute.
+//! Finds the [`Episode`]s in which requests or calls were failing or slow, from figures by minute.
 //! `docs/internals/incidents.md` states these rules.
 //!
-//! Failures, slowness and logged errors are all judged alike. A sample is one stored request, call or message, and is
-//! bad if it failed, was slow or is an error. The share of bad samples in the last minutes is compared with the usual
-//! share, called the baseline. An episode begins when the share is both large enough to matter and too high to be
-//! chance.
+//! Failures, slowness and logged errors are all judged alike. The share of bad samples in the last minutes is compared
+//! with the baseline. An episode begins when the share is both large enough to matter and too high to be chance.
 //!
 //! # Example
 //!

@@ -27,7 +27,7 @@ pub enum Role {
     Request,
     /// A request from a queue. The producer does not wait for the job.
     Job,
-    /// A call to a *peer*, such as a database or a host. The number is an index into `System::peers`.
+    /// A call to a peer. The number is an index into `System::peers`.
     Call(usize),
     /// Any other work within the span's service.
     #[default]
@@ -68,8 +68,7 @@ impl Span {
         matches!(self.role, Role::Call(_))
     }
 
-    /// Returns true if the span is among the requests or calls that a [`Finding`] counts, whether good or bad. A
-    /// finding is a period in which a service had one symptom.
+    /// Returns true if the span is among the requests or calls that a [`Finding`] counts, whether good or bad.
     pub(crate) fn belongs_to(&self, finding: &Finding) -> bool {
         let measure = match self.role {
             Role::Request | Role::Job => Measure::Requests,

@@ -1,10 +1,10 @@
-//! Runs the rules over all services and collects the [`Finding`]s, each a period in which a service had one symptom.
+//! Runs the rules over all services and collects the [`Finding`]s.
 //!
-//! One run is called a *judgement*, and reads only the last few hours. A fault can last longer, so a judgement also
-//! continues the findings of earlier ones, which remember what was usual before the fault.
+//! A judgement reads only the last few hours. A fault can last longer, so a judgement also continues the findings of
+//! earlier ones, which remember what was usual before the fault.
 //!
-//! Missing requests come in three forms. In a *silence* they have stopped, or only a *trickle* of under a tenth is
-//! left. In a *drop*, at most a third is left. A finding *pages* if it is urgent enough to notify somebody at once.
+//! Missing requests come in three forms. In a *silence* they have stopped, or only a trickle is left. In a *drop*, at
+//! most a third is left.
 use super::figures::{Figures, Micros, Minutes, during, last_row, merged};
 use super::findings::{Extent, Finding, Measure, Usually};
 use super::harm::{CLEAR_OUTAGE, Harm, LASTING, Severity};

@@ -1,8 +1,8 @@
 //! Looks for failures and slowness in a series: the operations that share a service, an environment and a [`Measure`],
 //! such as the requests to `api` in production. The operations are judged together, and one by one.
 //!
-//! Each operation has a [`Baseline`], which is its usual failures and durations. A period with too many bad requests is
-//! an [`Episode`]. `rules` finds the episodes, and this module turns each into a [`Finding`] by adding what it affects.
+//! Each operation has a [`Baseline`]. `rules` finds the [`Episode`]s, and this module turns each into a [`Finding`] by
+//! adding what it affects.
 use super::baseline::{self, Baseline};
 use super::figures::{Figures, Micros, Minutes, during, last_row, merged, quantiles};
 use super::findings::{Extent, Finding, Measure, Outcome, Usually};

@@ -1,5 +1,4 @@
-//! The input of the rules: the [`Figures`], by minute, of all services and of the peers that the services call. A peer
-//! is a database, a cache, a queue or a host.
+//! The input of the rules: the [`Figures`], by minute, of all services and of the peers that the services call.
 //!
 //! The *recent* minutes are the last few hours, in which incidents are looked for. The *earlier days* are the same
 //! hours 1, 3, 7 and 14 days ago, and show what is usual.

@@ -1,4 +1,4 @@
-//! Counts samples and bad samples, and measures how surprising a count is. A sample is one stored request, call or
+//! Counts samples and bad samples, and measures how surprising a count is. A *sample* is one stored request, call or
 //! message, and [`Bad`] says what makes it bad.
 //!
 //! For example, if 0.1 % of the requests are expected to be bad:

@@ -1,5 +1,5 @@
-//! Works out the usual traffic of a sender, which is a service or some of its operations: how many rows (requests or
-//! messages) to expect at some time, and how long the sender may pause.
+//! Works out the usual traffic of a sender: how many rows (requests or messages) to expect at some time, and how long
+//! the sender may pause.
 //!
 //! Both are learned from the same hours on a few earlier [`days`], whose rows are counted in buckets of several
 //! minutes. A *hole* is a time in which a day lacks far more rows than chance explains. A hole that recurs is a habit.

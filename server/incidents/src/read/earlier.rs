@@ -1,5 +1,5 @@
 //! Reads what the services sent at the same time of day on earlier days. That shows what is usual for the recent
-//! minutes, in which incidents are looked for.
+//! minutes.
 //!
 //! Each query covers whole hours, in coarse buckets. The results are cached by [`Kept`], so most searches for incidents
 //! run none of these queries. The first search of an hour reads one more hour of each day.
@@ -75,8 +75,7 @@ pub(super) async fn add_histograms(kept: &Kept<'_>, system: &mut System, names: 
     histograms::add_earlier(kept, system, names, &times, BUCKET).await
 }
 
-/// Reads the request spans in `times`. Like the query for the recent minutes, this one is answered from tallies, the
-/// aggregates that are stored with the rows.
+/// Reads the request spans in `times`. Like the query for the recent minutes, this one is answered from tallies.
 async fn requests(kept: &Kept<'_>, times: &[Range<Micros>], chosen: &Chosen) -> Result<Vec<Counted>, Error> {
     let is_request = condition(Table::Spans, REQUESTS)?;
     let columns = figures::of_span("true", chosen);

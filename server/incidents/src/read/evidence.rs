@@ -1,9 +1,8 @@
 //! Reads the details of an incident's description: the error of failing calls, a host or a tenant that stands out, and
 //! a new exception.
 //!
-//! The details are read for one [`Finding`], a period in which a service had *bad* (failed or slow) requests or another
-//! symptom. Each detail takes a query over the finding's first minutes. After these minutes, only late or erased rows
-//! can change the result, so it is cached by [`Kept`], a wrapper around the warehouse. The query runs again when the
+//! The details are read for one [`Finding`]. Each detail takes a query over the finding's first minutes. After these
+//! minutes, only late or erased rows can change the result, so it is cached by [`Kept`]. The query runs again when the
 //! service's row counts change, and also after 1, 2, 4, 8 and so on minutes, to catch late rows that those counts do
 //! not include.
 use super::kept::Kept;

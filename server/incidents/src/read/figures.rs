@@ -1,4 +1,4 @@
-//! Builds the query for [`Figures`], which are the counts and durations of spans by minute, and parses its rows.
+//! Builds the query for the [`Figures`] of spans by minute, and parses its rows.
 //!
 //! The query is shaped so that it rarely reads the spans themselves. The query engine caches the result of an aggregate
 //! for each stored Parquet object, and can reuse it for any time range if the range appears only as a filter. An object

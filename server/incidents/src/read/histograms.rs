@@ -1,8 +1,7 @@
 //! Reads the requests of services from Prometheus histograms. The queries use PromQL, which already handles counter
 //! resets and duplicate samples.
 //!
-//! A Prometheus `job` is treated as a service. The result is the service's [`Figures`] for each minute: how many
-//! requests it had, how many failed, and how long they took.
+//! A Prometheus `job` is treated as a service. The result is the service's [`Figures`] for each minute.
 //!
 //! A service's requests can also be counted from its spans, its access log or a timer. Only one of these is used, and
 //! is called the service's [`Source`]. The service's figures and their source are kept in a [`Sent`].

@@ -1,5 +1,4 @@
-//! Caches the results of queries about the past hour by hour, so that a later judgement (a search for incidents) reads
-//! only the missing hours.
+//! Caches the results of queries about the past hour by hour, so that a later judgement reads only the missing hours.
 //!
 //! ```text
 //! judgement   needs the hours   reads the hours

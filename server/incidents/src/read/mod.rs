@@ -1,4 +1,4 @@
-//! The queries of a judgement, which is one search for incidents. All queries go through the trait in `warehouse`.
+//! The queries of a judgement. All queries go through the trait in `warehouse`.
 //!
 //! - `system` reads the `figures` of all services by minute, with the help of `operations`, `peers`, `messages`,
 //!   `queues`, `timers` and `histograms`.

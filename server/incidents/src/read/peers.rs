@@ -1,4 +1,4 @@
-//! Reads the peers that services call, according to client and producer spans: databases, caches, queues and hosts.
+//! Reads the peers that services call, according to client and producer spans.
 //!
 //! A host may really be another service. To find out, a few example calls are looked up in their traces, to see whether
 //! some service has a server span for them. All other named peers are dependencies.
@@ -163,7 +163,7 @@ struct Name {
     kind: &'static str,
 }
 
-/// Maps each target, which is what a span says about its peer, to that peer's name.
+/// Maps each target to its peer's name.
 ///
 /// Failed calls often say less than others, and must still map to the same peer. For example, if there is only one
 /// Redis server, a span that says only `redis` and one that says only `localhost:6379` both map to "Redis".

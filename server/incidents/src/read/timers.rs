@@ -70,7 +70,7 @@ impl Summary {
 /// Reads the series that can stand in for request spans.
 ///
 /// A cheap first query reads the names, so that the second query can skip all other series. Most of the work would
-/// otherwise go into merging those series' sketches, which are their stored distributions of values.
+/// otherwise go into merging those series' sketches.
 pub(super) async fn read(
     warehouse: &dyn Warehouse,
     times: &[Range<Micros>],
@@ -120,8 +120,7 @@ pub(super) async fn read(
     Ok(summaries)
 }
 
-/// Returns the requests of each service that has a timer, up to `end`. `services` has the services known so far, each
-/// with a [`Sent`], which holds its requests and says what they were counted from.
+/// Returns the requests of each service that has a timer, up to `end`. `services` has the services known so far.
 pub(super) fn requests(
     warehouse: &dyn Warehouse,
     services: &BTreeMap<String, Sent>,

@@ -1,8 +1,8 @@
-//! Reads the traces that explain an [`Onset`], the beginning of a fault: some that contain bad (failed or slow) spans,
-//! and some with the same operations from before the onset.
+//! Reads the traces that explain an [`Onset`]: some that contain bad spans, and some with the same operations from
+//! before the onset.
 //!
-//! An onset has several [`Finding`]s, each about one symptom of one service. Each [`Suspect`] selects one kind of span
-//! to look for, such as the requests to one of a finding's operations.
+//! An onset has several [`Finding`]s. Each [`Suspect`] selects one kind of span to look for, such as the requests to
+//! one of a finding's operations.
 use super::peers::target_columns;
 use super::spans::Spans;
 use super::warehouse::{Error, Row, condition, one_of, rows, within};
@@ -36,8 +36,8 @@ const STATEMENT: &str = "left(coalesce(attributes['db.query.text'], attributes['
 static LITERAL: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"'[^']*'?|\$?\b[0-9][0-9.]*").expect("a constant pattern is valid"));
 
-/// Reads two samples of traces: one from before an onset, and one from during it. If the onset is a silence, in which
-/// requests have stopped, the second sample is empty.
+/// Reads two samples of traces: one from before an onset, and one from during it. If the onset is a silence, the second
+/// sample is empty.
 pub(crate) async fn samples(
     spans: &Spans<'_>,
     system: &System,
@@ -105,9 +105,8 @@ pub(super) fn has_name(finding: &Finding, operation: &str) -> String {
     }
 }
 
-/// Returns the query for the spans that meet `wanted`, with each span's role (request or call) and *target* (the
-/// database, queue or host that it calls). For a silence the target is left empty, because finding the target means
-/// reading all attributes and adds nothing to the explanation.
+/// Returns the query for the spans that meet `wanted`, with each span's role and target. For a silence the target is
+/// left empty, because finding the target means reading all attributes and adds nothing to the explanation.
 fn classified(wanted: &str, is_silence: bool) -> Result<String, Error> {
     let call = match is_silence {
         true => "'' as statement, '' as store, '' as queue, '' as host, '' as port".to_owned(),

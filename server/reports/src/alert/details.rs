@@ -1,8 +1,7 @@
 //! The labels and annotations that a rule gives its alerts.
 //!
-//! An *alert* is one row of the rule's result that crosses the threshold, which is called a *breach*. Labels and
-//! annotations are Go templates, in which each `{{ … }}` is an *action*. A rule with `prometheus = true` differs from
-//! other rules:
+//! Labels and annotations are Go templates, in which each `{{ … }}` is an *action*. A rule with `prometheus = true`
+//! differs from other rules:
 //!
 //! | | with the key | without |
 //! |---|---|---|

@@ -1,5 +1,5 @@
-//! Finds the rows of a rule's result that cross the threshold, which are called breaches. A row's string columns are
-//! its *labels*. Each distinct set of labels among the breaches is one *instance*, and becomes one alert.
+//! Finds the breaches in a rule's result. A row's string columns are its *labels*. Each distinct set of labels among
+//! the breaches is one *instance*, and becomes one alert.
 use super::rule::Rule;
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::compute::cast;

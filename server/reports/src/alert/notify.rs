@@ -1,7 +1,7 @@
-//! Sends each receiver, such as a webhook or a Slack channel, the notifications that are due, and test notifications.
+//! Sends each receiver the notifications that are due, and test notifications.
 //!
-//! A notification is a [`Group`]: one rule's alerts for one receiver. [`Pacing`] decides the order and the waits after
-//! failures. If several servers have the same rule, a [`NotificationLog`] in the warehouse decides which server sends.
+//! A notification is a [`Group`]. [`Pacing`] decides the order and the waits after failures. If several servers have
+//! the same rule, a [`NotificationLog`] in the warehouse decides which server sends.
 use super::pacing::Pacing;
 use super::receiver::{DEFAULT_RECEIVER, Outcome, Receiver, ReceiverStatus};
 use super::runner::Alerts;
@@ -28,8 +28,7 @@ pub enum TestError {
     Failed(String),
 }
 
-/// The text that restricted users (those who may read only some loggers) see instead of a receiver's error, since the
-/// error may name hosts.
+/// The text that restricted users see instead of a receiver's error, since the error may name hosts.
 const HIDDEN: &str = "the receiver did not accept it";
 
 impl Alerts {
@@ -72,8 +71,8 @@ impl Alerts {
         self.log.get_or_init(|| log);
     }
 
-    /// Returns the log of notifications that servers share, if any receiver needs it. Prometheus's Alertmanager does
-    /// not, since it merges duplicates itself.
+    /// Returns the log of notifications that servers share, if any receiver needs it. Alertmanager does not, since it
+    /// merges duplicates itself.
     pub(super) fn shared_log(&self) -> Option<&NotificationLog> {
         self.log.get().filter(|_| self.receivers().iter().any(|receiver| !receiver.is_alertmanager()))
     }

@@ -1,8 +1,5 @@
 //! Formats alerts for each kind of receiver: as Alertmanager's webhook body (version 4), as a request to Alertmanager's
 //! API, as a message for Slack, Teams or mail, and as an event for PagerDuty.
-//!
-//! Alertmanager is Prometheus's service for routing alerts, and PagerDuty is a service that calls whoever is on duty. A
-//! [`Group`] is one notification: the alerts of one rule for one receiver.
 use super::instances::shortened;
 use super::recording::is_of_recording;
 use super::state::{Alert, Context, Group, OUTAGE, Phase, Tracked};

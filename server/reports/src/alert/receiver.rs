@@ -394,8 +394,7 @@ impl Receiver {
         }
     }
 
-    /// Creates a silence, which holds back notifications, in an Alertmanager, and returns the ID that the Alertmanager
-    /// assigned.
+    /// Creates a silence in an Alertmanager, and returns the ID that the Alertmanager assigned.
     pub(super) async fn create_silence(&self, silence: &Silence, now: Micros) -> Result<String, ReceiverError> {
         let api = self.endpoint()?;
         let request = api.client.post(api.beside_alerts(&["silences"])).json(&silence_for_alertmanager(silence, now));

@@ -9,11 +9,11 @@ use crate::statement::{Language, Prepared, Statement};
 /// The `severity` label of a rule that sets none.
 pub const DEFAULT_SEVERITY: &str = "warning";
 
-/// The parameter for the length of a chart's buckets, the steps of its time axis.
+/// The parameter for the length of a chart's buckets.
 pub(super) const BUCKET: &str = "bucket";
 
-/// The prefix that marks [`Rule::sql`] as PromQL, Prometheus's query language. A field for the language would break
-/// other programs, which build a `Rule` with a struct literal.
+/// The prefix that marks [`Rule::sql`] as PromQL. A field for the language would break other programs, which build a
+/// `Rule` with a struct literal.
 pub(super) const PROMQL_MARK: &str = "# PromQL\n";
 
 /// The comparison under which a value breaches the threshold.
@@ -113,7 +113,7 @@ impl RuleError {
 }
 
 impl Rule {
-    /// Returns the value of `:bucket`, the seconds that one point of a chart covers, if the query uses that parameter.
+    /// Returns the value of `:bucket`, in seconds, if the query uses that parameter.
     pub fn bucket_seconds(&self) -> Option<i64> {
         self.parameters.iter().find_map(|(name, value)| match value {
             Literal::Seconds(seconds) if name == BUCKET => Some(*seconds),

@@ -1,7 +1,6 @@
 //! Holds the alert rules that are in force at one moment, and reads the rules in the reports folder.
 //!
-//! A rule comes either from a report with an `[alert]` table, or from a *rule file*: a YAML file in Prometheus's
-//! format, which can hold many rules.
+//! A rule comes either from a report with an `[alert]` table, or from a rule file, which can hold many rules.
 use super::definition::Definition;
 use super::details::Details;
 use super::rule::{Rule, RuleError};

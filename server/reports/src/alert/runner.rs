@@ -1,8 +1,7 @@
 //! Owns the state of all alert rules, and runs the background tasks that evaluate rules and notify receivers.
 //!
 //! One task starts the evaluations that are due, and each receiver has a task that sends its notifications. A further
-//! task coordinates with the other servers that use the same *warehouse*, the store of all data, so that no
-//! notification is sent twice.
+//! task coordinates with the other servers that use the same warehouse, so that no notification is sent twice.
 use super::details::Details;
 use super::instances::Labels;
 use super::listing::CANNOT_RECORD;
@@ -120,12 +119,11 @@ pub struct Alerts {
     pub(super) details: Mutex<BTreeMap<String, Details>>,
     /// `None` on a server that cannot store samples.
     pub(super) recorder: Option<Recorder>,
-    /// The silences, which hold back notifications, as they were last read. To avoid a deadlock, lock this before
-    /// `state`.
+    /// The silences as they were last read. To avoid a deadlock, lock this before `state`.
     pub(super) silences: Mutex<LoadedSilences>,
     /// The record in the warehouse of which server has sent what. Set by [`Alerts::share`].
     pub(super) log: OnceLock<NotificationLog>,
-    /// For each service with an ongoing incident (many failing or slow requests), how the service behaved before.
+    /// For each service with an ongoing incident, how the service behaved before.
     pub(super) baselines: Baselines,
 }
 

@@ -111,8 +111,8 @@ impl Schedule {
 
     /// Adds `time` to the metric that shows how long a period of data the rule has never checked.
     ///
-    /// After a delay or a restart, a rule *catches up*: it also runs its query for the periods that it missed. A period
-    /// is skipped if it is too old, or cannot be read completely and in time.
+    /// A rule that catches up after a delay or a restart skips a period that is too old, or cannot be read completely
+    /// and in time.
     pub fn skip(&self, rule: &str, time: Micros) {
         self.rules.lock().entry(rule.to_owned()).or_default().skipped += time;
     }

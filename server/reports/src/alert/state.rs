@@ -9,9 +9,8 @@
 //! | resolved | the breach returns | firing |
 //! | resolved | the receiver accepts the resolution | the alert is dropped |
 //!
-//! A *breach* is a row of the rule's result whose value crosses the threshold. A *window* is the time range that one
-//! run of the rule's query reads. An alert is *posted* once a request with it may have been sent, and *accepted* once
-//! the receiver has answered with success.
+//! An alert is *posted* once a request with it may have been sent, and *accepted* once the receiver has answered with
+//! success.
 //!
 //! A rule with several receivers keeps a separate copy of each alert for every receiver.
 mod findings;
@@ -101,8 +100,8 @@ pub struct Tracked {
     /// The rule's receiver when the alert began, or `None` for the default receiver.
     #[serde(skip_serializing_if = "Option::is_none")]
     receiver: Option<String>,
-    /// Whether a *silence*, a user's request to hold back notifications, covers the alert. `None` until the silences
-    /// are checked, and the alert is not posted before then.
+    /// Whether a silence covers the alert. `None` until the silences are checked, and the alert is not posted before
+    /// then.
     #[serde(skip)]
     pub is_silenced: Option<bool>,
     /// The description, threshold and link as of the last breach. `None` for a rule that cannot be evaluated, and in
@@ -115,15 +114,15 @@ pub struct Tracked {
     /// alert, the end of the first window that lacked its data.
     #[serde(skip_serializing_if = "Option::is_none")]
     absent_since: Option<Micros>,
-    /// After a gap such as a restart, a rule also reads the past windows that it missed. If the breach was found only
-    /// in those, this is when the alert fired. `None` once the breach is seen in a current window.
+    /// If the breach was found only in missed windows, as after a restart, this is when the alert fired. `None` once
+    /// the breach is seen in a current window.
     #[serde(skip_serializing_if = "Option::is_none")]
     found_late: Option<Micros>,
     /// When the alert went from pending to firing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) fired: Option<Micros>,
-    /// For an alert about an incident (many failing or slow requests), how the incident has developed. `None` for other
-    /// alerts, and in files from earlier releases.
+    /// For an alert about an incident, how the incident has developed. `None` for other alerts, and in files from
+    /// earlier releases.
     #[serde(skip_serializing_if = "Option::is_none")]
     course: Option<incidents::Course>,
     /// True if the alert may come from loggers that its rule no longer has. See `scope`.
@@ -271,7 +270,7 @@ pub struct RuleState {
     pub alerts: BTreeMap<String, Tracked>,
     /// The latest transitions, with the newest first.
     pub history: VecDeque<Transition>,
-    /// True if this state comes entirely from a *saved rule*, which a user has stored in the warehouse.
+    /// True if this state comes entirely from a saved rule.
     ///
     /// Users who may read only some of the data see a state only if this is set. A rule from a file reads all data, so
     /// such users must not see what an earlier rule from a file, with the same name, has left here.
@@ -282,7 +281,7 @@ pub struct RuleState {
     /// The receivers of new alerts. `alerts` has a copy of each alert for every receiver.
     #[serde(flatten)]
     pub route: Route,
-    /// The reason why the last result was *partial*, that is, lacked rows, if it was.
+    /// The reason why the last result was partial, if it was.
     pub gap: Option<String>,
     /// The engine's notes on the last result, such as that numbers were compared as text.
     pub notes: Vec<String>,
@@ -290,7 +289,7 @@ pub struct RuleState {
     pub examined: Option<Examined>,
 }
 
-/// How far a rule has read. A window is the time range that one run of the rule's query reads.
+/// How far a rule has read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Examined {
     /// The end of the last window with a complete result.
@@ -307,9 +306,9 @@ pub struct State {
     pub version: u32,
     /// The state of each rule, by the rule's name.
     pub rules: BTreeMap<String, RuleState>,
-    /// A rule about new exceptions also alerts on a *backlog*: an exception that occurred before the rule's window, but
-    /// whose rows arrived late. That applies only to rows that arrive after this time. A state file from an earlier
-    /// release gets the time of the upgrade, so that the upgrade itself raises no alert.
+    /// A rule about new exceptions also alerts on a backlog from before the rule's window. That applies only to rows
+    /// that arrive after this time. A state file from an earlier release gets the time of the upgrade, so that the
+    /// upgrade itself raises no alert.
     pub backlogs_since: Option<Micros>,
     /// The last sample of the sender that is furthest behind, so that a restart does not forget a silent sender.
     #[serde(skip_serializing_if = "Option::is_none")]

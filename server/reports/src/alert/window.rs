@@ -29,7 +29,7 @@ use std::sync::LazyLock;
 /// An alert links to a chart. The chart starts this long before the window in which the alert began.
 const LEAD: Micros = 30 * 60_000_000;
 
-/// Matches a query in PromQL, Prometheus's query language, that ends in a comparison with a number, such as `up < 1`.
+/// Matches a query in PromQL that ends in a comparison with a number, such as `up < 1`.
 static CONDITION: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"(?s)^(.*[^<>=!\s])\s*([<>=!]=|[<>])\s*([-+]?[0-9.]+(?:[eE][-+]?[0-9]+)?)\s*$")
         .expect("a constant pattern is valid")

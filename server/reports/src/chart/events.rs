@@ -18,8 +18,8 @@ use std::sync::LazyLock;
 pub(super) static WORD: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r#"(?:"(?:\\"|[^"])*"|[^\s()"])+"#).expect("a constant pattern is valid"));
 
-/// The SQL for the time that decides the bucket of a row of `metrics`. Such a row covers a short window, and its
-/// `timestamp` is the window's end, so the row at 10:00:00 belongs to the bucket before 10:00.
+/// The SQL for the time that decides the bucket of a row of `metrics`. Its `timestamp` is the end of its window, so the
+/// row at 10:00:00 belongs to the bucket before 10:00.
 pub(super) const LAST_INSTANT: &str = "timestamp - interval '1 microsecond'";
 /// In an alert, a group without rows in the time range, such as a service that has fallen silent, counts as 0 if the
 /// group has had rows since this time. Otherwise the group would be missing from the result.

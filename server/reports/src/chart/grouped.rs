@@ -1,5 +1,5 @@
 //! The chart kinds `measure` and `ratio`: aggregates such as a count or a mean (*measures*), or the ratio between the
-//! rows of two filters (*searches*). The rows can be grouped by up to two fields.
+//! rows of two searches. The rows can be grouped by up to two fields.
 //!
 //! A chart shows only the leading groups by name, and *folds* the rest into one group called "other". So a page runs
 //! two queries: [one](Grouped::ranking_sql) finds the leading groups, and [one](Grouped::folded_sql) computes the
@@ -13,8 +13,6 @@
 //! "Other" is computed from its own rows, because a mean, a percentile or a distinct count cannot be derived from the
 //! groups' values. Exported files and alerts have every group and no "other", but compute the values with the same SQL
 //! expressions as the chart.
-//!
-//! In a chart over time, a *bucket* is the time that one point covers.
 use super::events::{Buckets, Events, SEEN_SINCE, Source, all_of, fitting, in_words, service_label};
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};

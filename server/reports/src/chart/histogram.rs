@@ -1,5 +1,5 @@
 //! The chart kind `histogram`, which counts the values of a numeric field in bins of equal width. As a heat map, it has
-//! the same bins for each *bucket*, one step of the time axis. There, durations have a logarithmic scale.
+//! the same bins for each bucket. There, durations have a logarithmic scale.
 use super::events::{Events, of_heat_map};
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};

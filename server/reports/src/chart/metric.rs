@@ -1,8 +1,8 @@
 //! The chart kind `metric`: statistics of the table `metrics`, which has what programs sent with the statsd protocol or
 //! OpenTelemetry's OTLP.
 //!
-//! A *scraped* metric, one in Prometheus's format, is stored elsewhere. Its chart uses the same settings and columns,
-//! but another query (see `scraped`).
+//! A scraped metric is stored elsewhere. Its chart uses the same settings and columns, but another query (see
+//! `scraped`).
 //!
 //! A *line* of the chart combines one or more series, although the result's column that names the line is called
 //! `series`.

@@ -71,7 +71,7 @@ pub enum Kind {
     List(Box<List>),
     /// Metrics that were sent with the statsd protocol or OpenTelemetry's OTLP.
     Metric(Box<Metric>),
-    /// A Prometheus metric, which was fetched from a program (scraped) or sent by Prometheus's remote write.
+    /// A Prometheus metric.
     Scraped(Box<Scraped>),
     /// The exceptions that are new, or that have come back after being marked as resolved.
     Exceptions(Overview),

@@ -1,5 +1,5 @@
-//! The chart kind `scraped`, for a Prometheus metric, which was fetched from a program (scraped) or sent by
-//! Prometheus's remote write.
+//! The chart kind `scraped`, for a *scraped* metric: one in Prometheus's format, which was fetched from a program or
+//! sent by Prometheus's remote write.
 //!
 //! A Prometheus counter is a running total that resets when its program restarts. PromQL can derive increases from
 //! that, so the chart is translated to PromQL instead of SQL.

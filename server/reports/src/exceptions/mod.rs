@@ -1,5 +1,5 @@
 //! The exceptions of all services: how often and since when each exception occurs, and whether a user has resolved or
-//! ignored it. Such a decision is called a *mark*, and needs the role of an editor.
+//! ignored it. Such a decision needs the role of an editor.
 //!
 //! `rows` selects the messages and spans that report exceptions, `found` groups and counts these rows, and `marks`
 //! stores the decisions. The web UI and alerts both use this module, so they agree on what is new, and on what has

@@ -1,5 +1,5 @@
-//! Collects the rows of a counter or histogram during a scan, and turns them into *tracks*. Several processes may send
-//! the same series, each counting on its own. A [`Track`] is a sequence of samples in which such counts are not mixed.
+//! Collects the rows of a counter or histogram during a scan, and turns them into [`Track`]s. Several processes may
+//! send the same series, each counting on its own, and their counts must not be mixed.
 //!
 //! statsd and OTLP's delta points provide increments, the amounts that were added during one period, as do the OTLP
 //! rows that earlier releases stored without totals. The module `windows` puts the increments on one track. An OTLP
@@ -29,7 +29,7 @@ pub(super) trait Amount: Clone + Default {
     fn add(&mut self, other: &Self, factor: f64);
     /// Returns the number itself, or a histogram's count. Resets are detected by a fall in this number.
     fn count(&self) -> f64;
-    /// Returns the staleness marker, the value that tells PromQL that the series has ended.
+    /// Returns the staleness marker.
     fn stale() -> Self;
 }
 

@@ -1,6 +1,6 @@
 //! Guesses the protocol and the units of *older rows*: the metric rows that earlier releases of metlog stored. Unlike
 //! newer rows, these do not record whether they came from statsd or OTLP. Nor do they record which tags belong to the
-//! OTLP resource, which describes the sending process.
+//! OTLP resource.
 //!
 //! Earlier releases named every series by such guesses. This file also computes these *former* names and labels, so
 //! that a selector that uses them keeps working. For example, the OTLP counter `total.drops` with the unit `1/s` is

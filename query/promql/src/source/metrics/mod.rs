@@ -50,7 +50,7 @@ use targets::Resources;
 /// The estimated memory for remembering one stored series, whether or not it is selected.
 const KNOWN_BYTES: usize = 48;
 
-/// A selection, which is a selector's matchers and time range, with the settings for reading it.
+/// A selection, with the settings for reading it.
 #[derive(Clone, Copy)]
 pub(super) struct Reading<'s> {
     pub(super) selection: Selection<'s>,
@@ -116,7 +116,7 @@ pub(super) struct Metrics<'s> {
     output: Output,
     resources: Resources,
     pub(super) metadata: BTreeSet<Metadata>,
-    /// The decoded sketch (the summary of a timer's values) of the current row. The buffer is reused for each row.
+    /// The decoded sketch of the current row. The buffer is reused for each row.
     bins: Bins,
 }
 
@@ -140,8 +140,7 @@ impl<'s> Metrics<'s> {
         self.output.ladder.iter_mut().for_each(|ladder| ladder.share(shared));
     }
 
-    /// Returns whether any buckets were computed from sketches (compact summaries of a timer's values), rather than
-    /// sent with their own bounds.
+    /// Returns whether any buckets were computed from sketches rather than sent with their own bounds.
     pub(super) fn has_buckets(&self) -> bool {
         self.output.ladder.is_some()
     }

@@ -102,8 +102,7 @@ impl Cells {
 pub(super) enum Bounds {
     /// At the bounds that the sender declared, and at infinity.
     Declared(Vec<f64>),
-    /// For histograms that declare no bounds, such as statsd timers: at bounds from the [`Ladder`], a fixed list of
-    /// candidates.
+    /// For histograms that declare no bounds, such as statsd timers: at bounds from the [`Ladder`].
     Any,
     /// For the rows of earlier releases, which did not store the bounds: at the bounds that newer rows with the same
     /// name declare, or else at the bounds of the [`Ladder`].

@@ -1,9 +1,8 @@
-//! Decides which Prometheus series a stored series becomes, and adds each row to these series. A *stored series* is the
-//! rows of the `metrics` table with the same name, kind, host and tags.
+//! Decides which Prometheus series a stored series becomes, and adds each row to these series.
 //!
 //! The decision is made once per stored series, and kept as [`Routes`]. For example, a statsd timer `wait` can feed
-//! `wait_count`, `wait_sum`, `wait_bucket` and `wait{quantile="…"}`. A route is set only if the *selection*, the PromQL
-//! selector that is being read, wants that series.
+//! `wait_count`, `wait_sum`, `wait_bucket` and `wait{quantile="…"}`. A route is set only if the selection wants that
+//! series.
 //!
 //! A timer's buckets and quantiles that were not stored are computed from the sketch.
 //!
@@ -34,7 +33,7 @@ use metlog_model::sent::{Buckets, Description, Layout, Link, MetricType, TimerTy
 use std::hash::BuildHasher;
 
 const QUANTILE: &str = "quantile";
-/// The quantiles of a statsd timer. These are the defaults of statsd_exporter, Prometheus's bridge for statsd.
+/// The quantiles of a statsd timer. These are the defaults of statsd_exporter.
 const QUANTILES: [f64; 3] = [0.5, 0.9, 0.99];
 /// The label with which a selector chooses among statsd metrics of the same name. The label is not shown in results.
 const TYPE: &str = "__type__";

@@ -36,10 +36,10 @@ pub(super) struct Pace {
     pub(super) idle: i64,
     /// True if the next row can be late by up to a window, as an OTLP export can be.
     pub(super) may_be_late: bool,
-    /// A counter that several processes send can have several [`Track`]s, or sequences of samples. True to return these
-    /// separately, and false to return their sum.
+    /// A counter that several processes send can have several [`Track`]s. True to return these separately, and false to
+    /// return their sum.
     pub(super) wants_tracks: bool,
-    /// True to add a staleness marker, which tells PromQL that a series has ended, where that sum ends.
+    /// True to add a staleness marker where that sum ends.
     pub(super) marks_ends: bool,
 }
 

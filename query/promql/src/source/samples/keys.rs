@@ -63,7 +63,7 @@ impl<'k> Pairs<'k> {
 }
 
 /// Removes `label` from a key, and returns the shorter key and the label's value, if the series had one. `label` is the
-/// configured replica label, if any, which distinguishes Prometheus servers that scrape the same targets.
+/// configured replica label, if any.
 pub(super) fn split_replica(key: Box<[u8]>, label: Option<&str>) -> Result<(Box<[u8]>, Option<String>), Error> {
     let Some(label) = label else { return Ok((key, None)) };
     let Pairs { name, mut others } = Pairs::parse(&key)?;

@@ -59,10 +59,9 @@ pub(super) struct Samples<'s> {
     wanted: Wanted<'s>,
     /// The metric name, if the selection accepts only one. The `name` column is then not read.
     name: Option<String>,
-    /// Series that differ only in this label come from *replicas*, Prometheus servers that scrape the same targets, and
-    /// are merged into one.
+    /// Series that differ only in this label come from replicas, and are merged into one.
     replica_label: Option<String>,
-    /// Maps the *key* of each accepted series, which is its name and its labels as JSON, to an index in `samples`.
+    /// Maps the key of each accepted series to an index in `samples`.
     known: HashMap<Box<[u8]>, usize>,
     samples: Vec<Series>,
     /// A cache of keys that need no more work, because the series was rejected or has been added to `texts`.

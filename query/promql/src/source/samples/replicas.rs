@@ -91,8 +91,8 @@ impl Replica {
     }
 }
 
-/// Merges replicas, giving priority to earlier ones in the list. A staleness marker, which ends a series, is kept only
-/// if no replica still has the series. One replica's marker may only mean that its scrape failed.
+/// Merges replicas, giving priority to earlier ones in the list. A staleness marker is kept only if no replica still
+/// has the series. One replica's marker may only mean that its scrape failed.
 pub(super) fn merge(replicas: &[Replica]) -> Replica {
     let mut merged = Vec::new();
     replicas.iter().for_each(|replica| replica.fill(&mut merged));

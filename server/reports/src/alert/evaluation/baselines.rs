@@ -1,9 +1,9 @@
 //! Looks for incidents in the background whenever neither the web UI nor an alert rule has done so for a while. Such a
 //! search notifies nobody.
 //!
-//! A search reads only a limited history, and saves the baseline, which is what was usual in the hours before, when it
-//! first finds an incident. Without these searches, a long incident might first be seen when the healthy hours have
-//! left that history, and would then look usual.
+//! A search reads only a limited history, and saves the baseline when it first finds an incident. Without these
+//! searches, a long incident might first be seen when the healthy hours have left that history, and would then look
+//! usual.
 use crate::alert::runner::Alerts;
 use crate::incidents::{Baselines, Reader};
 use crate::range::{Micros, Range};

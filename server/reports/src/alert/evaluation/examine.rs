@@ -1,5 +1,4 @@
-//! Runs one rule's query for all the windows that the rule has not seen yet. A window is the time range that one run of
-//! the query reads, and a breach is a value that crosses the rule's threshold.
+//! Runs one rule's query for all the windows that the rule has not seen yet.
 //!
 //! Rows may still be on their way from the hosts that forward them. A window whose result may lack rows is *partial*,
 //! and the reason is called its *gap*. There are three kinds of window:
@@ -47,8 +46,7 @@ const EARLY_WINDOWS_MAX: i64 = 4;
 /// the window's length divided by this number: 3 seconds for 5 minutes.
 const OVERSHOOT_FRACTION: i64 = 100;
 
-/// What is shared by all rules that are due at the same time: that time, and a [`Round`], which lets their queries
-/// reuse one listing of the warehouse's files.
+/// What is shared by all rules that are due at the same time: that time, and a [`Round`].
 pub(super) struct Occasion {
     pub now: Micros,
     /// The same moment as `now`, by the monotonic clock.

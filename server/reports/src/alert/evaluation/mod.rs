@@ -2,8 +2,7 @@
 //! rule's alerts and survives restarts.
 //!
 //! A rule comes from a file in the reports folder, or is a *saved rule*: a report with an `[alert]` that a user saved
-//! in the warehouse. The rules that are due together form a *round*, and their queries share one listing of the
-//! warehouse's files.
+//! in the warehouse. The rules that are due together form one [`metlog_engine::Round`].
 pub(super) mod arrival;
 mod baselines;
 mod examine;

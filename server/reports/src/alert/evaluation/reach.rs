@@ -1,7 +1,7 @@
 //! Works out an alert rule's *reach*: which time range its query reads.
 //!
-//! The reach decides how the rule can be evaluated for a past moment, as is needed after a delay or a restart. A rule's
-//! *window* is the time range that one evaluation is about. The SQL gets it as the parameters `:from` and `:to`.
+//! The reach decides how the rule can be evaluated for a past moment, as is needed after a delay or a restart. The SQL
+//! gets the rule's window as the parameters `:from` and `:to`.
 //!
 //! | condition in the SQL | reach |
 //! |---|---|

@@ -1,9 +1,8 @@
 //! Keeps a list of each server's unresolved alerts in the shared object store, so that a successor can resolve the
 //! alerts without the old server's disk.
 //!
-//! A receiver such as the on-call service PagerDuty keeps an alert open until it is told that the alert has resolved.
-//! If a server is replaced while an alert fires, as when a container restarts with an empty disk, nobody would tell the
-//! receiver.
+//! A receiver such as PagerDuty keeps an alert open until it is told that the alert has resolved. If a server is
+//! replaced while an alert fires, as when a container restarts with an empty disk, nobody would tell the receiver.
 //!
 //! So a starting server reads all lists, and *takes over* each alert whose rule it has too: it adds the alert to its
 //! own state, and resolves the alert when the rule no longer fires.

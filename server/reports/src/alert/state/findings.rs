@@ -1,6 +1,4 @@
-//! Applies the result of one window (the time range that one run of a rule's query reads) to the rule's alerts. A
-//! *breach* is a row of the result whose value crosses the threshold. A *partial* result, for which some rows could not
-//! be read, changes only what it can prove:
+//! Applies the result of one window to the rule's alerts. A partial result changes only what it can prove:
 //!
 //! | result | starts alerts | resolves alerts |
 //! |---|---|---|
@@ -57,8 +55,7 @@ pub struct Finding {
     pub measure: Measure,
     /// The name of the compared column, if the result has one.
     pub column: String,
-    /// The *incidents*, periods in which a service's requests fail or are slow, if the rule's query read the table
-    /// `:incidents`.
+    /// The incidents, if the rule's query read the table `:incidents`.
     pub incidents: Vec<Incident>,
     /// The query engine's remarks on the result, such as that numbers were compared as text.
     pub notes: Vec<String>,

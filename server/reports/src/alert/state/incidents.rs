@@ -1,9 +1,7 @@
-//! Manages the alerts of the rule for incidents: one alert for each fault that *pages*, that is, justifies calling
-//! someone.
+//! Manages the alerts of the rule for incidents: one alert for each fault that pages.
 //!
-//! Each evaluation of the rule analyses the services' recent requests. An *incident* is a problem that one such
-//! analysis finds, with a suspected cause. Its *harm* says how badly requests are failing or slow. A *fault* is the
-//! underlying problem, followed across analyses: it keeps its alert even if a later incident names another cause.
+//! Each evaluation of the rule analyses the services' recent requests. A *fault* is the problem behind an [`Incident`],
+//! followed across analyses: it keeps its alert even if a later incident names another cause.
 //!
 //! A fault that gets clearly worse is notified again. A higher severity needs a new alert, since the severity is a
 //! label, and receivers tell alerts apart by their labels. The milder alert stays open too, because its resolution

@@ -1,7 +1,6 @@
 //! The alert that reports partial results. There is one such alert, however many rules are affected.
 //!
-//! A result is partial if some rows could not be read, as while a listener is down. The rule's `gap` then has the
-//! reason.
+//! The rule's `gap` has the reason, such as that a listener is down.
 use super::{OUTAGE, Phase, RuleState, State, Tracked};
 use crate::alert::instances::Labels;
 use crate::alert::route::Route;
