@@ -3,20 +3,25 @@ use metlog_engine::{Error, ErrorKind};
 pub use metlog_model::duration::promql_millis as duration;
 use serde::{Deserialize, Serialize};
 
+/// A time in milliseconds since 1970 UTC, or a length of time. PromQL counts in these.
+pub(crate) type Millis = i64;
+/// A time in µs since 1970 UTC, or a length of time. Stored rows count in these.
+pub(crate) type Micros = i64;
+
 /// Maximum steps after the first in a range query, as in Prometheus.
 const STEPS_MAX: i64 = 11_000;
 
-/// Maximum distance of a time from 1970, in milliseconds: about 30,000 years, so that no sum of times overflows.
-pub(crate) const TIME_MAX: i64 = 1_000_000_000_000_000;
+/// Maximum distance of a time from 1970: about 30,000 years, so that no sum of times overflows.
+pub(crate) const TIME_MAX: Millis = 1_000_000_000_000_000;
 
-/// The evenly spaced times, or *steps*, of a query, in milliseconds since 1970 UTC.
+/// The evenly spaced times, or *steps*, of a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timing {
-    pub(crate) start: i64,
+    pub(crate) start: Millis,
     /// The end as requested. The last step may be earlier.
-    pub(crate) end: i64,
+    pub(crate) end: Millis,
     /// The time between steps, or 0 for an instant query.
-    pub(crate) step: i64,
+    pub(crate) step: Millis,
 }
 
 impl Timing {

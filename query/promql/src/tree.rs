@@ -4,6 +4,7 @@ use crate::functions::native::Statistic;
 use crate::functions::pointwise::Pointwise;
 use crate::functions::range::RangeFunction;
 use crate::labels::{Comparison, Labels, Matcher, NAME};
+use crate::timing::Millis;
 use regex::Regex;
 
 pub(crate) enum Expression {
@@ -80,7 +81,7 @@ fn has_one_name(matchers: &[Matcher]) -> bool {
 /// A range vector: series with a window of samples for each step.
 pub(crate) struct Range {
     pub(crate) samples: Samples,
-    pub(crate) length: i64,
+    pub(crate) length: Millis,
     pub(crate) shift: Shift,
 }
 
@@ -96,15 +97,15 @@ impl Range {
 pub(crate) enum Samples {
     /// A selector, whose samples are read from storage.
     Stored(Vec<Matcher>),
-    /// A subquery, with its step in milliseconds.
-    Subquery(Box<Vector>, i64),
+    /// A subquery, with its step.
+    Subquery(Box<Vector>, Millis),
 }
 
 /// The modifiers `@` and `offset`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Shift {
-    pub(crate) at: Option<i64>,
-    pub(crate) offset: Option<i64>,
+    pub(crate) at: Option<Millis>,
+    pub(crate) offset: Option<Millis>,
 }
 
 impl Shift {

@@ -30,7 +30,7 @@ use crate::labels::Labels;
 use crate::number;
 use crate::storage::{SeriesSamples, Storage};
 use crate::syntax::Parsed;
-use crate::timing::{Timing, seconds};
+use crate::timing::{Millis, Timing, seconds};
 use crate::tree::{Expression, Relabelling, Scalar, Vector};
 use hashbrown::HashSet;
 use limits::Memory;
@@ -42,7 +42,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::BuildHasher;
 
 /// How far back a selector looks for a sample, in milliseconds, unless the request says otherwise.
-pub(crate) const LOOKBACK: i64 = 300_000;
+pub(crate) const LOOKBACK: Millis = 300_000;
 
 /// The maximum number of warnings that the evaluator adds to a result. The same limit applies to infos.
 const NOTES_MAX: usize = 10;
@@ -137,7 +137,7 @@ pub(crate) fn evaluate(
 struct Evaluator<'e> {
     storage: &'e dyn Storage,
     limits: &'e Limits,
-    lookback: i64,
+    lookback: Millis,
     natives: Natives<'e>,
     notes: RefCell<Notes>,
 }

@@ -9,25 +9,25 @@
 //! | increments | 1, 2, 2 | 5 |
 use super::native::Native;
 use super::statistics::{self, Accumulator, Max, Mean, Min, Sum, Variance};
-use crate::timing::seconds;
+use crate::timing::{Millis, seconds};
 
 /// A counter reset: the time of the first sample after the reset, and the last value before the reset.
-pub(crate) type Reset = (i64, f64);
+pub(crate) type Reset = (Millis, f64);
 
 /// The samples of one series in the window of one step. There is at least one sample.
 pub(crate) struct RangeSamples<'a> {
-    pub(crate) times: &'a [i64],
+    pub(crate) times: &'a [Millis],
     pub(crate) values: &'a [f64],
     /// For increments, the time at which each value began to accumulate. Empty for all other samples.
-    pub(crate) starts: &'a [i64],
+    pub(crate) starts: &'a [Millis],
     /// The resets of the whole series, not just of this window. Empty unless [`RangeFunction::needs_resets`] is set.
     pub(crate) resets: &'a [Reset],
     /// The start of the window, exclusive.
-    pub(crate) start: i64,
+    pub(crate) start: Millis,
     /// The end of the window, inclusive.
-    pub(crate) end: i64,
+    pub(crate) end: Millis,
     /// The time of the step, which `offset` and `@` do not change.
-    pub(crate) now: i64,
+    pub(crate) now: Millis,
     /// The function's scalar argument at this step, or 0 if the function has none.
     pub(crate) argument: f64,
 }

@@ -18,6 +18,7 @@ use crate::error::unevaluable;
 use crate::labels::{BOUND, Comparison, Labels, Matcher, NAME};
 use crate::settings::Settings;
 use crate::storage::{Metadata, Selection, SeriesSamples, Storage, VisitSamples};
+use crate::timing::Millis;
 use arrow::array::{AsArray, Int32DictionaryArray, RecordBatch, StringArray};
 use hashbrown::HashSet;
 use metlog_engine::output::MaybePartial;
@@ -43,7 +44,7 @@ pub(crate) struct Source {
     engine: Engine,
     permissions: Permissions,
     deadline: Instant,
-    now: i64,
+    now: Millis,
     settings: Settings,
     /// The bucket bounds that the request's selectors share. Timers are stored without bounds, so each query picks
     /// bounds to suit the values that it reads.

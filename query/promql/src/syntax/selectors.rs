@@ -2,11 +2,12 @@
 use super::cursor::Cursor;
 use super::{Parser, type_name};
 use crate::labels::{Comparison, Matcher, NAME};
+use crate::timing::Millis;
 use crate::tree::{Expression, Range, Samples, Shift, Vector};
 use metlog_engine::Error;
 
 /// The default step of a subquery in milliseconds, which is Prometheus's default evaluation interval.
-const SUBQUERY_STEP: i64 = 60_000;
+const SUBQUERY_STEP: Millis = 60_000;
 
 /// Keywords that cannot be the name of a metric.
 const RESERVED: [&str; 6] = ["bool", "on", "ignoring", "group_left", "group_right", "atan2"];

@@ -1,5 +1,6 @@
 //! Builds links to the web UI, with the filters and the time range that show the rows behind a claim in an incident's
 //! description. Most links are about one [`Finding`].
+use crate::judge::figures::Micros;
 use crate::judge::findings::{Finding, Measure};
 use crate::judge::rules::Symptom;
 use crate::judge::system::{Source, System};
@@ -12,10 +13,10 @@ use metlog_model::time::{MINUTE, SECOND, minute_of};
 
 /// If a service's traffic has stopped or dropped, the link's time range starts this long before, so that the page also
 /// shows the earlier traffic.
-const BEFORE_SILENCE: i64 = 10 * MINUTE;
+const BEFORE_SILENCE: Micros = 10 * MINUTE;
 /// A link that compares bad spans with good ones starts this long before the incident, since there may be hardly any
 /// good spans during it.
-const BEFORE_COMPARISON: i64 = 15 * MINUTE;
+const BEFORE_COMPARISON: Micros = 15 * MINUTE;
 
 /// A link to a page of the web UI.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,7 +47,7 @@ pub(super) fn during(
 }
 
 /// Returns `from` and `to`, in whole seconds, for the time of a finding and a `lead` before that time.
-fn time_range(system: &System, finding: &Finding, lead: i64) -> [(&'static str, String); 2] {
+fn time_range(system: &System, finding: &Finding, lead: Micros) -> [(&'static str, String); 2] {
     let start = minute_of(finding.episode.since) - lead;
     let end = finding.episode.until.unwrap_or(system.observed.end);
     [("from", iso(start)), ("to", iso((end + SECOND - 1).div_euclid(SECOND) * SECOND))]

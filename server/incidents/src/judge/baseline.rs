@@ -23,7 +23,7 @@ use super::system::System;
 use super::tally::{Bad, DIFFERS, FACTOR, SAMPLES_MIN, Tally, median, periods, surprise};
 
 /// A slow request must exceed the usual p95 by at least this many ms. Nobody notices a smaller delay.
-const SLOWER_MIN: f64 = 20.0;
+const SLOWER_MS_MIN: f64 = 20.0;
 
 /// How long successful requests take, in ms.
 #[derive(Debug, Clone, Copy)]
@@ -52,9 +52,9 @@ impl Durations {
         median(sums.filter_map(|figures| Durations::from_figures(&figures)).collect(), |it| it.p95)
     }
 
-    /// Returns the duration beyond which a request is slow: twice the p95, and at least [`SLOWER_MIN`] more than it.
+    /// Returns the duration beyond which a request is slow: twice the p95, and at least [`SLOWER_MS_MIN`] more than it.
     pub(crate) fn limit(self) -> f64 {
-        (FACTOR * self.p95).max(self.p95 + SLOWER_MIN)
+        (FACTOR * self.p95).max(self.p95 + SLOWER_MS_MIN)
     }
 }
 

@@ -17,7 +17,7 @@ use super::events::{Buckets, Events, SEEN_SINCE, Source, all_of, fitting, in_wor
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};
 use super::measure::{Measure, Measured, Quotient};
-use super::metric::EVERY_MIN;
+use super::metric::EVERY_SECONDS_MIN;
 use crate::parameter::bucket_seconds;
 use crate::range::Range;
 use metlog_model::sql::{identifier, string};
@@ -365,7 +365,7 @@ impl Grouped {
 
     /// Returns the bucket length in seconds for `range`, or `None` if the chart is not over time.
     pub fn buckets(&self, range: &Range) -> Option<i64> {
-        let least = if self.events.source == Source::Counters { EVERY_MIN } else { 1 };
+        let least = if self.events.source == Source::Counters { EVERY_SECONDS_MIN } else { 1 };
         let seconds = fitting(self.every, range).unwrap_or_else(|| bucket_seconds(range).max(least));
         (self.show == Show::Time).then_some(seconds)
     }

@@ -26,13 +26,13 @@ pub(super) const KEYS: &[&str] =
     &["type", "name", "stat", "find", "by", "every", "gaps", "milliseconds", "show", "previous"];
 /// Maximum rows read per chart, at one row per line and bucket.
 pub const ROWS_MAX: usize = 100_000;
-/// The shortest automatic bucket, in seconds: the default time for which statsd's samples are summed up into one row.
-pub(super) const EVERY_MIN: i64 = 10;
+/// The shortest automatic bucket: the default time for which statsd's samples are summed up into one row.
+pub(super) const EVERY_SECONDS_MIN: i64 = 10;
 /// The shortest automatic bucket for a scraped metric: Prometheus's default time between scrapes.
-const SCRAPED_EVERY_MIN: i64 = 60;
+const SCRAPED_EVERY_SECONDS_MIN: i64 = 60;
 /// The shortest automatic bucket for a scraped count. With shorter buckets, some would have one scrape and others two,
 /// and a steady count would zigzag.
-const SCRAPED_COUNT_EVERY_MIN: i64 = 300;
+const SCRAPED_COUNT_EVERY_SECONDS_MIN: i64 = 300;
 /// Buckets per chart, unless their length is chosen.
 const BUCKETS: i64 = 120;
 /// The SQL for the factor that converts a line's values to ms, such as 1,000 if they are in seconds. The factor is null
@@ -105,9 +105,9 @@ impl Metric {
     /// Returns the bucket length in seconds for `range`, or `None` if the chart shows plain numbers.
     pub fn buckets(&self, range: &Range) -> Option<i64> {
         let least = match self.is_scraped {
-            true if self.is_per_interval() => SCRAPED_COUNT_EVERY_MIN,
-            true => SCRAPED_EVERY_MIN,
-            false => EVERY_MIN,
+            true if self.is_per_interval() => SCRAPED_COUNT_EVERY_SECONDS_MIN,
+            true => SCRAPED_EVERY_SECONDS_MIN,
+            false => EVERY_SECONDS_MIN,
         };
         match self.show {
             Show::Time => Some(fitting(self.every, range).unwrap_or(range.bucket_seconds(BUCKETS).max(least))),

@@ -20,6 +20,7 @@ use super::writers;
 use crate::eval::LOOKBACK;
 use crate::functions::native::Native;
 use crate::storage::{STALE, Track};
+use crate::timing::Micros;
 use metlog_model::sent::Link;
 use std::collections::BTreeMap;
 
@@ -61,11 +62,11 @@ impl Amount for Native {
     }
 }
 
-/// The amount that was added between `since` and `end`, which are in µs.
+/// The amount that was added between `since` and `end`.
 #[derive(Debug)]
 pub(super) struct Increment<T> {
-    pub(super) since: i64,
-    pub(super) end: i64,
+    pub(super) since: Micros,
+    pub(super) end: Micros,
     pub(super) value: T,
 }
 

@@ -33,6 +33,7 @@ use super::conditions;
 use crate::eval::LOOKBACK;
 use crate::labels::{Labels, NAME};
 use crate::storage::{Metadata, Selection, VisitSamples};
+use crate::timing::Millis;
 use arrow::array::RecordBatch;
 use hashbrown::{DefaultHashBuilder, HashMap};
 use metlog_engine::{Error, SeriesScan};
@@ -56,10 +57,10 @@ pub(super) struct Reading<'s> {
     pub(super) selection: Selection<'s>,
     /// False if only the labels of the series are needed, and no samples.
     pub(super) has_values: bool,
-    /// The time of the request, in milliseconds.
-    pub(super) now: i64,
-    /// How long a statsd series continues after its last value, in milliseconds: the setting `statsd.idle_after`.
-    pub(super) idle_after: i64,
+    /// The time of the request.
+    pub(super) now: Millis,
+    /// How long a statsd series continues after its last value: the setting `statsd.idle_after`.
+    pub(super) idle_after: Millis,
 }
 
 impl Reading<'_> {

@@ -17,6 +17,7 @@ use crate::functions::native::Native;
 use crate::labels::{BOUND, Labels, NAME};
 use crate::source::packed::Packed;
 use crate::storage::{SeriesSamples, Track, VisitSamples};
+use crate::timing::{Micros, Millis};
 use hashbrown::HashMap;
 use metlog_engine::Error;
 use metlog_model::sent::{Link, idle};
@@ -65,10 +66,10 @@ impl<V: Default> Listed<V> {
 #[derive(Default)]
 pub(super) struct Gauge {
     samples: Packed,
-    /// The length of the gauge's longest window, in ms.
-    length: i64,
-    /// For a [kept gauge](idle::is_kept), the time of its latest row, in ms.
-    pub(super) kept_since: Option<i64>,
+    /// The length of the gauge's longest window.
+    length: Millis,
+    /// For a [kept gauge](idle::is_kept), the time of its latest row.
+    pub(super) kept_since: Option<Millis>,
 }
 
 /// The buckets of one row. Each *cell* is an upper bound with the number of observations up to that bound, in ascending
@@ -113,11 +114,11 @@ pub(super) enum Bounds {
 /// sender changed the bounds.
 pub(super) type Histogram = Vec<(Bounds, Counter<Cells>)>;
 
-/// The period that a row covers, from `since` to `end` in µs, and how the row relates to its sender's running total.
+/// The period that a row covers, from `since` to `end`, and how the row relates to its sender's running total.
 #[derive(Clone, Copy)]
 pub(super) struct Stamp {
-    pub(super) since: i64,
-    pub(super) end: i64,
+    pub(super) since: Micros,
+    pub(super) end: Micros,
     /// `None` if the row is a plain increase. Otherwise the row is from a sender that reports running totals, or marks
     /// the end of a series. The number then identifies the sending process, and the [`Link`] says whether the total is
     /// stored in this row or must be added up from earlier rows.

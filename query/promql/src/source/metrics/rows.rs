@@ -1,5 +1,6 @@
 //! Typed access to the rows that a scan of the `metrics` table returns.
 use crate::source::column;
+use crate::timing::Micros;
 use arrow::array::{
     Array, AsArray, BinaryArray, Float64Array, Int64Array, MapArray, RecordBatch, StringArray,
     TimestampMicrosecondArray,
@@ -46,10 +47,10 @@ pub(super) struct Columns<'b> {
 
 /// One row of the `metrics` table, without the name, kind, host and tags that identify its series.
 pub(super) struct Row<'b> {
-    /// The start of the period that the row covers, in µs.
-    pub(super) since: i64,
-    /// The end of that period, in µs.
-    pub(super) end: i64,
+    /// The start of the period that the row covers.
+    pub(super) since: Micros,
+    /// The end of that period.
+    pub(super) end: Micros,
     pub(super) count: Option<f64>,
     /// The sum of the values. Like `count`, the sum is scaled up to include the values that a sampling client left out.
     pub(super) sum: Option<f64>,

@@ -13,27 +13,28 @@
 //! Times in this file are in milliseconds, except that those of an [`Increment`] are in µs.
 use super::counters::{Amount, Ending, Increment};
 use crate::storage::{STALE, Track};
+use crate::timing::Millis;
 use metlog_model::sent::idle;
 
 /// The minimum time between the samples of an idle series.
-const STEP_MIN: i64 = 1_000;
+const STEP_MIN: Millis = 1_000;
 /// The maximum time between the samples of an idle gauge, because a selector looks back only a few minutes for a
 /// sample.
-const GAUGE_STEP_MAX: i64 = 60_000;
+const GAUGE_STEP_MAX: Millis = 60_000;
 /// The time between the samples of an idle gauge whose values have their own timestamps, and so no window.
-const GAUGE_STEP_USUAL: i64 = 10_000;
+const GAUGE_STEP_USUAL: Millis = 10_000;
 /// A value without a window is taken to cover the time since the previous value, if that gap is at most this long.
-const REGULAR_GAP_MAX: i64 = 60_000;
+const REGULAR_GAP_MAX: Millis = 60_000;
 
 /// The settings that determine which samples are generated for a series.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Pace {
     /// No sample is needed before this time.
-    pub(super) first: i64,
+    pub(super) first: Millis,
     /// No idle sample is generated after this time.
-    pub(super) last: i64,
+    pub(super) last: Millis,
     /// The series ends after this long without a row.
-    pub(super) idle: i64,
+    pub(super) idle: Millis,
     /// True if the next row can be late by up to a window, as an OTLP export can be.
     pub(super) may_be_late: bool,
     /// A counter that several processes send can have several [`Track`]s. True to return these separately, and false to

@@ -20,15 +20,16 @@
 use super::counters::{Amount, Ending, Increment, Point};
 use super::windows::Pace;
 use crate::storage::Track;
+use crate::timing::Micros;
 use hashbrown::HashMap;
 use metlog_model::sent::{Link, TOTALS_PERIOD};
 use std::collections::BTreeSet;
 
-/// A writer's total at one time. Times are in µs.
+/// A writer's total at one time.
 struct Sample<T> {
     /// The start of the period that the sample's row covers. The period ends at `time`.
-    since: i64,
-    time: i64,
+    since: Micros,
+    time: Micros,
     total: T,
     /// Whether the writer began counting from 0 with this sample.
     is_restart: bool,

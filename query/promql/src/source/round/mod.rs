@@ -12,6 +12,7 @@ mod tests;
 use super::samples::only_name;
 use super::{HOUR_MILLISECONDS, Source};
 use crate::storage::Selection;
+use crate::timing::Millis;
 use hashbrown::HashMap;
 use metlog_engine::Permissions;
 use parking_lot::Mutex;
@@ -55,16 +56,16 @@ struct Need {
     is_by_hours: bool,
 }
 
-/// When a [`Need`] last occurred. All times are in ms.
+/// When a [`Need`] last occurred.
 #[derive(Default)]
 struct Prediction {
     round: u64,
-    time: i64,
+    time: Millis,
     /// How far before `time` the selector began.
-    reach: i64,
+    reach: Millis,
     /// The last round that tried a shared read for the need.
     tried: Option<u64>,
-    paused_until: i64,
+    paused_until: Millis,
 }
 
 impl Prediction {

@@ -16,14 +16,15 @@ use super::Series;
 use super::keys::{Pairs, split_replica};
 use super::replicas::{MARGIN, Replica, merge};
 use crate::storage::{STALE, is_stale};
+use crate::timing::Millis;
 use metlog_engine::Error;
 use std::collections::{BTreeSet, HashMap};
 
 /// The label that marks a stored series as metlog's own result. PromQL does not show it.
 pub const RECORDED_LABEL: &str = "__recorded__";
-/// How late a sender's next sample may be, in ms, besides one missed interval. A quicker takeover would make the labels
-/// of the present result, and so those of alerts, change back and forth.
-const DELAY_MAX: i64 = 10_000;
+/// How late a sender's next sample may be, besides one missed interval. A quicker takeover would make the labels of the
+/// present result, and so those of alerts, change back and forth.
+const DELAY_MAX: Millis = 10_000;
 
 /// A series' key without the replica label, that label's value, and the series' index among the samples.
 type Entry = (Box<[u8]>, Option<String>, usize);

@@ -12,9 +12,10 @@
 //! Whether a sample is kept depends only on the stored samples near it, and not on where or in which order they
 //! arrived. All metlog servers therefore give the same result.
 use crate::storage::{STALE, is_stale};
+use crate::timing::Millis;
 
-/// How many ms are read beyond either end of a range, to find the gaps that reach into the range.
-pub(super) const MARGIN: i64 = 300_000;
+/// How much is read beyond either end of a range, to find the gaps that reach into the range.
+pub(super) const MARGIN: Millis = 300_000;
 /// The scrape interval at a sample is the median of this many intervals on either side. The estimate is local, because
 /// the interval can change with the replica's configuration.
 const NEIGHBOURS: usize = 3;
