@@ -7,19 +7,18 @@
 //! |---|---|
 //! | `date_trunc('minute', timestamp)` | 1 minute |
 //! | no recognised function | 2 minutes, the longest length that divides both times |
+use metlog_model::time::{DAY, HOUR, MINUTE, SECOND};
 use regex::Regex;
 use std::sync::LazyLock;
 
-const SECOND: i64 = 1_000_000;
-const DAY: i64 = 86_400;
 /// From this length on, in µs, buckets follow the calendar and differ in length.
-pub const MONTH: i64 = 28 * DAY * SECOND;
+pub const MONTH: i64 = 28 * DAY;
 
-/// The length of each unit in seconds. Calendar units are given their shortest length.
+/// The length of each unit in µs. Calendar units are given their shortest length.
 const UNITS: [(&str, i64); 8] = [
-    ("second", 1),
-    ("minute", 60),
-    ("hour", 3_600),
+    ("second", SECOND),
+    ("minute", MINUTE),
+    ("hour", HOUR),
     ("day", DAY),
     ("week", 7 * DAY),
     ("month", 28 * DAY),
@@ -42,9 +41,9 @@ pub fn length(sql: &str, times: &[i64]) -> i64 {
     let common = || {
         // Find the greatest common divisor of the gaps and the times of day. The times themselves would not do for
         // weeks: they count from a Thursday, 1 January 1970, so Mondays are not multiples of a week.
-        let of_day = times.iter().map(|at| at.rem_euclid(DAY * SECOND));
+        let of_day = times.iter().map(|at| at.rem_euclid(DAY));
         let found = gaps(times).chain(of_day).fold(0, divisor);
-        if found == 0 { DAY * SECOND } else { found }
+        if found == 0 { DAY } else { found }
     };
     declared(sql, times).unwrap_or_else(common)
 }
@@ -58,7 +57,7 @@ pub fn declared(sql: &str, times: &[i64]) -> Option<i64> {
 /// Returns true if `gap` is a possible distance between the starts of two buckets of this length.
 fn is_multiple(gap: i64, length: i64) -> bool {
     // A bucket of several hours is up to an hour longer or shorter when the clocks change.
-    let slack = if length > 2 * 3_600 * SECOND { 3_600 * SECOND } else { 0 };
+    let slack = if length > 2 * HOUR { HOUR } else { 0 };
     let longest = gap.saturating_add(slack);
     longest >= length && (longest % length <= 2 * slack || length >= MONTH)
 }
@@ -70,7 +69,7 @@ pub fn gaps(times: &[i64]) -> impl Iterator<Item = i64> {
 
 /// Returns the start of the bucket that contains `at`. Like SQL's `time_bucket`, this counts buckets from a Monday.
 pub(crate) fn start(at: i64, length: i64) -> i64 {
-    const FIRST_MONDAY: i64 = 4 * DAY * SECOND;
+    const FIRST_MONDAY: i64 = 4 * DAY;
     at - (at - FIRST_MONDAY).rem_euclid(length)
 }
 
@@ -85,8 +84,8 @@ pub(crate) fn named(sql: &str) -> impl Iterator<Item = i64> {
 /// Converts the count and unit of an SQL interval, such as `5` and `minutes`, to µs.
 pub(crate) fn interval(count: &str, unit: &str) -> Option<i64> {
     let singular = unit.strip_suffix('s').filter(|rest| rest.len() > 1).unwrap_or(unit);
-    let (_, seconds) = UNITS.iter().find(|(name, _)| name.starts_with(singular))?;
-    count.parse().unwrap_or(1_i64).checked_mul(seconds * SECOND).filter(|length| *length > 0)
+    let (_, micros) = UNITS.iter().find(|(name, _)| name.starts_with(singular))?;
+    count.parse().unwrap_or(1_i64).checked_mul(*micros).filter(|length| *length > 0)
 }
 
 fn divisor(a: i64, b: i64) -> i64 {
@@ -99,6 +98,7 @@ mod tests {
 
     #[test]
     fn sparse_rows_do_not_make_buckets_longer() {
+        let day = DAY / SECOND;
         let sparse = [86 * 60, 94 * 60];
         for (sql, times, seconds) in [
             ("TIME_BUCKET(interval '60 seconds', timestamp)", &sparse[..], 60),
@@ -106,11 +106,11 @@ mod tests {
             ("date_bin('30s', timestamp)", &sparse[..1], 30),
             ("time_bucket(greatest(interval '1 seconds', interval '10 seconds'), timestamp)", &sparse, 10),
             ("date_trunc('hour', a), time_bucket(interval '1 minute', b)", &sparse, 60),
-            ("date_trunc('month', timestamp)", &[0, 31 * DAY, 59 * DAY], 28 * DAY),
-            ("calendar_bucket(interval '1 day', timestamp, 'CET')", &[0, DAY - 3_600, 3 * DAY - 3_600], DAY),
+            ("date_trunc('month', timestamp)", &[0, 31 * day, 59 * day], 28 * day),
+            ("calendar_bucket(interval '1 day', timestamp, 'CET')", &[0, day - 3_600, 3 * day - 3_600], day),
             ("", &sparse, 120),
-            ("", &[4 * DAY, 18 * DAY, 25 * DAY], 7 * DAY),
-            ("", &[3 * DAY], DAY),
+            ("", &[4 * day, 18 * day, 25 * day], 7 * day),
+            ("", &[3 * day], day),
         ] {
             let times: Vec<i64> = times.iter().map(|at| at * SECOND).collect();
             assert_eq!(length(sql, &times), seconds * SECOND, "{sql}");
