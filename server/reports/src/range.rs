@@ -131,6 +131,7 @@ impl Range {
     }
 
     /// True for a range that begins with a word such as `yesterday`.
+    #[doc(hidden)]
     pub fn is_named(&self) -> bool {
         named(&self.from).is_some()
     }

@@ -59,6 +59,7 @@ pub enum Error {
     OtherLoggers,
     /// The user may not choose this owner, or there is no such owner.
     #[error("The owner must be you or one of your groups. An administrator can choose any that has access.")]
+    #[doc(hidden)]
     OtherOwner,
     /// Someone else changed the item in the meantime. Holds the current version.
     #[error("Someone else changed it while you were editing.")]
