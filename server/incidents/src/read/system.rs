@@ -1,9 +1,8 @@
 //! Reads all services' spans, calls, messages, access logs, request timers and histograms.
 //!
-//! A *judgement* is one search for incidents, which an alert rule repeats periodically. Its queries are grouped by
-//! minute. For a judgement of the present, their range begins and ends at whole hours, so the query text stays the same
-//! from one judgement to the next. The query engine caches each query's aggregate per stored file, and so has to read
-//! only the new files.
+//! The queries are grouped by minute. For a judgement of the present, their range begins and ends at whole hours, so
+//! the query text stays the same from one judgement to the next. The query engine caches each query's aggregate per
+//! stored file, and so has to read only the new files.
 use super::earlier;
 use super::figures::{self, Counted};
 use super::kept::Kept;

@@ -54,7 +54,7 @@ impl Marks {
     /// points are `bucket` µs apart.
     ///
     /// Returns `None` if the points are not the values that the rule compares: if the rule compares another column, or
-    /// a total over its *window*, the span of time that each check of the rule reads.
+    /// a total over its window.
     pub(crate) fn from_rows(
         rule: &Rule,
         rows: &ResultSet,

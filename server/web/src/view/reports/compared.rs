@@ -30,8 +30,7 @@ const EVALUATIONS_MAX: i64 = 60;
 pub(super) const CONCURRENT_EVALUATIONS: usize = 2;
 /// The time limit for all evaluations of one chart. The newest run first, so a timeout drops the oldest.
 const TIME_MAX: Duration = Duration::from_secs(5);
-/// The number of windows that the chart shows if the time range covers only one, as in a notification's link. A
-/// *window* is the span of time that one evaluation of the rule reads.
+/// The number of windows that the chart shows if the time range covers only one, as in a notification's link.
 const WINDOWS: i64 = 6;
 
 /// The values that a report's alert can compare.

@@ -16,8 +16,8 @@ use serde::Serialize;
 use std::collections::BTreeSet;
 use toml::{Table, Value};
 
-/// The default *window* of a new alert: how much recent time each evaluation reads. This is shorter than most reports'
-/// ranges, so that an alert resolves soon after the cause has gone.
+/// The default window of a new alert. This is shorter than most reports' ranges, so that an alert resolves soon after
+/// the cause has gone.
 pub(super) const WINDOW: &str = "5m";
 /// The keys of `[chart]` whose fields hold plain text. [`fields_of`] lists their values in the same order.
 const CHART_KEYS: [&str; 9] = ["time", "name", "rows", "columns", "unit", "legend", "warning", "critical", "summary"];
