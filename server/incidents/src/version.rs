@@ -45,7 +45,7 @@ pub fn environment_of_message() -> String {
 /// Returns the map column, and the keys in it that may name a row's environment, with the likeliest first.
 fn environment_keys(table: Table) -> (&'static str, Vec<&'static str>) {
     if table == Table::Messages {
-        ("fields", [ENVIRONMENT_FIELDS, ACCESS_FIELDS].concat())
+        ("fields", [&ENVIRONMENT_FIELDS[..], &ACCESS_FIELDS].concat())
     } else if table == Table::Spans {
         ("resource_attributes", ENVIRONMENT_ATTRIBUTES.into())
     } else {
