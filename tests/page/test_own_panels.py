@@ -213,7 +213,10 @@ def test_a_variable_filters_the_other_panels_except_on_a_released_dashboard(star
 
     assert shown(dashboard(metlog, "one", "all")) == ([2, 3], ["not filtered by tier"])
     form, layout = "/dashboards/-/new", json.dumps([{"report": "one"}, {"report": "all"}])
-    assert shown(submit(metlog, get(metlog, form), form, title="New", layout=layout).headers["location"]) == ([2, 2], [])
+    assert shown(submit(metlog, get(metlog, form), form, title="New", layout=layout).headers["location"]) == (
+        [2, 2],
+        [],
+    )
     form = "/dashboards/old/edit"
     submit(metlog, get(metlog, form), form, title="Renamed")
     assert shown("/dashboards/old") == ([2, 3], ["not filtered by tier"])
@@ -234,7 +237,12 @@ def test_a_picker_reaches_scraped_metrics_and_promql(start_metlog):
     port = free_port()
     metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"')
     send(metlog, [minutes_ago(2)] * 8, logger="mail", hostname="a")
-    sent = [("queue", 1, "shop", "a:1"), ("queue", 2, "mail", "b:1"), ("pool", 4, "db", "c:1"), ("up", 16, "web", "d:1")]
+    sent = [
+        ("queue", 1, "shop", "a:1"),
+        ("queue", 2, "mail", "b:1"),
+        ("pool", 4, "db", "c:1"),
+        ("up", 16, "web", "d:1"),
+    ]
     write(port, b"".join(series(name, [(minutes_ago(1), n)], job=job, instance=at) for name, n, job, at in sent))
     until("the samples", lambda: metlog.one("select count(*) from samples") == 4)
     scraped = 'title = "{0}"\n[query]\nkind = "scraped"\nname = "{0}"\nstat = "last"\nshow = "number"'
@@ -246,7 +254,11 @@ def test_a_picker_reaches_scraped_metrics_and_promql(start_metlog):
         return re.findall(f'type="checkbox" name="{name}" value="([^"]*)"', get(metlog, path))
 
     assert (offered("service"), offered("host")) == (["db", "mail", "shop"], ["a", "b", "c"])
-    for query, expected in [({}, [8, 3, 4]), ({"service": ["mail", "db"]}, [8, 2, 4]), ({"host": ["a", "c"]}, [8, 1, 4])]:
+    for query, expected in [
+        ({}, [8, 3, 4]),
+        ({"service": ["mail", "db"]}, [8, 2, 4]),
+        ({"host": ["a", "c"]}, [8, 1, 4]),
+    ]:
         page = get(metlog, path, **query)
         assert (numbers(page), badges(page)) == (expected, []), query
 
