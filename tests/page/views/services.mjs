@@ -8,6 +8,8 @@ export default async function services(browser, server) {
   // The demo's mesh blames the rack eu-2/b.
   await server.send(...[["near", "eu-2-b1"], ["far", "eu-1-a1"]].map(([logger, host]) => ({ type: "log", logger, metlog_hostname: host })));
   await server.send(...[17, 4242].map((order) => ({ type: "log", logger: "shop.web", severity: 3, payload: `order ${order} is stuck on 10.0.0.${order % 256}` })));
+  await server.datagrams(server.statsd, ["api.calls:1|c"]);
+  await server.until("the metric", async () => (await server.sql("select count(*) as n from metrics where name = 'api.calls' and timestamp < now()"))[0].n > 0);
   await server.until("the messages", async () => (await server.sql("select count(*) as n from messages where payload like '%is stuck%'"))[0].n === 2);
   await server.until("the demo's calls", async () => (await server.sql("select count(*) as n from spans where name = 'POST /checkout'"))[0].n > 0);
 
