@@ -34,6 +34,27 @@ function show(html) {
   result.innerHTML = html;
 }
 
+/** Sets a parameter in the addresses of some links.
+ * @param {string} selector
+ * @param {string} name
+ * @param {string} value */
+function setInLinks(selector, name, value) {
+  for (const link of document.querySelectorAll(selector)) {
+    const address = new URL(link.href);
+    address.searchParams.set(name, value);
+    link.href = address.href;
+  }
+}
+
+/** Makes the controls of the time range keep a query. The server wrote them for the one that the page was loaded with.
+ * @param {string} text */
+function keepInPicker(text) {
+  setInLinks(".when a", textarea.name, text);
+  const picker = document.querySelector(".when form");
+  picker.elements[textarea.name]?.remove();
+  picker.append(create("input", { type: "hidden", name: textarea.name, value: text }));
+}
+
 /** Runs a query and shows its result as it comes. Leaving the page, or cancelling, ends it on the server too.
  * @param {{text: string, line: number, column: number}} chosen What to run, and where it begins in the editor. */
 async function run(chosen, keepAddress = false) {
@@ -44,6 +65,7 @@ async function run(chosen, keepAddress = false) {
   const address = new URL(location.href);
   address.searchParams.set(textarea.name, chosen.text);
   if (!keepAddress && address.href !== location.href) history.pushState(null, "", address);
+  keepInPicker(chosen.text);
   const began = performance.now();
   const tick = setInterval(() => { elapsed.textContent = `${((performance.now() - began) / 1000).toFixed(1)} s`; }, 100);
   run_button.disabled = true;
@@ -90,6 +112,8 @@ function settle(chosen) {
     editor.mark(line + chosen.line, Number(fault.dataset.column) + (line === 1 ? chosen.column : 0), fault.querySelector(".message").textContent);
   }
   const sum = result.querySelector(".sum");
+  // A relative time range has moved on since the page was loaded.
+  if (sum) for (const end of ["from", "to"]) setInLinks("a.permalink", end, sum.dataset[end]);
   remember({ sql: chosen.text, at: Date.now(), rows: sum ? Number(sum.dataset.rows) : null, ms: Number(sum?.dataset.ms ?? 0) });
 }
 

@@ -50,6 +50,34 @@ async function permalinks(browser, server) {
   }
 }
 
+/** Explore runs a query without loading the page again. */
+async function rangeOfExplore(browser, server) {
+  const page = await browser.open("/explore");
+  const run = async (sql) => {
+    await page.locator(".editor .cm-content").click();
+    await page.keyboard.press("Control+A");
+    await page.keyboard.insertText(sql);
+    await page.keyboard.press("Control+Enter");
+    await page.locator("#result:not([aria-busy]) th", { hasText: sql.split(" ").at(-1) }).waitFor();
+  };
+  const follow = async (control) => {
+    await Promise.all([page.waitForEvent("load"), control.click()]);
+    return new URL(page.url()).searchParams;
+  };
+  for (const [at, control] of [page.getByRole("link", { name: "Last 3 hours" }), page.getByRole("button", { name: "Apply" })].entries()) {
+    await run(`select 1 as run${at}`);
+    await page.locator(".picker > summary").click();
+    assert.deepEqual((await follow(control)).getAll("sql"), [`select 1 as run${at}`]);
+  }
+  const permalink = page.getByRole("link", { name: "Permalink" });
+  const loaded = Date.parse(new URL(await permalink.evaluate(({ href }) => href)).searchParams.get("to"));
+  await server.until("the range has moved on", () => Date.now() > loaded);
+  await run("select 1 as shared");
+  const shared = await follow(permalink);
+  assert.equal(shared.get("sql"), "select 1 as shared");
+  assert.ok(Date.parse(shared.get("to")) > loaded, page.url());
+}
+
 async function axes(browser, server) {
   const page = await browser.open("/messages/chart?filter=type=sized&measure=max&field=sent_bytes");
   for (const factor of [1e-7, 1, 2.3, 7, 1100]) {
@@ -82,5 +110,6 @@ export default async function drawing(browser, server) {
   await server.until("the sizes", async () => (await server.sql("select count(*) as n from messages where type = 'sized'"))[0].n === sizes.length);
   await menus(browser);
   await permalinks(browser, server);
+  await rangeOfExplore(browser, server);
   await axes(browser, server);
 }

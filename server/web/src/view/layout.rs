@@ -132,6 +132,11 @@ fn is_fixed(request: &RequestContext, typed: &str) -> bool {
     today.is_some() && long_ago == today
 }
 
+/// Returns the ends of the time range as fixed times, widened to whole seconds.
+pub(super) fn fixed_range(request: &RequestContext) -> [String; 2] {
+    [request.range.start, request.range.end + SECOND - 1].map(|at| iso(at - at.rem_euclid(SECOND)))
+}
+
 /// Renders the time range in words. An absolute end is shown as a time in the user's zone.
 pub(crate) fn range_title(request: &RequestContext) -> Markup {
     let range = &request.range;
@@ -203,7 +208,7 @@ fn picker(request: &RequestContext, refresh_menu: Option<Markup>) -> Markup {
                 }
             }
             @if [&request.range.from, &request.range.to].iter().any(|end| !is_fixed(request, end)) {
-                @let [from, to] = [request.range.start, request.range.end + SECOND - 1].map(|at| iso(at - at.rem_euclid(SECOND)));
+                @let [from, to] = fixed_range(request);
                 a.permalink href=(request.here_with(&[("from", &from), ("to", &to)])) title="Fix this time range, for a link that lasts" { "#" span { " Permalink" } }
             }
             details.preferences {

@@ -10,6 +10,7 @@ use crate::part::{block, save};
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use crate::text::visible;
+use crate::view::layout::fixed_range;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use axum::body::{Body, Bytes};
@@ -216,8 +217,9 @@ fn done(
     let mut origin = Origin::new(request, statement);
     origin.spans_range =
         !is_sql || statement.language.names(&statement.text).iter().any(|name| matches!(*name, "from" | "to"));
+    let [from, to] = fixed_range(request);
     html! {
-        div.sum role="status" data-rows=(count) data-ms=(took.as_millis()) {
+        div.sum role="status" data-rows=(count) data-ms=(took.as_millis()) data-from=(from) data-to=(to) {
             p {
                 strong { (grouped(count as u64)) @if count == 1 { " row" } @else { " rows" } } " in " (span(took.as_secs_f64().max(0.001)))
                 @if is_sql && !request.rights.is_restricted() { span.note { " · " (block::scanned(scanned)) } }
