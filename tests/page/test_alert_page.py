@@ -95,9 +95,25 @@ def test_an_alert_has_its_unit_everywhere_and_notifications_lead_to_its_page(sta
                 assert f"firing {title}: {value}" in change
                 assert title == "Slowest" or f"Alert when a value is > {limit}." in text(page)
             assert metlog.get(dict(links(page))["Save a copy"])
+            silence_links = [url for label, url in links(page) if label == "Silence"]
+            assert len(silence_links) == len(set(silence_links)), title
             save(metlog, dict(links(page))["Silence"], {"until": "1h", "reason": f"Know {title}", "author": "jo"})
             [silence] = rows(card(metlog, link.path, "silences"))
             assert f"Know {title}" in silence
+
+
+def test_an_invalid_rule_has_its_page(start_metlog, tmp_path):
+    (folder := tmp_path / "reports").mkdir()
+    (folder / "typo.toml").write_text('title = "Typo"\nsqll = "select 1"\n[alert]\nthreshold = 0\n')
+    metlog = start_metlog(extra=f'[web]\nreports = "{folder}"\n')
+    until("its alert", lambda: "typo cannot be evaluated" in text(metlog.get("/alerts").decode()))
+    page = metlog.get("/alerts/rules/typo").decode()
+    assert "did you mean `sql`" in text(page) and "no such report" not in text(page).lower()
+    [change] = rows(page.split('id="history"')[1])
+    assert "firing typo cannot be evaluated" in change
+    save(metlog, dict(links(page))["Silence"], {"until": "1h", "reason": "Known", "author": "jo"})
+    [silence] = rows(card(metlog, "/alerts/rules/typo", "silences"))
+    assert "Known" in silence
 
 
 def test_no_page_draws_a_line_over_the_future(start_metlog):

@@ -146,7 +146,11 @@ pub(crate) fn current(request: &RequestContext, rows: &[Row], description: Optio
             }
             td.wide { (labels(&alert.labels)) }
             td.t { (to_the_second(alert.since)) }
-            @if request.rights.can_edit() { td.t.action { @if *is_silenced != Some(true) { (silence_link(request, rule, &alert.labels)) } } }
+            // On a rule's page, the button for the whole rule also serves an alert without labels.
+            @let needs_button = *is_silenced != Some(true) && (description.is_none() || !alert.labels.is_empty());
+            @if request.rights.can_edit() { td.t.action {
+                @if needs_button { (silence_link(request, rule, &alert.labels)) }
+            } }
         } } }))
         @if all.len() > ALERTS_MAX { p.note { (all.len() - ALERTS_MAX) " more" } }
     } }

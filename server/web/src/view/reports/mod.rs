@@ -118,13 +118,20 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
         if let Some(error) = &catalog.error {
             return draft::refusal(&request, error);
         }
+        let deleted = library.deleted(Kind::Report, &name).await.ok().flatten();
         let reasons = html! {
             (broken(&request, catalog.broken.iter().filter(|broken| broken.name() == name)))
-            @if let Ok(Some(item)) = library.deleted(Kind::Report, &name).await { (draft::deleted(&request, Kind::Report, &item)) }
-            // The alert about an invalid rule can be silenced too.
-            @if alert::row(&request, &name).is_some() { (alert::status(request.clone(), name, String::new()).await) }
+            @if let Some(item) = &deleted { (draft::deleted(&request, Kind::Report, item)) }
         };
-        return draft::not_found(&request, Kind::Report, reasons);
+        let Some(row) = alert::row(&request, &name).filter(|_| deleted.is_none()) else {
+            return draft::not_found(&request, Kind::Report, reasons);
+        };
+        // A rule whose file is invalid has no report. But it has alerts, and their notifications lead here.
+        let mut page = request.page(row.1.title.clone());
+        page.now(reasons);
+        page.when_ready(alert::status(request.clone(), name, String::new()));
+        page.now(crate::part::alert::history(&request, &[row]));
+        return page;
     };
     request.open_saved(report.from.as_deref(), report.to.as_deref());
     if alert::is_rule(report) {
