@@ -129,8 +129,8 @@ class Reader:
         return get(self.metlog, "/messages/chart", **keys, **{"from": first, "to": end, "zone": self.zone.key})
 
     def panel(self, page, **changes):
-        """The chart on a dashboard that shows the last hour."""
-        path = dashboard(self.metlog, save_chart(self.metlog, page, **changes))
+        """The chart with its own days, on a dashboard that shows the last hour."""
+        path = dashboard(self.metlog, save_chart(self.metlog, page, keep_range="true", **changes))
         return get(self.metlog, path, zone=self.zone.key)
 
     def check_days(self):

@@ -235,7 +235,7 @@ def test_a_picker_reaches_metrics(metlog):
 
 def test_a_picker_reaches_scraped_metrics_and_promql(start_metlog):
     port = free_port()
-    metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"')
+    metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"\n')
     send(metlog, [minutes_ago(2)] * 8, logger="mail", hostname="a")
     sent = [
         ("queue", 1, "shop", "a:1"),

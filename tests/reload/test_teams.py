@@ -199,7 +199,8 @@ class History:
         for title, (owner, _) in self.rules.items():
             page = self.server.get(user, f"/reports/{self.server.name(title)}").text
             assert named(page) <= self.loggers(reader), (reader, title)
-            # The administrator may still see an alert of a former logger resolve, above the result.
+            # The administrator may still see an alert of a former logger, above the result and in the history below.
+            page = page.partition('id="history"')[0]
             result = page.rpartition("<table")[2].partition("</table>")[0] if "<table" in page else ""
             assert named(result) == set(self.alerts(title)) & self.loggers(reader), (reader, owner, title)
 

@@ -21,9 +21,8 @@ const isInEditor = (address) => layout() !== "" && address.pathname === location
  * @param {string} value The unsaved panels. */
 function post(action, value) {
   losesNothing ||= !isTyped;
-  const carrier = Object.assign(document.createElement("form"), { method: "post", action });
-  carrier.append(create("input", { type: "hidden", name: "layout", value }));
-  document.body.appendChild(carrier).submit();
+  const field = create("input", { type: "hidden", name: "layout", value });
+  document.body.appendChild(create("form", { method: "post", action }, field)).submit();
 }
 
 /** Keeps the unsaved panels in the browser's history, in place of the posted form, which Back would ask to send again. */

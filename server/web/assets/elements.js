@@ -3,7 +3,8 @@
 /** @template {keyof HTMLElementTagNameMap} Tag
  * @param {Tag} tag
  * @param {Partial<HTMLElementTagNameMap[Tag]>} properties
- * @param {...(Node | string)} children Strings become text, never HTML. */
+ * @param {...(Node | string)} children Strings become text, never HTML.
+ * @returns {HTMLElementTagNameMap[Tag]} */
 export function create(tag, properties, ...children) {
   const element = Object.assign(document.createElement(tag), properties);
   element.append(...children);

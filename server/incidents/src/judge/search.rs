@@ -312,6 +312,16 @@ fn drops(system: &System, service: &str, sent: &Sent) -> Vec<Finding> {
     findings
 }
 
+/// Returns true if one of the service's present environments began only when the earlier requests in `ended` had
+/// stopped. That is how a rename before the recent minutes shows.
+fn was_succeeded_earlier(sent: &Sent, ended: &[&Minutes]) -> bool {
+    let Some(last) = last_row(ended.iter().copied()) else { return false };
+    sent.requests.keys().filter(|it| !is_probe(&it.name)).any(|present| {
+        let earlier = of_users(&sent.earlier.requests, &present.environment, None);
+        earlier.iter().filter_map(|minutes| minutes.values().next()).all(|figures| figures.first > last - LASTING)
+    })
+}
+
 /// Finds a service's silences at three levels: all requests, the user requests in one environment, and one busy
 /// operation. A narrower silence is reported only if no wider one covers it.
 fn silences(system: &System, service: &str, sent: &Sent) -> Vec<Finding> {
@@ -344,8 +354,6 @@ fn silences(system: &System, service: &str, sent: &Sent) -> Vec<Finding> {
     // The trickle may consist of health checks. The search below leaves these out, and gives a clearer finding.
     findings.retain(|it| it.trickle_max.is_none());
     let count = |all: &[&Minutes]| all.iter().flat_map(|minutes| minutes.values()).map(|it| it.count).sum::<f64>();
-    let known = BTreeSet::from_iter(earlier.requests.keys().map(|it| &it.environment));
-    let has_new_environment = requests.keys().any(|it| !known.contains(&it.environment));
     for environment in BTreeSet::from_iter(operations.iter().map(|it| &it.environment)) {
         let busy_min = MISSED_SHARE * count(&of_users(requests, environment, None));
         let is_busy =
@@ -361,8 +369,7 @@ fn silences(system: &System, service: &str, sent: &Sent) -> Vec<Finding> {
                 let heirs = requests.iter().filter(|(it, _)| name.is_some() || it.environment != *environment);
                 let near = since.max(system.read_from + 2 * LASTING) - LASTING..since + CALM;
                 let has_heir = heirs.filter_map(|(_, minutes)| minutes.keys().next()).any(|at| near.contains(at));
-                // If the environment ended before the time that was read, its successor is one that earlier days lack.
-                let is_renamed = has_heir || (recent.is_empty() && has_new_environment);
+                let is_renamed = has_heir || (recent.is_empty() && was_succeeded_earlier(sent, &before));
                 // A wider silence that has ended does not cover a narrower one that is still open. The wider one may
                 // have ended only because health checks or a trickle came back.
                 let is_open = finding.episode.until.is_none();
