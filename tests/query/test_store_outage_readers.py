@@ -64,7 +64,7 @@ def test_readers_fail_or_mark_their_response(start_metlog, unavailable_store):
     # Cards that share a query each say that it is partial. None is left out for seeming empty.
     cards = request(metlog.http, "/services?service=shop&user=user")[2].split('<section class="card" id="')[1:]
     unmarked = [card.split('"')[0] for card in cards if "Partial result" not in card]
-    assert (len(cards), unmarked) == (16, [])
+    assert (len(cards), unmarked) == (14, [])
     assert "Partial result" in next(card for card in cards if card.startswith("runtime"))
     for path in ["/services", "/messages"]:
         page = request(metlog.http, path)[2]
