@@ -30,7 +30,7 @@ def test_every_page_is_in_the_index():
 def test_every_guide_is_followed():
     files = [*Path(__file__).parent.glob("test_*.py"), ROOT / "tests/engines/test_hive.py"]
     files += [ROOT / "tests/prometheus/beside_prometheus.py", ROOT / "tests/support/path_guide.py"]
-    files += [ROOT / "tests/support/recipes.py"]
+    files += [ROOT / "tests/support/recipes.py", ROOT / "tests/prometheus/test_guide.py"]
     tests = "".join(file.read_text() for file in files)
     for guide in (ROOT / "docs/guides").iterdir():
         assert f'"guides/{guide.name}"' in tests

@@ -263,6 +263,6 @@ def test_a_picker_reaches_scraped_metrics_and_promql(start_metlog):
         assert (numbers(page), badges(page)) == (expected, []), query
 
     promql = {"query.kind": "", "language": "promql", "sql": 'sum(up{job="$service"})', "chart.type": "number"}
-    submit(metlog, edit_panel(metlog, path, **promql), path)
+    submit(metlog, edit_panel(metlog, path, title="Up", **promql), path)
     assert offered("service") == ["db", "mail", "shop", "web"]
     assert [numbers(get(metlog, path, service=it)) for it in [[], ["web", "shop"]]] == [[16, 3, 4], [16, 1]]
