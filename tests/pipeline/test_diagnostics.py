@@ -73,7 +73,7 @@ def test_the_log_names_each_mistake_and_quotes_nothing(start):
     for expected in [
         r'request\{from=127\S+ method=GET path="/api/status"\}.* refused reason=',
         r'request\{from=127\S+ method=GET path="/api/status"\}.* answered status=401',
-        r'rejected reason="not_json" from=127\.0\.0\.1:\d+ bytes=17',
+        r'rejected reason="not_metlog" from=127\.0\.0\.1:\d+ bytes=17',
         r"a new file is read file=\S+/app\.log log=\S+/app\.log bytes=20",
         r"a file is not read: it is named like a rotation.* file=\S+/app\.log\.1 log=\S+/app\.log ",
         r'sealed.* received=5 rejected=\{[^}]*noise": 2',

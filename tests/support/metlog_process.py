@@ -168,7 +168,8 @@ class Metlog:
 
     def sql(self, query, timeout=60):
         request = urllib.request.Request(
-            f"http://127.0.0.1:{self.http}/api/sql", json.dumps({"query": query}).encode(), {"Content-Type": "application/json"})
+            f"http://127.0.0.1:{self.http}/api/sql", json.dumps({"query": query}).encode(),
+            {"Content-Type": "application/json", **self.headers})
         try:
             with urllib.request.urlopen(request, timeout=timeout) as answer:
                 return json.loads(answer.read())
