@@ -51,6 +51,7 @@ def test_without_carbon_only_a_reload_and_check_warn(start_metlog):
     metlog = start_metlog()
     assert ADVICE in reload(metlog, "", FIELDS)
     assert warnings(metlog) == [True, False]
+    assert "warning" not in reload(metlog, "prod eu", "prod us"), "the plain paths have ended before"
 
 
 def test_a_field_waits_for_the_restart_that_omits_it(start_metlog):

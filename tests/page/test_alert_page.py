@@ -107,6 +107,7 @@ def test_an_invalid_rule_has_its_page(start_metlog, tmp_path):
     (folder / "typo.toml").write_text('title = "Typo"\nsqll = "select 1"\n[alert]\nthreshold = 0\n')
     metlog = start_metlog(extra=f'[web]\nreports = "{folder}"\n')
     until("its alert", lambda: "typo cannot be evaluated" in text(metlog.get("/alerts").decode()))
+    assert "Edit" not in dict(links(card(metlog, "/alerts", "rules")))
     page = metlog.get("/alerts/rules/typo").decode()
     assert "did you mean `sql`" in text(page) and "no such report" not in text(page).lower()
     [change] = rows(page.split('id="history"')[1])

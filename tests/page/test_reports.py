@@ -9,7 +9,7 @@ import pytest
 from metlog_process import Receiver, until
 from saved_reports import COUNTS, NEW, WITHIN, dashboard, minutes_ago, save, send
 from shifted_clock import LAST_MINUTE
-from web_pages import card, chart
+from web_pages import card, chart, links
 
 
 def alerts(metlog):
@@ -96,6 +96,7 @@ def test_notification_links_to_its_value_and_the_past_is_replayed(start_metlog):
     assert (alert["annotations"]["description"], alert["annotations"]["threshold"]) == ("See the runbook", "> 10")
     link = urllib.parse.urlsplit(alert["generatorURL"])
     assert link.path == path.replace("/reports/", "/alerts/rules/") and link.query.endswith("label.logger=shop")
+    assert dict(links(card(metlog, "/alerts", "rules")))["Edit"] == f"{path}/edit"
     assert ">12<" in card(metlog, f"{path}?{link.query}", "result")
     assert "firing" in metlog.get(f"{path}?{link.query}").decode().split('id="alert-state"')[1].split("</ul>")[0]
 

@@ -300,6 +300,12 @@ impl Alerts {
         Some(self.saved_rules.origin(rule)?.owner?.to_string())
     }
 
+    /// Returns true for a rule that was saved in the web UI, and so can be edited there.
+    #[doc(hidden)]
+    pub fn is_saved(&self, rule: &str) -> bool {
+        self.saved_rules.origin(rule).is_some()
+    }
+
     /// Returns the number of valid rules that count towards `RULES_MAX` when a user saves another rule.
     pub fn rule_count(&self) -> usize {
         self.saved_rules.count()

@@ -208,8 +208,9 @@ impl Reloader {
         } else if change.has_retention() || change.has("listener.gateway") {
             warnings.extend(config.reach_warnings.iter().cloned());
         }
-        // Nothing shows whether `/render` is in use, so warn of its paths at the moment when they change.
-        if change.has_fields() && !config.sinks.graphite.is_in_use() {
+        // Nothing shows whether `/render` is in use, so warn of its paths at the moment when a field is added.
+        let added = change.applied.iter().filter(|key| !running.settings.has(key)).cloned().collect();
+        if keys::FIELDS.iter().any(|path| live::has(&added, path)) && !config.sinks.graphite.is_in_use() {
             warnings.extend(config.sinks.graphite.fields_warning(&config.intake.rules));
         }
         let prepared: Vec<_> =

@@ -11,13 +11,14 @@ use crate::part::scroll::ScrollTable;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
-use crate::view::reports::{edit, import};
+use crate::view::reports::{draft, edit, import};
 use crate::view::route::Route;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
 use metlog_reports::alert::{Alerts, CANNOT_RECORD, DEFAULT_RECEIVER, Labels, OUTAGE, Phase, SavedSilence};
 use metlog_reports::number::{counted, span};
+use metlog_reports::saved::Kind;
 use metlog_reports::unit;
 use std::cmp::Reverse;
 
@@ -116,7 +117,12 @@ fn rules(request: &RequestContext, alerts: &Alerts, rows: &[Row], silenced: &[Sa
                 td.n { @if let Some(rule) = rule { (span(rule.every as f64 / 1e6)) } }
                 td.t { @if let Some(at) = state.evaluated { (to_the_second(at)) } }
                 td.t { (receivers::of_rule(&state.route, has_default)) }
-                @if request.rights.can_edit() { td.t.action { (alert::silence_link(request, name, &Labels::new())) } }
+                @if request.rights.can_edit() { td.t.action {
+                    @if alerts.is_saved(name) {
+                        a.button.save href=(request.link(&format!("{}/edit", draft::path(Kind::Report, name)), &[])) { "Edit" } " "
+                    }
+                    (alert::silence_link(request, name, &Labels::new()))
+                } }
             } } }))
         }
     }
