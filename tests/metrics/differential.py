@@ -409,9 +409,11 @@ def _(pair):
 
 @difference("an idle statsd series")
 def _(pair):
-    at = send_lines(*pair, ["pool:4|g"])
-    until("metlog ends it", lambda: values(pair.metlog, "pool", time.time()) == [], 90)
-    assert each(pair, values, "pool", at) == [[4], [4]] and values(pair.peer, "pool", time.time()) == [4]
+    at = send_lines(*pair, ["pool:4|g", "visits:3|c"])
+    until("metlog ends the counter", lambda: values(pair.metlog, "visits", time.time()) == [], 90)
+    assert [len(found) for found in each(pair, values, "visits", at)] == [1, 1]
+    assert values(pair.peer, "visits", time.time()) == [3]
+    assert each(pair, values, "pool", time.time()) == [[4], [4]]
 
 
 @difference("statsd timers")
