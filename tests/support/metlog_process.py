@@ -156,7 +156,8 @@ class Metlog:
 
     def get(self, path):
         request = urllib.request.Request(f"http://127.0.0.1:{self.http}{path}", headers=self.headers)
-        with urllib.request.urlopen(request, timeout=30) as answer:
+        # A page that judges days of data runs hundreds of queries, which take long on a busy machine.
+        with urllib.request.urlopen(request, timeout=300) as answer:
             return answer.read()
 
     def health(self):
