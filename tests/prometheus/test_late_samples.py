@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import signal
 import threading
 
 import pytest
@@ -57,12 +58,13 @@ def start(start_metlog, clock, pager, tmp_path):
     """Starts metlog with rules. `metlog.sender(…)` starts a sender of remote write."""
     senders = []
 
-    def start(*rules, extra="", is_split=False, **group):
+    def start(*rules, extra="", is_split=False, roll=None, **group):
         port, settings = free_port(), pager.settings(tmp_path / "rules", rules, **group)
-        shared = {"warehouse": tmp_path / "warehouse"}
+        shared = {"warehouse": tmp_path / "warehouse"} | ({"roll": roll} if roll else {})
         metlog = start_metlog(
             listener=f'http = "127.0.0.1:{port}"\n', extra="" if is_split else extra + settings, **shared
         )
+        listener = metlog
         if is_split:
             start_metlog(name="idle", **shared)
             metlog = start_metlog(name="server", command="serve", extra=settings, **shared)
@@ -73,7 +75,7 @@ def start(start_metlog, clock, pager, tmp_path):
             stack.callback(senders[-1].die)
             return senders[-1]
 
-        metlog.sender = sender
+        metlog.sender, metlog.listener_process = sender, listener.process
         return metlog
 
     with contextlib.ExitStack() as stack:
@@ -130,6 +132,27 @@ def test_a_dead_sender_is_told_also_after_a_restart_until_it_returns(start, page
     pager.expect("Down a", "Failing a", "Watchdog")
     wait_for_rounds(metlog, 13)
     assert pager.statuses("Down a") == pager.statuses("Failing a") == ["firing"]
+
+
+@pytest.mark.parametrize("is_dead", [False, True])
+def test_watchdog_stays_as_it_is_while_a_new_server_cannot_ask_the_listener(start, pager, clock, is_dead):
+    # Nothing is stored yet, so only the listener knows of the sender.
+    metlog = start(DOWN, WATCHDOG, is_split=True, roll="1h")
+    sender = metlog.sender(job="shop", instance="a")
+    pager.expect("Down a", "Watchdog")
+    if is_dead:
+        sender.die()
+        clock.set(clock.now() + 400)
+        pager.expect("Down a", SILENCE)
+    told = pager.statuses("Watchdog")
+    metlog.stop()
+    metlog.listener_process.send_signal(signal.SIGSTOP)
+    try:
+        metlog.start()
+        wait_for_rounds(metlog, 2)
+    finally:
+        metlog.listener_process.send_signal(signal.SIGCONT)
+    assert pager.statuses("Watchdog") == told
 
 
 def test_the_last_sender_is_absent_and_then_forgotten_after_a_day(start, pager, clock):

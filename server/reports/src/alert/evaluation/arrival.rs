@@ -66,6 +66,8 @@ pub(in crate::alert) struct Arrivals {
     jobs: Arc<BTreeMap<String, BTreeMap<String, Micros>>>,
     /// True if the query reads only jobs without `up`, whose senders are a guess.
     lacks_up: bool,
+    /// True if the last look failed or lacked rows, so that there may be senders that it did not show.
+    is_incomplete: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -141,6 +143,11 @@ impl Arrivals {
     /// True if there are senders, and all are silent.
     pub(super) fn stands_still(&self) -> bool {
         !self.senders.is_empty() && self.senders.iter().all(|it| self.is_silent(it))
+    }
+
+    /// True if no sender is known, but a silent one may be hidden, as on a listener that does not respond yet.
+    pub(super) fn may_stand_still(&self) -> bool {
+        self.senders.is_empty() && self.is_incomplete
     }
 
     /// Says which senders are silent, if any, and what to do.
@@ -255,6 +262,7 @@ impl Alerts {
         watch.known.downtime = downtime;
         if let Err(error) = self.look(&mut watch, now, round).await {
             tracing::warn!(%error, "cannot tell how far the senders of samples have got");
+            watch.known.is_incomplete = true;
             // A lasting failure must not stop the rules of senders that were doing well.
             let late = watch.looks.back().map(|(_, late)| late.clone()).unwrap_or_default();
             watch.known.senders.retain(|it| late.contains_key(&it.sender.labels));
@@ -310,8 +318,9 @@ impl Alerts {
             }
             watch.names_read = now;
         }
+        watch.known.is_incomplete = gap.get().is_some();
         // A sender that a partial result lacks must not be forgotten.
-        if gap.get().is_none() {
+        if !watch.known.is_incomplete {
             let holes = senders.iter().flat_map(|it| &it.holes).filter(|(_, stop)| now - stop < HISTORY);
             let awaited = holes.map(|(start, _)| *start).chain(senders.iter().map(|it| it.newest)).min();
             self.state.lock().samples_awaited_since = Some(awaited.unwrap_or(now));

@@ -125,6 +125,7 @@ impl<'e> Examination<'e> {
             Reach::Since(_) => self.alerts.can_rewind,
             Reach::Timeless => false,
         };
+        let is_new = before.is_none();
         // If the clock was set back, the rule forgets its progress and starts again from the present.
         let before = before.filter(|before| before.partly <= now && can_look_back);
         // The present window ends where the data ends, but never before `before.partly`, the end of the last window
@@ -133,9 +134,12 @@ impl<'e> Examination<'e> {
         let end = if can_look_back { until.min(self.recorded_until) } else { now };
         let end = before.map_or(end, |before| end.max(before.partly));
         let mut present = self.read(end, true).await?;
-        // Whoever watches for a heartbeat must learn that the rules see nothing any more.
+        // Whoever watches for a heartbeat must learn that the rules see nothing any more. While that cannot be told,
+        // the heartbeat stays as it is.
         if is_heartbeat(&self.promql) && self.arrivals.stands_still() {
             present = Finding { end: now, ..Finding::default() };
+        } else if is_heartbeat(&self.promql) && self.arrivals.may_stand_still() && !is_new {
+            present = Finding { end: now, certainty: Certainty::Nothing, ..Finding::default() };
         }
         let gap = present.gap.clone();
         let before = before.unwrap_or(Examined { wholly: end, partly: end });
