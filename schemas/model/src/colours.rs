@@ -5,7 +5,7 @@ use std::borrow::Cow;
 /// Removes the ANSI escape sequences that set colours. Other sequences, such as cursor movements, stay in the text.
 pub fn without_colours(text: &str) -> Cow<'_, str> {
     // Few lines have an escape sequence, and searching for one character is faster than searching for two.
-    if !text.contains('\u{1b}') {
+    if memchr::memchr(0x1b, text.as_bytes()).is_none() {
         return Cow::Borrowed(text);
     }
     let Some((first, rest)) = text.split_once("\u{1b}[") else { return Cow::Borrowed(text) };

@@ -32,6 +32,8 @@ enum Cell<'a> {
     /// The value is not recorded, and can be anything.
     Unknown,
     Text(&'a str),
+    /// The empty text. A column of only those has no memory, and `memcmp` on its address is very slow with AVX-512.
+    Empty,
     Integer(i64),
     /// The bits of a `double`.
     Float(u64),
@@ -115,6 +117,7 @@ fn stand_in(cell: Cell<'_>, detail: Detail) -> Value {
     match cell {
         Cell::Null => Value::Null,
         Cell::Unknown => Value::Unknown,
+        Cell::Empty => stand_in(Cell::Text(""), detail),
         Cell::Text(text) if detail == Detail::Authority => Value::Text(format!("//{text}")),
         Cell::Text(text) => Value::Text(text.to_owned()),
         Cell::Integer(number) => Value::Text(number.to_string()),
@@ -124,12 +127,13 @@ fn stand_in(cell: Cell<'_>, detail: Detail) -> Value {
 
 /// Reduces a text to `detail`. `?` stands for all the texts that the detail does not tell apart.
 fn text_cell(text: &str, detail: Detail) -> Cell<'_> {
-    Cell::Text(match detail {
+    let reduced = match detail {
         Detail::Emptiness if !text.is_empty() => "?",
         Detail::Connection if !CONNECTION_NAMES.contains(&text) => "?",
         Detail::Authority => authority(text),
         _ => text,
-    })
+    };
+    if reduced.is_empty() { Cell::Empty } else { Cell::Text(reduced) }
 }
 
 /// The columns of a row group. Rows are looked up by their number in [`Rows`], so the maps must not have been put into

@@ -3,8 +3,8 @@
 //! To support another log, add a row to [`PATTERNS`] and a sample to `fixtures/patterns.txt`.
 use super::{Unit, add_duration, milliseconds, parts_of};
 use crate::record::Fields;
-use regex::{CaptureLocations, Regex};
-use std::sync::LazyLock;
+use regex::{CaptureLocations, Regex, RegexSet};
+use std::sync::{LazyLock, OnceLock};
 
 /// The layout of a log of requests.
 pub struct Pattern {
@@ -116,12 +116,18 @@ pub static PATTERNS: [Pattern; 8] = [
     },
 ];
 
-static REGEXES: LazyLock<Vec<Regex>> = LazyLock::new(|| {
-    // ASCII character classes compile much faster than Unicode's, and to a smaller program.
-    let expand =
-        |regex: &str| regex.replace(r"\S", r"[^ \n]").replace(r"\d", "[0-9]").replace(r"\q", r#"(?:[^"\\\n]|\\.)"#);
-    PATTERNS.iter().map(|pattern| Regex::new(&expand(pattern.regex)).expect("a constant pattern is valid")).collect()
-});
+/// All patterns at once. Most lines match none, and a single pass shows that.
+static ANY: LazyLock<RegexSet> =
+    LazyLock::new(|| RegexSet::new(PATTERNS.iter().map(Pattern::expanded)).expect("the constant patterns are valid"));
+/// Each pattern with its groups, compiled when a line first matches it.
+static REGEXES: [OnceLock<Regex>; PATTERNS.len()] = [const { OnceLock::new() }; PATTERNS.len()];
+
+impl Pattern {
+    fn expanded(&self) -> String {
+        // ASCII character classes compile much faster than Unicode's, and to a smaller program.
+        self.regex.replace(r"\S", r"[^ \n]").replace(r"\d", "[0-9]").replace(r"\q", r#"(?:[^"\\\n]|\\.)"#)
+    }
+}
 
 /// The name of the pattern that matched a message, and the message's timestamps.
 pub struct Matched<'t> {
@@ -139,8 +145,10 @@ pub struct Groups([Option<CaptureLocations>; PATTERNS.len()]);
 
 /// Adds the groups of the first matching pattern to `fields`. Returns `None`, and adds nothing, if no pattern matches.
 pub fn read<'t>(text: &'t str, groups: &mut Groups, fields: &mut Fields) -> Option<Matched<'t>> {
-    let (at, regex) = REGEXES.iter().enumerate().find(|(_, regex)| regex.is_match(text))?;
+    // `matches` allocates, so it is asked only after `is_match`.
+    let at = ANY.is_match(text).then(|| ANY.matches(text).iter().next())??;
     let pattern = &PATTERNS[at];
+    let regex = REGEXES[at].get_or_init(|| Regex::new(&pattern.expanded()).expect("a constant pattern is valid"));
     let groups = groups.0[at].get_or_insert_with(|| regex.capture_locations());
     regex.captures_read(groups, text)?;
     let groups = &*groups;

@@ -128,26 +128,32 @@ impl Head {
             return None;
         }
         let text = examined(lines);
-        let first_time = time_at(&text, times);
-        LAYOUTS.iter().find_map(|layout| Head::from_layout(layout, &text, first_time, times))
+        // Half of the layouts begin with a time, which is read once for all of them.
+        let after_time = time_at(&text, times).map(|time| {
+            let mut head = Head::new(&PLACED);
+            let rest = head.take_time(&text, 0, time);
+            (head, rest)
+        });
+        LAYOUTS.iter().find_map(|layout| match layout.parts {
+            [Element::Time, parts @ ..] => {
+                let (head, rest) = after_time?;
+                Head { layout, ..head }.take_parts(parts, &text, rest, times)
+            }
+            parts => Head::new(layout).take_parts(parts, &text, &text, times),
+        })
     }
 
-    /// Matches one layout. `first_time` is the time at the start of `text`, which is found once for all layouts.
-    #[inline]
-    fn from_layout(layout: &'static Layout, text: &str, first_time: Option<Span>, times: &TimeReader) -> Option<Head> {
-        let mut head = Head::new(layout);
-        let mut rest = text;
-        for part in layout.parts {
+    /// Matches `parts` at the start of `rest`, which is an end of `text`.
+    #[inline(always)]
+    fn take_parts(mut self, parts: &[Element], text: &str, mut rest: &str, times: &TimeReader) -> Option<Head> {
+        for part in parts {
             let at = text.len() - rest.len();
             rest = match part {
-                Element::Time => {
-                    let time = if at == 0 { first_time } else { time_at(rest, times) };
-                    head.take_time(rest, at, time?)
-                }
-                part => head.take_part(*part, rest, at)?,
+                Element::Time => self.take_time(rest, at, time_at(rest, times)?),
+                part => self.take_part(*part, rest, at)?,
             };
         }
-        Some(head)
+        Some(self)
     }
 
     /// Reads the head with the known layouts, and then looks in the plan's `places` for a time or level that is missing
@@ -276,6 +282,8 @@ impl Head {
     fn take_part<'t>(&mut self, part: Element, text: &'t str, at: usize) -> Option<&'t str> {
         let if_advanced = |rest: &'t str| Some(rest).filter(|rest| rest.len() < text.len());
         let (severity, rest) = match part {
+            // Nearly all lines differ in the first byte, and testing that saves a call of `memcmp`.
+            Element::Text(expected) if text.as_bytes().first() != expected.as_bytes().first() => return None,
             Element::Text(expected) => return text.strip_prefix(expected),
             Element::Space => return if_advanced(skip(text, |byte| matches!(byte, b' ' | b'\t'))),
             Element::Number => return if_advanced(skip(text, |byte| byte.is_ascii_digit())),
@@ -293,7 +301,7 @@ impl Head {
                 let name = text[..text.len() - rest.len()].strip_suffix(':')?;
                 return name.contains(|c: char| c.is_ascii_uppercase()).then_some(rest);
             }
-            // `from_layout` matches this part itself, because only that function has the reader of times.
+            // `take_parts` matches this part itself, because only that function has the reader of times.
             Element::Time => return None,
             Element::TimeLike(shape) => {
                 let time = Span { start: 0, end: shape.len(), has_date: true };
@@ -343,9 +351,16 @@ impl Head {
                     || rest.starts_with('[')
                     || (rest.starts_with(':') && !rest.starts_with(": "));
             // A name such as `shop.Cart` or `cartWorker` is not a word of a sentence.
-            let is_qualified = word.trim_end_matches('.').contains(['.', '_', '/', '@', '=', '-', '#'])
-                || word.as_bytes().windows(2).any(|pair| pair[0].is_ascii_lowercase() && pair[1].is_ascii_uppercase());
-            self.words += u8::from(!is_delimited && (!is_qualified || self.is_like_go));
+            let is_qualified = || {
+                word.trim_end_matches('.')
+                    .bytes()
+                    .any(|byte| matches!(byte, b'.' | b'_' | b'/' | b'@' | b'=' | b'-' | b'#'))
+                    || word
+                        .as_bytes()
+                        .windows(2)
+                        .any(|pair| pair[0].is_ascii_lowercase() && pair[1].is_ascii_uppercase())
+            };
+            self.words += u8::from(!is_delimited && (self.is_like_go || !is_qualified()));
             if word.is_empty() || self.words > words_max {
                 return None;
             }

@@ -84,7 +84,7 @@ impl Parser {
         if self.format == Format::Lines {
             return None;
         }
-        let needs_level = lines.contains('\n') && head.is_some_and(|head| head.severity.is_none());
+        let needs_level = head.is_some_and(|head| head.severity.is_none()) && !split_first(lines).1.is_empty();
         if needs_level { Head::with_places(lines, &self.times, &context.plan.places) } else { head }
     }
 

@@ -210,10 +210,9 @@ impl TimeReader {
     fn by_grammar(&self, text: &str, moment: Moment) -> Option<Stamp> {
         let written = grammar::scan(text).or_else(|| grammar::fourteen_digits(text))?;
         let clock = written.clock?;
-        let zone = match &text[written.length..] {
-            "" => written.zone,
-            rest => Some(zone_with_rest(written.zone, rest)?),
-        };
+        let rest = &text[written.length..];
+        // The pattern `""` would call `memcmp` on an address without memory, which is very slow with AVX-512.
+        let zone = if rest.is_empty() { written.zone } else { Some(zone_with_rest(written.zone, rest)?) };
         let (year_month_day, unordered) = match written.date? {
             Date::Ordered { year, month, day } => ((year, month, day), None),
             Date::Unordered(date) => {
