@@ -6,6 +6,7 @@ mod lazy;
 #[cfg(test)]
 #[path = "../../engine/src/trace/tests/rows.rs"]
 mod rows;
+mod visible;
 pub mod zipkin;
 
 pub use lazy::otlp_json;

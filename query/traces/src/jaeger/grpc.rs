@@ -1,6 +1,5 @@
 //! Serves `jaeger.api_v3.QueryService` over gRPC, on the same addresses as the HTTP APIs. gRPC clients speak HTTP/2
 //! from the first byte, without an upgrade from HTTP/1.
-use super::Service;
 use super::grpc_messages::{
     DependenciesResponse, Dependency, FindTraceSummariesResponse, FindTracesRequest, GetDependenciesRequest,
     GetOperationsRequest, GetOperationsResponse, GetServicesRequest, GetServicesResponse, GetTraceRequest, Operation,
@@ -10,12 +9,12 @@ use super::parameters::{LIMIT, LIMIT_MAX, trace_id};
 use super::texts::TRACE_NOT_FOUND;
 use crate::error::{Error, ErrorKind};
 use crate::output::MaybePartial;
-use crate::permissions::Permissions;
 use crate::trace::adjust::Adjustments;
 use crate::trace::find::{Found, Search, Summary, Traces, shown_service};
+use crate::visible::{Source, Visible};
 use axum::Router;
 use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::response::Response;
 use axum::routing::{MethodRouter, post};
 use futures::StreamExt;
@@ -37,14 +36,14 @@ const SUMMARIES_A_MESSAGE: usize = 500;
 type Streamed<T> = BoxStream<'static, Result<T, Status>>;
 
 /// Every method of the service, with its handler.
-fn methods() -> [(&'static str, MethodRouter<Service>); 6] {
+fn methods() -> [(&'static str, MethodRouter<Source>); 6] {
     [
-        ("GetTrace", post(|state, request| streaming(state, request, get_trace))),
-        ("FindTraces", post(|state, request| streaming(state, request, find_traces))),
-        ("FindTraceSummaries", post(|state, request| streaming(state, request, find_summaries))),
-        ("GetServices", post(|state, request| unary(state, request, get_services))),
-        ("GetOperations", post(|state, request| unary(state, request, get_operations))),
-        ("GetDependencies", post(|state, request| unary(state, request, get_dependencies))),
+        ("GetTrace", post(|visible, request| streaming(visible, request, get_trace))),
+        ("FindTraces", post(|visible, request| streaming(visible, request, find_traces))),
+        ("FindTraceSummaries", post(|visible, request| streaming(visible, request, find_summaries))),
+        ("GetServices", post(|visible, request| unary(visible, request, get_services))),
+        ("GetOperations", post(|visible, request| unary(visible, request, get_operations))),
+        ("GetDependencies", post(|visible, request| unary(visible, request, get_dependencies))),
     ]
 }
 
@@ -53,7 +52,7 @@ pub fn grpc_methods() -> Vec<&'static str> {
     methods().into_iter().map(|(name, _)| name).collect()
 }
 
-pub(super) fn paths() -> Router<Service> {
+pub(super) fn paths() -> Router<Source> {
     let mut router = Router::new();
     for (name, handler) in methods() {
         router = router.route(&format!("/jaeger.api_v3.QueryService/{name}"), handler);
@@ -61,16 +60,12 @@ pub(super) fn paths() -> Router<Service> {
     router
 }
 
-/// Returns access to the traces that the caller is allowed to see. Fails if the request is not authenticated.
-fn traces(service: &Service, request: &Request) -> Result<Traces, Status> {
-    let permissions = request.extensions().get::<Permissions>().cloned();
-    permissions
-        .map(|permissions| service.traces(permissions))
-        .ok_or_else(|| Status::unauthenticated("authentication is required"))
+fn unauthenticated() -> Response {
+    Status::unauthenticated("authentication is required").into_http::<tonic::body::Body>().map(Body::new)
 }
 
 async fn unary<Q, A, F>(
-    State(service): State<Service>,
+    visible: Result<Visible, Response>,
     request: Request,
     call: impl Fn(Traces, Q) -> F + Send + Sync + Clone + 'static,
 ) -> Response
@@ -79,10 +74,7 @@ where
     A: Message + Send + 'static,
     F: Future<Output = Result<MaybePartial<A>, Status>> + Send + 'static,
 {
-    let traces = match traces(&service, &request) {
-        Ok(traces) => traces,
-        Err(status) => return status.into_http::<tonic::body::Body>().map(Body::new),
-    };
+    let Ok(Visible(traces)) = visible else { return unauthenticated() };
     let codec = ProstCodec::<A, Q>::default();
     let mut server = Grpc::new(codec).accept_compressed(Gzip).send_compressed(Gzip);
     let answer = tower::service_fn(move |request: tonic::Request<Q>| {
@@ -93,7 +85,7 @@ where
 }
 
 async fn streaming<Q, A, F>(
-    State(service): State<Service>,
+    visible: Result<Visible, Response>,
     request: Request,
     call: impl Fn(Traces, Q) -> F + Send + Sync + Clone + 'static,
 ) -> Response
@@ -102,10 +94,7 @@ where
     A: Message + Send + 'static,
     F: Future<Output = Result<Streamed<A>, Status>> + Send + 'static,
 {
-    let traces = match traces(&service, &request) {
-        Ok(traces) => traces,
-        Err(status) => return status.into_http::<tonic::body::Body>().map(Body::new),
-    };
+    let Ok(Visible(traces)) = visible else { return unauthenticated() };
     let codec = ProstCodec::<A, Q>::default();
     let mut server = Grpc::new(codec).accept_compressed(Gzip).send_compressed(Gzip);
     let answer = tower::service_fn(move |request: tonic::Request<Q>| {

@@ -1,13 +1,12 @@
 //! Serves `/api/metrics/…` of the v1 API: the call rates, error rates and durations that the Monitor tab of Jaeger's UI
 //! shows. These are computed directly from spans. This file also serves `/api/quality-metrics`.
-use super::Service;
 use super::envelope::{ApiError, Envelope, written};
 use super::parameters::{Parameters, now};
 use super::texts;
 use crate::permissions::Permissions;
 use crate::trace::SpanKind;
-use crate::trace::find::{Point, RedQuery, Series};
-use axum::extract::State;
+use crate::trace::find::{Point, RedQuery, Series, Traces};
+use crate::visible::Visible;
 use axum::response::Response;
 use chrono::{DateTime, SecondsFormat, Utc};
 use serde::Serialize;
@@ -59,11 +58,7 @@ struct Measure {
     value: fn(&Point, u64) -> Option<f64>,
 }
 
-pub(super) async fn latencies(
-    State(service): State<Service>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
+pub(super) async fn latencies(Visible(traces): Visible, parameters: Parameters) -> Result<Response, ApiError> {
     let wrong = |error: String| ApiError::bad(format!("unable to parse param 'quantile': {error}"));
     let text = parameters.get("quantile").unwrap_or_default();
     let quantile = texts::number(text).map_err(|error| wrong(error.to_string()))?;
@@ -75,33 +70,24 @@ pub(super) async fn latencies(
         help: format!("{quantile:.2}th quantile latency"),
         value: |point, _| point.quantile.map(|nanos| nanos / 1e6),
     };
-    measured(&service, permissions, &parameters, Some(quantile), &measure).await
+    measured(traces, &parameters, Some(quantile), &measure).await
 }
 
-pub(super) async fn calls(
-    State(service): State<Service>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
+pub(super) async fn calls(Visible(traces): Visible, parameters: Parameters) -> Result<Response, ApiError> {
     let value = |point: &Point, step: u64| Some(point.calls / (step as f64 / 1e9));
     let measure = Measure { name: "call_rate", help: "calls/sec".to_owned(), value };
-    measured(&service, permissions, &parameters, None, &measure).await
+    measured(traces, &parameters, None, &measure).await
 }
 
-pub(super) async fn errors(
-    State(service): State<Service>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
+pub(super) async fn errors(Visible(traces): Visible, parameters: Parameters) -> Result<Response, ApiError> {
     let value = |point: &Point, _| Some(point.errors / point.calls.max(1.0));
     let help = "error rate, computed as a fraction of errors/sec over calls/sec".to_owned();
     let measure = Measure { name: "error_rate", help, value };
-    measured(&service, permissions, &parameters, None, &measure).await
+    measured(traces, &parameters, None, &measure).await
 }
 
 async fn measured(
-    service: &Service,
-    permissions: Permissions,
+    traces: Traces,
     parameters: &Parameters,
     quantile: Option<f64>,
     measure: &Measure,
@@ -140,7 +126,7 @@ async fn measured(
         step,
         quantile,
     };
-    let found = service.traces(permissions).red(&query).await?;
+    let found = traces.red(&query).await?;
     let (kind, group) =
         if by_operation { ("service_operation", "service & operation") } else { ("service", "service") };
     let family = Family {

@@ -25,25 +25,12 @@ pub use json::{TraceJson, trace as trace_json};
 pub use read::read_traces;
 pub use texts::duration;
 
-use crate::permissions::Permissions;
-use crate::trace::find::{SpanSource, Traces};
+use crate::visible::Source;
 use axum::Router;
 use axum::routing::{get, post};
 use metlog_engine::Pool;
 use metlog_runtime::openapi::Description;
 use std::sync::Arc;
-
-/// State shared between requests.
-#[derive(Clone)]
-pub(crate) struct Service {
-    rows: Arc<dyn SpanSource>,
-}
-
-impl Service {
-    fn traces(&self, permissions: Permissions) -> Traces {
-        Traces::complete(Arc::clone(&self.rows), permissions)
-    }
-}
 
 /// The OpenAPI description of the HTTP routes.
 pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
@@ -55,13 +42,12 @@ pub fn router(pool: Arc<Pool>) -> Router {
 }
 
 /// Returns the routes of Jaeger's HTTP and gRPC APIs, over any source of spans.
-pub(crate) fn over(rows: Arc<dyn SpanSource>) -> Router {
-    let service = Service { rows };
-    let below = paths(service.clone()).fallback(v1::no_such_path);
-    paths(service.clone()).merge(grpc::paths().with_state(service)).nest("/jaeger", below)
+pub(crate) fn over(source: Source) -> Router {
+    let below = paths(source.clone()).fallback(v1::no_such_path);
+    paths(source.clone()).merge(grpc::paths().with_state(source)).nest("/jaeger", below)
 }
 
-fn paths(service: Service) -> Router {
+fn paths(source: Source) -> Router {
     let routes = [
         ("/api/traces", get(v1::search)),
         ("/api/traces/{id}", get(v1::trace)),
@@ -86,7 +72,7 @@ fn paths(service: Service) -> Router {
     OPENAPI
         .register(Router::new(), Router::route, routes)
         .layer(axum::extract::DefaultBodyLimit::max(v1::BODY_BYTES_MAX))
-        .with_state(service)
+        .with_state(source)
 }
 
 #[cfg(test)]

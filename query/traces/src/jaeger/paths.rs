@@ -1,11 +1,9 @@
 //! Serves `/api/deep-dependencies`: the paths that requests take into and out of a service, based on its latest traces.
-use super::Service;
 use super::envelope::{ApiError, written};
 use super::parameters::{Parameters, now};
-use crate::permissions::Permissions;
 use crate::trace::find::Search;
 use crate::trace::{Trace, tree};
-use axum::extract::State;
+use crate::visible::Visible;
 use axum::response::Response;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -42,11 +40,7 @@ struct Ways {
     dependencies: Vec<Way>,
 }
 
-pub(super) async fn deep_dependencies(
-    State(service): State<Service>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
+pub(super) async fn deep_dependencies(Visible(traces): Visible, parameters: Parameters) -> Result<Response, ApiError> {
     let focal = parameters.filled("service").unwrap_or_default();
     let until = now();
     let search = Search {
@@ -56,7 +50,6 @@ pub(super) async fn deep_dependencies(
         limit: TRACES_MAX,
         ..Search::default()
     };
-    let traces = service.traces(permissions);
     let (ids, _) = traces.search(&search).await?;
     let mut ways: BTreeMap<Vec<Step>, String> = BTreeMap::new();
     let found = traces.load(&ids).await?;

@@ -2,12 +2,13 @@
 use super::envelope::{ApiError, Envelope, Problem, marked, written};
 use super::json::{TraceJson, trace as write};
 use super::parameters::{Parameters, Wanted, now, trace_id};
-use super::{Service, texts};
+use super::texts;
 use crate::error::Error;
 use crate::permissions::Permissions;
 use crate::trace::adjust::Adjustments;
 use crate::trace::find::{Dependency, Found, Traces, shown_service};
 use crate::trace::{Trace, TraceId, otlp};
+use crate::visible::{Source, Visible};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -25,8 +26,7 @@ const BYTES_PER_BODY_BYTE: u64 = 24;
 const LOOKBACK_NANOS: u64 = 24 * 3_600 * 1_000_000_000;
 
 pub(super) async fn trace(
-    State(service): State<Service>,
-    permissions: Permissions,
+    Visible(traces): Visible,
     Path(id): Path<String>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
@@ -36,7 +36,7 @@ pub(super) async fn trace(
     parameters.moment("end", 1_000)?;
     let adjustments = parameters.adjustments()?;
     let mut is_missing = false;
-    let found = service.traces(permissions).allow_partial(|traces| async move { traces.load(&[id]).await }).await?;
+    let found = traces.allow_partial(|traces| async move { traces.load(&[id]).await }).await?;
     let found = found.map(|found, _| {
         is_missing = found.is_empty();
         envelope(found, adjustments)
@@ -49,13 +49,9 @@ pub(super) async fn trace(
     Ok(marked(found, &parameters))
 }
 
-pub(super) async fn search(
-    State(service): State<Service>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
+pub(super) async fn search(Visible(traces): Visible, parameters: Parameters) -> Result<Response, ApiError> {
     let wanted = Wanted::read(&parameters, now())?;
-    let found = service.traces(permissions).allow_partial(|traces| find(traces, wanted)).await?;
+    let found = traces.allow_partial(|traces| find(traces, wanted)).await?;
     Ok(marked(found, &parameters))
 }
 
@@ -91,13 +87,12 @@ fn envelope(found: Found, adjustments: Adjustments) -> Envelope<TracesJson> {
 }
 
 pub(super) async fn archive(
-    State(service): State<Service>,
-    permissions: Permissions,
+    Visible(traces): Visible,
     Path(id): Path<String>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let id = trace_id(&id)?;
-    let found = service.traces(permissions).summaries(&[id], false).await?;
+    let found = traces.summaries(&[id], false).await?;
     if found.is_empty() {
         return Err(ApiError::not_found());
     }
@@ -106,13 +101,8 @@ pub(super) async fn archive(
     Ok(written(&done, &parameters))
 }
 
-pub(super) async fn services(
-    State(service): State<Service>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
-    let names =
-        service.traces(permissions).allow_partial(|traces| async move { traces.shown_services().await }).await?;
+pub(super) async fn services(Visible(traces): Visible, parameters: Parameters) -> Result<Response, ApiError> {
+    let names = traces.allow_partial(|traces| async move { traces.shown_services().await }).await?;
     Ok(marked(names.map(|names, _| counted(names)), &parameters))
 }
 
@@ -128,23 +118,18 @@ struct OperationJson {
     span_kind: String,
 }
 
-pub(super) async fn operations(
-    State(service): State<Service>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
+pub(super) async fn operations(Visible(traces): Visible, parameters: Parameters) -> Result<Response, ApiError> {
     let name = parameters.filled("service").ok_or_else(|| ApiError::bad("parameter 'service' is required"))?;
     let kind = parameters.filled("spanKind");
     let list = |traces: Traces| async move {
         let found = traces.operations(Some(name), kind).await?;
         Ok(counted(found.into_iter().map(|of| OperationJson { name: of.name, span_kind: of.kind }).collect()))
     };
-    Ok(marked(service.traces(permissions).allow_partial(list).await?, &parameters))
+    Ok(marked(traces.allow_partial(list).await?, &parameters))
 }
 
 pub(super) async fn operations_of_service(
-    State(service): State<Service>,
-    permissions: Permissions,
+    Visible(traces): Visible,
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
@@ -154,17 +139,17 @@ pub(super) async fn operations_of_service(
         names.dedup();
         Ok(counted(names))
     };
-    Ok(marked(service.traces(permissions).allow_partial(list).await?, &parameters))
+    Ok(marked(traces.allow_partial(list).await?, &parameters))
 }
 
 /// Converts uploaded OTLP traces to Jaeger's JSON, without storing them.
 pub(super) async fn transform(
-    State(service): State<Service>,
+    State(source): State<Source>,
     _: Permissions,
     parameters: Parameters,
     body: Bytes,
 ) -> Result<Response, ApiError> {
-    let mut memory = service.rows.memory();
+    let mut memory = source.memory();
     memory.grow(body.len() as u64 * BYTES_PER_BODY_BYTE).await?;
     let spans = otlp::read(&body).map_err(|error| ApiError::bad(format!("cannot unmarshal OTLP: {error}")))?;
     let traces = Trace::assemble(spans).iter().map(|trace| write(trace, Vec::new())).collect::<Vec<_>>();
@@ -179,15 +164,11 @@ struct DependencyJson {
     call_count: u64,
 }
 
-pub(super) async fn dependencies(
-    State(service): State<Service>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
+pub(super) async fn dependencies(Visible(traces): Visible, parameters: Parameters) -> Result<Response, ApiError> {
     let until = parameters.millis("endTs")?.unwrap_or_else(now);
     let lookback = parameters.millis("lookback")?.unwrap_or(LOOKBACK_NANOS);
     let read = |traces: Traces| async move { traces.dependencies(until.saturating_sub(lookback), until).await };
-    let found = service.traces(permissions).allow_partial(read).await?;
+    let found = traces.allow_partial(read).await?;
     Ok(marked(found.map(|(found, _), _| calls(found, parameters.filled("service"))), &parameters))
 }
 

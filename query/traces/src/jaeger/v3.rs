@@ -5,13 +5,13 @@
 //! for Jaeger's adjustments, which are repairs such as correcting clock skew.
 use super::envelope::{as_error, status_of, written};
 use super::parameters::{LIMIT, LIMIT_MAX, Parameters, trace_id};
-use super::{Service, texts};
+use super::texts;
 use crate::error::Error;
 use crate::lazy::otlp_json;
-use crate::permissions::Permissions;
 use crate::trace::adjust::Adjustments;
 use crate::trace::find::{Found, Order, Search, Traces, shown_service};
-use axum::extract::{Path, State};
+use crate::visible::Visible;
+use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
@@ -68,25 +68,16 @@ struct ServicesJson {
     services: Vec<String>,
 }
 
-pub(super) async fn services(
-    State(service): State<Service>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, Failure> {
-    let found =
-        service.traces(permissions).allow_partial(|traces| async move { traces.shown_services().await }).await?;
+pub(super) async fn services(Visible(traces): Visible, parameters: Parameters) -> Result<Response, Failure> {
+    let found = traces.allow_partial(|traces| async move { traces.shown_services().await }).await?;
     Ok(found.map(|services, _| written(&ServicesJson { services }, &parameters)).into_response())
 }
 
-pub(super) async fn operations(
-    State(service): State<Service>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, Failure> {
+pub(super) async fn operations(Visible(traces): Visible, parameters: Parameters) -> Result<Response, Failure> {
     let name = parameters.filled("service");
     let kind = get(&parameters, "spanKind");
     let read = |traces: Traces| async move { traces.operations(name, kind).await };
-    let found = service.traces(permissions).allow_partial(read).await?;
+    let found = traces.allow_partial(read).await?;
     let operation = |of: crate::trace::find::Operation| {
         let kind = if of.kind.is_empty() { "internal".to_owned() } else { of.kind };
         json!({"name": of.name, "spanKind": kind})
@@ -96,8 +87,7 @@ pub(super) async fn operations(
 }
 
 pub(super) async fn trace(
-    State(service): State<Service>,
-    permissions: Permissions,
+    Visible(traces): Visible,
     Path(id): Path<String>,
     parameters: Parameters,
 ) -> Result<Response, Failure> {
@@ -105,18 +95,13 @@ pub(super) async fn trace(
     read(&parameters, "startTime", texts::moment)?;
     read(&parameters, "endTime", texts::moment)?;
     let is_raw = read(&parameters, "rawTraces", texts::truth)?.unwrap_or(true);
-    let found = service.traces(permissions).load(&[id]).await?;
+    let found = traces.load(&[id]).await?;
     result(found, is_raw, &parameters)
 }
 
-pub(super) async fn search(
-    State(service): State<Service>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, Failure> {
+pub(super) async fn search(Visible(traces): Visible, parameters: Parameters) -> Result<Response, Failure> {
     let search = wanted(&parameters)?;
     let is_raw = read(&parameters, "query.rawTraces", texts::truth)?.unwrap_or(true);
-    let traces = service.traces(permissions);
     let (ids, _) = traces.search(&search).await?;
     result(traces.load(&ids).await?, is_raw, &parameters)
 }
@@ -130,13 +115,8 @@ fn result(found: Found, is_raw: bool, parameters: &Parameters) -> Result<Respons
     Ok(written(&BTreeMap::from([("result", otlp_json(&data))]), parameters))
 }
 
-pub(super) async fn summaries(
-    State(service): State<Service>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, Failure> {
+pub(super) async fn summaries(Visible(traces): Visible, parameters: Parameters) -> Result<Response, Failure> {
     let search = wanted(&parameters)?;
-    let traces = service.traces(permissions);
     let (ids, _) = traces.search(&search).await?;
     let summaries = traces.summaries(&ids, true).await?;
     let summary = |summary: crate::trace::find::Summary| {

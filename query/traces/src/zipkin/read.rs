@@ -4,17 +4,16 @@ use crate::error::Error;
 use crate::jaeger::envelope::status_of;
 use crate::jaeger::parameters::{Parameters, now};
 use crate::lazy::Mapped;
-use crate::permissions::Permissions;
 use crate::trace::TraceId;
-use crate::trace::find::{Columns, Search, SpanSource, Traces, literal, text, within};
-use axum::extract::{Path, State};
+use crate::trace::find::{Columns, Search, Traces, literal, text, within};
+use crate::visible::Visible;
+use axum::extract::Path;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use metlog_read::conventions::{Callee, callee_sql};
 use serde::Serialize;
 use serde_json::json;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// How far back a request looks if it gives no `lookback`, in milliseconds.
 const LOOKBACK_MILLIS: u64 = 86_400_000;
@@ -29,8 +28,6 @@ const SERVICES_FEW: usize = 3;
 
 /// Maximum number of autocomplete values.
 const VALUES_MAX: usize = 1_000;
-
-type Store = Arc<dyn SpanSource>;
 
 /// An error response: the HTTP status, and a line of plain text.
 pub(super) struct ApiError(StatusCode, String);
@@ -82,13 +79,13 @@ async fn service_names(traces: &Traces) -> Result<BTreeSet<String>, Error> {
     Ok(traces.services().await?.into_iter().map(|name| name.to_lowercase()).collect())
 }
 
-pub(super) async fn services(State(rows): State<Store>, permissions: Permissions) -> Result<Response, ApiError> {
+pub(super) async fn services(Visible(traces): Visible) -> Result<Response, ApiError> {
     let list = |traces: Traces| async move {
         let found = service_names(&traces).await?;
         let count = found.len();
         Ok(names(found, count))
     };
-    Ok(Traces::complete(rows, permissions).allow_partial(list).await?.into_response())
+    Ok(traces.allow_partial(list).await?.into_response())
 }
 
 /// Responds with the lower-case names that a query finds.
@@ -115,22 +112,12 @@ fn service(parameters: &Parameters) -> Result<&str, ApiError> {
     parameters.get("serviceName").ok_or_else(|| ApiError::bad("Required parameter 'serviceName' is not present."))
 }
 
-pub(super) async fn span_names(
-    State(rows): State<Store>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
-    let traces = Traces::complete(rows, permissions);
+pub(super) async fn span_names(Visible(traces): Visible, parameters: Parameters) -> Result<Response, ApiError> {
     let of = literal(&service(&parameters)?.to_lowercase());
     list_names(traces, format!("select distinct name as value from spans where lower(service) = {of}")).await
 }
 
-pub(super) async fn remote_services(
-    State(rows): State<Store>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
-    let traces = Traces::complete(rows, permissions);
+pub(super) async fn remote_services(Visible(traces): Visible, parameters: Parameters) -> Result<Response, ApiError> {
     let of = literal(&service(&parameters)?.to_lowercase());
     let callee = callee_sql(&[Callee::Service]);
     let query = format!("select distinct {callee} as value from spans where lower(service) = {of} and {callee} != ''");
@@ -143,11 +130,7 @@ fn number(parameters: &Parameters, name: &str) -> Result<Option<u64>, ApiError> 
     parameters.filled(name).map(|text| text.parse().map_err(|_| wrong(text))).transpose()
 }
 
-pub(super) async fn traces(
-    State(rows): State<Store>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
+pub(super) async fn traces(Visible(traces): Visible, parameters: Parameters) -> Result<Response, ApiError> {
     let end = number(&parameters, "endTs")?.unwrap_or(now() / 1_000_000);
     let lookback = number(&parameters, "lookback")?.unwrap_or(LOOKBACK_MILLIS);
     let limit = number(&parameters, "limit")?.unwrap_or(LIMIT);
@@ -181,7 +164,6 @@ pub(super) async fn traces(
         limit: usize::try_from(limit).unwrap_or(usize::MAX),
         ..Search::default()
     };
-    let traces = Traces::complete(rows, permissions);
     let (ids, _) = traces.search(&search).await?;
     let found = traces.load(&ids).await?;
     Ok(written(&Mapped(&found.traces(), json::trace)))
@@ -226,24 +208,16 @@ pub(super) async fn no_trace() -> ApiError {
     ApiError::bad("traceId is empty")
 }
 
-pub(super) async fn trace(
-    State(rows): State<Store>,
-    permissions: Permissions,
-    Path(text): Path<String>,
-) -> Result<Response, ApiError> {
+pub(super) async fn trace(Visible(traces): Visible, Path(text): Path<String>) -> Result<Response, ApiError> {
     let id = id(text.trim())?;
-    let found = Traces::complete(rows, permissions).load(&[id]).await?;
+    let found = traces.load(&[id]).await?;
     match found.traces().first() {
         Some(trace) => Ok(written(&json::trace(trace))),
         None => Err(ApiError(StatusCode::NOT_FOUND, format!("{} not found", text.trim()))),
     }
 }
 
-pub(super) async fn trace_many(
-    State(rows): State<Store>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
+pub(super) async fn trace_many(Visible(traces): Visible, parameters: Parameters) -> Result<Response, ApiError> {
     let text = parameters.filled("traceIds").ok_or_else(|| ApiError::bad("traceIds parameter is empty"))?;
     let mut ids: Vec<TraceId> = Vec::new();
     for part in text.split(',') {
@@ -256,15 +230,11 @@ pub(super) async fn trace_many(
     if ids.len() < 2 {
         return Err(ApiError::bad("traceIds parameter requires at least two distinct trace IDs"));
     }
-    let found = Traces::complete(rows, permissions).load(&ids).await?;
+    let found = traces.load(&ids).await?;
     Ok(written(&Mapped(&found.traces(), json::trace)))
 }
 
-pub(super) async fn dependencies(
-    State(rows): State<Store>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
+pub(super) async fn dependencies(Visible(traces): Visible, parameters: Parameters) -> Result<Response, ApiError> {
     let end =
         number(&parameters, "endTs")?.ok_or_else(|| ApiError::bad("Required parameter 'endTs' is not present."))?;
     let lookback = number(&parameters, "lookback")?.unwrap_or(LOOKBACK_MILLIS);
@@ -273,7 +243,7 @@ pub(super) async fn dependencies(
     }
     let from = end.saturating_sub(lookback).saturating_mul(1_000_000);
     let until = end.saturating_mul(1_000_000);
-    let (found, _) = Traces::complete(rows, permissions).dependencies(from, until).await?;
+    let (found, _) = traces.dependencies(from, until).await?;
     let link = |of: &crate::trace::find::Dependency| {
         let mut link =
             json!({"parent": of.parent.to_lowercase(), "child": of.child.to_lowercase(), "callCount": of.calls});
@@ -291,20 +261,16 @@ fn last_day() -> String {
     within(until.saturating_sub(LOOKBACK_MILLIS * 1_000_000), until)
 }
 
-pub(super) async fn keys(State(rows): State<Store>, permissions: Permissions) -> Result<Response, ApiError> {
+pub(super) async fn keys(Visible(traces): Visible) -> Result<Response, ApiError> {
     let query = format!(
         "select distinct unnest(map_keys(attributes)) as value from \
          (select attributes from spans where {} limit 10000) limit {VALUES_MAX}",
         last_day()
     );
-    list_values(Traces::complete(rows, permissions), query).await
+    list_values(traces, query).await
 }
 
-pub(super) async fn values(
-    State(rows): State<Store>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
+pub(super) async fn values(Visible(traces): Visible, parameters: Parameters) -> Result<Response, ApiError> {
     let key = parameters.filled("key").ok_or_else(|| ApiError::bad("Required parameter 'key' is not present."))?;
     let key = literal(key);
     let query = format!(
@@ -312,5 +278,5 @@ pub(super) async fn values(
          order by 1 limit {VALUES_MAX}",
         last_day()
     );
-    list_values(Traces::complete(rows, permissions), query).await
+    list_values(traces, query).await
 }
