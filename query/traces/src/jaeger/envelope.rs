@@ -32,14 +32,6 @@ impl<D: Serialize> Envelope<D> {
     pub(super) fn new(data: D, total: usize) -> Envelope<D> {
         Envelope { data, total, limit: 0, offset: 0, errors: None }
     }
-
-    /// Returns the envelope with the problem, if one is given, appended to its errors.
-    pub(super) fn but(mut self, problem: Option<Problem>) -> Envelope<D> {
-        if let Some(problem) = problem {
-            self.errors.get_or_insert_default().push(problem);
-        }
-        self
-    }
 }
 
 /// Writes a response. If some of the data could not be read, the response says so twice: by the first entry in

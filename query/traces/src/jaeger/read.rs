@@ -1,7 +1,7 @@
 //! Parses traces from the v1 JSON that users download and upload: the inverse of `json.rs`, except for what that format
 //! cannot represent.
 use crate::trace::{Attribute, Event, Link, Resource, Span, SpanId, SpanKind, Status, Trace, TraceId, Value};
-use serde_json::{Map, Value as Json};
+use serde_json::Value as Json;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -95,9 +95,7 @@ fn take(span: &mut Span, attribute: Attribute) {
 }
 
 fn tag(of: &Json) -> Attribute {
-    let none = Json::Null;
-    let value = of.get("value").unwrap_or(&none);
-    let value = match (text(of, "type").as_str(), value) {
+    let value = match (text(of, "type").as_str(), &of["value"]) {
         ("binary", Json::String(text)) => {
             crate::trace::from_base64(text).map_or_else(|| Value::Text(text.clone()), Value::Bytes)
         }
@@ -124,8 +122,7 @@ fn text(of: &Json, key: &str) -> String {
 
 /// Reads a member in microseconds, and returns nanoseconds. A missing member gives 0.
 fn micros(of: &Json, key: &str) -> u64 {
-    let none = Map::new();
-    let number = of.as_object().unwrap_or(&none).get(key).and_then(Json::as_f64).unwrap_or_default();
+    let number = of[key].as_f64().unwrap_or_default();
     (number.max(0.0) as u64).saturating_mul(1_000)
 }
 

@@ -63,7 +63,7 @@ async fn find(traces: Traces, wanted: Wanted) -> Result<Envelope<TracesJson>, Er
     let mut envelope = envelope(found, wanted.adjustments);
     for id in missing {
         let problem = Problem { code: None, msg: texts::TRACE_NOT_FOUND.to_owned(), trace_id: Some(id.short()) };
-        envelope = envelope.but(Some(problem));
+        envelope.errors.get_or_insert_default().push(problem);
     }
     Ok(envelope)
 }

@@ -69,8 +69,7 @@ async fn texts(traces: &Traces, sql: String) -> Result<BTreeSet<String>, Error> 
     let mut found = BTreeSet::new();
     for batch in &traces.sql(sql).await?.batches {
         let column = Columns(batch).texts("value")?;
-        let values = (0..batch.num_rows()).map(|row| text(&column, row).to_lowercase());
-        found.extend(values.filter(|value| !value.is_empty()));
+        found.extend((0..batch.num_rows()).map(|row| text(&column, row).to_owned()));
     }
     Ok(found)
 }
@@ -90,21 +89,17 @@ pub(super) async fn services(Visible(traces): Visible) -> Result<Response, ApiEr
 
 /// Responds with the lower-case names that a query finds.
 async fn list_names(traces: Traces, query: String) -> Result<Response, ApiError> {
-    let list =
-        |traces: Traces| async move { Ok(names(texts(&traces, query).await?, service_names(&traces).await?.len())) };
+    let list = |traces: Traces| async move {
+        let found = texts(&traces, query).await?;
+        let found = found.iter().filter(|name| !name.is_empty()).map(|name| name.to_lowercase()).collect();
+        Ok(names(found, service_names(&traces).await?.len()))
+    };
     Ok(traces.allow_partial(list).await?.into_response())
 }
 
 /// Responds with the sorted values that a query finds.
 async fn list_values(traces: Traces, query: String) -> Result<Response, ApiError> {
-    let list = |traces: Traces| async move {
-        let mut found = BTreeSet::new();
-        for batch in &traces.sql(query).await?.batches {
-            let column = Columns(batch).texts("value")?;
-            found.extend((0..batch.num_rows()).map(|row| text(&column, row).to_owned()));
-        }
-        Ok(written(&json!(found)))
-    };
+    let list = |traces: Traces| async move { Ok(written(&texts(&traces, query).await?)) };
     Ok(traces.allow_partial(list).await?.into_response())
 }
 
