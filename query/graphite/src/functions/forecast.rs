@@ -19,7 +19,7 @@ use super::super::number::round6;
 use super::super::series::Series;
 use super::drawing::area;
 use super::windows::preview;
-use super::{Args, CallError, Context, Param, SERIES, Spec, Type, Value, needed, optional, spec, with_again};
+use super::{Args, CallError, Context, Param, SERIES, Spec, Type, Value, needed, optional, spec};
 use std::collections::HashMap;
 
 const CALCULATE: &str = "Calculate";
@@ -35,16 +35,14 @@ const TREND_SMOOTHING: f64 = 0.0035;
 const BOOTSTRAP_SECONDS_MAX: i64 = 366 * 86_400;
 
 pub(super) const ALL: &[Spec] = &[
-    with_again(
-        spec(
-            "holtWintersForecast",
-            CALCULATE,
-            "Predicts each value from the level, trend and season of earlier ones.",
-            &[SERIES, BOOTSTRAP, SEASONALITY],
-            |_, a| Ok(forecasts(a, 1)?.into_iter().map(Forecast::into_series).collect()),
-        ),
-        |context, args| Ok(Some(context.with_history(bootstrap(args, 1)?))),
-    ),
+    spec(
+        "holtWintersForecast",
+        CALCULATE,
+        "Predicts each value from the level, trend and season of earlier ones.",
+        &[SERIES, BOOTSTRAP, SEASONALITY],
+        |_, a| Ok(forecasts(a, 1)?.into_iter().map(Forecast::into_series).collect()),
+    )
+    .with_again(|context, args| Ok(Some(context.with_history(bootstrap(args, 1)?)))),
     with_bands("holtWintersConfidenceBands", "The forecast minus and plus a multiple of its deviation.", |_, a| {
         Ok(bands(a)?.into_iter().flat_map(|(_, bands)| bands).collect())
     }),
@@ -53,32 +51,27 @@ pub(super) const ALL: &[Spec] = &[
         Ok(named.map(|series| Series { expression: series.name.clone(), ..series }).collect())
     }),
     with_bands("holtWintersAberration", "How far each value is outside the confidence bands.", aberration),
-    with_again(
-        spec(
-            "exponentialMovingAverage",
-            CALCULATE,
-            "A moving average in which recent values weigh more.",
-            &[SERIES, needed("windowSize", Type::IntOrInterval)],
-            exponential_average,
-        ),
-        |context, args| Ok(Some(context.with_history(preview(args)?))),
-    ),
-    with_again(
-        spec(
-            "linearRegression",
-            CALCULATE,
-            "The least-squares line through the values of a time range, by default the requested one.",
-            &[SERIES, optional("startSourceAt", Type::Date, "null"), optional("endSourceAt", Type::Date, "null")],
-            regression,
-        ),
-        |context, args| source_range(context, args).map(Some),
-    ),
+    spec(
+        "exponentialMovingAverage",
+        CALCULATE,
+        "A moving average in which recent values weigh more.",
+        &[SERIES, needed("windowSize", Type::IntOrInterval)],
+        exponential_average,
+    )
+    .with_again(|context, args| Ok(Some(context.with_history(preview(args)?)))),
+    spec(
+        "linearRegression",
+        CALCULATE,
+        "The least-squares line through the values of a time range, by default the requested one.",
+        &[SERIES, optional("startSourceAt", Type::Date, "null"), optional("endSourceAt", Type::Date, "null")],
+        regression,
+    )
+    .with_again(|context, args| source_range(context, args).map(Some)),
 ];
 
 const fn with_bands(name: &'static str, description: &'static str, run: super::Run) -> Spec {
-    with_again(spec(name, CALCULATE, description, BANDS, run), |context, args| {
-        Ok(Some(context.with_history(bootstrap(args, 2)?)))
-    })
+    spec(name, CALCULATE, description, BANDS, run)
+        .with_again(|context, args| Ok(Some(context.with_history(bootstrap(args, 2)?))))
 }
 
 fn bootstrap(args: &Args, place: usize) -> Result<i64, CallError> {

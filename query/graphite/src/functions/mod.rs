@@ -194,14 +194,6 @@ const fn spec(
     Spec { name, group, description, params, again: None, reads: None, run }
 }
 
-const fn with_reads(spec: Spec, reads: Reads) -> Spec {
-    Spec { reads: Some(reads), ..spec }
-}
-
-const fn with_again(spec: Spec, again: Again) -> Spec {
-    Spec { again: Some(again), ..spec }
-}
-
 /// Returns all functions, grouped by the file that defines them.
 pub fn all() -> impl Iterator<Item = &'static Spec> {
     [
@@ -230,6 +222,14 @@ pub fn find(name: &str) -> Option<&'static Spec> {
 }
 
 impl Spec {
+    const fn with_reads(self, reads: Reads) -> Spec {
+        Spec { reads: Some(reads), ..self }
+    }
+
+    const fn with_again(self, again: Again) -> Spec {
+        Spec { again: Some(again), ..self }
+    }
+
     /// Binds positional and named arguments to the parameters, converting each to the parameter's type.
     ///
     /// # Errors

@@ -16,7 +16,7 @@ use super::super::target::TARGET_BYTES_MAX;
 use super::rename::{GROWTH_BYTES_MAX, Substitution, place};
 use super::select::FILTER;
 use super::windows::shift;
-use super::{Args, CallError, Context, Read, SERIES, Spec, Type, Value, many, needed, optional, spec, with_reads};
+use super::{Args, CallError, Context, Read, SERIES, Spec, Type, Value, many, needed, optional, spec};
 use std::collections::BTreeSet;
 
 /// The maximum number of shifted ranges in one call of `timeStack`.
@@ -27,83 +27,73 @@ const SHIFT_SECONDS_MAX: u64 = 100 * 366 * 86_400;
 const PREFIXES_MAX: usize = 1_000;
 
 pub(super) const ALL: &[Spec] = &[
-    with_reads(
-        spec(
-            "timeStack",
-            "Transform",
-            "Overlays copies of series that are shifted by multiples of an interval.",
-            &[
-                SERIES,
-                optional("timeShiftUnit", Type::Interval, "\"1d\""),
-                optional("timeShiftStart", Type::Integer, "0"),
-                optional("timeShiftEnd", Type::Integer, "7"),
-            ],
-            time_stack,
-        ),
-        |context, args| {
-            let range = |by: i64| Context { from: context.from + by, until: context.until + by, ..context.clone() };
-            Ok(shifts(args)?.into_iter().map(|(_, seconds)| Read::Range(range(seconds))).collect())
+    spec(
+        "timeStack",
+        "Transform",
+        "Overlays copies of series that are shifted by multiples of an interval.",
+        &[
+            SERIES,
+            optional("timeShiftUnit", Type::Interval, "\"1d\""),
+            optional("timeShiftStart", Type::Integer, "0"),
+            optional("timeShiftEnd", Type::Integer, "7"),
+        ],
+        time_stack,
+    )
+    .with_reads(|context, args| {
+        let range = |by: i64| Context { from: context.from + by, until: context.until + by, ..context.clone() };
+        Ok(shifts(args)?.into_iter().map(|(_, seconds)| Read::Range(range(seconds))).collect())
+    }),
+    spec(
+        "applyByNode",
+        "Combine",
+        "Evaluates a target for each prefix of the names up to a node; % stands for the prefix.",
+        &[
+            SERIES,
+            needed("nodeNum", Type::Node),
+            needed("templateFunction", Type::Text),
+            optional("newName", Type::Text, "null"),
+        ],
+        apply_by_node,
+    )
+    .with_reads(|_, args| {
+        let target = |prefix: &String| fill(args.text(2).unwrap_or_default(), prefix, TARGET_BYTES_MAX);
+        prefixes(args)?.iter().map(|prefix| target(prefix).map(Read::Target)).collect()
+    }),
+    spec(
+        "aliasQuery",
+        "Alias",
+        "Names series after the last value of a target that is derived from their name.",
+        &[SERIES, needed("search", Type::Text), needed("replace", Type::Text), needed("newName", Type::Text)],
+        alias_query,
+    )
+    .with_reads(|_, args| substituted(args, 1, |_| true)),
+    spec(
+        "useSeriesAbove",
+        FILTER,
+        "For each series that exceeds a value, a target that is derived from its name.",
+        &[SERIES, needed("value", Type::Float), needed("search", Type::Text), needed("replace", Type::Text)],
+        |_, a| Ok(std::mem::take(&mut a.reads).into_iter().flatten().collect()),
+    )
+    .with_reads(|_, args| substituted(args, 2, |series| Aggregation::Max.of(&series.values) > args.number(1))),
+    spec(
+        "events",
+        "Special",
+        "The number of messages per second that have all these tags; \"*\" counts those of type event.",
+        &[many("tags", Type::Tag)],
+        |c, a| {
+            let tags: Vec<String> = a.values(0).iter().map(Value::shown).collect();
+            let name = format!("events(\"{}\")", tags.join("\", \""));
+            let named = |counts: Series| Series {
+                consolidation: Consolidation::Sum,
+                ..c.series(name.clone(), (counts.start, counts.end, counts.step), counts.values)
+            };
+            Ok(std::mem::take(&mut a.reads).into_iter().flatten().map(named).collect())
         },
-    ),
-    with_reads(
-        spec(
-            "applyByNode",
-            "Combine",
-            "Evaluates a target for each prefix of the names up to a node; % stands for the prefix.",
-            &[
-                SERIES,
-                needed("nodeNum", Type::Node),
-                needed("templateFunction", Type::Text),
-                optional("newName", Type::Text, "null"),
-            ],
-            apply_by_node,
-        ),
-        |_, args| {
-            let target = |prefix: &String| fill(args.text(2).unwrap_or_default(), prefix, TARGET_BYTES_MAX);
-            prefixes(args)?.iter().map(|prefix| target(prefix).map(Read::Target)).collect()
-        },
-    ),
-    with_reads(
-        spec(
-            "aliasQuery",
-            "Alias",
-            "Names series after the last value of a target that is derived from their name.",
-            &[SERIES, needed("search", Type::Text), needed("replace", Type::Text), needed("newName", Type::Text)],
-            alias_query,
-        ),
-        |_, args| substituted(args, 1, |_| true),
-    ),
-    with_reads(
-        spec(
-            "useSeriesAbove",
-            FILTER,
-            "For each series that exceeds a value, a target that is derived from its name.",
-            &[SERIES, needed("value", Type::Float), needed("search", Type::Text), needed("replace", Type::Text)],
-            |_, a| Ok(std::mem::take(&mut a.reads).into_iter().flatten().collect()),
-        ),
-        |_, args| substituted(args, 2, |series| Aggregation::Max.of(&series.values) > args.number(1)),
-    ),
-    with_reads(
-        spec(
-            "events",
-            "Special",
-            "The number of messages per second that have all these tags; \"*\" counts those of type event.",
-            &[many("tags", Type::Tag)],
-            |c, a| {
-                let tags: Vec<String> = a.values(0).iter().map(Value::shown).collect();
-                let name = format!("events(\"{}\")", tags.join("\", \""));
-                let named = |counts: Series| Series {
-                    consolidation: Consolidation::Sum,
-                    ..c.series(name.clone(), (counts.start, counts.end, counts.step), counts.values)
-                };
-                Ok(std::mem::take(&mut a.reads).into_iter().flatten().map(named).collect())
-            },
-        ),
-        |_, args| {
-            let tags: Vec<String> = args.values(0).iter().map(Value::shown).collect();
-            Ok(vec![Read::Events(if tags == ["*"] { Vec::new() } else { tags })])
-        },
-    ),
+    )
+    .with_reads(|_, args| {
+        let tags: Vec<String> = args.values(0).iter().map(Value::shown).collect();
+        Ok(vec![Read::Events(if tags == ["*"] { Vec::new() } else { tags })])
+    }),
 ];
 
 /// Returns the shifts of `timeStack`, each as the multiple of the interval and as seconds.

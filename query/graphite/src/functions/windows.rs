@@ -13,7 +13,7 @@ use super::super::aggregate::{Aggregation, is_enough};
 use super::super::attime::{TimeError, Unit, localize, parse_offset, unit_of};
 use super::super::fetch::POINTS_MAX;
 use super::super::series::Series;
-use super::{Args, CallError, Context, Param, SERIES, Spec, Type, Value, needed, optional, spec, with_again};
+use super::{Args, CallError, Context, Param, SERIES, Spec, Type, Value, needed, optional, spec};
 use chrono::{Datelike, NaiveTime, TimeZone, Timelike, Utc};
 
 const TRANSFORM: &str = "Transform";
@@ -37,45 +37,41 @@ pub(super) const ALL: &[Spec] = &[
         ],
         summarize,
     ),
-    with_again(
-        spec(
-            "smartSummarize",
-            TRANSFORM,
-            "Summarises values into intervals aligned to a unit of time.",
-            &[
-                SERIES,
-                needed("intervalString", Type::Interval),
-                optional("func", Type::Aggregation, "\"sum\""),
-                optional("alignTo", Type::Text, "null"),
-            ],
-            smart_summarize,
-        ),
-        |context, args| {
-            let Some(unit) = args.text(3) else { return Ok(None) };
-            Ok(Some(Context { from: aligned(context, unit_of(unit)?, unit)?, ..context.clone() }))
-        },
-    ),
-    with_again(
-        spec(
-            "hitcount",
-            TRANSFORM,
-            "Converts hits per second to hits per interval.",
-            &[SERIES, needed("intervalString", Type::Interval), optional("alignToInterval", Type::Boolean, "false")],
-            hitcount,
-        ),
-        |context, args| {
-            if !args.is_true(2) {
-                return Ok(None);
-            }
-            let unit = match interval(args)? {
-                86_400.. => Unit::Day,
-                3_600.. => Unit::Hour,
-                60.. => Unit::Minute,
-                _ => return Ok(Some(context.clone())),
-            };
-            Ok(Some(Context { from: aligned(context, unit, "")?, ..context.clone() }))
-        },
-    ),
+    spec(
+        "smartSummarize",
+        TRANSFORM,
+        "Summarises values into intervals aligned to a unit of time.",
+        &[
+            SERIES,
+            needed("intervalString", Type::Interval),
+            optional("func", Type::Aggregation, "\"sum\""),
+            optional("alignTo", Type::Text, "null"),
+        ],
+        smart_summarize,
+    )
+    .with_again(|context, args| {
+        let Some(unit) = args.text(3) else { return Ok(None) };
+        Ok(Some(Context { from: aligned(context, unit_of(unit)?, unit)?, ..context.clone() }))
+    }),
+    spec(
+        "hitcount",
+        TRANSFORM,
+        "Converts hits per second to hits per interval.",
+        &[SERIES, needed("intervalString", Type::Interval), optional("alignToInterval", Type::Boolean, "false")],
+        hitcount,
+    )
+    .with_again(|context, args| {
+        if !args.is_true(2) {
+            return Ok(None);
+        }
+        let unit = match interval(args)? {
+            86_400.. => Unit::Day,
+            3_600.. => Unit::Hour,
+            60.. => Unit::Minute,
+            _ => return Ok(Some(context.clone())),
+        };
+        Ok(Some(Context { from: aligned(context, unit, "")?, ..context.clone() }))
+    }),
     moving("movingAverage", "The moving average over a number of points or a duration.", |c, a| {
         moved(c, a, "average", 2)
     }),
@@ -83,46 +79,42 @@ pub(super) const ALL: &[Spec] = &[
     moving("movingSum", "The moving sum.", |c, a| moved(c, a, "sum", 2)),
     moving("movingMin", "The moving minimum.", |c, a| moved(c, a, "min", 2)),
     moving("movingMax", "The moving maximum.", |c, a| moved(c, a, "max", 2)),
-    with_again(
-        spec(
-            "movingWindow",
-            CALCULATE,
-            "An aggregate over a moving window.",
-            &[
-                SERIES,
-                needed("windowSize", Type::IntOrInterval),
-                optional("func", Type::Aggregation, "\"average\""),
-                optional("xFilesFactor", Type::Float, "null"),
-            ],
-            |c, a| {
-                let name = a.text(2).unwrap_or("average").to_owned();
-                moved(c, a, &name, 3)
-            },
-        ),
-        before,
-    ),
-    with_again(
-        spec(
-            "timeShift",
-            TRANSFORM,
-            "Shifts series in time: \"7d\" shows the values from a week ago.",
-            &[
-                SERIES,
-                needed("timeShift", Type::Interval),
-                optional("resetEnd", Type::Boolean, "true"),
-                optional("alignDST", Type::Boolean, "false"),
-            ],
-            time_shift,
-        ),
-        |context, args| {
-            let delta = parse_offset(&shift(args))?;
-            Ok(Some(Context { from: context.from + delta, until: context.until + delta, ..context.clone() }))
+    spec(
+        "movingWindow",
+        CALCULATE,
+        "An aggregate over a moving window.",
+        &[
+            SERIES,
+            needed("windowSize", Type::IntOrInterval),
+            optional("func", Type::Aggregation, "\"average\""),
+            optional("xFilesFactor", Type::Float, "null"),
+        ],
+        |c, a| {
+            let name = a.text(2).unwrap_or("average").to_owned();
+            moved(c, a, &name, 3)
         },
-    ),
+    )
+    .with_again(before),
+    spec(
+        "timeShift",
+        TRANSFORM,
+        "Shifts series in time: \"7d\" shows the values from a week ago.",
+        &[
+            SERIES,
+            needed("timeShift", Type::Interval),
+            optional("resetEnd", Type::Boolean, "true"),
+            optional("alignDST", Type::Boolean, "false"),
+        ],
+        time_shift,
+    )
+    .with_again(|context, args| {
+        let delta = parse_offset(&shift(args))?;
+        Ok(Some(Context { from: context.from + delta, until: context.until + delta, ..context.clone() }))
+    }),
 ];
 
 const fn moving(name: &'static str, description: &'static str, run: super::Run) -> Spec {
-    with_again(spec(name, CALCULATE, description, MOVING, run), before)
+    spec(name, CALCULATE, description, MOVING, run).with_again(before)
 }
 
 /// Returns the second argument, an interval, in seconds. Fails unless the interval is positive.
