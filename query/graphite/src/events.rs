@@ -92,9 +92,9 @@ pub(super) async fn get_data(
     let mut events: Vec<Value> = Vec::new();
     for batch in &found {
         let column = |name: &str| batch.column_by_name(name);
-        let [r#type, logger, payload] = ["type", "logger", "payload"].map(|name| column(name).and_then(text_of));
+        let [r#type, logger, payload] = ["type", "logger", "payload"].map(|name| text_of(batch, name));
         let at = column("timestamp").and_then(|column| column.as_primitive_opt::<TimestampMicrosecondType>().cloned());
-        let tokens = column("tokens").and_then(list_of);
+        let tokens = list_of(batch, "tokens");
         let (Some(at), Some(r#type), Some(logger), Some(payload), Some(tokens)) = (at, r#type, logger, payload, tokens)
         else {
             continue;

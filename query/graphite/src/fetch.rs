@@ -26,6 +26,7 @@
 //! the same.
 use super::names::key_of;
 use super::rows::{MetricSource, list_of, quoted, text_of};
+use super::series::greatest_divisor;
 use super::tree::{Leaf, Wanted};
 use arrow::array::{Array, AsArray, Float64Array, ListArray, RecordBatch};
 use arrow::compute::cast;
@@ -180,10 +181,6 @@ fn coarse(column: &str) -> String {
     }
 }
 
-fn gcd(a: i64, b: i64) -> i64 {
-    if b == 0 { a } else { gcd(b, a % b) }
-}
-
 /// The rows that the query returned for one series.
 #[derive(Debug, Clone, Default)]
 struct Gathered {
@@ -277,7 +274,7 @@ impl Plan {
         columns.sort_unstable();
         columns.dedup();
         let names = leaves.iter().map(|leaf| leaf.series.name.clone()).collect();
-        let bin = span.coarse_step().and(bounds.iter().map(|(_, step)| *step).reduce(gcd));
+        let bin = span.coarse_step().and(bounds.iter().map(|(_, step)| *step).reduce(greatest_divisor));
         // Read from `idle_after` before the first point, because an earlier row can still fill that point.
         let times = (first - 1 - span.lives.idle_after_seconds, end);
         Ok(Some(Plan { columns, names, span, bin, times, wants_last: false }))
@@ -389,13 +386,11 @@ impl Plan {
     /// Adds a batch's rows to the series in `all`. Returns `None` if the batch has unexpected columns.
     fn gather(&self, batch: &RecordBatch, names_hosts: bool, all: &mut HashMap<&str, Gathered>) -> Option<()> {
         let column = |name: &str| batch.column_by_name(name);
-        let [name, kind, host] = ["name", "kind", "hostname"].map(|name| column(name).and_then(text_of));
-        let [keys, values] = ["k", "v"].map(|name| column(name).and_then(list_of));
-        let name = name?;
-        let kind = kind?;
-        let host = host?;
-        let keys = keys?;
-        let values = values?;
+        let name = text_of(batch, "name")?;
+        let kind = text_of(batch, "kind")?;
+        let host = text_of(batch, "hostname")?;
+        let keys = list_of(batch, "k")?;
+        let values = list_of(batch, "v")?;
         let seconds = column("window_seconds")?.as_primitive_opt::<Float64Type>()?;
         let times = column("t")?.as_list_opt::<i32>()?;
         let numbers: Option<Vec<&ListArray>> =

@@ -369,14 +369,12 @@ impl Names {
         let column = |name: &str| batch.column_by_name(name);
         let hour = column("h")?.as_primitive_opt::<TimestampMicrosecondType>()?;
         let seconds = column("seconds")?.as_primitive_opt::<Float64Type>()?;
-        let [name, kind, host] = ["name", "kind", "hostname"].map(|name| column(name).and_then(text_of));
-        let [keys, values, parts] = ["k", "v", "p"].map(|name| column(name).and_then(list_of));
-        let name = name?;
-        let kind = kind?;
-        let host = host?;
-        let keys = keys?;
-        let values = values?;
-        let parts = parts?;
+        let name = text_of(batch, "name")?;
+        let kind = text_of(batch, "kind")?;
+        let host = text_of(batch, "hostname")?;
+        let keys = list_of(batch, "k")?;
+        let values = list_of(batch, "v")?;
+        let parts = list_of(batch, "p")?;
         for row in 0..batch.num_rows() {
             let Some(kind) = kind_of(kind.value(row)) else { continue };
             let tag_names = keys.texts(row);

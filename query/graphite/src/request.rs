@@ -80,13 +80,8 @@ impl Parameters {
 
     /// Returns the time zone in the `tz` parameter, or UTC if the parameter is absent or names an unknown zone.
     pub fn zone(&self) -> Tz {
-        let utc = || Tz::from_str("UTC").ok();
         let named = self.get("tz").and_then(|name| Tz::from_str(name).ok());
-        // `+00:00` is always a valid zone.
-        named.or_else(utc).unwrap_or_else(|| match Tz::from_str("+00:00") {
-            Ok(zone) => zone,
-            Err(_) => unreachable!("an offset is a time zone"),
-        })
+        named.unwrap_or_else(|| Tz::from_str("UTC").expect("arrow is built with the names of time zones"))
     }
 
     /// Returns the time in the `now` parameter, or the server's time `now` if the parameter is absent.

@@ -1,7 +1,7 @@
 //! Runs the SQL behind a Graphite request with the user's permissions. Queries run in separate worker processes: the
 //! server sends them there ([`OfPool`]), and code that is already in a worker runs them directly ([`OfEngine`]). This
 //! file also has helpers that read the result's columns.
-use arrow::array::{Array, ArrayRef, AsArray, ListArray, RecordBatch, StringArray};
+use arrow::array::{Array, AsArray, ListArray, RecordBatch, StringArray};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use metlog_engine::output::MaybePartial;
@@ -119,17 +119,17 @@ fn reader(permissions: &Permissions) -> String {
     format!("{:?}", permissions.loggers())
 }
 
-/// Downcasts a column to strings, or returns `None` if the column has another type.
-pub fn text_of(column: &ArrayRef) -> Option<StringArray> {
-    column.as_string_opt::<i32>().cloned()
+/// Returns a column of strings, or `None` if the column is missing or has another type.
+pub fn text_of(batch: &RecordBatch, name: &str) -> Option<StringArray> {
+    batch.column_by_name(name)?.as_string_opt::<i32>().cloned()
 }
 
 /// A column in which each row is a list of strings.
 pub struct Texts(ListArray);
 
-/// Downcasts a column to lists of strings, or returns `None` if the column has another type.
-pub fn list_of(column: &ArrayRef) -> Option<Texts> {
-    let list = column.as_list_opt::<i32>()?;
+/// Returns a column of lists of strings, or `None` if the column is missing or has another type.
+pub fn list_of(batch: &RecordBatch, name: &str) -> Option<Texts> {
+    let list = batch.column_by_name(name)?.as_list_opt::<i32>()?;
     list.values().as_string_opt::<i32>()?;
     Some(Texts(list.clone()))
 }

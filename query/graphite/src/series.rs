@@ -159,7 +159,7 @@ fn tags_of(name: &str) -> BTreeMap<String, String> {
     }
 }
 
-fn greatest_divisor(a: i64, b: i64) -> i64 {
+pub fn greatest_divisor(a: i64, b: i64) -> i64 {
     if b == 0 { a } else { greatest_divisor(b, a % b) }
 }
 

@@ -15,7 +15,6 @@ use nom::error::{ErrorKind, ParseError};
 use nom::multi::{many0, many0_count, many1, separated_list1};
 use nom::sequence::{delimited, preceded, terminated};
 use nom::{Finish, IResult, Offset, Parser};
-use std::fmt;
 
 /// Maximum target length, in bytes.
 pub const TARGET_BYTES_MAX: usize = 64 * 1024;
@@ -65,18 +64,13 @@ impl Call {
 }
 
 /// Why a target cannot be parsed, and where.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message} at character {}", .at + 1)]
 pub struct Mistake {
     /// How many characters of the target precede the mistake.
     pub at: usize,
     /// What is wrong at that place, such as "expected a closing quote".
     pub message: String,
-}
-
-impl fmt::Display for Mistake {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} at character {}", self.message, self.at + 1)
-    }
 }
 
 /// Parses a target.

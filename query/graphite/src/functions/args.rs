@@ -80,10 +80,6 @@ impl Args {
             .sum()
     }
 
-    fn first(&self, place: usize) -> Option<&Value> {
-        self.values.get(place).and_then(|values| values.first()).filter(|value| **value != Value::None)
-    }
-
     /// Takes the series at a position, concatenating multiple lists.
     pub fn series(&mut self, place: usize) -> Vec<Series> {
         let values = self.values.get_mut(place).map(std::mem::take).unwrap_or_default();
@@ -96,7 +92,7 @@ impl Args {
 
     /// Borrows the series at a position.
     pub fn seen(&self, place: usize) -> &[Series] {
-        match self.first(place) {
+        match self.value(place) {
             Some(Value::Series(series)) => series,
             _ => &[],
         }
@@ -104,7 +100,7 @@ impl Args {
 
     /// Returns the first value at a position, or `None` if the argument is omitted or `none`.
     pub fn value(&self, place: usize) -> Option<&Value> {
-        self.first(place)
+        self.values(place).first().filter(|value| **value != Value::None)
     }
 
     /// Returns all values at a position. A variadic parameter may have several.
@@ -114,7 +110,7 @@ impl Args {
 
     /// Returns the number at a position, if one was given.
     pub fn number(&self, place: usize) -> Option<f64> {
-        match self.first(place) {
+        match self.value(place) {
             Some(Value::Float(number)) => Some(*number),
             Some(Value::Integer(number)) => Some(*number as f64),
             _ => None,
@@ -123,7 +119,7 @@ impl Args {
 
     /// Returns the integer at a position, or the default if none was given.
     pub fn integer(&self, place: usize, default: i64) -> i64 {
-        match self.first(place) {
+        match self.value(place) {
             Some(Value::Integer(number)) => *number,
             _ => default,
         }
@@ -131,7 +127,7 @@ impl Args {
 
     /// Returns the string at a position, if one was given.
     pub fn text(&self, place: usize) -> Option<&str> {
-        match self.first(place) {
+        match self.value(place) {
             Some(Value::Text(text)) => Some(text),
             _ => None,
         }
@@ -145,7 +141,7 @@ impl Args {
 
     /// Formats the argument as it appears in a series' name, or returns the default if the argument is omitted.
     pub fn shown(&self, place: usize, default: &str) -> String {
-        self.first(place).map_or_else(|| default.to_owned(), Value::shown)
+        self.value(place).map_or_else(|| default.to_owned(), Value::shown)
     }
 
     /// Parses the time at a position, if one was given, into seconds since 1970 UTC.
@@ -155,6 +151,6 @@ impl Args {
 
     /// Returns whether the argument is `true`. An omitted argument counts as false.
     pub fn is_true(&self, place: usize) -> bool {
-        matches!(self.first(place), Some(Value::Boolean(true)))
+        matches!(self.value(place), Some(Value::Boolean(true)))
     }
 }

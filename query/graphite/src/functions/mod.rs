@@ -167,7 +167,7 @@ type Again = fn(&Context, &Args) -> Result<Option<Context>, CallError>;
 type Reads = fn(&Context, &Args) -> Result<Vec<Read>, CallError>;
 
 /// The declaration and implementation of one function.
-#[derive(Clone, Copy)]
+#[derive(Debug, Clone, Copy)]
 pub struct Spec {
     /// The name by which targets call the function.
     pub name: &'static str,
@@ -370,12 +370,6 @@ impl Param {
             (_, value) => return Err(wrong(&value)),
         };
         Ok(typed)
-    }
-}
-
-impl std::fmt::Debug for Spec {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(self.name)
     }
 }
 
