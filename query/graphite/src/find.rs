@@ -7,9 +7,9 @@ use super::names::FIND_HOURS;
 use super::request::{ApiError, Parameters, json};
 use super::tree::{PathMatch, Tree};
 use super::{Graphite, functions, seconds_now};
-use axum::extract::{Path, State};
+use axum::extract::{FromRequest, FromRequestParts, Path, Request, State};
 use axum::http::StatusCode;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use metlog_read::permissions::Permissions;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,12 +22,27 @@ const FORMATS: [&str; 4] = ["treejson", "json", "nodelist", "completer"];
 /// What `/version` reports: the release of graphite-web, Graphite's own API server, that this API imitates.
 const VERSION: &str = "1.1.10";
 
+/// A request about names: its parameters, and the tree of the series that have values in its time range.
+pub(super) struct Lookup {
+    pub(super) tree: Arc<Tree>,
+    pub(super) parameters: Parameters,
+}
+
+impl FromRequest<Graphite> for Lookup {
+    type Rejection = Response;
+
+    async fn from_request(request: Request, graphite: &Graphite) -> Result<Lookup, Response> {
+        let (mut parts, body) = request.into_parts();
+        let permissions = Permissions::from_request_parts(&mut parts, graphite).await?;
+        let request = Request::from_parts(parts, body);
+        let parameters = Parameters::from_request(request, graphite).await.map_err(ApiError::into_response)?;
+        let tree = tree(graphite, permissions, &parameters).await.map_err(ApiError::into_response)?;
+        Ok(Lookup { tree, parameters })
+    }
+}
+
 /// Returns the tree of the series that have values in the requested time range.
-pub(super) async fn tree(
-    graphite: &Graphite,
-    permissions: Permissions,
-    parameters: &Parameters,
-) -> Result<Arc<Tree>, ApiError> {
+async fn tree(graphite: &Graphite, permissions: Permissions, parameters: &Parameters) -> Result<Arc<Tree>, ApiError> {
     let real_now = seconds_now();
     let now = parameters.now(real_now)?;
     let until = parameters.time("until", now)?.unwrap_or(now);
@@ -153,12 +168,7 @@ fn as_completions(found: &[PathMatch], has_wildcards: bool) -> Value {
     json!({ "metrics": metrics })
 }
 
-pub(super) async fn expand(
-    State(graphite): State<Graphite>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
-    let tree = tree(&graphite, permissions, &parameters).await?;
+pub(super) async fn expand(Lookup { tree, parameters }: Lookup) -> Result<Response, ApiError> {
     Ok(json(&expanded(&tree, &parameters)?))
 }
 
@@ -179,12 +189,7 @@ pub(super) fn expanded(tree: &Tree, parameters: &Parameters) -> Result<Value, Ap
     })
 }
 
-pub(super) async fn index(
-    State(graphite): State<Graphite>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
-    let tree = tree(&graphite, permissions, &parameters).await?;
+pub(super) async fn index(Lookup { tree, .. }: Lookup) -> Result<Response, ApiError> {
     let mut paths = BTreeSet::new();
     for series in tree.series() {
         paths.extend(tree.leaves_of(series).into_iter().map(|leaf| leaf.path));

@@ -1,15 +1,14 @@
 //! Serves `/tags` and the paths below it, which list tags, their values, the series that have given tags, and
 //! suggestions for autocompletion. The responses speak of Graphite paths, which include their tags: `a.b;env=prod`.
-use super::find::tree;
+use super::find::Lookup;
 use super::functions::compile;
+use super::names;
 use super::request::{ApiError, Parameters, json};
 use super::tags::{self, Tagged};
 use super::tree::Tree;
-use super::{Graphite, names};
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::Response;
-use metlog_read::permissions::Permissions;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -30,12 +29,8 @@ fn filter(parameters: &Parameters) -> Result<impl Fn(&str) -> bool, ApiError> {
     Ok(move |text: &str| regex.as_ref().is_none_or(|regex| regex.is_match(text)))
 }
 
-pub(super) async fn tags(
-    State(graphite): State<Graphite>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
-    Ok(json(&listed(&*tree(&graphite, permissions, &parameters).await?, &parameters)?))
+pub(super) async fn tags(Lookup { tree, parameters }: Lookup) -> Result<Response, ApiError> {
+    Ok(json(&listed(&tree, &parameters)?))
 }
 
 /// Returns the body of `/tags`: the tag names that pass the filter.
@@ -47,13 +42,8 @@ pub(super) fn listed(tree: &Tree, parameters: &Parameters) -> Result<Value, ApiE
     Ok(list.into())
 }
 
-pub(super) async fn tag(
-    State(graphite): State<Graphite>,
-    Path(tag): Path<String>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
-    Ok(json(&of_tag(&*tree(&graphite, permissions, &parameters).await?, &tag, &parameters)?))
+pub(super) async fn tag(Path(tag): Path<String>, Lookup { tree, parameters }: Lookup) -> Result<Response, ApiError> {
+    Ok(json(&of_tag(&tree, &tag, &parameters)?))
 }
 
 /// Returns the body of `/tags/{tag}`: the tag's values, each with the number of paths that have it.
@@ -77,12 +67,8 @@ fn conditions(parameters: &Parameters) -> Result<Option<Tagged>, ApiError> {
     Tagged::new(expressions.iter().map(String::as_str)).map(Some).map_err(ApiError::request)
 }
 
-pub(super) async fn find_series(
-    State(graphite): State<Graphite>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
-    Ok(json(&series(&*tree(&graphite, permissions, &parameters).await?, &parameters)?))
+pub(super) async fn find_series(Lookup { tree, parameters }: Lookup) -> Result<Response, ApiError> {
+    Ok(json(&series(&tree, &parameters)?))
 }
 
 /// Returns the body of `/tags/findSeries`: the sorted paths that match the `expr` parameters.
@@ -100,12 +86,8 @@ fn tags_of(path: &str) -> &str {
     path.split_once(';').map_or("", |(_, tags)| tags)
 }
 
-pub(super) async fn complete_tags(
-    State(graphite): State<Graphite>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
-    Ok(json(&suggested_tags(&*tree(&graphite, permissions, &parameters).await?, &parameters)?))
+pub(super) async fn complete_tags(Lookup { tree, parameters }: Lookup) -> Result<Response, ApiError> {
+    Ok(json(&suggested_tags(&tree, &parameters)?))
 }
 
 /// Suggests tags that start with `tagPrefix`. Given `expr` parameters, only the tags of matching series are suggested,
@@ -127,12 +109,8 @@ pub(super) fn suggested_tags(tree: &Tree, parameters: &Parameters) -> Result<Val
     Ok(json!(found))
 }
 
-pub(super) async fn complete_values(
-    State(graphite): State<Graphite>,
-    permissions: Permissions,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
-    Ok(json(&suggested_values(&*tree(&graphite, permissions, &parameters).await?, &parameters)?))
+pub(super) async fn complete_values(Lookup { tree, parameters }: Lookup) -> Result<Response, ApiError> {
+    Ok(json(&suggested_values(&tree, &parameters)?))
 }
 
 /// Suggests values of a tag that start with `valuePrefix`, from the series that match all `expr` parameters, if there
