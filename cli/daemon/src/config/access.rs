@@ -136,9 +136,7 @@ fn groups(section: &mut Section<'_>) -> Groups {
     groups.header = section.read("group_header", header).unwrap_or_else(|| "x-forwarded-groups".to_owned());
     for mut group in section.sections("groups") {
         let name = group.read("name", group_name);
-        if !group.has("name") {
-            group.problem("name", "is required");
-        }
+        group.require("name");
         if let Some((permissions, name)) = permissions(&mut group, name.as_deref()).zip(name)
             && groups.permissions.insert(name, permissions).is_some()
         {
@@ -161,9 +159,7 @@ fn group_name(value: &DeValue<'_>) -> Result<String, ValueError> {
 
 pub(super) fn name(section: &mut Section<'_>, names: &mut BTreeSet<String>) -> Option<String> {
     let name = section.read("name", user_name);
-    if !section.has("name") {
-        section.problem("name", "is required");
-    }
+    section.require("name");
     if name.as_ref().is_some_and(|name| !names.insert(name.clone())) {
         section.problem("name", "is already in use: names must be unique");
     }

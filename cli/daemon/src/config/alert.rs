@@ -114,9 +114,7 @@ fn receiver(section: &mut Section<'_>) -> Option<ReceiverConfig> {
 }
 
 fn require(section: &Section<'_>, keys: &[&str]) {
-    for key in keys.iter().filter(|key| !section.has(key)) {
-        section.problem(key, "is required");
-    }
+    keys.iter().for_each(|key| section.require(key));
 }
 
 fn mail(section: &mut Section<'_>) -> Option<MailConfig> {
@@ -164,9 +162,8 @@ fn mailbox(value: &DeValue<'_>) -> Result<String, ValueError> {
 
 fn one_or_more<T>(value: &DeValue<'_>, read: fn(&DeValue<'_>) -> Result<T, ValueError>) -> Result<Vec<T>, ValueError> {
     match value {
-        DeValue::Array(list) if list.is_empty() => Err(ValueError::Empty),
-        DeValue::Array(list) => list.iter().map(|item| read(item.get_ref())).collect(),
-        one => Ok(vec![read(one)?]),
+        DeValue::Array(items) if items.is_empty() => Err(ValueError::Empty),
+        _ => values::list(value, read),
     }
 }
 

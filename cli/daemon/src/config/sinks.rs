@@ -199,9 +199,8 @@ fn forward(mut section: Section<'_>, roll_after: &mut Duration, roll_bytes: &mut
     let bytes = section.read("roll_bytes", values::size(ROLL_BYTES_BOUNDS));
     let timeout = section.read("timeout", values::duration(SECOND / 10..=3_600 * SECOND));
     if ["gateways", "token", "roll_after", "roll_bytes", "timeout"].iter().any(|key| section.has(key)) {
-        for key in ["gateways", "token"].into_iter().filter(|key| !section.has(key)) {
-            section.problem(key, "is required");
-        }
+        section.require("gateways");
+        section.require("token");
     }
     section.finish();
     let mut config = forward::Config::new(gateways?, token?);

@@ -2,7 +2,7 @@
 //!
 //! Each parser reads one value. Its error message is written to follow the key's name, as in "`<key>`: must be …".
 use super::document::{InvalidSetting, ValueError};
-pub use metlog_document::value::{any_text, boolean, choice, text};
+pub use metlog_document::value::{any_text, boolean, choice, list, text};
 use metlog_model::wire::Severity;
 use regex::Regex;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -81,14 +81,17 @@ pub fn size(bounds: RangeInclusive<u64>) -> impl Fn(&DeValue<'_>) -> Result<u64,
 /// A number within bounds.
 pub fn number(bounds: RangeInclusive<f64>) -> impl Fn(&DeValue<'_>) -> Result<f64, ValueError> {
     move |value| {
-        let number = match value {
-            DeValue::Integer(number) => number.as_str().parse::<f64>().ok(),
-            DeValue::Float(number) => number.as_str().parse::<f64>().ok(),
-            _ => None,
-        };
-        number.filter(|number| bounds.contains(number)).ok_or_else(|| {
+        as_number(value).filter(|number| bounds.contains(number)).ok_or_else(|| {
             ValueError::unexpected(format!("a number from {} to {}", bounds.start(), bounds.end()), value)
         })
+    }
+}
+
+fn as_number(value: &DeValue<'_>) -> Option<f64> {
+    match value {
+        DeValue::Integer(number) => number.as_str().parse().ok(),
+        DeValue::Float(number) => number.as_str().parse().ok(),
+        _ => None,
     }
 }
 
@@ -96,13 +99,8 @@ pub fn number(bounds: RangeInclusive<f64>) -> impl Fn(&DeValue<'_>) -> Result<f6
 /// refused, because it selects none.
 pub fn percentiles(value: &DeValue<'_>) -> Result<Vec<f64>, ValueError> {
     let refused = || ValueError::unexpected("a list of numbers such as [90, 99.9, -10]", value);
-    let number = |value: &DeValue<'_>| match value {
-        DeValue::Integer(number) => number.as_str().parse::<f64>().ok(),
-        DeValue::Float(number) => number.as_str().parse::<f64>().ok(),
-        _ => None,
-    };
-    let numbers: Option<Vec<f64>> = value.as_array().ok_or_else(refused)?.iter().map(|v| number(v.get_ref())).collect();
-    let numbers = numbers.ok_or_else(refused)?;
+    let numbers = value.as_array().and_then(|items| items.iter().map(|item| as_number(item.get_ref())).collect());
+    let numbers: Vec<f64> = numbers.ok_or_else(refused)?;
     match numbers.iter().find(|n| !(0.0 < n.abs() && n.abs() <= 100.0)) {
         Some(bad) => Err(ValueError::refused(InvalidSetting::Percentile(*bad))),
         None => Ok(numbers),
@@ -124,20 +122,17 @@ pub fn texts(value: &DeValue<'_>) -> Result<Vec<String>, ValueError> {
 
 /// An address to listen on.
 pub fn address(value: &DeValue<'_>) -> Result<SocketAddr, ValueError> {
-    value.as_str().and_then(parse_address).ok_or_else(|| refused_address(value))
+    let refused =
+        || ValueError::unexpected("an address and a port such as \"127.0.0.1:5565\" or \"[::1]:5565\"", value);
+    value.as_str().and_then(parse_address).ok_or_else(refused)
 }
 
 /// Addresses to listen on: one, a list, or `""` for none.
 pub fn addresses(value: &DeValue<'_>) -> Result<Vec<SocketAddr>, ValueError> {
     match value {
         DeValue::String(text) if text.is_empty() => Ok(Vec::new()),
-        DeValue::Array(list) => list.iter().map(|value| address(value.get_ref())).collect(),
-        value => Ok(vec![address(value)?]),
+        _ => list(value, address),
     }
-}
-
-fn refused_address(value: &DeValue<'_>) -> ValueError {
-    ValueError::unexpected("an address and a port such as \"127.0.0.1:5565\" or \"[::1]:5565\"", value)
 }
 
 /// Accepts numeric addresses and no name but `localhost`, so that start-up never waits for DNS.

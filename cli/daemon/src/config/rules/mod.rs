@@ -27,9 +27,8 @@ pub fn constants(listener: &mut Section<'_>) -> Settings {
     let known = Vec::from_iter(sockets.chain(SERVERS.iter().map(|server| server.key)).chain(["http", "journald"]));
     for mut section in listener.sections("input_fields") {
         let fields = fields(&mut section);
-        for key in ["inputs", "fields"].into_iter().filter(|key| !section.has(key)) {
-            section.problem(key, "is required");
-        }
+        section.require("inputs");
+        section.require("fields");
         for input in section.read("inputs", values::texts).unwrap_or_default() {
             if !known.contains(&input.as_str()) {
                 let advice = match nearest(&input, &known) {

@@ -8,9 +8,7 @@ pub fn read(root: &mut Section<'_>) -> Rules {
     let mut rules = Rules::default();
     for mut section in root.sections("services") {
         let name = section.read("name", values::text).unwrap_or_default();
-        if !section.has("name") {
-            section.problem("name", "is required");
-        }
+        section.require("name");
         for logger in section.read("loggers", values::texts).unwrap_or_default() {
             if let Err(error) = rules.add_logger(&logger, &name) {
                 section.problem("loggers", error.to_string());

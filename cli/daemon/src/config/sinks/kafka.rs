@@ -70,9 +70,7 @@ fn topic(section: &mut Section<'_>, earlier: &[Topic]) -> Option<Topic> {
     let format = section.read("format", values::choice(FORMATS)).unwrap_or(Format::Json);
     let name = section.read("name", name);
     let key = section.read("key", values::texts);
-    if !section.has("table") {
-        section.problem("table", "is required");
-    }
+    section.require("table");
     let mut topic = Topic::new(section.read("table", table)?, format);
     topic.name = name.unwrap_or(topic.name);
     if earlier.iter().any(|other| other.name == topic.name) {
