@@ -159,8 +159,7 @@ pub fn reachable(bound: &str) -> String {
 #[boxed(?Send)]
 async fn start_mesh(config: &Config, listener: &Listener) -> Result<Mesh, Failure> {
     let mut mesh = config.mesh.clone();
-    let environment: std::collections::HashMap<String, String> = config::variables().collect();
-    config::with_environment(&mut mesh, |name| environment.get(name).cloned()).map_err(Failure::failed)?;
+    config::with_environment(&mut mesh, |name| std::env::var(name).ok()).map_err(Failure::failed)?;
     let own = listener.addresses().iter().find(|(bound, _)| bound == "metlog").map(|(_, address)| reachable(address));
     let to = mesh.to.clone().or(own);
     let to = to.ok_or_else(|| Failure::failed("mesh.to: is required when listener.metlog is disabled"))?;

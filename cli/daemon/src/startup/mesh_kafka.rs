@@ -5,7 +5,7 @@
 //!
 //! An agent keeps nothing on disk, so results wait in a bounded queue in memory. Results that do not fit are dropped,
 //! and their number is logged.
-use crate::config::{kafka_of_agent, variables};
+use crate::config::kafka_of_agent;
 use crate::failure::Failure;
 use crate::output::logs;
 use metlog::{Captured, Destination};
@@ -41,7 +41,7 @@ impl Publisher {
     /// # Errors
     /// If a variable is invalid, or this build has no Kafka client.
     pub fn start(sink: &kafka::Config, name: &str) -> Result<Option<Publisher>, Failure> {
-        let variable = |wanted: &str| variables().find(|(name, _)| name == wanted).map(|(_, value)| value);
+        let variable = |wanted: &str| std::env::var(wanted).ok();
         let Some(config) = kafka_of_agent(sink, variable).map_err(Failure::usage)? else { return Ok(None) };
         logs::say(&format!("mesh: publishing results to Kafka at {}", config.brokers.join(",")));
         let sink = kafka::open(config).map_err(|why| Failure::usage(format!("KAFKA_BOOTSTRAP_SERVERS: {why}")))?;

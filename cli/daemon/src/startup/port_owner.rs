@@ -1,6 +1,6 @@
 //! Looks up sockets in `/proc`, to name the process that holds a port, or the user behind a local client's connection.
 use crate::failure::Failure;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 /// The protocol of a port, which selects the socket tables in `/proc/net` to search.
@@ -108,17 +108,9 @@ fn address(text: &str) -> Option<SocketAddr> {
     let (ip, port) = text.split_once(':')?;
     let words: Option<Vec<u32>> =
         (0..ip.len() / 8).map(|word| u32::from_str_radix(ip.get(8 * word..8 * word + 8)?, 16).ok()).collect();
-    let ip: IpAddr = match words?.as_slice() {
-        [word] => Ipv4Addr::from(word.to_ne_bytes()).into(),
-        [a, b, c, d] => {
-            let mut bytes = [0; 16];
-            for (at, word) in [a, b, c, d].into_iter().enumerate() {
-                bytes[4 * at..4 * at + 4].copy_from_slice(&word.to_ne_bytes());
-            }
-            Ipv6Addr::from(bytes).into()
-        }
-        _ => return None,
-    };
+    let bytes: Vec<u8> = words?.into_iter().flat_map(u32::to_ne_bytes).collect();
+    let v4 = <[u8; 4]>::try_from(&bytes[..]).map(IpAddr::from);
+    let ip = v4.or_else(|_| <[u8; 16]>::try_from(&bytes[..]).map(IpAddr::from)).ok()?;
     Some(SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?))
 }
 

@@ -2,7 +2,8 @@
 mod kubernetes;
 
 use crate::arguments::MeshOptions;
-use crate::config::{self, variables};
+use crate::client::runtime;
+use crate::config;
 use crate::failure::Failure;
 use crate::output::logs;
 use crate::startup::footprint;
@@ -19,8 +20,7 @@ pub fn run(options: &MeshOptions) -> Result<(), Failure> {
     footprint::restart_without_huge_pages();
     let config = config::look_into(options.config.as_deref())?;
     let mut mesh = config.mesh;
-    let environment: std::collections::HashMap<String, String> = variables().collect();
-    config::with_environment(&mut mesh, |name| environment.get(name).cloned()).map_err(Failure::failed)?;
+    config::with_environment(&mut mesh, |name| std::env::var(name).ok()).map_err(Failure::failed)?;
     if let Some(name) = &options.name {
         mesh.name.clone_from(name);
     }
@@ -32,8 +32,7 @@ pub fn run(options: &MeshOptions) -> Result<(), Failure> {
     }
     let to = options.to.clone().or_else(|| mesh.to.clone()).unwrap_or_else(|| format!("127.0.0.1:{PORT_METLOG}"));
     // The runtime has one thread, because an agent runs on every node and should use few resources.
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::failed)?;
-    runtime.block_on(async {
+    runtime()?.block_on(async {
         kubernetes::locate(&mut mesh, &options.node_labels).await?;
         let mut signals = Signals::new().map_err(Failure::failed)?;
         let agent = Mesh::start(&mesh, &to, config.listener.keys.first(), &config.sinks.kafka).await?;

@@ -13,7 +13,6 @@ use crate::arguments::ResendOptions;
 use crate::config::Config;
 use crate::failure::Failure;
 use crate::output::logs;
-use chrono::{DateTime, SecondsFormat};
 use metlog_fleet::{CarbonTarget, Fleet, KnownListener};
 use metlog_model::fleet::{ListenerRow, State};
 use metlog_model::time::SECOND;
@@ -289,11 +288,10 @@ impl Hosts {
     /// message.
     pub fn require_complete(&self, alternative: &str) -> Result<(), Failure> {
         let Some(since) = self.withholding.iter().map(|(_, since)| *since).min() else { return Ok(()) };
-        let since = DateTime::from_timestamp_micros(since).unwrap_or_default();
         Err(Failure::failed(format!(
             "rows after {} may be missing, because {} had not stored them: run this again when they are \
              stored{alternative}",
-            since.to_rfc3339_opts(SecondsFormat::Secs, true),
+            super::time_text(since),
             list(self.withholding.iter().map(|(name, _)| name))
         )))
     }

@@ -70,11 +70,8 @@ async fn samples(server: &ApiClient, started: Instant, events: &Sender<Event>) {
     let samples = SQL_EVERY.as_millis() / SAMPLE_EVERY.as_millis();
     for _ in 0..samples {
         tokio::time::sleep(SAMPLE_EVERY).await;
-        let event = match sample(server, started).await {
-            Ok(sample) => Event::Sample(Box::new(sample)),
-            Err(_) => return,
-        };
-        if events.send(event).is_err() {
+        let Ok(sample) = sample(server, started).await else { return };
+        if events.send(Event::Sample(Box::new(sample))).is_err() {
             return;
         }
     }
