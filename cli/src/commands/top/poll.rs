@@ -32,7 +32,7 @@ fn sql(pane: Pane) -> Option<String> {
              group by type, logger order by n desc limit {ROWS_MAX}"
         )),
         Pane::Names => Some(format!(
-            "select name, kind, refresh(count(*) / count(distinct timestamp)) as series, sum(n) as n, sum(n) / 600.0 as rate \
+            "select name, kind, round(count(*) / count(distinct timestamp)) as series, sum(n) as n, sum(n) / 600.0 as rate \
              from (select name, kind, timestamp, case kind when 'timer' then coalesce(samples, count) when 'counter' then count \
              else 1 end as n from metrics where timestamp > now() - interval '10 minutes') \
              group by name, kind order by n desc limit {ROWS_MAX}"
