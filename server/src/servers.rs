@@ -3,8 +3,8 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use metlog_engine::{Permissions, Pool};
-use metlog_http::error::reject_restricted;
+use metlog_engine::Pool;
+use metlog_http::error::Unrestricted;
 use metlog_runtime::openapi::Description;
 use std::sync::Arc;
 
@@ -16,9 +16,6 @@ pub fn routes(pool: Arc<Pool>) -> Router {
     OPENAPI.register(Router::new(), Router::route, [("/api/fleet/servers", get(servers))]).with_state(pool)
 }
 
-async fn servers(permissions: Permissions, State(pool): State<Arc<Pool>>) -> Response {
-    if let Some(response) = reject_restricted(&permissions) {
-        return response;
-    }
+async fn servers(_: Unrestricted, State(pool): State<Arc<Pool>>) -> Response {
     Json(pool.servers().await).into_response()
 }

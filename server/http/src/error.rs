@@ -1,6 +1,8 @@
 //! Error responses, in the same JSON shape as the query API's.
 use axum::Json;
+use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
+use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use metlog_read::Permissions;
 use serde_json::{Value, json};
@@ -35,11 +37,19 @@ pub fn forbidden(error: &metlog_read::Error) -> Response {
     (StatusCode::FORBIDDEN, Json(error.to_json())).into_response()
 }
 
-/// Returns a 403 response if the user is restricted to some loggers. Routes with totals use this, since totals cover
-/// all loggers.
-pub fn reject_restricted(permissions: &Permissions) -> Option<Response> {
-    let message =
-        "these counts cover all loggers, and this user is restricted to some of them: use /api/senders or SQL";
-    let error = || metlog_read::Error::new(metlog_read::ErrorKind::Forbidden, message);
-    permissions.is_restricted().then(|| forbidden(&error()))
+/// An extractor that responds with 403 if the user is restricted to some loggers. Routes with totals use this, since
+/// totals cover all loggers.
+pub struct Unrestricted;
+
+impl<S: Send + Sync> FromRequestParts<S> for Unrestricted {
+    type Rejection = Response;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Unrestricted, Response> {
+        if !Permissions::from_request_parts(parts, &()).await?.is_restricted() {
+            return Ok(Unrestricted);
+        }
+        let message =
+            "these counts cover all loggers, and this user is restricted to some of them: use /api/senders or SQL";
+        Err(forbidden(&metlog_read::Error::new(metlog_read::ErrorKind::Forbidden, message)))
+    }
 }

@@ -1,7 +1,7 @@
 //! Makes this process's listener a member of the fleet, and serves the routes under `/api/fleet`.
 use crate::access::{TlsFiles, cut_off};
 use crate::bind_error::BindError;
-use crate::error::{self, reject_restricted};
+use crate::error::{self, Unrestricted};
 use crate::hot::HotListener;
 use axum::body::Bytes;
 use axum::extract::{RawQuery, Request, State};
@@ -165,10 +165,7 @@ pub(crate) fn routes(fleet: Fleet) -> Router {
     OPENAPI.register(Router::new(), Router::route, routes).with_state(fleet)
 }
 
-async fn overwriting(permissions: Permissions, State(fleet): State<Fleet>, RawQuery(query): RawQuery) -> Response {
-    if let Some(response) = reject_restricted(&permissions) {
-        return response;
-    }
+async fn overwriting(_: Unrestricted, State(fleet): State<Fleet>, RawQuery(query): RawQuery) -> Response {
     let is_for_all = query.is_some_and(|query| query.split('&').any(|pair| pair == "all=true"));
     match fleet.shared_paths(is_for_all).await {
         Ok(overwriting) => Json(overwriting).into_response(),
@@ -176,10 +173,7 @@ async fn overwriting(permissions: Permissions, State(fleet): State<Fleet>, RawQu
     }
 }
 
-async fn status(permissions: Permissions, State(fleet): State<Fleet>) -> Response {
-    if let Some(response) = reject_restricted(&permissions) {
-        return response;
-    }
+async fn status(_: Unrestricted, State(fleet): State<Fleet>) -> Response {
     match fleet.status().await {
         Ok(status) => Json(status).into_response(),
         Err(error) => error::response(StatusCode::INTERNAL_SERVER_ERROR, "internal", &error.to_string()),

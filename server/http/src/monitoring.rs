@@ -1,7 +1,7 @@
 //! The routes that monitoring systems poll: `/health`, `/api/warehouse` and Prometheus's `/metrics`. The route
 //! `/api/reload` is registered here too.
 use crate::certificate;
-use crate::error::reject_restricted;
+use crate::error::Unrestricted;
 use crate::reload::{self, Pending, Reloading};
 use axum::extract::State;
 use axum::http::{StatusCode, header};
@@ -100,10 +100,7 @@ async fn health(
     (status, Json(health)).into_response()
 }
 
-async fn warehouse_status(permissions: Permissions, State(monitored): State<Monitored>) -> Response {
-    if let Some(response) = reject_restricted(&permissions) {
-        return response;
-    }
+async fn warehouse_status(_: Unrestricted, State(monitored): State<Monitored>) -> Response {
     let (status, merging) = monitored.process.warehouse();
     let mut status = json!(status);
     status["merging"] = json!(merging);
@@ -111,13 +108,10 @@ async fn warehouse_status(permissions: Permissions, State(monitored): State<Moni
 }
 
 async fn metrics(
-    permissions: Permissions,
+    _: Unrestricted,
     reloading: Reloading,
     State(Monitored { listener, process }): State<Monitored>,
 ) -> Response {
-    if let Some(response) = reject_restricted(&permissions) {
-        return response;
-    }
     let certificates = reloading.and_then(|process| certificate::metrics_text(&process.certificates()));
     let texts = [listener.map(|listener| listener.metrics_text()), process.metrics_text(), certificates];
     let now = chrono::Utc::now().timestamp_micros();

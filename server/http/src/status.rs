@@ -1,7 +1,7 @@
 //! The routes that report on a running listener.
 //!
 //! They show its ledger, senders, rejected input, addresses, sinks, and the log files that it follows.
-use crate::error::{self, bad_request, forbidden, reject_restricted};
+use crate::error::{self, Unrestricted, bad_request, forbidden};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
@@ -40,10 +40,7 @@ async fn rejected(permissions: Permissions, State(listener): State<Listener>) ->
     Json(listener.rejected()).into_response()
 }
 
-async fn ledger(permissions: Permissions, State(listener): State<Listener>) -> Response {
-    if let Some(response) = reject_restricted(&permissions) {
-        return response;
-    }
+async fn ledger(_: Unrestricted, State(listener): State<Listener>) -> Response {
     Json(listener.dated_ledger()).into_response()
 }
 
@@ -94,14 +91,11 @@ async fn addresses(_: Permissions, State(listener): State<Listener>) -> Response
 }
 
 /// The log files that are followed, each with its lag.
-async fn files(permissions: Permissions, State(listener): State<Listener>) -> Response {
-    reject_restricted(&permissions).unwrap_or_else(|| Json(listener.files()).into_response())
+async fn files(_: Unrestricted, State(listener): State<Listener>) -> Response {
+    Json(listener.files()).into_response()
 }
 
 /// The progress of each sink, and of the journal.
-async fn sinks(permissions: Permissions, State(listener): State<Listener>) -> Response {
-    if let Some(response) = reject_restricted(&permissions) {
-        return response;
-    }
+async fn sinks(_: Unrestricted, State(listener): State<Listener>) -> Response {
     Json(json!({"sinks": listener.sinks(), "journal": listener.journal()})).into_response()
 }
