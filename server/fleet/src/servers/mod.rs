@@ -19,7 +19,6 @@ pub use service::Lender;
 use crate::announcement::{now, written_at};
 use crate::client::Dialer;
 use crate::config::{Config, Error};
-use crate::peer::no_response;
 use crate::trust::HOST;
 use announcement::{Announcement, DIRECTORY};
 use axum::Router;
@@ -31,6 +30,7 @@ use metlog_runtime::outage::Outage;
 use metlog_store::Store;
 use object_store::ObjectStoreExt;
 use parking_lot::Mutex;
+use remote::within;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -38,7 +38,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 /// The largest request or reply between servers. A request lists a server's objects, at about 250 bytes each.
 pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
@@ -128,7 +128,7 @@ impl Servers {
     /// Lists and probes all servers now, and returns each one's state and counts.
     #[boxed]
     pub async fn status(&self) -> ServersStatus {
-        let error = within_store_wait(self.list()).await.err();
+        let error = within(STORE_WAIT, self.list()).await.err();
         self.probe().await;
         let others: Vec<Arc<Server>> = self.others.lock().values().cloned().collect();
         let mut rows = Vec::new();
@@ -168,10 +168,10 @@ impl Servers {
             if let Some(own) = self.own.get()
                 && announced_at.is_none_or(|at| at.elapsed() >= heartbeat)
             {
-                outcome = within_store_wait(own.announcement.write(&self.store)).await;
+                outcome = within(STORE_WAIT, own.announcement.write(&self.store)).await;
                 announced_at = outcome.is_ok().then(Instant::now);
             }
-            let error = outcome.and(within_store_wait(self.list()).await).err().map(|error| error.to_string());
+            let error = outcome.and(within(STORE_WAIT, self.list()).await).err().map(|error| error.to_string());
             match &error {
                 Some(error) => outage.fail(format_args!(
                     "cannot use `{DIRECTORY}` of the warehouse, so queries may not be distributed: {error}"
@@ -232,12 +232,8 @@ impl Membership {
     pub async fn leave(self) {
         self.task.abort();
         let Some(own) = self.servers.own.get() else { return };
-        if let Err(error) = within_store_wait(own.announcement.withdraw(&self.servers.store)).await {
+        if let Err(error) = within(STORE_WAIT, own.announcement.withdraw(&self.servers.store)).await {
             tracing::warn!("cannot withdraw this server's announcement, so others will report it as down: {error}");
         }
     }
-}
-
-async fn within_store_wait(request: impl Future<Output = io::Result<()>>) -> io::Result<()> {
-    timeout(STORE_WAIT, request).await.map_err(|_| io::Error::other(no_response(STORE_WAIT)))?
 }

@@ -172,6 +172,6 @@ fn one_line(error: impl std::error::Error + Send + Sync + 'static) -> io::Error 
     io::Error::other(describe(&tonic::Status::from_error(Box::new(error))))
 }
 
-async fn within<T>(limit: Duration, request: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+pub(super) async fn within<T>(limit: Duration, request: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     timeout(limit, request).await.map_err(|_| io::Error::other(no_response(limit)))?
 }

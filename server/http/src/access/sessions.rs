@@ -1,8 +1,8 @@
 //! Keeps the sessions that only this process knows: those of Flight SQL, and logins that cannot be shared through the
 //! warehouse.
+use super::token;
 use metlog_read::Permissions;
 use parking_lot::Mutex;
-use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
@@ -30,20 +30,20 @@ impl Sessions {
             let first = sessions.iter().min_by_key(|(_, session)| session.until).map(|(key, _)| *key);
             first.and_then(|first| sessions.remove(&first));
         }
-        sessions.insert(key(&id), Session { permissions, until: now + time });
+        sessions.insert(token::hash(&id), Session { permissions, until: now + time });
         id
     }
 
     /// Returns the permissions of the session's user, or `None` if the session is unknown or has expired.
     pub fn permissions(&self, id: &str, now: Instant) -> Option<Permissions> {
         let sessions = self.sessions.lock();
-        let session = sessions.get(&key(id))?;
+        let session = sessions.get(&token::hash(id))?;
         (session.until > now).then(|| session.permissions.clone())
     }
 
     /// Ends the session.
     pub fn end(&self, id: &str) {
-        self.sessions.lock().remove(&key(id));
+        self.sessions.lock().remove(&token::hash(id));
     }
 
     /// Replaces each session's permissions with the result of `next`, and ends the session if that result is `None`.
@@ -52,10 +52,6 @@ impl Sessions {
             .lock()
             .retain(|_, session| next(&session.permissions).map(|next| session.permissions = next).is_some());
     }
-}
-
-fn key(id: &str) -> [u8; 32] {
-    Sha256::digest(id.as_bytes()).into()
 }
 
 #[cfg(test)]
