@@ -32,6 +32,13 @@ pub(super) struct Column {
     pub(super) extractions: Vec<Extraction>,
 }
 
+impl Column {
+    fn new(name: &str, kind: ColumnType) -> Column {
+        let name = name.to_owned();
+        Column { name, key: None, kind, is_nullable: false, is_derived: false, extractions: Vec::new() }
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ColumnType {
     Text,
@@ -84,14 +91,7 @@ pub(super) fn find(table: Table, name: &str) -> Option<Column> {
     }
     if matches!((table, name), (Table::Messages, SERVICE | EXCEPTION) | (Table::Metrics, SERVICE)) {
         let kind = if table == Table::Messages { ColumnType::Text } else { ColumnType::List };
-        return Some(Column {
-            name: name.to_owned(),
-            key: None,
-            kind,
-            is_nullable: false,
-            is_derived: true,
-            extractions: Vec::new(),
-        });
+        return Some(Column { is_derived: true, ..Column::new(name, kind) });
     }
     let schema = table.schema();
     let plural = format!("{name}s");
@@ -101,14 +101,7 @@ pub(super) fn find(table: Table, name: &str) -> Option<Column> {
     })?;
     let kind = ColumnType::from_data_type(field.data_type())?;
     let is_nullable = field.is_nullable() || kind == ColumnType::Map;
-    Some(Column {
-        name: field.name().clone(),
-        key: None,
-        kind,
-        is_nullable,
-        is_derived: false,
-        extractions: Vec::new(),
-    })
+    Some(Column { is_nullable, ..Column::new(field.name(), kind) })
 }
 
 /// Returns the names of the table's columns that map strings to strings.
