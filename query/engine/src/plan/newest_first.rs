@@ -35,9 +35,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Sort, TableScan, TableType};
 use datafusion::physical_expr::{EquivalenceProperties, Partitioning, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::{
-    DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, ReplaceChildrenOptions, execute_stream,
-};
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, execute_stream};
 use futures::future::try_join_all;
 use futures::{TryStreamExt, stream};
 use metlog_model::table::Table;
@@ -343,10 +341,6 @@ impl ExecutionPlan for NewestFirstExec {
 
     fn children(&self) -> Vec<&Plan> {
         Vec::new()
-    }
-
-    fn replace_children(self: Arc<Self>, _: Vec<Plan>, _: ReplaceChildrenOptions) -> Result<Plan> {
-        Ok(self)
     }
 
     fn with_new_children(self: Arc<Self>, _: Vec<Plan>) -> Result<Plan> {
