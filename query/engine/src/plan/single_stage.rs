@@ -5,7 +5,6 @@
 //! and would only have to be copied into the final stage.
 use crate::functions::trace_calls;
 use crate::walk::Walk;
-use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
@@ -15,11 +14,7 @@ use std::sync::Arc;
 
 /// Replaces the two stages of each ungrouped aggregate that has a large state with a single stage.
 pub(crate) fn large_aggregates(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
-    let whole = plan.rewrite_up(|plan| match one(&plan)? {
-        Some(one) => Ok(Transformed::yes(one)),
-        None => Ok(Transformed::no(plan)),
-    });
-    whole.map(|whole| whole.data)
+    plan.replace_up(one)
 }
 
 /// Returns the single-stage replacement, if `plan` is such a final aggregate directly above its partial one.

@@ -9,7 +9,6 @@ use arrow::array::{ArrayRef, RecordBatch, UInt64Array};
 use arrow::compute::{concat, partition, take};
 use arrow::datatypes::SchemaRef;
 use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::physical_expr::PhysicalExpr;
@@ -28,14 +27,13 @@ type Expression = Arc<dyn PhysicalExpr>;
 
 /// Replaces each window operator of an optimised physical plan, if the operator computes only these three functions.
 pub(crate) fn apply(plan: Plan) -> Result<Plan> {
-    let replaced = plan.rewrite_up(|plan| {
+    plan.replace_up(|plan| {
         let Some(window) = plan.downcast_ref::<BoundedWindowAggExec>().and_then(Window::from_plan) else {
-            return Ok(Transformed::no(plan));
+            return Ok(None);
         };
         let through: Through = Arc::new(move |input, _| window.clone().execute(input));
-        Ok(Transformed::yes(PassThrough::replacing("WindowBatches", &plan, through)))
-    });
-    Ok(replaced?.data)
+        Ok(Some(PassThrough::replacing("WindowBatches", plan, through)))
+    })
 }
 
 #[derive(Clone)]

@@ -10,7 +10,6 @@
 use crate::walk::Walk;
 use arrow::datatypes::{DataType, TimeUnit};
 use chrono::{DateTime, Datelike, NaiveDate, NaiveTime};
-use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::disjunction;
@@ -28,8 +27,8 @@ const LISTED_MAX: usize = 100;
 /// # Errors
 /// Never. The `Result` is only required by the function that walks the expression.
 pub(crate) fn as_ranges(condition: Expr, schema: &DFSchema) -> Result<Expr> {
-    let rewritten = condition.rewrite_up(|part| {
-        let range = match &part {
+    condition.replace_up(|part| {
+        Ok(match part {
             Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
                 range(left, *op, right, schema).or_else(|| range(right, op.swap()?, left, schema))
             }
@@ -38,10 +37,8 @@ pub(crate) fn as_ranges(condition: Expr, schema: &DFSchema) -> Result<Expr> {
                 each.collect::<Option<Vec<Expr>>>().and_then(disjunction)
             }
             _ => None,
-        };
-        Ok(range.map_or(Transformed::no(part), Transformed::yes))
-    });
-    Ok(rewritten?.data)
+        })
+    })
 }
 
 /// Returns the condition on a time column that is equivalent to `rounded operator constant`.

@@ -44,6 +44,12 @@ pub(crate) trait Walk: TreeNode {
         self.transform_up::<Rewrite<Self>>(&mut rewrite)
     }
 
+    /// Like [`Walk::rewrite_up`], with a callback that returns a node's replacement, or `None` to keep the node.
+    fn replace_up(self, mut replacement: impl FnMut(&Self) -> Result<Option<Self>>) -> Result<Self> {
+        let replaced = self.rewrite_up(|node| Ok(replacement(&node)?.map_or(Transformed::no(node), Transformed::yes)));
+        Ok(replaced?.data)
+    }
+
     /// Rewrites each node before its children.
     fn rewrite_down(self, mut rewrite: impl FnMut(Self) -> Result<Transformed<Self>>) -> Result<Transformed<Self>> {
         self.transform_down::<Rewrite<Self>>(&mut rewrite)

@@ -40,7 +40,6 @@ use crate::scan::store::Gaps;
 use crate::walk::Walk;
 use arrow::array::RecordBatch;
 use chunk::Block;
-use datafusion::common::tree_node::Transformed;
 use datafusion::datasource::source::DataSourceExec;
 use datafusion::error::Result;
 use datafusion::physical_plan::analyze::AnalyzeExec;
@@ -74,17 +73,16 @@ pub(crate) fn apply(plan: Plan, cache: &Arc<AggregateCache>, gaps: &Gaps, thread
         return Ok(plan);
     }
     let session = cache.session();
-    let rewritten = plan.rewrite_up(|plan| {
-        let Some(recipe) = Recipe::of_aggregate(&plan) else { return Ok(Transformed::no(plan)) };
+    plan.replace_up(|plan| {
+        let Some(recipe) = Recipe::of_aggregate(plan) else { return Ok(None) };
         let mut split = Split { session: &session, threads, operators: Vec::new(), tasks: Vec::new() };
-        let rest = split.below(&plan, &recipe)?;
+        let rest = split.below(plan, &recipe)?;
         if split.tasks.is_empty() {
-            return Ok(Transformed::no(plan));
+            return Ok(None);
         }
-        let cached = CachedAggregateExec::new(&plan, rest, split.tasks, session.clone(), gaps.clone());
-        Ok(Transformed::yes(Arc::new(cached) as Plan))
-    });
-    rewritten.map(|rewritten| rewritten.data)
+        let cached = CachedAggregateExec::new(plan, rest, split.tasks, session.clone(), gaps.clone());
+        Ok(Some(Arc::new(cached) as Plan))
+    })
 }
 
 /// Turns the cacheable scans below an aggregate into *tasks*, each of which replays cached states or computes missing

@@ -10,7 +10,7 @@
 mod states;
 
 use crate::walk::Walk;
-use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::PhysicalExpr;
@@ -33,11 +33,10 @@ type Plan = Arc<dyn ExecutionPlan>;
 /// # Errors
 /// Only if DataFusion rejects a rebuilt node, which would be a defect.
 pub(crate) fn apply(plan: Plan) -> Result<Plan> {
-    let replaced = plan.rewrite_up(|plan| match plan.downcast_ref::<AggregateExec>().filter(|it| is_suitable(it)) {
-        Some(aggregate) => Ok(Transformed::yes(BucketsExec::replacing(aggregate))),
-        None => Ok(Transformed::no(plan)),
-    });
-    Ok(replaced?.data)
+    plan.replace_up(|plan| {
+        let aggregate = plan.downcast_ref::<AggregateExec>().filter(|it| is_suitable(it));
+        Ok(aggregate.map(BucketsExec::replacing))
+    })
 }
 
 /// True for an unordered final aggregate that has a text key, and no state that is nested or binary. Numeric keys gain

@@ -46,15 +46,11 @@ pub(crate) fn apply(
     sources: &Arc<Sources>,
     permissions: &Permissions,
 ) -> Result<LogicalPlan> {
-    let rewritten = plan.rewrite_up(|node| {
-        let LogicalPlan::Aggregate(aggregate) = &node else { return Ok(Transformed::no(node)) };
+    plan.replace_up(|node| {
+        let LogicalPlan::Aggregate(aggregate) = node else { return Ok(None) };
         let rewrite = |resolution| rewrite(aggregate, resolution, state, sources, permissions);
-        Ok(match [Resolution::Hour, Resolution::Minute].into_iter().find_map(rewrite) {
-            Some(plan) => Transformed::yes(plan),
-            None => Transformed::no(node),
-        })
-    });
-    rewritten.map(|rewritten| rewritten.data)
+        Ok([Resolution::Hour, Resolution::Minute].into_iter().find_map(rewrite))
+    })
 }
 
 fn rewrite(

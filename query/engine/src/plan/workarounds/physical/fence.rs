@@ -3,7 +3,7 @@
 use super::Plan;
 use crate::scan::started::Started;
 use crate::walk::Walk;
-use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Statistics, resources_err};
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -38,11 +38,10 @@ impl Fence {
     }
 
     pub(super) fn remove_all(self, plan: Plan) -> Result<Plan> {
-        let removed = plan.rewrite_up(|node| match node.downcast_ref::<FenceExec>() {
-            Some(found) if found.fence == self => Ok(Transformed::yes(Arc::clone(&found.input))),
-            _ => Ok(Transformed::no(node)),
-        });
-        Ok(removed?.data)
+        plan.replace_up(|node| {
+            let found = node.downcast_ref::<FenceExec>().filter(|found| found.fence == self);
+            Ok(found.map(|found| Arc::clone(&found.input)))
+        })
     }
 }
 
