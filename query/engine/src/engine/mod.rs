@@ -19,28 +19,26 @@ use crate::output::Batches;
 use crate::permissions::Permissions;
 use crate::plan::aggregate_cache::AggregateCache;
 use crate::plan::distribution::Cluster;
-use crate::plan::fields::PushDownFields;
 use crate::plan::idioms::lateral::UnnestPerRow;
 use crate::plan::idioms::replace::ReplacedColumns;
 use crate::plan::idioms::unsigned::SignedOperands;
 use crate::plan::idioms::using::MergedKeys;
 use crate::plan::plan_cache::PlanCache;
-use crate::plan::rules::{self, Arithmetic};
-use crate::plan::window_fields::WindowFields;
+use crate::plan::rules::{self, Arithmetic, integers};
 use crate::plan::workarounds::dependencies::WithoutKeys;
 use crate::plan::workarounds::qualifiers::Requalify;
-use crate::plan::{guards, orderings, workarounds};
+use crate::plan::{fields, guards, orderings, window_fields, workarounds};
 use crate::scan::hot::external::{External, MessageSource};
 use crate::scan::hot::{Hot, LocalSource, Source};
 use crate::scan::objects::OnlyStore;
 use crate::scan::peers::Peers;
-use crate::scan::restricted::barrier::RemoveBarriers;
+use crate::scan::restricted::barrier;
 use crate::scan::snapshot::{CATALOG, SCHEMA};
 use crate::scan::store::cache::RangeCache;
 use crate::scan::store::shared_listings::ListingServer;
 use crate::scan::store::{Gaps, SharedStore, Stage};
 use crate::trace::find::{SpanScan, SpanSource};
-use crate::walk::Pass;
+use crate::walk::{Pass, PhysicalPass, WalkPlan};
 use as_of::AsOf;
 use datafusion::error::DataFusionError;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
@@ -394,13 +392,13 @@ fn state(runtime: Arc<RuntimeEnv>, memory_bytes: usize) -> SessionStateBuilder {
         .with_config(config)
         .with_runtime_env(runtime)
         .with_relation_planners(vec![Arc::new(UnnestPerRow), Arc::new(Requalify), Arc::new(WithoutKeys)])
-        .with_analyzer_rule(Arc::new(WindowFields))
-        .with_analyzer_rule(Arc::new(Pass("rules", rules::as_coerced)))
-        .with_analyzer_rule(Arc::new(Pass("workarounds", workarounds::as_coerced)))
-        .with_analyzer_rule(Arc::new(Pass("wide_sums", rules::integers::widen_sums)))
+        .with_analyzer_rule(Arc::new(Pass("window_fields", window_fields::extract)))
+        .with_analyzer_rule(Arc::new(Pass("rules", |it| it.rewrite_up_with_subqueries(rules::as_coerced))))
+        .with_analyzer_rule(Arc::new(Pass("workarounds", |it| it.rewrite_up_with_subqueries(workarounds::as_coerced))))
+        .with_analyzer_rule(Arc::new(Pass("wide_sums", |it| it.rewrite_up_with_subqueries(integers::widen_sums))))
         .with_physical_optimizer_rules(orderings::rules())
-        .with_physical_optimizer_rule(Arc::new(RemoveBarriers))
-        .with_physical_optimizer_rule(Arc::new(PushDownFields))
+        .with_physical_optimizer_rule(Arc::new(PhysicalPass("RemoveBarriers", barrier::remove_all)))
+        .with_physical_optimizer_rule(Arc::new(PhysicalPass("PushDownFields", fields::push_down)))
         .with_file_formats(Vec::new())
         .with_table_factories(Default::default());
     let planners: [Arc<dyn ExprPlanner>; 4] =

@@ -6,13 +6,10 @@
 use crate::scan::objects::ObjectScan;
 use crate::scan::objects::search::takes_fields;
 use crate::walk::Walk;
-use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::physical_expr::expressions::Literal;
 use datafusion::physical_expr::projection::ProjectionExprs;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::execution_plan::ChildrenPropertiesMode;
 use datafusion::physical_plan::projection::ProjectionExec;
@@ -23,35 +20,20 @@ use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-#[derive(Debug)]
-pub(crate) struct PushDownFields;
-
-impl PhysicalOptimizerRule for PushDownFields {
-    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        let rewritten = plan.rewrite_up(|plan| {
-            let Some(projection) = plan.downcast_ref::<ProjectionExec>() else { return Ok(Transformed::no(plan)) };
-            let columns = projection.projection_expr();
-            let input = projection.input();
-            let expressions: Vec<_> = columns.expr_iter().collect();
-            // Also push constants, as in `select 1`: the scan then need not decode the columns of its conditions.
-            let is_constant =
-                !expressions.is_empty() && expressions.iter().all(|it| it.downcast_ref::<Literal>().is_some());
-            if expressions.iter().any(is_volatile) || !(is_constant || takes_fields(&expressions, &input.schema())?) {
-                return Ok(Transformed::no(plan));
-            }
-            let pushed = push(columns, input)?.filter(|pushed| pushed.schema() == plan.schema());
-            Ok(pushed.map_or_else(|| Transformed::no(Arc::clone(&plan)), Transformed::yes))
-        });
-        Ok(rewritten?.data)
-    }
-
-    fn name(&self) -> &str {
-        "PushDownFields"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+pub(crate) fn push_down(plan: Plan) -> Result<Plan> {
+    plan.replace_up(|plan| {
+        let Some(projection) = plan.downcast_ref::<ProjectionExec>() else { return Ok(None) };
+        let columns = projection.projection_expr();
+        let input = projection.input();
+        let expressions: Vec<_> = columns.expr_iter().collect();
+        // Also push constants, as in `select 1`: the scan then need not decode the columns of its conditions.
+        let is_constant =
+            !expressions.is_empty() && expressions.iter().all(|it| it.downcast_ref::<Literal>().is_some());
+        if expressions.iter().any(is_volatile) || !(is_constant || takes_fields(&expressions, &input.schema())?) {
+            return Ok(None);
+        }
+        Ok(push(columns, input)?.filter(|pushed| pushed.schema() == plan.schema()))
+    })
 }
 
 /// Returns a plan that computes `columns` from `plan` inside the scans, with the same partitions. Returns `None` if no

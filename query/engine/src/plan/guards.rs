@@ -19,7 +19,7 @@ use crate::functions::short_circuit;
 use crate::functions::short_circuit::fallible::{can_fail, node_can_fail};
 use crate::functions::short_circuit::sealed::Seal;
 use crate::scan::rounded_times::as_ranges;
-use crate::walk::{Walk, WalkPlan, any_expression, any_node, map_expressions};
+use crate::walk::{PhysicalPass, Walk, WalkPlan, any_expression, any_node, map_expressions};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, HashSet};
@@ -31,7 +31,6 @@ use datafusion::logical_expr::{BinaryExpr, Expr, ExpressionPlacement, Filter, Lo
 use datafusion::optimizer::optimizer::ApplyOrder;
 use datafusion::optimizer::{Optimizer, OptimizerConfig, OptimizerRule};
 use datafusion::physical_expr::conjunction_opt;
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::{FilterExec, FilterExecBuilder};
 use std::cell::LazyCell;
@@ -39,7 +38,7 @@ use std::sync::Arc;
 
 type Rule = Arc<dyn OptimizerRule + Send + Sync>;
 
-/// Wraps the optimiser rules that move expressions, and appends `GuardsFirst` to the physical rules.
+/// Wraps the optimiser rules that move expressions, and appends `guards_first` to the physical rules.
 pub(crate) fn install(builder: SessionStateBuilder) -> SessionStateBuilder {
     let wrap = |rule: Rule| -> Vec<Rule> {
         match rule.name() {
@@ -49,14 +48,16 @@ pub(crate) fn install(builder: SessionStateBuilder) -> SessionStateBuilder {
         }
     };
     let rules = Optimizer::new().rules.into_iter().flat_map(wrap).collect();
-    builder.with_optimizer_rules(rules).with_physical_optimizer_rule(Arc::new(GuardsFirst))
+    builder
+        .with_optimizer_rules(rules)
+        .with_physical_optimizer_rule(Arc::new(PhysicalPass("GuardsFirst", guards_first)))
 }
 
 /// Seals each expression of an optimised plan that has a guard within it. Then corrects the keys of joins, sorts and
 /// windows with [`workarounds::keys`].
 ///
 /// The `AND` and `OR` of a sealed expression ignore an operand's failure for the rows that another operand decides.
-/// Filter nodes are not sealed here. `GuardsFirst` handles them during physical planning, so that scans can still
+/// Filter nodes are not sealed here. `guards_first` handles them during physical planning, so that scans can still
 /// inspect the conditions. This function also turns off the joins' dynamic filters in `state` where these would break
 /// the module's invariant.
 ///
@@ -260,32 +261,18 @@ fn repeats_guarded(node: &LogicalPlan) -> bool {
 }
 
 /// Splits each filter that was not pushed into a scan in two: first the guards, and then the fallible conditions.
-#[derive(Debug)]
-struct GuardsFirst;
-
-impl PhysicalOptimizerRule for GuardsFirst {
-    fn optimize(&self, plan: Arc<dyn ExecutionPlan>, _: &ConfigOptions) -> Result<Arc<dyn ExecutionPlan>> {
-        let rewritten = plan.rewrite_up(|plan| {
-            let Some(filter) = plan.downcast_ref::<FilterExec>() else { return Ok(Transformed::no(plan)) };
-            let conditions = datafusion::physical_expr::split_conjunction(filter.predicate());
-            let mut input = Arc::clone(filter.input());
-            let (guards, Some(fallible)) = short_circuit::guards_first(conditions, &input.schema())? else {
-                return Ok(Transformed::no(plan));
-            };
-            if let Some(guards) = conjunction_opt(guards) {
-                input = Arc::new(FilterExec::try_new(guards, input)?);
-            }
-            let filter = FilterExecBuilder::from(filter).with_input(input).with_predicate(fallible).build()?;
-            Ok(Transformed::yes(Arc::new(filter) as Arc<dyn ExecutionPlan>))
-        });
-        Ok(rewritten?.data)
-    }
-
-    fn name(&self) -> &str {
-        "GuardsFirst"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+fn guards_first(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
+    plan.replace_up(|plan| {
+        let Some(filter) = plan.downcast_ref::<FilterExec>() else { return Ok(None) };
+        let conditions = datafusion::physical_expr::split_conjunction(filter.predicate());
+        let mut input = Arc::clone(filter.input());
+        let (guards, Some(fallible)) = short_circuit::guards_first(conditions, &input.schema())? else {
+            return Ok(None);
+        };
+        if let Some(guards) = conjunction_opt(guards) {
+            input = Arc::new(FilterExec::try_new(guards, input)?);
+        }
+        let filter = FilterExecBuilder::from(filter).with_input(input).with_predicate(fallible).build()?;
+        Ok(Some(Arc::new(filter) as Arc<dyn ExecutionPlan>))
+    })
 }

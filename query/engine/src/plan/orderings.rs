@@ -4,11 +4,11 @@
 //! `b`. If a projection is later moved into that filter, the plan may no longer show that `a` is constant. DataFusion's
 //! final check would then find the rows not sorted by `a, b`, and reject the query. [`CheckOrSort`] replaces that
 //! check, and adds a sort wherever the plan no longer shows the order that a node needs.
-use super::workarounds::physical::AddFences;
 use super::workarounds::physical::joins::HeldSides;
 use super::workarounds::physical::namesakes::StopAtNamesakes;
-use crate::scan::objects::estimate::{EstimateGenerated, RemoveEstimates};
-use crate::walk::Walk;
+use super::workarounds::physical::with_fences;
+use crate::scan::objects::estimate;
+use crate::walk::{PhysicalPass, Walk};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
@@ -25,6 +25,9 @@ use std::sync::Arc;
 type Plan = Arc<dyn ExecutionPlan>;
 type Rule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 
+const ESTIMATE_GENERATED: PhysicalPass = PhysicalPass("EstimateGenerated", estimate::attach_to_generated);
+const REMOVE_ESTIMATES: PhysicalPass = PhysicalPass("RemoveEstimates", estimate::remove_all);
+
 /// Returns DataFusion's physical rules with metlog's changes. The final check is replaced, the scans' size estimates
 /// are removed once the joins are ordered, and the physical workarounds are added.
 pub(crate) fn rules() -> Vec<Rule> {
@@ -32,13 +35,13 @@ pub(crate) fn rules() -> Vec<Rule> {
         match rule.name() {
             name if name == SanityCheckPlan::new().name() => vec![Arc::new(CheckOrSort)],
             name if name == JoinSelection::new().name() => {
-                vec![Arc::new(EstimateGenerated), rule, Arc::new(RemoveEstimates)]
+                vec![Arc::new(ESTIMATE_GENERATED), rule, Arc::new(REMOVE_ESTIMATES)]
             }
             name if name.starts_with("FilterPushdown") => vec![Arc::new(StopAtNamesakes(rule))],
             _ => vec![rule],
         }
     };
-    let mut rules: Vec<Rule> = vec![Arc::new(AddFences)];
+    let mut rules: Vec<Rule> = vec![Arc::new(PhysicalPass("AddFences", with_fences))];
     rules.extend(PhysicalOptimizer::new().rules.into_iter().flat_map(replace));
     rules
 }
@@ -47,7 +50,7 @@ pub(crate) fn rules() -> Vec<Rule> {
 /// `sides` says. It is for running a query again, after the inputs that DataFusion chose did not fit.
 pub(crate) fn hold_sides(builder: &mut SessionStateBuilder, sides: HeldSides) {
     let rules = &mut builder.physical_optimizers().get_or_insert_default().rules;
-    if let Some(at) = rules.iter().position(|rule| rule.name() == RemoveEstimates.name()) {
+    if let Some(at) = rules.iter().position(|rule| rule.name() == REMOVE_ESTIMATES.name()) {
         rules.insert(at, Arc::new(sides));
     }
 }

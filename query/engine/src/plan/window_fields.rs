@@ -2,33 +2,19 @@
 //!
 //! For `row_number() over (partition by fields['pod'] …)`, DataFusion would sort, and spill, every row's whole map.
 use crate::walk::{Walk, WalkPlan};
-use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection, Window, ident};
-use datafusion::optimizer::AnalyzerRule;
 use std::sync::Arc;
 
-#[derive(Debug)]
-pub(crate) struct WindowFields;
-
-impl AnalyzerRule for WindowFields {
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        // Work from the top, so that all windows of a `SELECT` are seen together.
-        let rewritten = plan.rewrite_down_with_subqueries(|node| match &node {
-            LogicalPlan::Window(top) => {
-                Ok(rewrite(top)?.map_or_else(|| Transformed::no(node.clone()), Transformed::yes))
-            }
-            _ => Ok(Transformed::no(node)),
-        });
-        Ok(rewritten?.data)
-    }
-
-    fn name(&self) -> &str {
-        "window_fields"
-    }
+pub(crate) fn extract(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    // Work from the top, so that all windows of a `SELECT` are seen together.
+    plan.rewrite_down_with_subqueries(|node| match &node {
+        LogicalPlan::Window(top) => Ok(rewrite(top)?.map_or_else(|| Transformed::no(node.clone()), Transformed::yes)),
+        _ => Ok(Transformed::no(node)),
+    })
 }
 
 /// Rebuilds the stack of windows from `top` down, above a projection that extracts their fields. Returns `None` if the

@@ -10,6 +10,11 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::optimizer::AnalyzerRule;
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::ExecutionPlan;
+use std::sync::Arc;
+
+type Plan = Arc<dyn ExecutionPlan>;
 
 /// A callback that looks at a node, and says whether the walk goes on.
 type Look<'f, 'n, T> = &'f mut dyn FnMut(&'n T) -> Result<TreeNodeRecursion>;
@@ -137,18 +142,35 @@ impl WalkPlan for LogicalPlan {
     }
 }
 
-/// A rule for DataFusion's analyzer, made of a name and a function. The function rewrites each node of a plan, after
-/// the node's inputs and subqueries.
+/// A rule for DataFusion's analyzer, made of a name and a function that rewrites a whole plan.
 #[derive(Debug)]
 pub(crate) struct Pass(pub(crate) &'static str, pub(crate) fn(LogicalPlan) -> Result<Transformed<LogicalPlan>>);
 
 impl AnalyzerRule for Pass {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        Ok(plan.rewrite_up_with_subqueries(self.1)?.data)
+        Ok((self.1)(plan)?.data)
     }
 
     fn name(&self) -> &str {
         self.0
+    }
+}
+
+/// Like [`Pass`], for DataFusion's physical optimiser. The function must keep the plan's schema.
+#[derive(Debug)]
+pub(crate) struct PhysicalPass(pub(crate) &'static str, pub(crate) fn(Plan) -> Result<Plan>);
+
+impl PhysicalOptimizerRule for PhysicalPass {
+    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
+        (self.1)(plan)
+    }
+
+    fn name(&self) -> &str {
+        self.0
+    }
+
+    fn schema_check(&self) -> bool {
+        true
     }
 }
 

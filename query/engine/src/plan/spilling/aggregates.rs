@@ -12,7 +12,6 @@
 //! Both rewrites read the input more than once, so they apply only if the input has the same rows each time.
 use crate::walk::any_node;
 use crate::walk::{Walk, WalkPlan};
-use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, DFSchemaRef, NullEquality};
 use datafusion::error::Result;
@@ -20,38 +19,27 @@ use datafusion::functions_aggregate::count::{count, count_udaf};
 use datafusion::logical_expr::expr::{AggregateFunction, WindowFunctionDefinition};
 use datafusion::logical_expr::{Aggregate, Expr, Join, JoinConstraint, JoinType, LogicalPlan, LogicalPlanBuilder};
 use datafusion::logical_expr::{Distinct, ExprSchemable, Window, ident, lit, when};
-use datafusion::optimizer::AnalyzerRule;
 use std::sync::Arc;
 
 /// The name of metlog's aggregate that counts distinct hashes. Like `count(DISTINCT …)`, it keeps a set of values.
 const HASHED_DISTINCT: &str = "hashed_distinct";
 
-#[derive(Debug)]
-pub(super) struct JoinGroups;
-
-impl AnalyzerRule for JoinGroups {
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let mut names = Names::default();
-        let rewritten = plan.rewrite_up_with_subqueries(|node| {
-            // Once anything was rewritten, a new join below this node may have made columns nullable.
-            let node = if names.0 > 0 { node.recompute_schema()? } else { node };
-            let joined = match &node {
-                LogicalPlan::Aggregate(aggregate) if is_repeatable(&node, &aggregate.input) => {
-                    distinct(aggregate, &mut names)?
-                }
-                LogicalPlan::Window(window) if is_repeatable(&node, rows_of(window)) => {
-                    whole_partitions(window, &mut names)?
-                }
-                _ => None,
-            };
-            Ok(Transformed::yes(joined.unwrap_or(node)))
-        });
-        Ok(rewritten?.data)
-    }
-
-    fn name(&self) -> &str {
-        "join_groups"
-    }
+pub(super) fn join_groups(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let mut names = Names::default();
+    plan.rewrite_up_with_subqueries(|node| {
+        // Once anything was rewritten, a new join below this node may have made columns nullable.
+        let node = if names.0 > 0 { node.recompute_schema()? } else { node };
+        let joined = match &node {
+            LogicalPlan::Aggregate(aggregate) if is_repeatable(&node, &aggregate.input) => {
+                distinct(aggregate, &mut names)?
+            }
+            LogicalPlan::Window(window) if is_repeatable(&node, rows_of(window)) => {
+                whole_partitions(window, &mut names)?
+            }
+            _ => None,
+        };
+        Ok(Transformed::yes(joined.unwrap_or(node)))
+    })
 }
 
 /// Generates names for new columns that are unique within a plan.

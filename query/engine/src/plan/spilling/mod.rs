@@ -9,13 +9,10 @@
 //! | a window over whole partitions | [a `GROUP BY`](aggregates), which is joined to the rows |
 mod aggregates;
 
-use crate::walk::{Walk, any_node};
-use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::Transformed;
+use crate::walk::{Pass, PhysicalPass, Walk, any_node};
 use datafusion::error::Result;
 use datafusion::execution::session_state::SessionStateBuilder;
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::limit::LocalLimitExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
@@ -30,7 +27,9 @@ pub(crate) fn install(mut builder: SessionStateBuilder) -> SessionStateBuilder {
     optimizer.repartition_joins = true;
     optimizer.enable_topk_aggregation = false;
     optimizer.enable_topk_dynamic_filter_pushdown = false;
-    builder.with_analyzer_rule(Arc::new(aggregates::JoinGroups)).with_physical_optimizer_rule(Arc::new(WholeSorts))
+    builder
+        .with_analyzer_rule(Arc::new(Pass("join_groups", aggregates::join_groups)))
+        .with_physical_optimizer_rule(Arc::new(PhysicalPass("WholeSorts", whole_sorts)))
 }
 
 /// True if a plan or one of its subqueries has a join.
@@ -53,26 +52,12 @@ pub(crate) fn may_fail_late(plan: &LogicalPlan) -> bool {
 }
 
 /// Replaces each top-k sort, whose heap cannot spill, with a whole sort and a limit.
-#[derive(Debug)]
-struct WholeSorts;
-
-impl PhysicalOptimizerRule for WholeSorts {
-    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        let rewritten = plan.rewrite_up(|plan| {
-            let limited = plan.downcast_ref::<SortExec>().and_then(|sort| Some((sort, sort.fetch()?)));
-            let Some((sort, limit)) = limited else { return Ok(Transformed::no(plan)) };
-            let whole = SortExec::new(sort.expr().clone(), Arc::clone(sort.input()))
-                .with_preserve_partitioning(sort.preserve_partitioning());
-            Ok(Transformed::yes(Arc::new(LocalLimitExec::new(Arc::new(whole), limit)) as Plan))
-        });
-        Ok(rewritten?.data)
-    }
-
-    fn name(&self) -> &str {
-        "WholeSorts"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+fn whole_sorts(plan: Plan) -> Result<Plan> {
+    plan.replace_up(|plan| {
+        let limited = plan.downcast_ref::<SortExec>().and_then(|sort| Some((sort, sort.fetch()?)));
+        let Some((sort, limit)) = limited else { return Ok(None) };
+        let whole = SortExec::new(sort.expr().clone(), Arc::clone(sort.input()))
+            .with_preserve_partitioning(sort.preserve_partitioning());
+        Ok(Some(Arc::new(LocalLimitExec::new(Arc::new(whole), limit)) as Plan))
+    })
 }

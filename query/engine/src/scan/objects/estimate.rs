@@ -7,10 +7,7 @@
 use super::Object;
 use crate::scan::pass_through::PassThrough;
 use crate::walk::Walk;
-use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::memory::LazyMemoryExec;
 use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
@@ -72,25 +69,8 @@ pub(crate) fn attach(plan: Plan, rows: usize) -> Plan {
 
 /// Adds estimates for `unnest` and `generate_series`. Without an estimate, a join would hold whichever side comes first
 /// in the SQL text.
-#[derive(Debug)]
-pub(crate) struct EstimateGenerated;
-
-impl PhysicalOptimizerRule for EstimateGenerated {
-    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        let estimated = plan.rewrite_up(|plan| match generated_rows(&plan) {
-            Some(rows) => Ok(Transformed::yes(attach(plan, rows))),
-            None => Ok(Transformed::no(plan)),
-        });
-        Ok(estimated?.data)
-    }
-
-    fn name(&self) -> &str {
-        "EstimateGenerated"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+pub(crate) fn attach_to_generated(plan: Plan) -> Result<Plan> {
+    plan.replace_up(|plan| Ok(generated_rows(plan).map(|rows| attach(Arc::clone(plan), rows))))
 }
 
 fn generated_rows(plan: &Plan) -> Option<usize> {
@@ -103,23 +83,6 @@ fn generated_rows(plan: &Plan) -> Option<usize> {
 }
 
 /// Removes the estimate nodes, because DataFusion cannot push a filter, limit or projection through them.
-#[derive(Debug)]
-pub(crate) struct RemoveEstimates;
-
-impl PhysicalOptimizerRule for RemoveEstimates {
-    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        let removed = plan.rewrite_up(|plan| match plan.name() == NAME {
-            true => Ok(Transformed::yes(Arc::clone(plan.children()[0]))),
-            false => Ok(Transformed::no(plan)),
-        });
-        Ok(removed?.data)
-    }
-
-    fn name(&self) -> &str {
-        "RemoveEstimates"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+pub(crate) fn remove_all(plan: Plan) -> Result<Plan> {
+    plan.replace_up(|plan| Ok((plan.name() == NAME).then(|| Arc::clone(plan.children()[0]))))
 }

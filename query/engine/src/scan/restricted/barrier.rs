@@ -2,7 +2,7 @@
 //! [harmless](super::harmless) filters and projections towards the hidden rows.
 //!
 //! Limits do not pass downwards, and statistics do not pass upwards. The node changes no row, and is
-//! [removed](RemoveBarriers) when the optimiser has finished.
+//! [removed](remove_all) when the optimiser has finished.
 use super::harmless::is_harmless;
 use crate::walk::Walk;
 use datafusion::common::config::ConfigOptions;
@@ -11,7 +11,6 @@ use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::filter_pushdown::{
@@ -109,21 +108,8 @@ impl ExecutionPlan for Barrier {
 /// the tallies and the cache of aggregates. A scan computes the columns that these add after its conditions.
 ///
 /// A barrier stays if a filter is left above it, which tallying would move into the scan.
-#[derive(Debug)]
-pub(crate) struct RemoveBarriers;
-
-impl PhysicalOptimizerRule for RemoveBarriers {
-    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        Ok(remove(plan, false)?.data)
-    }
-
-    fn name(&self) -> &str {
-        "RemoveBarriers"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+pub(crate) fn remove_all(plan: Plan) -> Result<Plan> {
+    Ok(remove(plan, false)?.data)
 }
 
 fn remove(plan: Plan, is_below_filter: bool) -> Result<Transformed<Plan>> {

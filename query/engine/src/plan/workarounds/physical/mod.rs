@@ -11,7 +11,6 @@ pub(crate) mod null_ranges;
 
 use crate::walk::Walk;
 use datafusion::common::JoinType;
-use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::logical_expr::{ReversedUDAF, SetMonotonicity};
@@ -19,7 +18,6 @@ use datafusion::physical_expr::AcrossPartitions;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
 use datafusion::physical_expr::window::{PlainAggregateWindowExpr, SlidingAggregateWindowExpr};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
-use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::filter::FilterExec;
@@ -38,21 +36,8 @@ use std::sync::Arc;
 type Plan = Arc<dyn ExecutionPlan>;
 
 /// Inserts the fences. This rule must run before all other physical rules.
-#[derive(Debug)]
-pub(crate) struct AddFences;
-
-impl PhysicalOptimizerRule for AddFences {
-    fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        Ok(add_fences(plan.rewrite_down(offset_above_its_sort)?.data, None)?.data)
-    }
-
-    fn name(&self) -> &str {
-        "AddFences"
-    }
-
-    fn schema_check(&self) -> bool {
-        true
-    }
+pub(crate) fn with_fences(plan: Plan) -> Result<Plan> {
+    Ok(add_fences(plan.rewrite_down(offset_above_its_sort)?.data, None)?.data)
 }
 
 /// Moves an `OFFSET` down past any projections, to sit directly above its sort. If a projection between the two dropped
