@@ -2,8 +2,8 @@
 //!
 //! `regexp_extract` returns the text captured by a group, or the whole match if no group is given. The result is null
 //! if nothing matches.
-use super::{documents, simple};
-use arrow::array::{Array, ArrayRef, AsArray, ListBuilder, StringArray, StringBuilder};
+use super::simple;
+use arrow::array::{Array, ArrayRef, AsArray, ListBuilder, StringBuilder};
 use arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::{ScalarValue, exec_datafusion_err, exec_err};
 use datafusion::error::Result;
@@ -104,61 +104,33 @@ pub(super) fn extract() -> ScalarUDF {
         TypeSignature::Exact(vec![DataType::Utf8, DataType::Utf8]),
         TypeSignature::Exact(vec![DataType::Utf8, DataType::Utf8, DataType::Int64]),
     ];
-    ScalarUDF::new_from_impl(Extract { signature: Signature::one_of(forms, Volatility::Immutable) })
+    let signature = Signature::one_of(forms, Volatility::Immutable);
+    simple::costly("regexp_extract", signature, DataType::Utf8, |_| Ok(()), extracted)
 }
 
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct Extract {
-    signature: Signature,
-}
-
-impl ScalarUDFImpl for Extract {
-    fn name(&self) -> &str {
-        "regexp_extract"
-    }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn documentation(&self) -> Option<&Documentation> {
-        documents::of(self.name())
-    }
-
-    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(DataType::Utf8)
-    }
-
-    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let is_scalar = call.args.iter().all(|value| matches!(value, ColumnarValue::Scalar(_)));
-        let rows = if is_scalar { 1 } else { call.number_rows };
-        let arrays = call.args.iter().map(|value| value.to_array(rows)).collect::<Result<Vec<ArrayRef>>>()?;
-        let texts = arrays[0].as_string::<i32>();
-        let patterns = arrays[1].as_string::<i32>();
-        let groups = arrays.get(2).map(|groups| groups.as_primitive::<Int64Type>());
-        // Keep the last compiled pattern, because the pattern is nearly always the same for every row.
-        let mut compiled: Option<(&str, Regex)> = None;
-        let mut found = StringBuilder::with_capacity(rows, 0);
-        for row in 0..rows {
-            if texts.is_null(row) || patterns.is_null(row) || groups.is_some_and(|groups| groups.is_null(row)) {
-                found.append_null();
-                continue;
-            }
-            let pattern = patterns.value(row);
-            let regex = match compiled.take() {
-                Some((known, regex)) if known == pattern => regex,
-                _ => compile(self.name(), pattern)?,
-            };
-            let group = groups.map_or(0, |groups| groups.value(row));
-            found.append_option(find(&regex, pattern, texts.value(row), group)?);
-            compiled = Some((pattern, regex));
+fn extracted(arrays: &[ArrayRef]) -> Result<ArrayRef> {
+    let rows = arrays[0].len();
+    let texts = arrays[0].as_string::<i32>();
+    let patterns = arrays[1].as_string::<i32>();
+    let groups = arrays.get(2).map(|groups| groups.as_primitive::<Int64Type>());
+    // Keep the last compiled pattern, because the pattern is nearly always the same for every row.
+    let mut compiled: Option<(&str, Regex)> = None;
+    let mut found = StringBuilder::with_capacity(rows, 0);
+    for row in 0..rows {
+        if texts.is_null(row) || patterns.is_null(row) || groups.is_some_and(|groups| groups.is_null(row)) {
+            found.append_null();
+            continue;
         }
-        let found: StringArray = found.finish();
-        match is_scalar {
-            true => Ok(ColumnarValue::Scalar(datafusion::common::ScalarValue::try_from_array(&found, 0)?)),
-            false => Ok(ColumnarValue::Array(Arc::new(found))),
-        }
+        let pattern = patterns.value(row);
+        let regex = match compiled.take() {
+            Some((known, regex)) if known == pattern => regex,
+            _ => compile("regexp_extract", pattern)?,
+        };
+        let group = groups.map_or(0, |groups| groups.value(row));
+        found.append_option(find(&regex, pattern, texts.value(row), group)?);
+        compiled = Some((pattern, regex));
     }
+    Ok(Arc::new(found.finish()))
 }
 
 pub(super) fn compile(function: &str, pattern: &str) -> Result<Regex> {

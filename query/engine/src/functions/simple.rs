@@ -3,6 +3,7 @@
 use super::documents;
 use arrow::array::ArrayRef;
 use arrow::datatypes::{DataType, Field, FieldRef};
+use datafusion::common::ScalarValue;
 use datafusion::error::Result;
 use datafusion::logical_expr::{
     ColumnarValue, Documentation, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
@@ -28,7 +29,7 @@ pub(crate) fn function(
     evaluate: impl Fn(&[ArrayRef]) -> Result<ArrayRef> + Send + Sync + 'static,
 ) -> ScalarUDF {
     let signature = Signature::exact(takes, Volatility::Immutable);
-    ScalarUDF::new_from_impl(Simple { name, signature, returns, check: |_| Ok(()), evaluate: Box::new(evaluate) })
+    Simple::new(name, signature, returns, Box::new(evaluate)).into()
 }
 
 /// Builds a function that can be called with any of the signatures in `forms`.
@@ -39,7 +40,7 @@ pub(super) fn with_forms(
     evaluate: Evaluate,
 ) -> ScalarUDF {
     let signature = Signature::one_of(forms, Volatility::Immutable);
-    ScalarUDF::new_from_impl(Simple { name, signature, returns, check: |_| Ok(()), evaluate: Box::new(evaluate) })
+    Simple::new(name, signature, returns, Box::new(evaluate)).into()
 }
 
 /// Builds a function of `takes` arguments whose types no signature can describe, so that `check` must validate them.
@@ -51,7 +52,18 @@ pub(super) fn with_check(
     evaluate: Evaluate,
 ) -> ScalarUDF {
     let signature = Signature::any(takes, Volatility::Immutable);
-    ScalarUDF::new_from_impl(Simple { name, signature, returns, check, evaluate: Box::new(evaluate) })
+    Simple { check, ..Simple::new(name, signature, returns, Box::new(evaluate)) }.into()
+}
+
+/// Builds a costly function. If all arguments are constants, it is evaluated once for a batch instead of for each row.
+pub(super) fn costly(
+    name: &'static str,
+    takes: Signature,
+    returns: DataType,
+    check: Check,
+    evaluate: Evaluate,
+) -> ScalarUDF {
+    Simple { check, is_costly: true, ..Simple::new(name, takes, returns, Box::new(evaluate)) }.into()
 }
 
 /// Builds a function of one argument that does not show in column names: `count(DISTINCT f(x))` is named like
@@ -94,7 +106,14 @@ struct Simple {
     signature: Signature,
     returns: DataType,
     check: Check,
+    is_costly: bool,
     evaluate: Box<EvaluateClosure>,
+}
+
+impl Simple {
+    fn new(name: &'static str, signature: Signature, returns: DataType, evaluate: Box<EvaluateClosure>) -> Simple {
+        Simple { name, signature, returns, check: |_| Ok(()), is_costly: false, evaluate }
+    }
 }
 
 impl Debug for Simple {
@@ -143,6 +162,10 @@ impl ScalarUDFImpl for Simple {
     }
 
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        if self.is_costly && call.args.iter().all(|it| matches!(it, ColumnarValue::Scalar(_))) {
+            let result = (self.evaluate)(&ColumnarValue::values_to_arrays(&call.args)?)?;
+            return ScalarValue::try_from_array(&result, 0).map(ColumnarValue::Scalar);
+        }
         let arguments = call.args.iter().map(|it| it.to_array(call.number_rows)).collect::<Result<Vec<_>>>()?;
         (self.evaluate)(&arguments).map(ColumnarValue::Array)
     }

@@ -5,16 +5,15 @@
 //! without loss, whereas a percentile of percentiles has no bound on its error.
 pub(super) mod scale;
 
-use super::documents;
+use super::simple;
 use arrow::array::{ArrayRef, BinaryArray, Float64Array};
-use arrow::datatypes::{DataType, Field, FieldRef};
+use arrow::datatypes::DataType;
 use datafusion::common::cast::{as_binary_array, as_float64_array};
 use datafusion::common::{DataFusionError, ScalarValue, exec_datafusion_err, plan_datafusion_err};
 use datafusion::error::Result;
 use datafusion::logical_expr::function::AccumulatorArgs;
 use datafusion::logical_expr::{
-    Accumulator, AggregateUDF, ColumnarValue, Documentation, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF,
-    ScalarUDFImpl, Signature, Volatility, create_udaf,
+    Accumulator, AggregateUDF, ReturnFieldArgs, ScalarUDF, Signature, Volatility, create_udaf,
 };
 use metlog_model::sent::sketch::Bins;
 use sketches_ddsketch::DDSketch;
@@ -35,47 +34,19 @@ pub(super) fn merge() -> AggregateUDF {
 /// `sketch_quantile(sketch, q) -> double`, with `q` from 0 to 1, at the rank of [`Bins::quantile`]. Null if either
 /// argument is null, or the sketch is empty.
 pub(super) fn quantile() -> ScalarUDF {
-    let arguments = vec![DataType::Binary, DataType::Float64];
-    ScalarUDF::new_from_impl(Quantile { signature: Signature::exact(arguments, Volatility::Immutable) })
+    let signature = Signature::exact(vec![DataType::Binary, DataType::Float64], Volatility::Immutable);
+    simple::costly("sketch_quantile", signature, DataType::Float64, check_constant, quantiles)
 }
 
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct Quantile {
-    signature: Signature,
-}
-
-impl ScalarUDFImpl for Quantile {
-    fn name(&self) -> &str {
-        "sketch_quantile"
+/// Rejects a constant `q` outside 0 to 1 during planning, so that the mistake is reported even if there are no rows.
+fn check_constant(arguments: &ReturnFieldArgs) -> Result<()> {
+    if let [_, Some(q)] = arguments.scalar_arguments
+        && let Ok(ScalarValue::Float64(Some(q))) = q.cast_to(&DataType::Float64)
+        && !is_quantile(q)
+    {
+        return Err(no_quantile(q));
     }
-
-    fn signature(&self) -> &Signature {
-        &self.signature
-    }
-
-    fn documentation(&self) -> Option<&Documentation> {
-        documents::of(self.name())
-    }
-
-    fn return_type(&self, _: &[DataType]) -> Result<DataType> {
-        Ok(DataType::Float64)
-    }
-
-    /// Rejects a constant `q` outside 0 to 1 during planning, so that the mistake is reported even if there are no
-    /// rows.
-    fn return_field_from_args(&self, arguments: ReturnFieldArgs) -> Result<FieldRef> {
-        if let [_, Some(q)] = arguments.scalar_arguments
-            && let Ok(ScalarValue::Float64(Some(q))) = q.cast_to(&DataType::Float64)
-            && !is_quantile(q)
-        {
-            return Err(no_quantile(q));
-        }
-        Ok(Arc::new(Field::new(self.name(), DataType::Float64, true)))
-    }
-
-    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        quantiles(&call.args)
-    }
+    Ok(())
 }
 
 fn is_quantile(q: f64) -> bool {
@@ -137,17 +108,12 @@ impl Accumulator for Merge {
     }
 }
 
-fn quantiles(arguments: &[ColumnarValue]) -> Result<ColumnarValue> {
-    let is_scalar = arguments.iter().all(|argument| matches!(argument, ColumnarValue::Scalar(_)));
-    let arrays = ColumnarValue::values_to_arrays(arguments)?;
+fn quantiles(arrays: &[ArrayRef]) -> Result<ArrayRef> {
     let sketches = as_binary_array(&arrays[0])?;
     let quantiles = as_float64_array(&arrays[1])?;
     let found: Float64Array =
         sketches.iter().zip(quantiles).map(|(sketch, q)| quantile_of(sketch, q)).collect::<Result<_>>()?;
-    match is_scalar {
-        true => Ok(ColumnarValue::Scalar(ScalarValue::try_from_array(&found, 0)?)),
-        false => Ok(ColumnarValue::Array(Arc::new(found))),
-    }
+    Ok(Arc::new(found))
 }
 
 fn quantile_of(sketch: Option<&[u8]>, q: Option<f64>) -> Result<Option<f64>> {
