@@ -27,6 +27,12 @@ pub(crate) fn walk_expressions<B>(sql: &impl Visit, look: impl FnMut(&Expr) -> C
     visit(sql, &mut EachExpression(look))
 }
 
+/// True if any expression passes a test. The walk stops at the first that does.
+pub(crate) fn any_expression(sql: &impl Visit, mut is_wanted: impl FnMut(&Expr) -> bool) -> bool {
+    let look = |expr: &Expr| if is_wanted(expr) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
+    walk_expressions(sql, look).is_break()
+}
+
 /// Lets `rewrite` change each expression, after its operands.
 pub(crate) fn rewrite_expressions(sql: &mut impl VisitMut, rewrite: impl FnMut(&mut Expr)) {
     _ = visit_mut(sql, &mut EachExpression(rewrite));

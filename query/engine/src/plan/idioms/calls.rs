@@ -11,7 +11,6 @@ use datafusion::sql::sqlparser::ast::{
     Visit,
 };
 use std::mem::take;
-use std::ops::ControlFlow;
 
 /// An expression with more nodes than this is never copied, since copies of copies would let a short query grow
 /// exponentially.
@@ -76,11 +75,7 @@ pub(super) fn translate(expr: &mut Expr) -> Result<(), Error> {
 }
 
 pub(super) fn has_column(items: &impl Visit) -> bool {
-    let find = |expr: &Expr| match expr {
-        Expr::Identifier(_) | Expr::CompoundIdentifier(_) => ControlFlow::Break(()),
-        _ => ControlFlow::Continue(()),
-    };
-    walk::sql::walk_expressions(items, find).is_break()
+    walk::sql::any_expression(items, |expr| matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_)))
 }
 
 /// Returns the `CASE`, `IS NULL` or cast that a call stands for, or `None` unless the function is in [`SYNTAX`].
@@ -244,11 +239,10 @@ pub(super) fn invalid(message: impl Into<String>) -> Error {
 /// True if `sql` is small enough for a rewrite to repeat it: see [`COPIED_PARTS_MAX`].
 pub(super) fn may_be_copied(sql: &impl Visit) -> bool {
     let mut parts = 0;
-    let count = |_: &Expr| {
+    !walk::sql::any_expression(sql, |_| {
         parts += 1;
-        if parts > COPIED_PARTS_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    };
-    walk::sql::walk_expressions(sql, count).is_continue()
+        parts > COPIED_PARTS_MAX
+    })
 }
 
 pub(super) fn name(call: &Function) -> String {

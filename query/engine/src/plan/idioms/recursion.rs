@@ -19,7 +19,6 @@ use datafusion::sql::sqlparser::ast::{
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 use std::cmp::Ordering;
-use std::ops::ControlFlow;
 
 /// The alias that marks a step whose `ORDER BY` was dropped. The query's result then carries a note that tells the
 /// user.
@@ -72,11 +71,8 @@ fn is_endless(step: &Cte) -> bool {
     let Some((_, next)) = sides(step) else { return false };
     let keeps_duplicates = matches!(*step.query.body, SetExpr::SetOperation { set_quantifier: SetQuantifier::All, .. });
     let has_new_values = (0..next.projection.len()).any(|at| trend(step, at).is_some_and(Ordering::is_ne));
-    let stop_at_unnest = |part: &Expr| match part {
-        Expr::Function(call) if calls::name(call) == "unnest" => ControlFlow::Break(()),
-        _ => ControlFlow::Continue(()),
-    };
-    let has_unnest = walk::sql::walk_expressions(&next.projection, stop_at_unnest).is_break();
+    let is_unnest = |part: &Expr| matches!(part, Expr::Function(call) if calls::name(call) == "unnest");
+    let has_unnest = walk::sql::any_expression(&next.projection, is_unnest);
     let mut conditions = next.selection.iter().chain(&next.having).chain(&next.qualify);
     (keeps_duplicates || has_new_values)
         && reads_only_step(next, step)
@@ -160,11 +156,7 @@ fn counts_in_order(step: &Cte) -> Option<()> {
     let at = position(&key.expr).or_else(|| place_of(&key.expr, step))?;
     let direction = if key.options.asc == Some(false) { BinaryOperator::Minus } else { BinaryOperator::Plus };
     // A table, or a call such as `unnest`, could start several counters at once, whose rows would interleave.
-    let stop_at_call = |part: &Expr| match part {
-        Expr::Function(_) => ControlFlow::Break(()),
-        _ => ControlFlow::Continue(()),
-    };
-    let has_call = walk::sql::walk_expressions(&first.projection, stop_at_call).is_break();
+    let has_call = walk::sql::any_expression(&first.projection, |part| matches!(part, Expr::Function(_)));
     (reads_only_step(next, step) && first.from.is_empty() && !has_call && is_counter(step, at, &direction))
         .then_some(())
 }

@@ -108,11 +108,7 @@ fn is_named(key: &ObjectName, name: &str) -> bool {
 
 /// True if a clause mentions `key` without a table name.
 fn mentions(clause: &impl Visit, key: &ObjectName) -> bool {
-    let find = |expr: &Expr| match expr {
-        Expr::Identifier(name) if is_named(key, &name.value) => ControlFlow::Break(()),
-        _ => ControlFlow::Continue(()),
-    };
-    walk::sql::walk_expressions(clause, find).is_break()
+    walk::sql::any_expression(clause, |expr| matches!(expr, Expr::Identifier(name) if is_named(key, &name.value)))
 }
 
 /// Refuses `INTERSECT ALL` and `EXCEPT ALL`, for which DataFusion keeps all copies of a row or none, instead of
