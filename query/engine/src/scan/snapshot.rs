@@ -193,6 +193,7 @@ impl fmt::Debug for Sources {
 }
 
 /// The DataFusion schema of one query, whose tables all read from the same [`Sources`].
+#[derive(Debug)]
 pub(crate) struct Snapshot {
     /// The tables visible to the user.
     tables: Vec<(&'static str, Arc<dyn TableProvider>)>,
@@ -234,12 +235,6 @@ impl Snapshot {
         let catalogs = MemoryCatalogProviderList::new();
         catalogs.register_catalog(CATALOG.to_owned(), Arc::new(catalog));
         Ok(Arc::new(catalogs))
-    }
-}
-
-impl fmt::Debug for Snapshot {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Snapshot").field("tables", &self.tables).finish_non_exhaustive()
     }
 }
 

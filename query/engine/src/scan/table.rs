@@ -30,7 +30,6 @@ use metlog_model::table::Table;
 use metlog_model::time::{Hour, MINUTE};
 use parquet::arrow::arrow_reader::ArrowReaderOptions;
 use std::collections::BTreeSet;
-use std::fmt;
 use std::sync::Arc;
 
 /// The most large objects whose footers are fetched in order to sort them by time, in a search for the newest rows.
@@ -44,6 +43,7 @@ const ORDERED_OBJECTS_MAX: usize = 64;
 const SHORT_RANGE_MICROS: i64 = 30 * MINUTE;
 
 /// A table of hot and stored rows, as one query sees it.
+#[derive(Debug)]
 pub(crate) struct FactTable {
     table: Table,
     schema: SchemaRef,
@@ -83,12 +83,6 @@ impl FactTable {
     /// Leaves the rows of all objects of these hours out of the table.
     pub(crate) fn without_hours(self, left_out_hours: BTreeSet<Hour>) -> FactTable {
         FactTable { left_out_hours, ..self }
-    }
-}
-
-impl fmt::Debug for FactTable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("FactTable").field(&self.table.name()).finish()
     }
 }
 

@@ -36,7 +36,6 @@ use metlog_catalog::Side;
 use metlog_model::table::Table;
 use metlog_model::trace_summary::{self, NAME, SPAN_COLUMNS};
 use std::collections::{BTreeSet, HashMap};
-use std::fmt;
 use std::sync::Arc;
 
 const TIME: &str = "timestamp";
@@ -44,17 +43,12 @@ const TIME: &str = "timestamp";
 const CHUNK_BYTES_MAX: usize = 32 << 20;
 
 /// The table `trace_summaries` for one query.
+#[derive(Debug)]
 pub(crate) struct Summaries {
     /// The table `spans`, filtered by the user's permissions.
     pub(crate) spans: Arc<dyn TableProvider>,
     /// The source of stored summaries. `None` for a restricted user, because stored summaries cover all services.
     pub(crate) stored: Option<Arc<Sources>>,
-}
-
-impl fmt::Debug for Summaries {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(NAME)
-    }
 }
 
 impl TableProvider for Summaries {

@@ -27,10 +27,10 @@ use datafusion::physical_plan::filter::FilterExecBuilder;
 use harmless::is_harmless;
 use metlog_model::table::{Owner, PARTITION_COLUMNS, Table};
 use std::collections::BTreeSet;
-use std::fmt;
 use std::sync::Arc;
 
 /// A table restricted to the rows that a user may see.
+#[derive(Debug)]
 pub(crate) struct Filtered {
     table: Table,
     /// What decides which logger a row belongs to.
@@ -52,12 +52,6 @@ impl Filtered {
         }
         let owner = table.definition().owner?;
         Some(Arc::new(Filtered { table, owner, inner, permissions: Arc::clone(permissions) }))
-    }
-}
-
-impl fmt::Debug for Filtered {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Filtered").field(&self.table.name()).finish()
     }
 }
 
