@@ -57,6 +57,8 @@ const MESSAGE_BYTES_MAX: usize = 4 * crate::plan::prepare::SQL_BYTES_MAX;
 /// Starts a session with these permissions and returns the bearer token for later calls.
 pub type BeginSession = Arc<dyn Fn(&Permissions) -> String + Send + Sync>;
 
+type InfoRequest = Request<FlightDescriptor>;
+type GetInfo = Result<Response<FlightInfo>, Status>;
 type DoGet<S> = Result<Response<<S as FlightService>::DoGetStream>, Status>;
 
 /// The Flight SQL routes, to be served over HTTP/2. Requests must have [`Permissions`] in their extensions.
@@ -100,7 +102,7 @@ fn sql_of(handle: &[u8]) -> Result<&str, Status> {
 }
 
 /// Builds the `FlightInfo` that gives a client a result's schema and the ticket for fetching the rows.
-fn leads(schema: &Schema, ticket: Ticket, descriptor: FlightDescriptor) -> Result<Response<FlightInfo>, Status> {
+fn leads(schema: &Schema, ticket: Ticket, descriptor: FlightDescriptor) -> GetInfo {
     // An endpoint without a location means this server, at whatever address the client already uses.
     let endpoint = FlightEndpoint::new().with_ticket(ticket);
     let info = FlightInfo::new().try_with_schema(schema).map_err(broken)?;
@@ -109,11 +111,7 @@ fn leads(schema: &Schema, ticket: Ticket, descriptor: FlightDescriptor) -> Resul
 
 /// Builds the `FlightInfo` for a command that asks for metadata, such as the list of tables. The ticket is the command
 /// itself.
-fn repeats(
-    command: impl ProstMessageExt,
-    schema: &Schema,
-    request: Request<FlightDescriptor>,
-) -> Result<Response<FlightInfo>, Status> {
+fn repeats(command: impl ProstMessageExt, schema: &Schema, request: InfoRequest) -> GetInfo {
     permissions(&request)?;
     leads(schema, Ticket::new(command.as_any().encode_to_vec()), request.into_inner())
 }
@@ -217,11 +215,7 @@ impl FlightSqlService for Flight {
         Ok(response)
     }
 
-    async fn get_flight_info_statement(
-        &self,
-        query: CommandStatementQuery,
-        request: Request<FlightDescriptor>,
-    ) -> Result<Response<FlightInfo>, Status> {
+    async fn get_flight_info_statement(&self, query: CommandStatementQuery, request: InfoRequest) -> GetInfo {
         let schema = self.schema_for(&query.query, &request).await?;
         let ticket = TicketStatementQuery { statement_handle: query.query.into() };
         leads(&schema, Ticket::new(ticket.as_any().encode_to_vec()), request.into_inner())
@@ -255,8 +249,8 @@ impl FlightSqlService for Flight {
     async fn get_flight_info_prepared_statement(
         &self,
         query: CommandPreparedStatementQuery,
-        request: Request<FlightDescriptor>,
-    ) -> Result<Response<FlightInfo>, Status> {
+        request: InfoRequest,
+    ) -> GetInfo {
         let schema = self.schema_for(sql_of(&query.prepared_statement_handle)?, &request).await?;
         leads(&schema, Ticket::new(query.as_any().encode_to_vec()), request.into_inner())
     }
@@ -306,11 +300,7 @@ impl FlightSqlService for Flight {
         self.running.act(&request.into_inner(), &permissions)
     }
 
-    async fn get_flight_info_catalogs(
-        &self,
-        query: CommandGetCatalogs,
-        request: Request<FlightDescriptor>,
-    ) -> Result<Response<FlightInfo>, Status> {
+    async fn get_flight_info_catalogs(&self, query: CommandGetCatalogs, request: InfoRequest) -> GetInfo {
         repeats(query, &query.into_builder().schema(), request)
     }
 
@@ -321,11 +311,7 @@ impl FlightSqlService for Flight {
         whole(builder.build().map_err(Status::from)?)
     }
 
-    async fn get_flight_info_schemas(
-        &self,
-        query: CommandGetDbSchemas,
-        request: Request<FlightDescriptor>,
-    ) -> Result<Response<FlightInfo>, Status> {
+    async fn get_flight_info_schemas(&self, query: CommandGetDbSchemas, request: InfoRequest) -> GetInfo {
         repeats(query.clone(), &query.into_builder().schema(), request)
     }
 
@@ -334,11 +320,7 @@ impl FlightSqlService for Flight {
         whole(lists::schemas(query)?)
     }
 
-    async fn get_flight_info_tables(
-        &self,
-        query: CommandGetTables,
-        request: Request<FlightDescriptor>,
-    ) -> Result<Response<FlightInfo>, Status> {
+    async fn get_flight_info_tables(&self, query: CommandGetTables, request: InfoRequest) -> GetInfo {
         repeats(query.clone(), &query.into_builder().schema(), request)
     }
 
@@ -346,11 +328,7 @@ impl FlightSqlService for Flight {
         whole(self.tables(query, &permissions(&request)?).await?)
     }
 
-    async fn get_flight_info_table_types(
-        &self,
-        query: CommandGetTableTypes,
-        request: Request<FlightDescriptor>,
-    ) -> Result<Response<FlightInfo>, Status> {
+    async fn get_flight_info_table_types(&self, query: CommandGetTableTypes, request: InfoRequest) -> GetInfo {
         repeats(query, &query.into_builder().schema(), request)
     }
 
@@ -361,11 +339,7 @@ impl FlightSqlService for Flight {
         whole(builder.build().map_err(Status::from)?)
     }
 
-    async fn get_flight_info_sql_info(
-        &self,
-        query: CommandGetSqlInfo,
-        request: Request<FlightDescriptor>,
-    ) -> Result<Response<FlightInfo>, Status> {
+    async fn get_flight_info_sql_info(&self, query: CommandGetSqlInfo, request: InfoRequest) -> GetInfo {
         let schema = query.clone().into_builder(info::data(&self.pool)?).schema();
         repeats(query, &schema, request)
     }
@@ -375,11 +349,7 @@ impl FlightSqlService for Flight {
         whole(query.into_builder(info::data(&self.pool)?).build().map_err(Status::from)?)
     }
 
-    async fn get_flight_info_xdbc_type_info(
-        &self,
-        query: CommandGetXdbcTypeInfo,
-        request: Request<FlightDescriptor>,
-    ) -> Result<Response<FlightInfo>, Status> {
+    async fn get_flight_info_xdbc_type_info(&self, query: CommandGetXdbcTypeInfo, request: InfoRequest) -> GetInfo {
         repeats(query, &query.into_builder(types::data()?).schema(), request)
     }
 
@@ -388,11 +358,7 @@ impl FlightSqlService for Flight {
         whole(query.into_builder(types::data()?).build().map_err(Status::from)?)
     }
 
-    async fn get_flight_info_primary_keys(
-        &self,
-        query: CommandGetPrimaryKeys,
-        request: Request<FlightDescriptor>,
-    ) -> Result<Response<FlightInfo>, Status> {
+    async fn get_flight_info_primary_keys(&self, query: CommandGetPrimaryKeys, request: InfoRequest) -> GetInfo {
         repeats(query, &lists::primary_keys(), request)
     }
 
@@ -401,11 +367,7 @@ impl FlightSqlService for Flight {
         none(lists::primary_keys())
     }
 
-    async fn get_flight_info_exported_keys(
-        &self,
-        query: CommandGetExportedKeys,
-        request: Request<FlightDescriptor>,
-    ) -> Result<Response<FlightInfo>, Status> {
+    async fn get_flight_info_exported_keys(&self, query: CommandGetExportedKeys, request: InfoRequest) -> GetInfo {
         repeats(query, &lists::foreign_keys(), request)
     }
 
@@ -414,11 +376,7 @@ impl FlightSqlService for Flight {
         none(lists::foreign_keys())
     }
 
-    async fn get_flight_info_imported_keys(
-        &self,
-        query: CommandGetImportedKeys,
-        request: Request<FlightDescriptor>,
-    ) -> Result<Response<FlightInfo>, Status> {
+    async fn get_flight_info_imported_keys(&self, query: CommandGetImportedKeys, request: InfoRequest) -> GetInfo {
         repeats(query, &lists::foreign_keys(), request)
     }
 
@@ -427,11 +385,7 @@ impl FlightSqlService for Flight {
         none(lists::foreign_keys())
     }
 
-    async fn get_flight_info_cross_reference(
-        &self,
-        query: CommandGetCrossReference,
-        request: Request<FlightDescriptor>,
-    ) -> Result<Response<FlightInfo>, Status> {
+    async fn get_flight_info_cross_reference(&self, query: CommandGetCrossReference, request: InfoRequest) -> GetInfo {
         repeats(query, &lists::foreign_keys(), request)
     }
 
