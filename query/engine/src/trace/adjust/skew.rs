@@ -14,25 +14,16 @@ use crate::trace::{Span, SpanId, Trace, Value, value_of};
 use std::collections::HashMap;
 use std::time::Duration;
 
-/// A host's clock offset in nanoseconds, estimated from one of the host's spans.
-#[derive(Clone, Copy, Default)]
-struct Skew {
-    delta: i128,
-}
-
 /// Shifts the times of spans whose host's clock seems to be off. A shift of more than `delta_max` is only reported in a
 /// warning, so with zero no time changes. A trace with duplicate span ids is not shifted at all.
 pub(super) fn adjust(trace: &mut Trace, delta_max: Duration) {
     let mut places: HashMap<SpanId, usize> = HashMap::new();
-    let mut is_first = Vec::with_capacity(trace.spans.len());
     for (at, span) in trace.spans.iter_mut().enumerate() {
-        let is_new = places.insert(span.span_id, at).is_none();
-        if !is_new {
+        if places.insert(span.span_id, at).is_some() {
             span.warnings.push("duplicate span IDs; skipping clock skew adjustment".to_owned());
         }
-        is_first.push(is_new);
     }
-    if is_first.contains(&false) {
+    if places.len() < trace.spans.len() {
         // Without unique span ids there is no tree to adjust.
         return;
     }
@@ -52,15 +43,15 @@ pub(super) fn adjust(trace: &mut Trace, delta_max: Duration) {
         }
     }
     let hosts: Vec<String> = trace.spans.iter().map(host).collect();
-    // Walk down the tree. Each entry is a span, with its parent and the parent's skew. A child on its parent's host has
-    // the same clock, and so gets the same shift.
-    let mut left: Vec<(usize, Option<(usize, Skew)>)> = roots.into_iter().map(|root| (root, None)).collect();
+    // Walk down the tree. Each entry is a span, with its parent and the parent's skew in nanoseconds. A child on its
+    // parent's host has the same clock, and so gets the same shift.
+    let mut left: Vec<(usize, Option<(usize, i128)>)> = roots.into_iter().map(|root| (root, None)).collect();
     while let Some((at, above)) = left.pop() {
-        let mut skew = Skew::default();
+        let mut skew = 0;
         if let Some((parent, of_parent)) = above {
             let is_same_host = !hosts[at].is_empty() && hosts[at] == hosts[parent];
-            skew = if is_same_host { of_parent } else { Skew { delta: delta(&trace.spans[parent], &trace.spans[at]) } };
-            shift(&mut trace.spans[at], skew.delta, delta_max);
+            skew = if is_same_host { of_parent } else { delta(&trace.spans[parent], &trace.spans[at]) };
+            shift(&mut trace.spans[at], skew, delta_max);
         }
         left.extend(children[at].iter().map(|child| (*child, Some((at, skew)))));
     }
@@ -124,33 +115,28 @@ fn shift(span: &mut Span, delta: i128, delta_max: Duration) {
 pub(crate) fn go_duration(nanos: i128) -> String {
     let sign = if nanos < 0 { "-" } else { "" };
     let size = nanos.unsigned_abs();
-    let decimal = |unit: u128, name: &str| {
-        let fraction = format!("{:0width$}", size % unit, width = unit.ilog10() as usize);
-        let fraction = fraction.trim_end_matches('0');
-        let point = if fraction.is_empty() { "" } else { "." };
-        format!("{sign}{}{point}{fraction}{name}", size / unit)
-    };
     match size {
         0 => "0s".to_owned(),
         1..1_000 => format!("{sign}{size}ns"),
-        1_000..1_000_000 => decimal(1_000, "µs"),
-        1_000_000..1_000_000_000 => decimal(1_000_000, "ms"),
+        1_000..1_000_000 => format!("{sign}{}µs", decimal(size, 1_000)),
+        1_000_000..1_000_000_000 => format!("{sign}{}ms", decimal(size, 1_000_000)),
         _ => {
             let minutes = size / 60_000_000_000;
             let rest = size % 60_000_000_000;
-            let seconds = go_seconds(rest);
+            let seconds = decimal(rest, 1_000_000_000);
             match (minutes / 60, minutes % 60) {
-                (0, 0) => format!("{sign}{seconds}"),
-                (0, minutes) => format!("{sign}{minutes}m{seconds}"),
-                (hours, minutes) => format!("{sign}{hours}h{minutes}m{seconds}"),
+                (0, 0) => format!("{sign}{seconds}s"),
+                (0, minutes) => format!("{sign}{minutes}m{seconds}s"),
+                (hours, minutes) => format!("{sign}{hours}h{minutes}m{seconds}s"),
             }
         }
     }
 }
 
-fn go_seconds(nanos: u128) -> String {
-    let fraction = format!("{:09}", nanos % 1_000_000_000);
+/// Formats `nanos` as a number of `unit`s, without trailing zeros. `unit` must be a power of ten.
+fn decimal(nanos: u128, unit: u128) -> String {
+    let fraction = format!("{:0width$}", nanos % unit, width = unit.ilog10() as usize);
     let fraction = fraction.trim_end_matches('0');
     let point = if fraction.is_empty() { "" } else { "." };
-    format!("{}{point}{fraction}s", nanos / 1_000_000_000)
+    format!("{}{point}{fraction}", nanos / unit)
 }
