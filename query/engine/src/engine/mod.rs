@@ -285,8 +285,8 @@ impl Engine {
         self.start_boxed(Statement::Sql(sql.to_owned()), permissions, time, is_strict).await
     }
 
-    /// Boxes the future of `start`, which contains the SQL planner. An unboxed `async fn` would be compiled again in
-    /// each crate that awaits it.
+    /// Starts a statement. The future contains the SQL planner, and is boxed because an unboxed `async fn` would be
+    /// compiled again in each crate that awaits it.
     #[inline(never)]
     pub(crate) fn start_boxed<'a>(
         &'a self,
@@ -295,18 +295,10 @@ impl Engine {
         time: Duration,
         is_strict: bool,
     ) -> BoxFuture<'a, Result<ResultRows, Error>> {
-        Box::pin(self.start(statement, permissions, time, is_strict))
-    }
-
-    async fn start(
-        &self,
-        statement: Statement,
-        permissions: &Permissions,
-        time: Duration,
-        is_strict: bool,
-    ) -> Result<ResultRows, Error> {
-        let until = Instant::now() + time;
-        Run::new(self.clone(), statement, permissions.clone(), Gaps::new(is_strict), until).into_rows().await
+        Box::pin(async move {
+            let until = Instant::now() + time;
+            Run::new(self.clone(), statement, permissions.clone(), Gaps::new(is_strict), until).into_rows().await
+        })
     }
 
     /// Runs a statement to the end and collects its rows. Unreadable parts of the store are skipped, and reported in

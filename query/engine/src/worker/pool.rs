@@ -319,11 +319,9 @@ impl Pool {
         let lease = self.busy.lease(&worker.recent, template);
         worker.spare = None;
         query.time = until.saturating_duration_since(Instant::now());
-        let sent = match Frame::json(FrameKind::Query, 0, query) {
-            Ok(frame) => worker.send(&frame).await,
-            Err(error) => Err(error),
-        };
-        sent.map_err(|error| internal(&format!("a query worker is not responding: {error}")))?;
+        let unsent = |error: std::io::Error| internal(&format!("a query worker is not responding: {error}"));
+        let frame = Frame::json(FrameKind::Query, 0, query).map_err(unsent)?;
+        worker.send(&frame).await.map_err(unsent)?;
         exchange::start(Arc::clone(self), worker, lease, permit, until, query, progress).await
     }
 

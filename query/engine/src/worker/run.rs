@@ -262,12 +262,8 @@ async fn write(rows: ResultRows, query: &Query, config: &Config, line: &Channel)
     let plan = (query.is_live && !query.permissions.is_restricted()).then(|| rows.current_plan());
     let tell = async || {
         let so_far = plan.as_ref().map(CurrentPlan::scanned);
-        let frame = Frame::json(FrameKind::Progress, 0, &so_far.unwrap_or_default());
-        let sent = match frame {
-            Ok(frame) => line.send(frame).await,
-            Err(error) => Err(error),
-        };
-        sent.map_err(|error| Error::new(ErrorKind::Internal, format!("the server is gone: {error}")))
+        let frame = Frame::json(FrameKind::Progress, 0, &so_far.unwrap_or_default()).map_err(text::gone)?;
+        line.send(frame).await.map_err(text::gone)
     };
     let mut writing = std::pin::pin!(text::write(rows, query, bytes_max, line));
     // An empty report is not sent immediately, since that would only delay a short query.

@@ -195,6 +195,6 @@ impl ResponseWriter<'_> {
 }
 
 /// Converts a failure of the channel. Nobody will see this error, since the server is gone.
-fn gone(error: io::Error) -> Error {
+pub(super) fn gone(error: io::Error) -> Error {
     Error::new(ErrorKind::Internal, format!("the server is gone: {error}"))
 }
