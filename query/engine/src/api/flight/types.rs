@@ -33,20 +33,15 @@ pub(super) fn data() -> Result<&'static XdbcTypeInfoData, Status> {
             column_size: size,
             literal_prefix: quote.map(str::to_owned),
             literal_suffix: quote.map(str::to_owned),
-            create_params: None,
             nullable: Nullable::NullabilityNullable,
             case_sensitive: kind == XdbcDataType::XdbcVarchar,
             searchable: Searchable::Full,
             unsigned_attribute: radix.map(|_| false),
-            fixed_prec_scale: false,
             auto_increment: Some(false),
             local_type_name: Some(name.to_owned()),
-            minimum_scale: None,
-            maximum_scale: None,
             sql_data_type: kind,
-            datetime_subcode: None,
             num_prec_radix: radix,
-            interval_precision: None,
+            ..XdbcTypeInfo::default()
         });
     }
     let data = builder.build().map_err(broken)?;
