@@ -8,6 +8,7 @@ mod directory;
 
 use super::metrics::Rows;
 use super::piece::{Partition, Piece};
+use crate::scan::footers;
 use crate::scan::text_condition::TextCondition;
 use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, new_null_array};
 use arrow::buffer::BooleanBuffer;
@@ -23,10 +24,8 @@ use parquet::arrow::arrow_reader::{ArrowPredicateFn, ArrowReaderMetadata, ArrowR
 use parquet::arrow::arrow_reader::{RowSelection, RowSelectionPolicy, RowSelector};
 use parquet::arrow::async_reader::AsyncFileReader;
 use parquet::arrow::{ParquetRecordBatchStreamBuilder, ProjectionMask, parquet_to_arrow_schema};
-use parquet::basic::ConvertedType;
 use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use parquet::file::page_index::column_index::ColumnIndexMetaData;
-use parquet::file::statistics::Statistics;
 use std::sync::Arc;
 
 /// The approximate size limit for one column of a batch. A limit is needed because a series' labels can take 16 KiB.
@@ -95,11 +94,7 @@ impl SeriesFilter {
 
     /// Returns the earliest and latest time of a row group in µs, if the footer records them.
     fn times_of(&self, footer: &ParquetMetaData, group: usize) -> Option<(i64, i64)> {
-        let chunk = footer.row_group(group).columns().iter().find(|it| it.column_path().parts() == [self.time])?;
-        // Another tool may have rewritten the object with another unit.
-        let is_micros = chunk.column_descr().converted_type() == ConvertedType::TIMESTAMP_MICROS;
-        let Statistics::Int64(times) = chunk.statistics().filter(|_| is_micros)? else { return None };
-        Some((*times.min_opt()?, *times.max_opt()?))
+        footers::bounds(footer.row_group(group), self.time)
     }
 
     /// Returns the rows of a row group that may match, judging by the minimum and maximum values of the group and of
