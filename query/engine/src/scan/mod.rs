@@ -48,6 +48,7 @@
 //!    the syntax of these releases.
 //! 5. If the operator searches long texts, add a case to `Input::of_text` in `objects/search/condition.rs`. On labels
 //!    and on map entries, any operator is tested on dictionaries already.
+mod cached;
 pub(crate) mod counts;
 pub(crate) mod daily;
 pub(crate) mod footers;

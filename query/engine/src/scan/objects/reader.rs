@@ -6,13 +6,12 @@
 //! Requests run as separate tasks, so that they make progress, and do not time out, while the scan is busy with another
 //! object.
 use super::metrics::BYTES_SCANNED;
+use crate::scan::cached;
 use crate::scan::store::QueryStore;
 use bytes::Bytes;
-use datafusion::common::HashMap;
 use datafusion::common::runtime::SpawnedTask;
 use datafusion::datasource::listing::PartitionedFile;
 use datafusion::datasource::physical_plan::ParquetFileReaderFactory;
-use datafusion::execution::cache::cache_manager::{CachedFileMetadataEntry, FileMetadata};
 use datafusion::physical_plan::metrics::{Count, ExecutionPlanMetricsSet, MetricBuilder};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -24,7 +23,6 @@ use parquet::arrow::arrow_reader::ArrowReaderOptions;
 use parquet::arrow::async_reader::{AsyncFileReader, MetadataFetch};
 use parquet::errors::{ParquetError, Result};
 use parquet::file::metadata::{PageIndexPolicy, ParquetMetaData, ParquetMetaDataReader};
-use std::any::Any;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock, Weak};
 use tokio::sync::{Mutex, OnceCell, OwnedSemaphorePermit, Semaphore};
@@ -65,20 +63,6 @@ pub(crate) struct OpenObject {
 struct CachedFooter {
     footer: Arc<ParquetMetaData>,
     checksums: Arc<Checksums>,
-}
-
-impl FileMetadata for CachedFooter {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
-    fn memory_size(&self) -> usize {
-        self.footer.memory_size() + self.checksums.memory_bytes()
-    }
-
-    fn extra_info(&self) -> HashMap<String, String> {
-        HashMap::default()
-    }
 }
 
 impl OpenObject {
@@ -244,8 +228,9 @@ impl OpenObject {
             other => self.store.damaged(&self.meta, &other),
         })?);
         *last_loaded = Arc::downgrade(&footer);
-        let entry = Arc::new(CachedFooter { footer: Arc::clone(&footer), checksums });
-        self.store.shared.footers.put(&self.meta.location, CachedFileMetadataEntry::new(self.meta.clone(), entry));
+        let bytes = footer.memory_size() + checksums.memory_bytes();
+        let entry = cached::entry(self.meta.clone(), CachedFooter { footer: Arc::clone(&footer), checksums }, bytes);
+        self.store.shared.footers.put(&self.meta.location, entry);
         Ok(footer)
     }
 }

@@ -5,12 +5,11 @@
 //!
 //! Each server that receives spans has up to fifteen such small objects that wait to be merged. Without digests, a
 //! lookup of twenty traces would read most pages of these objects. Digests are kept in the cache of Parquet footers.
-use datafusion::common::HashMap;
-use datafusion::execution::cache::cache_manager::{CachedFileMetadataEntry, FileMetadata, FileMetadataCache};
+use crate::scan::cached;
+use datafusion::execution::cache::cache_manager::{CachedFileMetadataEntry, FileMetadataCache};
 use metlog_model::trace_summary::outline::id_number;
 use object_store::ObjectMeta;
 use object_store::path::Path;
-use std::any::Any;
 use std::sync::Arc;
 
 /// Returns the last eight hexadecimal digits of an id, as a number.
@@ -20,20 +19,6 @@ pub(super) fn ending(id: &str) -> u32 {
 
 /// The [`ending`]s of all ids in an object, sorted.
 struct Endings(Box<[u32]>);
-
-impl FileMetadata for Endings {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
-    fn memory_size(&self) -> usize {
-        size_of_val(&*self.0) + size_of::<CachedFileMetadataEntry>()
-    }
-
-    fn extra_info(&self) -> HashMap<String, String> {
-        HashMap::default()
-    }
-}
 
 /// A handle to the cache entry for one index object's digest.
 pub(super) struct Digest {
@@ -57,6 +42,7 @@ impl Digest {
     pub(super) fn keep(self, mut endings: Vec<u32>) {
         endings.sort_unstable();
         let key = self.key();
-        self.cache.put(&key, CachedFileMetadataEntry::new(self.object, Arc::new(Endings(endings.into()))));
+        let bytes = size_of_val(endings.as_slice()) + size_of::<CachedFileMetadataEntry>();
+        self.cache.put(&key, cached::entry(self.object, Endings(endings.into()), bytes));
     }
 }

@@ -6,11 +6,11 @@
 //! A missing or damaged part of the index gives `None` instead of an error, and the caller then reads the object
 //! itself.
 use super::selection::Selection;
+use crate::scan::cached;
 use crate::scan::objects::Object;
 use crate::scan::objects::reader::{OpenObject, spawn_if_pending};
 use crate::scan::store::QueryStore;
 use bytes::Bytes;
-use datafusion::execution::cache::cache_manager::{CachedFileMetadataEntry, FileMetadata};
 use datafusion::physical_plan::metrics::Count;
 use metlog_catalog::Side;
 use metlog_catalog::search::embedded::Place;
@@ -18,7 +18,6 @@ use metlog_catalog::search::tally::Tally;
 use metlog_catalog::search::{Column, Directory, Section};
 use metlog_store::checksum::Checksums;
 use object_store::ObjectMeta;
-use std::any::Any;
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
@@ -36,26 +35,6 @@ pub(super) struct Index {
     pub(super) object: Object,
     pub(super) open: Arc<OpenObject>,
     pub(super) bytes_scanned: Count,
-}
-
-/// An index directory, in the form that lets it share the cache of Parquet footers.
-struct CachedDirectory {
-    directory: Arc<Directory>,
-    stored_bytes: usize,
-}
-
-impl FileMetadata for CachedDirectory {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
-    fn memory_size(&self) -> usize {
-        2 * self.stored_bytes
-    }
-
-    fn extra_info(&self) -> datafusion::common::HashMap<String, String> {
-        Default::default()
-    }
 }
 
 impl Index {
@@ -84,12 +63,11 @@ impl Index {
         load: impl Future<Output = Option<(Directory, usize)>>,
     ) -> Option<Arc<Directory>> {
         if let Some(entry) = self.store.cached_footer(meta) {
-            return Some(Arc::clone(&entry.file_metadata.as_any().downcast_ref::<CachedDirectory>()?.directory));
+            return entry.file_metadata.as_any().downcast_ref::<Arc<Directory>>().cloned();
         }
         let (directory, size) = load.await?;
         let directory = Arc::new(directory);
-        let cached = Arc::new(CachedDirectory { directory: Arc::clone(&directory), stored_bytes: size });
-        self.store.shared.footers.put(&meta.location, CachedFileMetadataEntry::new(meta.clone(), cached));
+        self.store.shared.footers.put(&meta.location, cached::entry(meta.clone(), Arc::clone(&directory), 2 * size));
         Some(directory)
     }
 
