@@ -303,7 +303,7 @@ impl Alerts {
     /// Returns true for a rule that was saved in the web UI, and so can be edited there.
     #[doc(hidden)]
     pub fn is_saved(&self, rule: &str) -> bool {
-        self.saved_rules.origin(rule).is_some()
+        self.saved_rules.contains(rule)
     }
 
     /// Returns the number of valid rules that count towards `RULES_MAX` when a user saves another rule.
