@@ -1,14 +1,13 @@
 //! Counts what each version of each service sent, in the time range and in the period before. *Deploys*, the changes of
 //! a service's version, are found by comparing these counts.
 //!
-//! A *sender* here is one version of a service in one environment. The cards of deploys and of versions need the same
-//! counts, so they share one query for messages and one for spans.
+//! A *sender* here is one version of a service in one environment.
 use super::service::{ERRORS, Service, filter};
 use crate::part::measure::with_lead_up;
+use crate::query::ViewError;
 use crate::query::periods::over;
-use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
-use futures::future::{BoxFuture, FutureExt, Shared};
+use futures::try_join;
 use metlog_incidents::activity::{Seen, Sender};
 use metlog_model::table::Table;
 use metlog_read::service::OF_MESSAGE;
@@ -37,33 +36,18 @@ struct Sent {
     latest: Micros,
 }
 
-/// The query for one table's senders, which runs once, when a card first needs the result.
-#[derive(Clone)]
-pub(super) struct Senders {
-    rows: Shared<BoxFuture<'static, Result<ResultSet, ViewError>>>,
-    bucket: Micros,
-}
-
-impl Senders {
-    fn new(request: &RequestContext, table: Table, service: Option<&Service>, periods: &[Range]) -> Senders {
-        let seconds = request.range.bucket_seconds(BUCKETS);
-        let sql = sql(periods, table, service, seconds);
-        let request = request.clone();
-        Senders { rows: async move { request.query(&sql?).await }.boxed().shared(), bucket: seconds * 1_000_000 }
-    }
-
-    pub(super) async fn get(&self) -> Result<Vec<Sender>, ViewError> {
-        let rows = self.rows.clone().await?;
-        // If rows are missing, make the calling card show a warning. The query itself warns only the card that happened
-        // to run it.
-        crate::partial::note(rows.partial.as_deref());
-        let senders = rows.parse::<Sent>()?.into_iter().map(|sent| {
-            let Sent { period, owner, environment, version, n, errors, buckets, earliest, latest } = sent;
-            let seen = Seen { count: n, errors, buckets, busy: buckets * self.bucket, first: earliest, last: latest };
-            Sender { service: owner, environment, version, period, seen }
-        });
-        Ok(senders.collect())
-    }
+/// Reads one table's senders.
+async fn senders(request: &RequestContext, table: Table, service: Option<&Service>) -> Result<Vec<Sender>, ViewError> {
+    let seconds = request.range.bucket_seconds(BUCKETS);
+    let query = sql(&with_lead_up(&request.range), table, service, seconds)?;
+    let rows: Vec<Sent> = request.query(&query).await?.parse()?;
+    let senders = rows.into_iter().map(|sent| {
+        let Sent { period, owner, environment, version, n, errors, buckets, earliest, latest } = sent;
+        let busy = buckets * seconds * 1_000_000;
+        let seen = Seen { count: n, errors, buckets, busy, first: earliest, last: latest };
+        Sender { service: owner, environment, version, period, seen }
+    });
+    Ok(senders.collect())
 }
 
 fn sql(periods: &[Range], table: Table, service: Option<&Service>, seconds: i64) -> Result<String, ViewError> {
@@ -92,20 +76,17 @@ fn sql(periods: &[Range], table: Table, service: Option<&Service>, seconds: i64)
 }
 
 /// The senders of messages and of spans, for one service or for all.
-#[derive(Clone)]
 pub(super) struct Activity {
-    pub(super) messages: Senders,
-    pub(super) spans: Senders,
+    pub(super) messages: Vec<Sender>,
+    pub(super) spans: Vec<Sender>,
 }
 
 impl Activity {
-    /// Prepares the queries for the time range and the period immediately before. Other cards compare with a "previous
-    /// period", which can end before the range begins. That would miss a deploy in the gap.
-    pub(super) fn new(request: &RequestContext, service: Option<&Service>) -> Activity {
-        let periods = &with_lead_up(&request.range);
-        Activity {
-            messages: Senders::new(request, Table::Messages, service, periods),
-            spans: Senders::new(request, Table::Spans, service, periods),
-        }
+    /// Reads the time range and the period immediately before. Other cards compare with a "previous period", which can
+    /// end before the range begins. That would miss a deploy in the gap.
+    pub(super) async fn read(request: &RequestContext, service: Option<&Service>) -> Result<Activity, ViewError> {
+        let (spans, messages) =
+            try_join!(senders(request, Table::Spans, service), senders(request, Table::Messages, service))?;
+        Ok(Activity { messages, spans })
     }
 }

@@ -10,7 +10,6 @@ use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use futures::try_join;
 use maud::{Markup, html};
 use metlog_incidents::deploys::{Deploy, between};
 use serde_json::{Value, json};
@@ -21,12 +20,11 @@ const LISTED_MAX: usize = 8;
 const MARKED_MAX: usize = 100;
 
 /// Returns the deploys in the time range, latest first.
-pub(super) async fn find(request: &RequestContext, activity: &Activity) -> Result<Vec<Deploy>, ViewError> {
-    let (spans, messages) = try_join!(activity.spans.get(), activity.messages.get())?;
+pub(super) fn find(request: &RequestContext, activity: &Activity) -> Vec<Deploy> {
     let [_, before] = with_lead_up(&request.range);
-    let mut deploys = between(&spans, &messages, before.start);
+    let mut deploys = between(&activity.spans, &activity.messages, before.start);
     deploys.retain(|deploy| deploy.at >= request.range.start);
-    Ok(deploys)
+    deploys
 }
 
 fn for_charts(deploys: &[Deploy]) -> String {
@@ -49,9 +47,9 @@ pub(super) fn marks(deploys: &[Deploy]) -> Markup {
 pub(super) async fn as_json(request: RequestContext) -> Result<Response, ViewError> {
     let services: Vec<&str> = request.all("service").collect();
     let only = services.first().filter(|_| services.len() == 1).map(|name| Service::new(&request, name));
-    let activity = Activity::new(&request, only.as_ref());
+    let activity = Activity::read(&request, only.as_ref()).await?;
     let headers = [(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-store")];
-    let mut deploys = find(&request, &activity).await?;
+    let mut deploys = find(&request, &activity);
     deploys.retain(|deploy| services.len() < 2 || services.contains(&deploy.service.as_str()));
     Ok((headers, for_charts(&deploys)).into_response())
 }

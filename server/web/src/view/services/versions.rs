@@ -8,7 +8,6 @@ use crate::part::block;
 use crate::part::measure::{self, Measure, Unit, pinned};
 use crate::query::ViewError;
 use crate::text::visible;
-use futures::try_join;
 use maud::{Markup, html};
 use metlog_incidents::activity::{Seen, sum_by};
 use metlog_incidents::deploys::silence;
@@ -41,9 +40,9 @@ fn of_version(keys: impl Iterator<Item = String>, version: &str) -> String {
 
 async fn table(service: &Service) -> Result<Markup, ViewError> {
     let request = &service.request;
-    let activity = Activity::new(request, Some(service));
-    let (spans, messages) = try_join!(activity.spans.get(), activity.messages.get())?;
-    let versioned = spans.iter().chain(&messages).filter(|it| !it.version.is_empty());
+    let activity = Activity::read(request, Some(service)).await?;
+    let Activity { spans, messages } = &activity;
+    let versioned = spans.iter().chain(messages).filter(|it| !it.version.is_empty());
     let mut versions: Vec<(&str, Seen)> = sum_by(versioned, |it| &*it.version).into_iter().collect();
     if versions.is_empty() {
         return Ok(html! {});
@@ -91,7 +90,7 @@ async fn table(service: &Service) -> Result<Markup, ViewError> {
     } };
     let numbers = ["requests", "error rate", "p50", "p95", "error messages"];
     Ok(html! {
-        (deploys::marks(&deploys::find(request, &activity).await?))
+        (deploys::marks(&deploys::find(request, &activity)))
         (super::table("Versions, the latest first", &["version"], &numbers, &["first seen", "last seen"], rows))
         @if versions.len() > VERSIONS_MAX { p.note { "The latest " (VERSIONS_MAX) " of " (versions.len()) "." } }
     })

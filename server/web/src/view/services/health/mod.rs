@@ -108,7 +108,7 @@ impl Health {
         let request = &self.request;
         Ok(match &self.report.get().await?.deploys {
             Some(deploys) => deploys::card(request, deploys),
-            None => deploys::card(request, &deploys::find(request, &Activity::new(request, None)).await?),
+            None => deploys::card(request, &deploys::find(request, &Activity::read(request, None).await?)),
         })
     }
 }
