@@ -29,5 +29,5 @@ pub use pieces::left_out;
 pub use read::cache::Cache;
 pub use read::earlier::earlier_times;
 pub use read::peers::dependencies;
-pub use read::warehouse::{Error, NewException, SqlForTime, Warehouse};
+pub use read::warehouse::{Error, NewException, Row, SqlForTime, Warehouse, rows as read_rows};
 pub use report::Report;

@@ -11,7 +11,8 @@ pub struct Error {
 }
 
 impl Error {
-    pub(super) fn new(cause: impl std::fmt::Display) -> Error {
+    /// Returns an error that trying again does not help with.
+    pub fn new(cause: impl std::fmt::Display) -> Error {
         Error { message: cause.to_string(), is_temporary: false }
     }
 

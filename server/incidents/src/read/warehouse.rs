@@ -67,7 +67,7 @@ pub trait Warehouse: Sync {
 }
 
 /// A row of a result. Asking for a missing column, or for a column with the wrong type, is an error.
-pub(super) struct Row<'r> {
+pub struct Row<'r> {
     columns: &'r [(&'r str, ArrayRef)],
     at: usize,
 }
@@ -81,7 +81,7 @@ impl Row<'_> {
     }
 
     /// Returns a text value, or the empty string for a null.
-    pub(super) fn text(&self, name: &str) -> Result<String, Error> {
+    pub fn text(&self, name: &str) -> Result<String, Error> {
         let column = self.column(name, |column| column.as_string_opt::<i32>())?;
         Ok(column.map_or("", |column| column.value(self.at)).to_owned())
     }
@@ -91,7 +91,7 @@ impl Row<'_> {
     }
 
     /// Returns a number, or 0 for a null, since SQL gives null for the sum of no rows.
-    pub(super) fn number(&self, name: &str) -> Result<f64, Error> {
+    pub fn number(&self, name: &str) -> Result<f64, Error> {
         Ok(self.optional_number(name)?.unwrap_or_default())
     }
 
@@ -109,7 +109,8 @@ impl Row<'_> {
         Ok(column.map(|column| column.value(self.at)))
     }
 
-    pub(super) fn time(&self, name: &str) -> Result<Micros, Error> {
+    /// Returns a time. A null is an error.
+    pub fn time(&self, name: &str) -> Result<Micros, Error> {
         self.optional_time(name)?.ok_or_else(|| Error::new(format!("the column `{name}` has a null")))
     }
 }
@@ -124,7 +125,7 @@ pub(super) async fn select<T>(
 }
 
 /// Converts each row of a result with `read`.
-pub(super) fn rows<T>(batches: &[RecordBatch], read: impl Fn(&Row<'_>) -> Result<T, Error>) -> Result<Vec<T>, Error> {
+pub fn rows<T>(batches: &[RecordBatch], read: impl Fn(&Row<'_>) -> Result<T, Error>) -> Result<Vec<T>, Error> {
     let mut values = Vec::new();
     for batch in batches {
         let batch = normalised(batch)?;

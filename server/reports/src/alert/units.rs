@@ -5,8 +5,8 @@ use crate::range::{Micros, Range};
 use crate::report::Report;
 use crate::statement::{Language, Prepared, Statement};
 use crate::unit;
-use arrow::array::{AsArray, RecordBatch};
-use arrow::datatypes::DataType;
+use arrow::array::RecordBatch;
+use metlog_incidents::{Row, read_rows};
 use regex::Regex;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -95,14 +95,9 @@ impl Units {
         if let Some(Kind::Metric(metric)) = chart.as_ref().map(|chart| &chart.kind) {
             let range = Range::from_instants(now - rule.window, now);
             let survey = Statement { language: Language::Sql, text: metric.survey_sql(&range, now) };
-            let mut units = BTreeSet::new();
-            for batch in run(survey.over(&range)).await.ok()? {
-                let texts = |name: &str| arrow::compute::cast(batch.column_by_name(name)?, &DataType::Utf8).ok();
-                let (names, declared) = (texts("name")?, texts("unit")?);
-                for (name, declared) in names.as_string::<i32>().iter().zip(declared.as_string::<i32>()) {
-                    units.insert(metric.sample_unit(name.unwrap_or_default(), declared.unwrap_or_default()));
-                }
-            }
+            let batches = run(survey.over(&range)).await.ok()?;
+            let unit_of = |row: &Row<'_>| Ok(metric.sample_unit(&row.text("name")?, &row.text("unit")?));
+            let mut units = BTreeSet::from_iter(read_rows(&batches, unit_of).ok()?);
             let first = units.pop_first()?;
             columns = metric.columns(if units.is_empty() { &first } else { "" });
         }

@@ -12,11 +12,11 @@ use super::marks::Mark;
 use super::rows::{self, IS_ERROR, Source};
 use crate::range::{Micros, Range, timestamp, within};
 use crate::version;
-use arrow::array::{ArrayRef, AsArray, RecordBatch};
-use arrow::compute::cast;
-use arrow::datatypes::{DataType, Int64Type, TimeUnit, TimestampMicrosecondType};
+use arrow::array::{AsArray, RecordBatch};
+use arrow::datatypes::TimestampMicrosecondType;
 use futures::future::BoxFuture;
 use metlog_engine::{Error, ErrorKind};
+use metlog_incidents::{Row, read_rows};
 use metlog_read::exception::Group;
 use metlog_runtime::boxed;
 use std::collections::{BTreeMap, BTreeSet};
@@ -325,60 +325,43 @@ fn sql(source: Source, condition: &str, bucket: Option<&str>, text: &str) -> Str
 }
 
 fn read(batches: &[RecordBatch]) -> Result<Vec<Counted>, Error> {
-    let internal = |error: &dyn std::error::Error| Error::new(ErrorKind::Internal, error.to_string());
-    let mut all = Vec::new();
-    for batch in batches {
-        let column = |name: &str, kind: DataType| -> Result<ArrayRef, Error> {
-            let column = batch.schema().index_of(name).and_then(|at| cast(batch.column(at), &kind));
-            column.map_err(|error| internal(&error))
-        };
-        let texts = |name| column(name, DataType::Utf8).map(|it| it.as_string::<i32>().clone());
-        let numbers = |name| column(name, DataType::Int64).map(|it| it.as_primitive::<Int64Type>().clone());
-        // A bucket may be in nanoseconds.
-        let times = |name| {
-            let times = column(name, DataType::Timestamp(TimeUnit::Microsecond, None));
-            times.map(|it| it.as_primitive::<TimestampMicrosecondType>().clone())
-        };
-        let services = texts("service")?;
-        let groups = texts("exception")?;
-        let versions = texts("named")?;
-        let said = texts("said")?;
-        let buckets = times("at")?;
-        let are_logged = numbers("is_logged")?;
-        let are_errors = numbers("failed")?;
-        let counts = numbers("n")?;
-        let firsts = times("earliest")?;
-        let lasts = times("latest")?;
-        let first_arrivals = times("first_arrival")?;
-        let last_arrivals = times("last_arrival")?;
-        for row in (0..batch.num_rows()).filter(|row| !groups.value(*row).is_empty()) {
-            let group: Group = serde_json::from_str(groups.value(row)).map_err(|error| internal(&error))?;
-            let is_logged = are_logged.value(row) == 1;
-            // Earlier releases named a span's exception by its type alone.
-            let former_name = if is_logged { group.former_name } else { group.kind };
-            let exception = Exception {
-                service: services.value(row).to_owned(),
-                id: group.id,
-                parts: group.parts,
-                names: [group.name.clone(), former_name].into_iter().filter(|name| !name.is_empty()).collect(),
-                former_ids: group.former_id.into_iter().map(|id| (id, [firsts.value(row), lasts.value(row)])).collect(),
-                first_name: group.name.clone(),
-                name: group.name,
-                is_logged,
-                text: said.value(row).to_owned(),
-                count: counts.value(row),
-                trend: [(buckets.value(row), counts.value(row))].into(),
-                first: firsts.value(row),
-                version: versions.value(row).to_owned(),
-                last: lasts.value(row),
-                first_arrival: first_arrivals.value(row),
-                last_arrival: last_arrivals.value(row),
-                mark: None,
-            };
-            all.push(Counted { exception, is_error: are_errors.value(row) == 1 });
-        }
+    let all = read_rows(batches, read_row).map_err(|error| Error::new(ErrorKind::Internal, error.message))?;
+    Ok(all.into_iter().flatten().collect())
+}
+
+/// Returns `None` for a row that counts messages or spans without an exception.
+fn read_row(row: &Row<'_>) -> Result<Option<Counted>, metlog_incidents::Error> {
+    let json = row.text("exception")?;
+    if json.is_empty() {
+        return Ok(None);
     }
-    Ok(all)
+    let group: Group = serde_json::from_str(&json).map_err(metlog_incidents::Error::new)?;
+    let is_logged = row.number("is_logged")? == 1.0;
+    let count = row.number("n")? as i64;
+    let first = row.time("earliest")?;
+    let last = row.time("latest")?;
+    // Earlier releases named a span's exception by its type alone.
+    let former_name = if is_logged { group.former_name } else { group.kind };
+    let exception = Exception {
+        service: row.text("service")?,
+        id: group.id,
+        parts: group.parts,
+        names: [group.name.clone(), former_name].into_iter().filter(|name| !name.is_empty()).collect(),
+        former_ids: group.former_id.into_iter().map(|id| (id, [first, last])).collect(),
+        first_name: group.name.clone(),
+        name: group.name,
+        is_logged,
+        text: row.text("said")?,
+        count,
+        trend: [(row.time("at")?, count)].into(),
+        first,
+        version: row.text("named")?,
+        last,
+        first_arrival: row.time("first_arrival")?,
+        last_arrival: row.time("last_arrival")?,
+        mark: None,
+    };
+    Ok(Some(Counted { exception, is_error: row.number("failed")? == 1.0 }))
 }
 
 #[cfg(test)]
