@@ -102,7 +102,7 @@ pub async fn add_marks(library: &Library, all: &mut [Exception]) -> Result<(), M
         it.names.iter().chain(it.former_ids.keys()).chain([&it.id]).map(|key| name_of(&it.service, key))
     });
     let items = library.select(Kind::Exception, &names.collect()).await?;
-    let files: BTreeMap<String, Result<Saved, Unreadable>> =
+    let files: BTreeMap<String, Result<Saved, String>> =
         items.into_iter().map(|item| (item.name.clone(), read(item))).collect();
     let mut outcome = Ok(());
     let mut copies = Vec::new();
@@ -126,7 +126,7 @@ pub async fn add_marks(library: &Library, all: &mut [Exception]) -> Result<(), M
 /// marks by file name.
 fn latest_mark<'f>(
     exception: &Exception,
-    files: &'f BTreeMap<String, Result<Saved, Unreadable>>,
+    files: &'f BTreeMap<String, Result<Saved, String>>,
 ) -> Result<Option<&'f Saved>, MarkError> {
     let file = |key: &String| files.get(&name_of(&exception.service, key));
     let own = file(&exception.id);
@@ -149,7 +149,7 @@ fn latest_mark<'f>(
     // yet, which shows that the mark is new.
     let is_replaced = own.is_some_and(Result::is_err) && found().flatten().any(|saved| saved.closed.is_none());
     if !is_replaced && let Some(Err(why)) = own.or_else(|| found().find(|file| file.is_err())) {
-        return Err(MarkError::Damaged(format!("`{}`", exception.name), why.to_string()));
+        return Err(MarkError::Damaged(format!("`{}`", exception.name), why.clone()));
     }
     let applies =
         |saved: &&Saved| saved.exception == exception.id || saved.closed.is_none_or(|closed| exception.first <= closed);
@@ -179,18 +179,10 @@ async fn write_copies(library: &Library, copies: &[Saved]) {
     }
 }
 
-/// What is wrong with a mark's file. The message completes the sentence of [`MarkError::Damaged`].
-#[derive(Debug, thiserror::Error)]
-enum Unreadable {
-    #[error("{0}")]
-    Damaged(String),
-    #[error("is invalid: {}", .0.message())]
-    Invalid(toml::de::Error),
-}
-
-fn read(item: saved::Item) -> Result<Saved, Unreadable> {
-    let text = item.text.map_err(|damage| Unreadable::Damaged(damage.to_string()))?;
-    toml::from_str(&text).map_err(Unreadable::Invalid)
+/// Parses a mark's file. An error says what is wrong with it, and completes the sentence of [`MarkError::Damaged`].
+fn read(item: saved::Item) -> Result<Saved, String> {
+    let text = item.text.map_err(|damage| damage.to_string())?;
+    toml::from_str(&text).map_err(|error| format!("is invalid: {}", error.message()))
 }
 
 async fn write(library: &Library, mark: &Saved, by: &Permissions) -> Result<(), saved::Error> {
