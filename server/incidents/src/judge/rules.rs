@@ -131,25 +131,19 @@ impl Shares {
         match symptom {
             Symptom::Failing => Shares { least: NOTABLE, always: COMMON },
             Symptom::MoreErrors => Shares { least: NOTABLE, always: 1.0 },
-            _ => Shares::for_operation(),
+            _ => Shares::FOR_OPERATION,
         }
     }
 
-    /// Returns the limits for one operation. An operation may always have failed often, so only a change counts.
-    pub(super) fn for_operation() -> Shares {
-        Shares { least: COMMON, always: 1.0 }
-    }
+    /// The limits for one operation. An operation may always have failed often, so only a change counts.
+    pub(super) const FOR_OPERATION: Shares = Shares { least: COMMON, always: 1.0 };
 
-    /// Returns the limits for failed calls. A client's span is an error even for a 404, so many failures may be usual.
-    pub(super) fn for_failing_calls() -> Shares {
-        Shares { least: NOTABLE, always: OUTAGE }
-    }
+    /// The limits for failed calls. A client's span is an error even for a 404, so many failures may be usual.
+    pub(super) const FOR_FAILING_CALLS: Shares = Shares { least: NOTABLE, always: OUTAGE };
 
-    /// Returns the limits for slow calls to a dependency. They are high because databases stall now and then. A stall
+    /// The limits for slow calls to a dependency. They are high because databases stall now and then. A stall
     /// that matters also shows in the callers' requests.
-    pub(super) fn for_slow_dependency() -> Shares {
-        Shares { least: OUTAGE, always: 1.0 }
-    }
+    pub(super) const FOR_SLOW_DEPENDENCY: Shares = Shares { least: OUTAGE, always: 1.0 };
 }
 
 /// An episode that an earlier run of the rules found. That run could still see the rows from before the episode.

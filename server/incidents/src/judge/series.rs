@@ -108,10 +108,10 @@ impl<'s> Series<'s> {
     fn shares(&self, question: &Question<'_>) -> Shares {
         match (question.symptom, self.measure) {
             (Symptom::Slow, Measure::Calls(peer)) if self.system.peers[peer].is_dependency() => {
-                Shares::for_slow_dependency()
+                Shares::FOR_SLOW_DEPENDENCY
             }
-            _ if question.operation.is_some() => Shares::for_operation(),
-            (Symptom::Failing, Measure::Calls(_)) => Shares::for_failing_calls(),
+            _ if question.operation.is_some() => Shares::FOR_OPERATION,
+            (Symptom::Failing, Measure::Calls(_)) => Shares::FOR_FAILING_CALLS,
             (symptom, _) => Shares::for_service(symptom),
         }
     }
