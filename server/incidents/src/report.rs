@@ -27,7 +27,7 @@ use std::ops::Range;
 const DETAILED_MAX: usize = 8;
 
 /// The incidents that are open at the end of a time range, or that ended during the range.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Report {
     /// The figures that were judged. Of a long range, these and the `episodes` cover only the last hours.
     pub system: System,
@@ -107,17 +107,7 @@ impl Report {
         }
         let diagnoses = search.diagnoses(&system);
         let incidents = diagnoses.iter().map(|it| Incident::new(&system, it, &Ok(Evidence::default()))).collect();
-        Report {
-            system,
-            episodes: search.episodes,
-            incidents,
-            trace_error: None,
-            histogram_error: None,
-            may_lack_known_incident: false,
-            memory: Some(search.memory),
-            learnt: Memory::default(),
-            deploys: None,
-        }
+        Report { system, episodes: search.episodes, incidents, memory: Some(search.memory), ..Report::default() }
     }
 }
 
