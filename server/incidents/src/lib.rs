@@ -15,6 +15,7 @@ mod report;
 pub mod requests;
 pub mod version;
 
+pub use describe::extent::grouped;
 pub use describe::incident::{Incident, Loss, Member, PAGE};
 pub use describe::links::Link;
 pub use describe::sentence::{Phrase, time_of_day};

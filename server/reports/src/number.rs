@@ -1,6 +1,8 @@
 //! Human-readable numbers, sizes and times.
 use chrono::{DateTime, SecondsFormat, Utc};
 
+pub use metlog_incidents::grouped;
+
 /// How a month is typed as the length of a bucket.
 pub(crate) const MONTH: &str = "1mo";
 /// The mean length of a month. As the length of a bucket, this number stands for the months of the calendar.
@@ -10,19 +12,6 @@ pub(crate) const BYTE_UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
 /// Formats a count with a noun whose plural is regular: `1 file`, `1,200 files`.
 pub fn counted(count: u64, noun: &str) -> String {
     format!("{} {noun}{}", grouped(count), if count == 1 { "" } else { "s" })
-}
-
-/// Separates the thousands: `1234567` becomes `1,234,567`.
-pub fn grouped(number: u64) -> String {
-    let digits = number.to_string();
-    let mut out = String::with_capacity(digits.len() * 4 / 3);
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            out.push(',');
-        }
-        out.push(digit);
-    }
-    out
 }
 
 /// Abbreviates a number for a tight space: `1.2k`, `34M`, `0.05`.

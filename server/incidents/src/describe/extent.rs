@@ -61,7 +61,8 @@ fn number(value: f64) -> String {
     format!("{value:.*}", places as usize).trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-fn grouped(number: u64) -> String {
+/// Separates the thousands: `1234567` becomes `1,234,567`.
+pub fn grouped(number: u64) -> String {
     if number < 1_000 { number.to_string() } else { format!("{},{:03}", grouped(number / 1_000), number % 1_000) }
 }
 

@@ -4,7 +4,7 @@
 //! - `sentence` writes the description.
 //! - `links` points each claim of the description to the supporting rows.
 //! - `extent` says how many requests are affected.
-mod extent;
+pub(crate) mod extent;
 pub(crate) mod incident;
 pub(crate) mod links;
 pub(crate) mod sentence;
