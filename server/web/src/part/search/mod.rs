@@ -54,17 +54,11 @@ impl Search {
     pub(crate) fn new(request: &RequestContext, path: &'static str) -> Search {
         let text = request.get("filter").unwrap_or_default().to_owned();
         let selection = request.get("where").filter(|_| path == PATH).map(str::to_owned);
-        match Filter::parse(Table::Messages, &text) {
-            Ok(filter) => Search { path, text, filter, error: None, selection, narrowed: None },
-            Err(error) => Search {
-                path,
-                text,
-                filter: Filter::all(Table::Messages),
-                error: Some(error),
-                selection,
-                narrowed: None,
-            },
-        }
+        let (filter, error) = match Filter::parse(Table::Messages, &text) {
+            Ok(filter) => (filter, None),
+            Err(error) => (Filter::all(Table::Messages), Some(error)),
+        };
+        Search { path, text, filter, error, selection, narrowed: None }
     }
 
     /// Narrows the search to the text if the range has too many fields to read. [`Search::form`] then says so.

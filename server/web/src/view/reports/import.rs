@@ -23,24 +23,21 @@ pub(in crate::view) async fn submit(library: Library, request: RequestContext, b
         return refusal(&request, &Error::NotAnEditor);
     }
     let fields = Fields::posted(&body);
-    let file = match read(&request, &fields) {
-        Ok(file) => file,
-        Err(why) => return form(&request, &library, &fields, Some(&why)),
-    };
-    let items = match library.list(Kind::Report).await {
-        Ok(items) => items,
-        Err(error) => return form(&request, &library, &fields, Some(&error.to_string())),
-    };
-    let origin = match library.next_origin(None, fields.owner(), &request.rights) {
-        Ok(origin) => origin,
-        Err(error) => return form(&request, &library, &fields, Some(&error.to_string())),
-    };
+    let imported = save_rules(&request, &library, &fields).await;
+    imported.unwrap_or_else(|why| form(&request, &library, &fields, Some(&why)))
+}
+
+/// Saves the rules, and returns the page with the outcome for each. An error says why nothing was saved.
+async fn save_rules(request: &RequestContext, library: &Library, fields: &Fields) -> Result<Page, String> {
+    let file = read(request, fields)?;
+    let items = library.list(Kind::Report).await.map_err(|error| error.to_string())?;
+    let origin = library.next_origin(None, fields.owner(), &request.rights).map_err(|error| error.to_string())?;
     // The same rule over other loggers is a different alert, so look for duplicates only among those with the owner's.
     let own = items.iter().filter(|item| item.origin.loggers == origin.loggers);
     let earlier = own.filter_map(|item| Report::read(&item.name, item.text.as_ref().ok()?).ok()).collect();
     let in_use = request.site.alerts.as_ref().map_or(0, |alerts| alerts.rule_count());
     let room = RULES_MAX.saturating_sub(in_use);
-    let mut import = Import { request: &request, library, origin, receiver: fields.text("receiver"), earlier, room };
+    let mut import = Import { request, library, origin, receiver: fields.text("receiver"), earlier, room };
     let mut outcomes = Vec::new();
     for rule in &file.alerts {
         outcomes.push((&rule.title, import.save(rule).await));
@@ -59,7 +56,7 @@ pub(in crate::view) async fn submit(library: Library, request: RequestContext, b
         } }
         p { a href=(request.link("/alerts", &[])) { "All alerts" } }
     });
-    page
+    Ok(page)
 }
 
 fn read(request: &RequestContext, fields: &Fields) -> Result<RuleFile, String> {
@@ -80,7 +77,7 @@ fn read(request: &RequestContext, fields: &Fields) -> Result<RuleFile, String> {
 /// One upload in progress.
 struct Import<'r> {
     request: &'r RequestContext,
-    library: Library,
+    library: &'r Library,
     origin: Origin,
     receiver: Option<String>,
     /// The reports that were saved before this upload.
