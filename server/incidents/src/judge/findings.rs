@@ -16,8 +16,9 @@ use std::ops::Range;
 pub(crate) const NEARLY_ALL: f64 = 0.8;
 
 /// What a finding measures in a service.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Measure {
+    #[default]
     Requests,
     /// The service's calls to a peer. The number is an index into `System::peers`.
     Calls(usize),
@@ -59,7 +60,7 @@ pub(crate) struct Extent {
 }
 
 /// An episode of one operation of a service, or of all together.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Finding {
     pub(crate) service: String,
     pub(crate) measure: Measure,
@@ -108,27 +109,7 @@ pub(crate) struct Finding {
 
 impl Finding {
     pub(super) fn new(service: &str, measure: Measure, episode: Episode) -> Finding {
-        let service = service.to_owned();
-        Finding {
-            service,
-            measure,
-            environment: None,
-            environments: BTreeSet::new(),
-            has_own_environment: false,
-            operation: None,
-            episode,
-            outcomes: BTreeMap::new(),
-            weight: 0.0,
-            usual: 0.0,
-            trickle_max: None,
-            read_from: 0,
-            deploy: None,
-            usually: Usually::default(),
-            may_be_daily: false,
-            has_paged: false,
-            extent: Extent::default(),
-            harm: None,
-        }
+        Finding { service: service.to_owned(), measure, episode, ..Finding::default() }
     }
 
     pub(super) fn is_of_same_series(&self, other: &Finding) -> bool {

@@ -53,9 +53,10 @@ pub(super) const NOTABLE: f64 = 0.01;
 pub(super) const COMMON: f64 = 0.05;
 
 /// What is wrong. The variants are ordered from the worst to the mildest.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Symptom {
     /// Unusually many requests or calls fail.
+    #[default]
     Failing,
     /// Requests or messages have stopped.
     Silent,
@@ -94,7 +95,7 @@ impl Symptom {
 }
 
 /// A period in which a service or an operation had a symptom.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Episode {
     /// What was wrong during the episode.
     pub symptom: Symptom,
