@@ -7,7 +7,7 @@ use arrow::datatypes::{
     TimestampSecondType,
 };
 use arrow::util::display::{ArrayFormatter, FormatOptions};
-use maud::{Markup, html};
+use maud::{Markup, Render, html};
 use metlog_reports::number;
 
 /// One value of a query result.
@@ -108,6 +108,11 @@ pub fn time(micros: i64) -> Markup {
 /// Like [`time`], without the fraction of a second.
 pub(crate) fn to_the_second(micros: i64) -> Markup {
     time(micros - micros.rem_euclid(1_000_000))
+}
+
+/// Renders a value, or a dash if it is missing.
+pub(crate) fn or_dash(value: Option<impl Render>) -> Markup {
+    value.map_or_else(|| html! { span.null { "–" } }, |value| value.render())
 }
 
 /// Renders a time to the second, which the browser shows as an age such as `3 min ago`.

@@ -2,7 +2,7 @@
 //! interactive chart, which shows values, selects a time range on a drag, and opens the rows behind a point on a click.
 //!
 //! Values are usually aggregated in *buckets*, consecutive intervals of time that each give one point.
-use crate::cell::time;
+use crate::cell::{or_dash, time};
 use crate::part::colour;
 use crate::part::marks::Marks;
 use crate::part::scroll::ScrollTable;
@@ -230,10 +230,8 @@ impl Chart {
                 (table.show(html! { @for (at, micros) in self.times.iter().enumerate().skip(first).rev() { tr {
                     th.t scope="row" { (time(*micros)) }
                     @for series in shown { td.n {
-                        @match series.values.get(at).copied().flatten() {
-                            Some(value) => { span title=(value) { (with_unit(value, &self.unit)) } }
-                            None => { span.null { "–" } }
-                        }
+                        @let value = series.values.get(at).copied().flatten();
+                        (or_dash(value.map(|value| html! { span title=(value) { (with_unit(value, &self.unit)) } })))
                     } }
                 } } }))
                 @if first > 0 { p.note { "The last " (TABLE_ROWS_MAX) " points." } }

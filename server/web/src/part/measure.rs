@@ -1,4 +1,5 @@
 //! Renders a number that links to the underlying rows, together with the change since the previous period.
+use crate::cell::or_dash;
 use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_reports::number::{grouped, iso, rounded, with_unit};
@@ -103,10 +104,7 @@ impl Measure {
     }
 
     fn value(&self, period: usize) -> Markup {
-        match self.values[period] {
-            Some(value) => html! { a href=(self.links[period]) { (self.unit.format(value)) } },
-            None => html! { span.null { "–" } },
-        }
+        or_dash(self.values[period].map(|value| html! { a href=(self.links[period]) { (self.unit.format(value)) } }))
     }
 
     /// Returns the CSS class `better` or `worse` for a significant change. Percentages here are failure rates, so lower

@@ -6,6 +6,7 @@
 use super::drawing::{Drawing, Form, Look, Order};
 use super::points::{self, Point, Survey};
 use super::table::{Buckets, CURRENT, ChartTable, Line};
+use crate::cell::or_dash;
 use crate::part::block;
 use crate::part::chart::SERIES_MAX;
 use crate::part::scroll::ScrollTable;
@@ -242,10 +243,9 @@ fn ends(drawing: &Drawing<'_>, table: &ChartTable, buckets: &Buckets, whole: &Ch
     ScrollTable::new("Series", "data ends").texts(["series"]).numbers(headings).show(
         html! { @for (colour, (line, column)) in rows { tr {
             th scope="row" class=(colour) { i.swatch {} (visible(&drawing.name(line, column))) }
-            @for number in numbers(line, column) { td.n title=[number] { @match number {
-                Some(number) => { (with_unit(number, table.unit(line, column))) }
-                None => { span.null { "–" } }
-            } } }
+            @for number in numbers(line, column) { td.n title=[number] {
+                (or_dash(number.map(|number| with_unit(number, table.unit(line, column)))))
+            } }
         } } },
     )
 }

@@ -1,6 +1,6 @@
 //! Reads messages from a query result, and renders their columns.
 use super::prefix::without_prefix;
-use crate::cell::Cell;
+use crate::cell::{Cell, or_dash};
 use crate::part::search::reach;
 use crate::query::ViewError;
 use crate::text::{block, cell, has_lines, headline, key_lines, line_break, visible, visible_plain, without_colours};
@@ -203,7 +203,7 @@ impl Message {
             Some((_, key)) => self.field(key).map(cell),
             None => self.column(entry).map(Cell::show),
         });
-        value.unwrap_or_else(|| html! { span.null { "–" } })
+        or_dash(value)
     }
 }
 

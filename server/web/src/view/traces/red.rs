@@ -3,6 +3,7 @@
 mod read;
 
 use super::{colour, format, tabs};
+use crate::cell::or_dash;
 use crate::part::block;
 use crate::part::chart::Links;
 use crate::part::pivot::{Missing, Pivot};
@@ -93,10 +94,7 @@ async fn table(request: RequestContext) -> Result<Markup, ViewError> {
                 td.n { (grouped(calls)) }
                 td.n { (rate(calls as f64 / seconds)) }
                 td.n { @if errors > 0 { span.badge.bad { (format::percent(errors, calls)) } } @else { "0 %" } }
-                @for percentile in [p50, p95, p99] { td.n { @match percentile {
-                    Some(ms) => { (with_unit(ms, "ms")) }
-                    None => { span.null { "–" } }
-                } } }
+                @for percentile in [p50, p95, p99] { td.n { (or_dash(percentile.map(|ms| with_unit(ms, "ms")))) } }
                 td.n { (format::percent(sampled, stored)) }
                 td { a href=(traces_of(&request, &name)) { "traces" } }
             }
