@@ -103,17 +103,20 @@ pub trait Format {
     /// The code of the journal records that hold the format's datagrams. Formats that share sockets share a code.
     const CODE: u8;
     /// The name for records with this code.
-    const CODE_NAME: &'static str;
+    const CODE_NAME: &'static str = Self::NAME;
     /// True if a datagram is a whole request of any length, with its structure already validated; false if it is a
     /// socket datagram.
     const IS_WHOLE: bool = false;
     /// True if each datagram has an [`Arrival`] in front of its message.
     const NEEDS_ARRIVAL: bool = false;
     /// The sockets that the format arrives on. If formats share a code, only one of them lists the sockets.
-    const SOCKETS: &'static [Socket];
+    const SOCKETS: &'static [Socket] = &[];
 
-    /// True for a datagram that this format should read.
-    fn recognises(datagram: &[u8]) -> bool;
+    /// True for a datagram that this format should read. The default takes every datagram, which suits a format that
+    /// has its code to itself.
+    fn recognises(_datagram: &[u8]) -> bool {
+        true
+    }
 
     /// The number of messages in a datagram, which is at least 1: an unreadable datagram counts as one message.
     fn count(datagram: &[u8]) -> u64;
@@ -139,8 +142,9 @@ pub trait Format {
     /// Applies the privacy rules. Unreadable input is refused, because it might hold data that must not reach the disk.
     fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted;
 
-    /// The first phase of decoding, which runs in journal order and does the work that depends on that order.
-    fn enter(datagram: &[u8], entry: Entry, scratch: &mut Scratch, state: &mut impl InOrder, out: &mut Decoded);
+    /// The first phase of decoding, which runs in journal order and does the work that depends on that order. Most
+    /// formats have no such work.
+    fn enter(_datagram: &[u8], _entry: Entry, _scratch: &mut Scratch, _state: &mut impl InOrder, _out: &mut Decoded) {}
 
     /// The second phase of decoding, which may run in any order and produces rows and metric values.
     fn decode(datagram: &[u8], entry: Entry, scratch: &mut Scratch, out: &mut Decoded);

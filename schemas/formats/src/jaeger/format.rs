@@ -33,7 +33,6 @@ const fn socket(key: &'static str, port: u16) -> Socket {
 impl Format for Jaeger {
     const NAME: &'static str = "jaeger";
     const CODE: u8 = CODE;
-    const CODE_NAME: &'static str = "jaeger";
     const SOCKETS: &'static [Socket] = &[socket("jaeger_compact", 6831), socket("jaeger_binary", 6832)];
 
     fn recognises(datagram: &[u8]) -> bool {

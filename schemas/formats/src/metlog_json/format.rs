@@ -1,7 +1,7 @@
 //! The [`Format`] implementation for Metlog JSON, which has one or more objects per datagram.
 use super::{Decoder, is_json, objects, redact, statistic};
 use crate::cost::{ATTRIBUTE_BYTES, MESSAGE_BYTES, Scale, count_bytes};
-use crate::{Decoded, Entry, Format, InOrder, Options, OwnedSample, Redacted, Redactor, Socket, describe};
+use crate::{Decoded, Entry, Format, Options, OwnedSample, Redacted, Redactor, describe};
 use metlog_model::rows::{MessageRows, Row, Text};
 use metlog_wire::v1::SigningKey;
 use serde_json::Value;
@@ -27,7 +27,6 @@ impl Format for MetlogJson {
     const NAME: &'static str = "metlog_json";
     const CODE: u8 = CODE;
     const CODE_NAME: &'static str = "metlog";
-    const SOCKETS: &'static [Socket] = &[];
 
     fn recognises(datagram: &[u8]) -> bool {
         is_json(datagram)
@@ -56,8 +55,6 @@ impl Format for MetlogJson {
     fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
         redact::redact(datagram, rules)
     }
-
-    fn enter(_: &[u8], _: Entry, _: &mut crate::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
     fn decode(datagram: &[u8], entry: Entry, scratch: &mut crate::Scratch, out: &mut Decoded) {
         for object in objects(datagram) {

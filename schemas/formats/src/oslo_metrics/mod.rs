@@ -17,7 +17,7 @@
 mod reading;
 
 use super::statsd::MetricKind;
-use super::{Decoded, Entry, Format, InOrder, OwnedSample, Redacted, Redactor, Socket, Transport};
+use super::{Decoded, Entry, Format, OwnedSample, Redacted, Redactor, Socket, Transport};
 use metlog_wire::v1::SigningKey;
 use reading::Reading;
 use serde_json::{Value, json};
@@ -40,7 +40,6 @@ pub const CODE: u8 = 44;
 impl Format for OsloMetrics {
     const NAME: &'static str = "oslo_metrics";
     const CODE: u8 = CODE;
-    const CODE_NAME: &'static str = "oslo_metrics";
     const SOCKETS: &'static [Socket] = &[Socket {
         key: "oslo_metrics_unix",
         name: "oslo_metrics",
@@ -73,8 +72,6 @@ impl Format for OsloMetrics {
             }
         }
     }
-
-    fn enter(_: &[u8], _: Entry, _: &mut super::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
     fn decode(datagram: &[u8], entry: Entry, _: &mut super::Scratch, out: &mut Decoded) {
         match Reading::parse(datagram) {

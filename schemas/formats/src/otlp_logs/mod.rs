@@ -18,7 +18,7 @@ pub use decode::for_each_message;
 
 use super::cost::Scale;
 use super::otlp::{self, Signal, count};
-use super::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket};
+use super::{Decoded, Entry, Format, Redacted, Redactor};
 use metlog_wire::v1::SigningKey;
 use serde_json::Value;
 
@@ -37,13 +37,7 @@ impl Scratch {
 impl Format for OtlpLogs {
     const NAME: &'static str = "otlp_logs";
     const CODE: u8 = Signal::Logs.code();
-    const CODE_NAME: &'static str = "otlp_logs";
     const IS_WHOLE: bool = true;
-    const SOCKETS: &'static [Socket] = &[];
-
-    fn recognises(_: &[u8]) -> bool {
-        true
-    }
 
     fn count(request: &[u8]) -> u64 {
         count(Signal::Logs, request).unwrap_or(1)
@@ -62,8 +56,6 @@ impl Format for OtlpLogs {
     fn redact(request: &[u8], rules: &dyn Redactor) -> Redacted {
         otlp::redact(Signal::Logs, request, rules)
     }
-
-    fn enter(_: &[u8], _: Entry, _: &mut super::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
     fn decode(request: &[u8], entry: Entry, scratch: &mut super::Scratch, out: &mut Decoded) {
         decode::decode(request, entry, scratch.revision, out);

@@ -19,7 +19,7 @@ mod series;
 
 use super::cost::Scale;
 use super::otlp::{self, Signal, count};
-use super::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket};
+use super::{Decoded, Entry, Format, InOrder, Redacted, Redactor};
 use metlog_wire::v1::SigningKey;
 use serde_json::Value;
 
@@ -38,13 +38,7 @@ impl Scratch {
 impl Format for OtlpMetrics {
     const NAME: &'static str = "otlp_metrics";
     const CODE: u8 = Signal::Metrics.code();
-    const CODE_NAME: &'static str = "otlp_metrics";
     const IS_WHOLE: bool = true;
-    const SOCKETS: &'static [Socket] = &[];
-
-    fn recognises(_: &[u8]) -> bool {
-        true
-    }
 
     fn count(request: &[u8]) -> u64 {
         count(Signal::Metrics, request).unwrap_or(1)

@@ -5,7 +5,7 @@ mod decode;
 
 use super::cost::Scale;
 use super::otlp::{self, Signal, count};
-use super::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket};
+use super::{Decoded, Entry, Format, Redacted, Redactor};
 use metlog_wire::v1::SigningKey;
 use serde_json::Value;
 
@@ -24,13 +24,7 @@ impl Scratch {
 impl Format for OtlpTraces {
     const NAME: &'static str = "otlp_traces";
     const CODE: u8 = Signal::Traces.code();
-    const CODE_NAME: &'static str = "otlp_traces";
     const IS_WHOLE: bool = true;
-    const SOCKETS: &'static [Socket] = &[];
-
-    fn recognises(_: &[u8]) -> bool {
-        true
-    }
 
     fn count(request: &[u8]) -> u64 {
         count(Signal::Traces, request).unwrap_or(1)
@@ -49,8 +43,6 @@ impl Format for OtlpTraces {
     fn redact(request: &[u8], rules: &dyn Redactor) -> Redacted {
         otlp::redact(Signal::Traces, request, rules)
     }
-
-    fn enter(_: &[u8], _: Entry, _: &mut super::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
     fn decode(request: &[u8], entry: Entry, _: &mut super::Scratch, out: &mut Decoded) {
         decode::decode(request, entry, out);

@@ -10,7 +10,7 @@ use super::otlp::each;
 use super::otlp::proto::Malformed;
 use super::prometheus::messages::{METADATA, Metadata, NAME, SERIES, Series, each_sample, encoded_labels};
 use super::prometheus::{CODE, OUT_OF_RANGE};
-use super::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket};
+use super::{Decoded, Entry, Format, Redacted, Redactor};
 use metlog_model::table::{sample_metadata, samples};
 use metlog_runtime::exposition::underscored;
 use metlog_wire::v1::SigningKey;
@@ -41,14 +41,7 @@ impl Scratch {
 impl Format for RemoteWrite {
     const NAME: &'static str = "remote_write";
     const CODE: u8 = CODE;
-    const CODE_NAME: &'static str = "remote_write";
     const IS_WHOLE: bool = true;
-    const SOCKETS: &'static [Socket] = &[];
-
-    /// Recognises every request, because no other format has this record code.
-    fn recognises(_: &[u8]) -> bool {
-        true
-    }
 
     fn count(request: &[u8]) -> u64 {
         let mut samples = 0;
@@ -71,9 +64,6 @@ impl Format for RemoteWrite {
             Err(Malformed) => Redacted::refused(MALFORMED),
         }
     }
-
-    /// Does nothing, because no part of decoding this format depends on the order of the journal.
-    fn enter(_: &[u8], _: Entry, _: &mut super::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
     fn decode(request: &[u8], at: Entry, scratch: &mut super::Scratch, out: &mut Decoded) {
         if decode(request, at, &scratch.constants, &mut scratch.remote_write, out).is_err() {

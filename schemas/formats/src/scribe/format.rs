@@ -15,7 +15,7 @@ use super::milo;
 use crate::cost::{MESSAGE_BYTES, SPAN_BYTES, Scale};
 use crate::thrift::write::{Writer, code};
 use crate::thrift::{Binary, Error, FieldType, Protocol, Result as ThriftResult};
-use crate::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket, zipkin};
+use crate::{Decoded, Entry, Format, Redacted, Redactor, zipkin};
 use metlog_model::rows::{MessageRows, Text};
 use metlog_model::span::unbase64;
 use metlog_wire::v1::SigningKey;
@@ -101,9 +101,7 @@ pub fn has_spans(list: &[u8]) -> bool {
 impl Format for Scribe {
     const NAME: &'static str = "scribe";
     const CODE: u8 = CODE;
-    const CODE_NAME: &'static str = "scribe";
     const IS_WHOLE: bool = true;
-    const SOCKETS: &'static [Socket] = &[];
 
     /// Recognises a list of structs, or an empty list that names no element type.
     fn recognises(datagram: &[u8]) -> bool {
@@ -145,9 +143,6 @@ impl Format for Scribe {
     fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
         crate::spans::redact::<Scribe>(datagram, rules)
     }
-
-    /// Does nothing, because no part of decoding this format depends on the order of the journal.
-    fn enter(_: &[u8], _: Entry, _: &mut crate::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
     fn decode(datagram: &[u8], at: Entry, _: &mut crate::Scratch, out: &mut Decoded) {
         for entry in each(datagram) {

@@ -5,7 +5,7 @@
 //!
 //! `entry` holds the datagram's time of receipt. `out` collects the rows, and counts each span as accepted or refused.
 use super::{Span, each_span};
-use crate::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket};
+use crate::{Decoded, Entry, Format, Redacted, Redactor};
 use metlog_model::span::proto::{self, AnyValue, KeyValue, any_value};
 use metlog_model::span::{SpanRow, SpanRows, Value};
 use metlog_wire::v1::SigningKey;
@@ -33,9 +33,7 @@ const SOURCES: [&str; 3] = ["jaeger", "zipkin", "milo"];
 impl Format for Spans {
     const NAME: &'static str = "spans";
     const CODE: u8 = CODE;
-    const CODE_NAME: &'static str = "spans";
     const IS_WHOLE: bool = true;
-    const SOCKETS: &'static [Socket] = &[];
 
     fn recognises(datagram: &[u8]) -> bool {
         datagram.first() == Some(&SPANS_TAG)
@@ -56,9 +54,6 @@ impl Format for Spans {
     fn redact(datagram: &[u8], _: &dyn Redactor) -> Redacted {
         Redacted { datagram: Some(datagram.to_vec()), ..Redacted::default() }
     }
-
-    /// Does nothing, because no part of decoding this format depends on the order of the journal.
-    fn enter(_: &[u8], _: Entry, _: &mut crate::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
     fn decode(datagram: &[u8], entry: Entry, _: &mut crate::Scratch, out: &mut Decoded) {
         let read = each_span(datagram, |span| match write(&span, entry, out.rows.of::<SpanRows>()) {

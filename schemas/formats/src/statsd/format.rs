@@ -35,10 +35,10 @@ impl Scratch {
 
 const CODE: u8 = 3;
 
+/// Recognises every datagram, because statsd has no marker. Invalid lines are refused one by one.
 impl Format for Statsd {
     const NAME: &'static str = "statsd";
     const CODE: u8 = CODE;
-    const CODE_NAME: &'static str = "statsd";
     /// `key` is a socket's key in the configuration. No socket `yields`: if its address is taken, the listener fails.
     const SOCKETS: &'static [Socket] = &[
         Socket {
@@ -74,11 +74,6 @@ impl Format for Statsd {
             yields: false,
         },
     ];
-
-    /// Recognises every datagram, because statsd has no marker. Invalid lines are refused one by one.
-    fn recognises(_: &[u8]) -> bool {
-        true
-    }
 
     fn count(datagram: &[u8]) -> u64 {
         let mut lines = MessageCounter(0);

@@ -17,7 +17,7 @@ pub use datagram::{Pairs, Reader, Writer, put_fields, read_fields};
 use super::cost::{ATTRIBUTE_BYTES, Scale};
 use super::metlog_json::MetlogJson;
 use super::wire::{self, Wire};
-use super::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket, decoded, describe};
+use super::{Decoded, Entry, Format, Redacted, Redactor, decoded, describe};
 use metlog_model::rows::MessageRows;
 use metlog_wire::Message;
 use metlog_wire::v1::{MessageView, SigningKey};
@@ -90,11 +90,10 @@ fn weigh_streams(datagram: &[u8], scale: &mut Scale<'_>) {
     }
 }
 
+/// Has no ordered phase, because these datagrams have no sender or sequence number.
 impl Format for Streams {
     const NAME: &'static str = "streams";
     const CODE: u8 = CODE;
-    const CODE_NAME: &'static str = "streams";
-    const SOCKETS: &'static [Socket] = &[];
 
     fn recognises(datagram: &[u8]) -> bool {
         Wire::recognises(datagram) || MetlogJson::recognises(datagram)
@@ -131,9 +130,6 @@ impl Format for Streams {
             Kind::Json => MetlogJson::redact(datagram, rules),
         }
     }
-
-    /// Does nothing, because these datagrams have no sender or sequence number.
-    fn enter(_: &[u8], _: Entry, _: &mut super::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
     fn decode(datagram: &[u8], entry: Entry, scratch: &mut super::Scratch, out: &mut Decoded) {
         let reader = match kind(datagram) {

@@ -23,7 +23,7 @@ pub use frames::{Flow, Frame, Framer, MESSAGE_BYTES_MAX};
 pub use line::{Line, has_time, parse};
 pub use time::Time;
 
-use super::{Arrival, Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket, Transport, metlog_json};
+use super::{Arrival, Decoded, Entry, Format, Redacted, Redactor, Socket, Transport, metlog_json};
 use arrow::array::timezone::Tz;
 use metlog_model::rows::{MessageRows, Row, Text};
 use metlog_wire::Message;
@@ -53,7 +53,6 @@ const fn socket(key: &'static str, transport: Transport) -> Socket {
 impl Format for Syslog {
     const NAME: &'static str = "syslog";
     const CODE: u8 = CODE;
-    const CODE_NAME: &'static str = "syslog";
     const NEEDS_ARRIVAL: bool = true;
     const SOCKETS: &'static [Socket] = &[
         socket("syslog", Transport::Udp),
@@ -88,9 +87,6 @@ impl Format for Syslog {
         // `moved` holds datagrams that are journaled under the code of another format.
         Redacted { moved: vec![(metlog_json::CODE, json)], ..Redacted::default() }
     }
-
-    /// Does nothing, because no part of decoding this format depends on the order of the journal.
-    fn enter(_: &[u8], _: Entry, _: &mut super::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
     fn decode(datagram: &[u8], entry: Entry, _: &mut super::Scratch, out: &mut Decoded) {
         match row(datagram, out.rows.of::<MessageRows>()) {

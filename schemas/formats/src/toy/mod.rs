@@ -1,6 +1,6 @@
 //! The test-only `toy` format, which shows that a format needs just one folder. Lines are `name=value`; each `;` in the
 //! value starts a note.
-use super::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket, Transport};
+use super::{Decoded, Entry, Format, Redacted, Redactor, Socket, Transport};
 use metlog_model::table::toy::{Rows, Toy};
 use metlog_wire::v1::SigningKey;
 use serde_json::{Value, json};
@@ -26,7 +26,6 @@ const CODE: u8 = super::CODE_FIRST_NEW;
 impl Format for ToyLines {
     const NAME: &'static str = "toy";
     const CODE: u8 = CODE;
-    const CODE_NAME: &'static str = "toy";
     const SOCKETS: &'static [Socket] =
         &[Socket { key: "toy", name: "toy", code: CODE, transport: Transport::Udp, default_port: None, yields: false }];
 
@@ -59,8 +58,6 @@ impl Format for ToyLines {
         redacted.datagram = (!kept.is_empty()).then_some(kept);
         redacted
     }
-
-    fn enter(_: &[u8], _: Entry, _: &mut super::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
     fn decode(datagram: &[u8], at: Entry, scratch: &mut super::Scratch, out: &mut Decoded) {
         for line in lines(datagram) {

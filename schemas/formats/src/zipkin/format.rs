@@ -3,7 +3,7 @@ use super::{json, proto, thrift};
 use crate::cost::Scale;
 use crate::metlog_json::array_items;
 use crate::thrift::{Binary, Protocol};
-use crate::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket};
+use crate::{Decoded, Entry, Format, Redacted, Redactor};
 use metlog_wire::v1::SigningKey;
 use serde_json::Value;
 
@@ -22,9 +22,7 @@ pub(super) const PROTO: u8 = 0x0a;
 impl Format for Zipkin {
     const NAME: &'static str = "zipkin";
     const CODE: u8 = CODE;
-    const CODE_NAME: &'static str = "zipkin";
     const IS_WHOLE: bool = true;
-    const SOCKETS: &'static [Socket] = &[];
 
     fn recognises(datagram: &[u8]) -> bool {
         matches!(datagram.first(), Some(b'[' | &THRIFT | &PROTO))
@@ -62,8 +60,6 @@ impl Format for Zipkin {
     fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
         crate::spans::redact::<Zipkin>(datagram, rules)
     }
-
-    fn enter(_: &[u8], _: Entry, _: &mut crate::Scratch, _: &mut impl InOrder, _: &mut Decoded) {}
 
     fn decode(datagram: &[u8], entry: Entry, _: &mut crate::Scratch, out: &mut Decoded) {
         match datagram.first() {
