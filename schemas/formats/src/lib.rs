@@ -135,9 +135,14 @@ pub trait Format {
 
     /// Checks that one of the keys signed the datagram, if the format supports signatures.
     ///
+    /// The default accepts every datagram: other programs' protocols have no signatures, and signing keys apply only to
+    /// the sockets for Metlog messages. A format that arrives on those sockets must replace this method.
+    ///
     /// # Errors
     /// The refusal reason.
-    fn verify(datagram: &[u8], keys: &[SigningKey]) -> Result<(), &'static str>;
+    fn verify(_datagram: &[u8], _keys: &[SigningKey]) -> Result<(), &'static str> {
+        Ok(())
+    }
 
     /// Applies the privacy rules. Unreadable input is refused, because it might hold data that must not reach the disk.
     fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted;

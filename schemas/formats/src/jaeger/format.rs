@@ -8,7 +8,6 @@ use super::{batch, proto, sender};
 use crate::cost::Scale;
 use crate::thrift::{Binary, Call, Compact, Error, FieldType, Protocol};
 use crate::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket, Transport, zipkin};
-use metlog_wire::v1::SigningKey;
 use serde_json::Value;
 
 /// The format of Jaeger's spans, in Thrift or protobuf.
@@ -55,11 +54,6 @@ impl Format for Jaeger {
             Some(&PROTO) => proto::weigh(datagram, scale),
             _ => weigh_thrift::<Binary<'_>>(datagram, scale),
         }
-    }
-
-    /// Accepts every datagram, because Jaeger's protocols have no signatures.
-    fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
-        Ok(())
     }
 
     fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {

@@ -18,7 +18,6 @@ mod reading;
 
 use super::statsd::MetricKind;
 use super::{Decoded, Entry, Format, OwnedSample, Redacted, Redactor, Socket, Transport};
-use metlog_wire::v1::SigningKey;
 use reading::Reading;
 use serde_json::{Value, json};
 
@@ -37,6 +36,7 @@ impl Scratch {
 /// The format's journal record code; see [`Format::CODE`].
 pub const CODE: u8 = 44;
 
+/// The format has no signatures. The permissions of the socket's directory control who may send.
 impl Format for OsloMetrics {
     const NAME: &'static str = "oslo_metrics";
     const CODE: u8 = CODE;
@@ -55,12 +55,6 @@ impl Format for OsloMetrics {
 
     fn count(_: &[u8]) -> u64 {
         1
-    }
-
-    /// Accepts every datagram, because the format has no signatures. The permissions of the socket's directory control
-    /// who may send.
-    fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
-        Ok(())
     }
 
     fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {

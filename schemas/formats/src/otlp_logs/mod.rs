@@ -19,7 +19,6 @@ pub use decode::for_each_message;
 use super::cost::Scale;
 use super::otlp::{self, Signal, count};
 use super::{Decoded, Entry, Format, Redacted, Redactor};
-use metlog_wire::v1::SigningKey;
 use serde_json::Value;
 
 /// The format of OTLP's log requests, whose records become rows of `messages`.
@@ -45,12 +44,6 @@ impl Format for OtlpLogs {
 
     fn weigh(request: &[u8], scale: &mut Scale<'_>) {
         otlp::cost::weigh(Signal::Logs, request, scale);
-    }
-
-    /// Accepts every request, because OTLP has no signatures. Signing keys apply only to the sockets for Metlog
-    /// messages.
-    fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
-        Ok(())
     }
 
     fn redact(request: &[u8], rules: &dyn Redactor) -> Redacted {

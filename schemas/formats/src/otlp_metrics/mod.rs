@@ -20,7 +20,6 @@ mod series;
 use super::cost::Scale;
 use super::otlp::{self, Signal, count};
 use super::{Decoded, Entry, Format, InOrder, Redacted, Redactor};
-use metlog_wire::v1::SigningKey;
 use serde_json::Value;
 
 /// The format of OTLP's metric requests, whose data points become rows of `metrics`.
@@ -46,12 +45,6 @@ impl Format for OtlpMetrics {
 
     fn weigh(request: &[u8], scale: &mut Scale<'_>) {
         otlp::cost::weigh(Signal::Metrics, request, scale);
-    }
-
-    /// Accepts every request, because OTLP has no signatures. Signing keys apply only to the sockets for Metlog
-    /// messages.
-    fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
-        Ok(())
     }
 
     fn redact(request: &[u8], rules: &dyn Redactor) -> Redacted {

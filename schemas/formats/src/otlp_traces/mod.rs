@@ -6,7 +6,6 @@ mod decode;
 use super::cost::Scale;
 use super::otlp::{self, Signal, count};
 use super::{Decoded, Entry, Format, Redacted, Redactor};
-use metlog_wire::v1::SigningKey;
 use serde_json::Value;
 
 /// The format of OTLP's trace requests, whose spans become rows of `spans`.
@@ -32,12 +31,6 @@ impl Format for OtlpTraces {
 
     fn weigh(request: &[u8], scale: &mut Scale<'_>) {
         otlp::cost::weigh(Signal::Traces, request, scale);
-    }
-
-    /// Accepts every request, because OTLP has no signatures. Signing keys apply only to the sockets for Metlog
-    /// messages.
-    fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
-        Ok(())
     }
 
     fn redact(request: &[u8], rules: &dyn Redactor) -> Redacted {

@@ -13,7 +13,6 @@ use super::prometheus::{CODE, OUT_OF_RANGE};
 use super::{Decoded, Entry, Format, Redacted, Redactor};
 use metlog_model::table::{sample_metadata, samples};
 use metlog_runtime::exposition::underscored;
-use metlog_wire::v1::SigningKey;
 use serde_json::{Map, Value, json};
 use std::collections::HashMap;
 
@@ -38,6 +37,7 @@ impl Scratch {
     pub(super) fn begin(&mut self) {}
 }
 
+/// Requests are authorised by tokens; keys apply only to the Metlog addresses.
 impl Format for RemoteWrite {
     const NAME: &'static str = "remote_write";
     const CODE: u8 = CODE;
@@ -51,11 +51,6 @@ impl Format for RemoteWrite {
         });
         // The unreadable rest of a request counts as one message.
         (samples + u64::from(read.is_err())).max(1)
-    }
-
-    /// Requests are authorised by tokens; keys apply only to the Metlog addresses.
-    fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
-        Ok(())
     }
 
     fn redact(request: &[u8], rules: &dyn Redactor) -> Redacted {

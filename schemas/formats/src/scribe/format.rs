@@ -18,7 +18,6 @@ use crate::thrift::{Binary, Error, FieldType, Protocol, Result as ThriftResult};
 use crate::{Decoded, Entry, Format, Redacted, Redactor, zipkin};
 use metlog_model::rows::{MessageRows, Text};
 use metlog_model::span::unbase64;
-use metlog_wire::v1::SigningKey;
 use serde_json::Value;
 
 /// The fields of `LogEntry`.
@@ -133,11 +132,6 @@ impl Format for Scribe {
                 _ => scale.add_item(MESSAGE_BYTES, 0),
             }
         }
-    }
-
-    /// Accepts every request, because Scribe's protocol has no signatures.
-    fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
-        Ok(())
     }
 
     fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {

@@ -8,7 +8,6 @@ use super::{Span, each_span};
 use crate::{Decoded, Entry, Format, Redacted, Redactor};
 use metlog_model::span::proto::{self, AnyValue, KeyValue, any_value};
 use metlog_model::span::{SpanRow, SpanRows, Value};
-use metlog_wire::v1::SigningKey;
 use prost::Message as _;
 use serde_json::Value as Json;
 
@@ -44,10 +43,6 @@ impl Format for Spans {
         let read = each_span(datagram, |_| spans += 1);
         // The unreadable rest of a datagram counts as one message.
         (spans + u64::from(read.is_err())).max(1)
-    }
-
-    fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
-        Ok(())
     }
 
     /// Returns the datagram unchanged, because spans in this format are already redacted.

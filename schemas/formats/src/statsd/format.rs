@@ -18,7 +18,6 @@ use metlog_model::rows::MessageRows;
 use metlog_model::sent::TimerTypes;
 use metlog_model::table::metrics::{MetricRows, Row};
 use metlog_wire::limits::PORT_STATSD;
-use metlog_wire::v1::SigningKey;
 use serde_json::{Value as Json, json};
 
 /// The format of statsd lines, whose grammar is described in the parent module.
@@ -79,11 +78,6 @@ impl Format for Statsd {
         let mut lines = MessageCounter(0);
         parse(datagram, &mut lines);
         lines.0.max(1)
-    }
-
-    /// Accepts every datagram, because statsd has no signatures.
-    fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
-        Ok(())
     }
 
     fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {

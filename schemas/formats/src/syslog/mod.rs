@@ -27,7 +27,6 @@ use super::{Arrival, Decoded, Entry, Format, Redacted, Redactor, Socket, Transpo
 use arrow::array::timezone::Tz;
 use metlog_model::rows::{MessageRows, Row, Text};
 use metlog_wire::Message;
-use metlog_wire::v1::SigningKey;
 use serde_json::Value;
 use std::borrow::Cow;
 
@@ -66,11 +65,6 @@ impl Format for Syslog {
 
     fn count(_: &[u8]) -> u64 {
         1
-    }
-
-    /// Accepts every datagram, because syslog has no signatures.
-    fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
-        Ok(())
     }
 
     /// Applies the privacy rules, and converts the message to Metlog JSON, because syslog's syntax cannot express every

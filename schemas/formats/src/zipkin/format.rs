@@ -4,7 +4,6 @@ use crate::cost::Scale;
 use crate::metlog_json::array_items;
 use crate::thrift::{Binary, Protocol};
 use crate::{Decoded, Entry, Format, Redacted, Redactor};
-use metlog_wire::v1::SigningKey;
 use serde_json::Value;
 
 /// The format of Zipkin's span lists, in JSON, Thrift or protobuf.
@@ -50,11 +49,6 @@ impl Format for Zipkin {
         if !scale.is_exact {
             scale.doubt += datagram.len() * 2 * scale.constant_bytes();
         }
-    }
-
-    /// Accepts every request, because Zipkin's protocols have no signatures.
-    fn verify(_: &[u8], _: &[SigningKey]) -> Result<(), &'static str> {
-        Ok(())
     }
 
     fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
