@@ -161,6 +161,12 @@ pub trait Format {
     fn describe(datagram: &[u8]) -> Result<Vec<Value>, String>;
 }
 
+/// The scratch space of one format.
+trait FormatScratch {
+    /// Forgets the previous journal record. Most formats keep nothing about a record.
+    fn begin(&mut self) {}
+}
+
 /// Generates the registry from a list of `module: Format` pairs: the struct [`Scratch`], and functions that pass a
 /// datagram to its format. `$attribute` is a format's optional `#[cfg]`. For example, `count` expands to:
 ///

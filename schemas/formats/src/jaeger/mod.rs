@@ -21,6 +21,4 @@ pub(super) use tests::{COMPACT, noted, numbered as numbered_batch};
 #[derive(Debug, Default)]
 pub struct Scratch;
 
-impl Scratch {
-    pub(crate) fn begin(&mut self) {}
-}
+impl crate::FormatScratch for Scratch {}

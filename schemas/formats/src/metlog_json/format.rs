@@ -16,9 +16,7 @@ pub struct Scratch {
     decoder: Decoder,
 }
 
-impl Scratch {
-    pub(crate) fn begin(&mut self) {}
-}
+impl crate::FormatScratch for Scratch {}
 
 /// The journal record code. The wire format has the same code, because the two formats share their sockets.
 pub(crate) const CODE: u8 = 2;

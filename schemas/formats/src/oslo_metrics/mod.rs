@@ -29,9 +29,7 @@ pub struct OsloMetrics;
 #[derive(Debug, Default)]
 pub struct Scratch;
 
-impl Scratch {
-    pub(super) fn begin(&mut self) {}
-}
+impl crate::FormatScratch for Scratch {}
 
 /// The format's journal record code; see [`Format::CODE`].
 pub const CODE: u8 = 44;

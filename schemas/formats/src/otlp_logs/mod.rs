@@ -29,9 +29,7 @@ pub struct OtlpLogs;
 #[derive(Debug, Default)]
 pub struct Scratch;
 
-impl Scratch {
-    pub(super) fn begin(&mut self) {}
-}
+impl crate::FormatScratch for Scratch {}
 
 impl Format for OtlpLogs {
     const NAME: &'static str = "otlp_logs";

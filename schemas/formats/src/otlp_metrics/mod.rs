@@ -30,9 +30,7 @@ pub struct OtlpMetrics;
 #[derive(Debug, Default)]
 pub struct Scratch;
 
-impl Scratch {
-    pub(super) fn begin(&mut self) {}
-}
+impl crate::FormatScratch for Scratch {}
 
 impl Format for OtlpMetrics {
     const NAME: &'static str = "otlp_metrics";

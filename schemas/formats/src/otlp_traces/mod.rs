@@ -16,9 +16,7 @@ pub struct OtlpTraces;
 #[derive(Debug, Default)]
 pub struct Scratch;
 
-impl Scratch {
-    pub(super) fn begin(&mut self) {}
-}
+impl crate::FormatScratch for Scratch {}
 
 impl Format for OtlpTraces {
     const NAME: &'static str = "otlp_traces";

@@ -33,9 +33,7 @@ pub struct Scratch {
     json: Vec<u8>,
 }
 
-impl Scratch {
-    pub(super) fn begin(&mut self) {}
-}
+impl crate::FormatScratch for Scratch {}
 
 /// Requests are authorised by tokens; keys apply only to the Metlog addresses.
 impl Format for RemoteWrite {

@@ -13,6 +13,4 @@ pub use format::{CODE, Scribe, entries, has_spans, is_list};
 #[derive(Debug, Default)]
 pub struct Scratch;
 
-impl Scratch {
-    pub(crate) fn begin(&mut self) {}
-}
+impl crate::FormatScratch for Scratch {}

@@ -31,9 +31,7 @@ const SPANS_FIELD: u32 = 1;
 #[derive(Debug, Default)]
 pub struct Scratch;
 
-impl Scratch {
-    pub(super) fn begin(&mut self) {}
-}
+impl crate::FormatScratch for Scratch {}
 
 /// A journaled datagram: a list of spans.
 #[derive(Clone, PartialEq, prost::Message)]

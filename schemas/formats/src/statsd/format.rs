@@ -28,9 +28,7 @@ pub struct Statsd;
 #[derive(Debug, Default)]
 pub struct Scratch;
 
-impl Scratch {
-    pub(crate) fn begin(&mut self) {}
-}
+impl crate::FormatScratch for Scratch {}
 
 const CODE: u8 = 3;
 

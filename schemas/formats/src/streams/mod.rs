@@ -34,9 +34,7 @@ pub struct Streams;
 #[derive(Debug, Default)]
 pub struct Scratch;
 
-impl Scratch {
-    pub(super) fn begin(&mut self) {}
-}
+impl crate::FormatScratch for Scratch {}
 
 /// The encodings that a datagram with this format's code may have.
 enum Kind {

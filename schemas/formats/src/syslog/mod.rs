@@ -38,9 +38,7 @@ pub struct Syslog;
 #[derive(Debug, Default)]
 pub struct Scratch;
 
-impl Scratch {
-    pub(super) fn begin(&mut self) {}
-}
+impl crate::FormatScratch for Scratch {}
 
 /// The format's journal record code; see [`Format::CODE`].
 pub const CODE: u8 = 45;

@@ -15,8 +15,8 @@ pub struct Scratch {
     rows: u128,
 }
 
-impl Scratch {
-    pub(super) fn begin(&mut self) {
+impl crate::FormatScratch for Scratch {
+    fn begin(&mut self) {
         self.rows = 0;
     }
 }

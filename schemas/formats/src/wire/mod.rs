@@ -36,9 +36,9 @@ pub struct Scratch {
     verdicts: Vec<Verdict>,
 }
 
-impl Scratch {
+impl crate::FormatScratch for Scratch {
     /// Forgets the verdicts of the previous journal record.
-    pub(super) fn begin(&mut self) {
+    fn begin(&mut self) {
         self.verdicts.clear();
     }
 }

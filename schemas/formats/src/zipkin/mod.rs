@@ -26,6 +26,4 @@ pub use format::{CODE, Zipkin};
 #[derive(Debug, Default)]
 pub struct Scratch;
 
-impl Scratch {
-    pub(crate) fn begin(&mut self) {}
-}
+impl crate::FormatScratch for Scratch {}
