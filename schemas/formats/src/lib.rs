@@ -93,6 +93,13 @@ pub struct Socket {
     pub yields: bool,
 }
 
+impl Socket {
+    /// A socket that is named after its key, is off by default, and does not yield.
+    const fn new(key: &'static str, code: u8, transport: Transport) -> Socket {
+        Socket { key, name: key, code, transport, default_port: None, yields: false }
+    }
+}
+
 /// An input format: which datagrams the format reads, and how.
 ///
 /// A format handles the datagrams that [`Format::recognises`] accepts. Each datagram goes through [`Format::enter`] in

@@ -38,14 +38,8 @@ pub const CODE: u8 = 44;
 impl Format for OsloMetrics {
     const NAME: &'static str = "oslo_metrics";
     const CODE: u8 = CODE;
-    const SOCKETS: &'static [Socket] = &[Socket {
-        key: "oslo_metrics_unix",
-        name: "oslo_metrics",
-        code: CODE,
-        transport: Transport::UnixDatagram,
-        default_port: None,
-        yields: false,
-    }];
+    const SOCKETS: &'static [Socket] =
+        &[Socket { name: "oslo_metrics", ..Socket::new("oslo_metrics_unix", CODE, Transport::UnixDatagram) }];
 
     fn recognises(datagram: &[u8]) -> bool {
         !datagram.is_empty()

@@ -38,38 +38,10 @@ impl Format for Statsd {
     const CODE: u8 = CODE;
     /// `key` is a socket's key in the configuration. No socket `yields`: if its address is taken, the listener fails.
     const SOCKETS: &'static [Socket] = &[
-        Socket {
-            key: "statsd",
-            name: "statsd",
-            code: CODE,
-            transport: Transport::Udp,
-            default_port: Some(PORT_STATSD),
-            yields: false,
-        },
-        Socket {
-            key: "statsd_unix",
-            name: "statsd",
-            code: CODE,
-            transport: Transport::UnixDatagram,
-            default_port: None,
-            yields: false,
-        },
-        Socket {
-            key: "statsd_tcp",
-            name: "statsd_tcp",
-            code: CODE,
-            transport: Transport::TcpLines,
-            default_port: None,
-            yields: false,
-        },
-        Socket {
-            key: "statsd_unix_stream",
-            name: "statsd_unix_stream",
-            code: CODE,
-            transport: Transport::UnixLines,
-            default_port: None,
-            yields: false,
-        },
+        Socket { default_port: Some(PORT_STATSD), ..Socket::new("statsd", CODE, Transport::Udp) },
+        Socket { name: "statsd", ..Socket::new("statsd_unix", CODE, Transport::UnixDatagram) },
+        Socket::new("statsd_tcp", CODE, Transport::TcpLines),
+        Socket::new("statsd_unix_stream", CODE, Transport::UnixLines),
     ];
 
     fn count(datagram: &[u8]) -> u64 {

@@ -43,18 +43,14 @@ impl crate::FormatScratch for Scratch {}
 /// The format's journal record code; see [`Format::CODE`].
 pub const CODE: u8 = 45;
 
-const fn socket(key: &'static str, transport: Transport) -> Socket {
-    Socket { key, name: key, code: CODE, transport, default_port: None, yields: false }
-}
-
 impl Format for Syslog {
     const NAME: &'static str = "syslog";
     const CODE: u8 = CODE;
     const NEEDS_ARRIVAL: bool = true;
     const SOCKETS: &'static [Socket] = &[
-        socket("syslog", Transport::Udp),
-        socket("syslog_tcp", Transport::TcpLines),
-        socket("syslog_unix", Transport::UnixDatagram),
+        Socket::new("syslog", CODE, Transport::Udp),
+        Socket::new("syslog_tcp", CODE, Transport::TcpLines),
+        Socket::new("syslog_unix", CODE, Transport::UnixDatagram),
     ];
 
     fn recognises(datagram: &[u8]) -> bool {

@@ -26,8 +26,7 @@ const CODE: u8 = super::CODE_FIRST_NEW;
 impl Format for ToyLines {
     const NAME: &'static str = "toy";
     const CODE: u8 = CODE;
-    const SOCKETS: &'static [Socket] =
-        &[Socket { key: "toy", name: "toy", code: CODE, transport: Transport::Udp, default_port: None, yields: false }];
+    const SOCKETS: &'static [Socket] = &[Socket::new("toy", CODE, Transport::Udp)];
 
     fn recognises(datagram: &[u8]) -> bool {
         datagram.contains(&b'=')

@@ -70,24 +70,10 @@ impl Format for Wire {
     const NAME: &'static str = "wire";
     const CODE: u8 = CODE;
     const CODE_NAME: &'static str = "metlog";
-    // `yields: false` means that the listener fails to start if another program holds the socket's address.
+    // No socket `yields`: the listener fails to start if another program holds a socket's address.
     const SOCKETS: &'static [Socket] = &[
-        Socket {
-            key: "metlog",
-            name: "metlog",
-            code: CODE,
-            transport: Transport::Udp,
-            default_port: Some(PORT_METLOG),
-            yields: false,
-        },
-        Socket {
-            key: "metlog_unix",
-            name: "metlog",
-            code: CODE,
-            transport: Transport::UnixDatagram,
-            default_port: None,
-            yields: false,
-        },
+        Socket { default_port: Some(PORT_METLOG), ..Socket::new("metlog", CODE, Transport::Udp) },
+        Socket { name: "metlog", ..Socket::new("metlog_unix", CODE, Transport::UnixDatagram) },
     ];
 
     fn recognises(datagram: &[u8]) -> bool {
