@@ -10,7 +10,7 @@
 use super::fields::{batch_field, log_field, process_field, reference_field, span_field, tag_field, tag_type};
 use super::tags::{self, DerivedColumns};
 use crate::cost::{ATTRIBUTE_BYTES, Scale};
-use crate::thrift::{Error, FieldType, Protocol, Result};
+use crate::thrift::{Error, FieldType, Protocol, Result, struct_list};
 use crate::{Decoded, Entry};
 use metlog_model::span::{Refusal, SpanRow, SpanRows, Value};
 
@@ -269,12 +269,7 @@ fn find_parent<'a, P: Protocol<'a>>(reader: &mut P, trace: [u8; 16]) -> Result<i
 
 /// Visits each reference in a list, with its kind, trace id and span id.
 fn each_reference<'a, P: Protocol<'a>>(reader: &mut P, mut visit: impl FnMut(Reference, [u8; 16], i64)) -> Result<()> {
-    let (kind, len) = reader.list()?;
-    for _ in 0..len {
-        if kind != FieldType::Struct {
-            reader.skip_element(kind)?;
-            continue;
-        }
+    for _ in 0..struct_list(reader)? {
         let mut reference = Reference::ChildOf;
         let mut trace_low = 0;
         let mut trace_high = 0;
@@ -301,12 +296,7 @@ fn each_reference<'a, P: Protocol<'a>>(reader: &mut P, mut visit: impl FnMut(Ref
 
 /// Reads a span's logs as events.
 fn read_logs<'a, P: Protocol<'a>>(reader: &mut P, row: &mut SpanRow<'_>) -> Result<()> {
-    let (kind, len) = reader.list()?;
-    for _ in 0..len {
-        if kind != FieldType::Struct {
-            reader.skip_element(kind)?;
-            continue;
-        }
+    for _ in 0..struct_list(reader)? {
         let mut timestamp = 0;
         let mut fields = None;
         let mut last_field_id = 0;
@@ -351,12 +341,7 @@ fn event_name<'a, P: Protocol<'a>>(mut fields: P) -> Result<&'a str> {
 
 /// Visits each tag in a list, with its value as sent. A tag of an unknown type gets a placeholder text as its value.
 pub(super) fn each_tag<'a, P: Protocol<'a>>(reader: &mut P, mut visit: impl FnMut(&str, Value<'a>)) -> Result<()> {
-    let (kind, len) = reader.list()?;
-    for _ in 0..len {
-        if kind != FieldType::Struct {
-            reader.skip_element(kind)?;
-            continue;
-        }
+    for _ in 0..struct_list(reader)? {
         let mut key = &b""[..];
         let mut r#type = tag_type::STRING;
         // A tag has a field for each type of value. An omitted value defaults to its type's zero value.

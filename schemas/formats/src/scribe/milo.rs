@@ -17,7 +17,7 @@
 //!
 //! `entry` holds the message's time of receipt. `out` collects the rows, and counts each span as accepted or refused.
 use crate::cost::{SPAN_BYTES, Scale};
-use crate::thrift::{Binary, FieldType, Protocol, Result};
+use crate::thrift::{Binary, FieldType, Protocol, Result, struct_list, text};
 use crate::{Decoded, Entry};
 use metlog_model::span::{SpanKind, SpanRow, SpanRows, Value};
 use std::borrow::Cow;
@@ -172,10 +172,6 @@ struct Span<'a> {
     counters: Vec<(Cow<'a, str>, i64)>,
 }
 
-fn text<'a>(reader: &mut Binary<'a>) -> Result<Cow<'a, str>> {
-    reader.bytes().map(String::from_utf8_lossy)
-}
-
 fn read_span(mut reader: Binary<'_>) -> Result<Span<'_>> {
     let mut span = Span::default();
     let mut last_field_id = 0;
@@ -225,12 +221,7 @@ fn read_counters<'a>(reader: &mut Binary<'a>, span: &mut Span<'a>) -> Result<()>
 }
 
 fn read_events<'a>(reader: &mut Binary<'a>, span: &mut Span<'a>) -> Result<()> {
-    let (kind, len) = reader.list()?;
-    for _ in 0..len {
-        if kind != FieldType::Struct {
-            reader.skip_element(kind)?;
-            continue;
-        }
+    for _ in 0..struct_list(reader)? {
         let mut event = Event { timestamp: 0, r#type: 0, value: Cow::Borrowed("") };
         let mut last_field_id = 0;
         while let Some((id, kind)) = reader.field(&mut last_field_id)? {

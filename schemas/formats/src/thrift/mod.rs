@@ -10,6 +10,8 @@ pub mod write;
 pub use binary::Binary;
 pub use compact::Compact;
 
+use std::borrow::Cow;
+
 /// The maximum nesting depth of structs, lists and maps. Jaeger's, Zipkin's and Scribe's messages need 5 levels.
 pub const DEPTH_MAX: u32 = 32;
 
@@ -191,6 +193,24 @@ pub trait Protocol<'a>: Clone {
     }
 }
 
+/// Begins a list of structs, and returns their number. A list of any other type is skipped, and counts as empty.
+#[inline]
+pub(crate) fn struct_list<'a>(reader: &mut impl Protocol<'a>) -> Result<usize> {
+    let (kind, len) = reader.list()?;
+    if kind == FieldType::Struct {
+        return Ok(len);
+    }
+    for _ in 0..len {
+        reader.skip_element(kind)?;
+    }
+    Ok(0)
+}
+
+/// Reads a value of [`FieldType::Bytes`] as text, replacing what is not UTF-8.
+pub(crate) fn text<'a>(reader: &mut impl Protocol<'a>) -> Result<Cow<'a, str>> {
+    reader.bytes().map(String::from_utf8_lossy)
+}
+
 /// Skips a struct, and adds the number of elements in all its lists and maps to `elements`.
 pub(crate) fn count_elements<'a>(reader: &mut impl Protocol<'a>, elements: &mut usize) -> Result<()> {
     skip(reader, FieldType::Struct, true, DEPTH_MAX, elements)
@@ -243,9 +263,7 @@ fn skip<'a, P: Protocol<'a>>(
 
 /// Takes bytes off the front.
 fn take<'a>(rest: &mut &'a [u8], len: usize) -> Result<&'a [u8]> {
-    let (taken, after) = rest.split_at_checked(len).ok_or(Error::Truncated)?;
-    *rest = after;
-    Ok(taken)
+    rest.split_off(..len).ok_or(Error::Truncated)
 }
 
 /// Takes a fixed number of bytes off the front.

@@ -7,7 +7,7 @@
 //! input's place in the journal and its time of receipt, and `bytes` is the offending input.
 use super::span::Endpoint;
 use super::v1::{self, Annotation, BinaryAnnotation, V1Span};
-use crate::thrift::{Error, FieldType, Protocol, Result};
+use crate::thrift::{Error, FieldType, Protocol, Result, struct_list, text};
 use crate::{Decoded, Entry};
 use std::borrow::Cow;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -88,10 +88,6 @@ pub(crate) fn decode_one<'a, P: Protocol<'a>>(mut reader: P, entry: Entry, out: 
     }
 }
 
-fn text<'a, P: Protocol<'a>>(reader: &mut P) -> Result<Cow<'a, str>> {
-    reader.bytes().map(String::from_utf8_lossy)
-}
-
 fn read_span<'a, P: Protocol<'a>>(reader: &mut P) -> Result<V1Span<'a>> {
     let mut span = V1Span::default();
     let mut trace_low = 0;
@@ -121,12 +117,7 @@ fn read_span<'a, P: Protocol<'a>>(reader: &mut P) -> Result<V1Span<'a>> {
 
 /// Reads a span's annotations, which are its timed events.
 fn read_annotations<'a, P: Protocol<'a>>(reader: &mut P, span: &mut V1Span<'a>) -> Result<()> {
-    let (kind, len) = reader.list()?;
-    for _ in 0..len {
-        if kind != FieldType::Struct {
-            reader.skip_element(kind)?;
-            continue;
-        }
+    for _ in 0..struct_list(reader)? {
         let mut timestamp = 0;
         let mut value = Cow::Borrowed("");
         let mut endpoint = None;
@@ -146,12 +137,7 @@ fn read_annotations<'a, P: Protocol<'a>>(reader: &mut P, span: &mut V1Span<'a>) 
 
 /// Reads a span's binary annotations, which are its tags and addresses.
 fn read_binary<'a, P: Protocol<'a>>(reader: &mut P, span: &mut V1Span<'a>) -> Result<()> {
-    let (kind, len) = reader.list()?;
-    for _ in 0..len {
-        if kind != FieldType::Struct {
-            reader.skip_element(kind)?;
-            continue;
-        }
+    for _ in 0..struct_list(reader)? {
         let mut key = Cow::Borrowed("");
         let mut value = &b""[..];
         let mut r#type = value_type::STRING;
