@@ -11,12 +11,11 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine};
-use hyper::body::{Body as HttpBody, Frame};
+use http_body_util::StreamBody;
+use hyper::body::Frame;
 use metlog_formats::otlp::proto::{put_bytes, put_message, put_number};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use std::convert::Infallible;
-use std::pin::Pin;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 /// The message prefix: a compression flag and the length.
@@ -165,7 +164,10 @@ pub fn respond(message: &[u8]) -> Response {
     framed.push(UNCOMPRESSED);
     framed.extend_from_slice(&(message.len() as u32).to_be_bytes());
     framed.extend_from_slice(message);
-    let mut response = Response::new(Body::new(SingleMessageBody { message: Some(framed.into()), has_ended: false }));
+    // The message is followed by trailers that report success.
+    let trailers = HeaderMap::from_iter([(STATUS, HeaderValue::from(0))]);
+    let frames = [Frame::data(Bytes::from(framed)), Frame::trailers(trailers)].map(Ok::<_, Infallible>);
+    let mut response = Response::new(Body::new(StreamBody::new(futures::stream::iter(frames))));
     response.headers_mut().extend([(header::CONTENT_TYPE, CONTENT_TYPE), accept_encoding_header()]);
     response
 }
@@ -194,33 +196,6 @@ pub fn unimplemented(request: &Request) -> Response {
 
 fn accept_encoding_header() -> (HeaderName, HeaderValue) {
     (ACCEPTED, HeaderValue::from_static("identity,gzip,zstd,snappy"))
-}
-
-/// A response body with one message, followed by trailers that report success.
-struct SingleMessageBody {
-    message: Option<Bytes>,
-    has_ended: bool,
-}
-
-impl HttpBody for SingleMessageBody {
-    type Data = Bytes;
-    type Error = Infallible;
-
-    fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        if let Some(message) = self.message.take() {
-            return Poll::Ready(Some(Ok(Frame::data(message))));
-        }
-        if self.has_ended {
-            return Poll::Ready(None);
-        }
-        self.has_ended = true;
-        let trailers = HeaderMap::from_iter([(STATUS, HeaderValue::from(0))]);
-        Poll::Ready(Some(Ok(Frame::trailers(trailers))))
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.has_ended
-    }
 }
 
 #[cfg(test)]
