@@ -132,6 +132,12 @@ impl Port {
         self.open.load(Ordering::Relaxed)
     }
 
+    /// True if a connection that has been `idle` for so long must be closed.
+    fn has_timed_out(&self, idle: Duration) -> bool {
+        let is_syslog = self.collector.is_some();
+        (idle >= IDLE && !is_syslog) || (idle >= IDLE_WHEN_MANY && self.open_connections() > self.connections_max / 2)
+    }
+
     /// Starts the thread that reads a connection. The thread holds `memory` until the connection has ended.
     fn spawn_reader(self: &Arc<Self>, stream: Socket, peer: Source, end: Ending, memory: Reservation) {
         self.open.fetch_add(1, Ordering::Relaxed);
@@ -148,18 +154,8 @@ impl Port {
 
     /// The body of a connection's thread: reads until the connection ends, and then counts it as closed.
     fn read_connection(&self, stream: Socket, peer: Source, end: Ending) {
-        let syslog = self.collector.as_ref().map(|collector| (Framer::default(), collector));
-        let has_many_connections = || self.open_connections() > self.connections_max / 2;
-        let mut connection = Connection {
-            ingest: &self.ingest,
-            inlet: self.inlet,
-            code: self.code,
-            name: self.name,
-            source: peer,
-            end,
-            warned_at: &self.warned_at,
-        };
-        if let Err(error) = connection.serve(stream, self.tls.as_ref(), syslog, has_many_connections) {
+        let mut connection = Connection { port: self, source: peer, end };
+        if let Err(error) = connection.serve(stream) {
             tracing::debug!("{} from {peer:?}: {error}", self.name);
         }
         self.open.fetch_sub(1, Ordering::Relaxed);
@@ -169,11 +165,6 @@ impl Port {
 /// What a connection needs in syslog mode: the framer that finds its messages, and the port's collector. An
 /// `Option` of this is `None` in line mode.
 type SyslogState<'p> = (Framer, &'p Mutex<Collector>);
-
-/// True if a connection that has been `idle` for so long must be closed.
-fn has_timed_out(idle: Duration, is_syslog: bool, has_many_connections: impl Fn() -> bool) -> bool {
-    (idle >= IDLE && !is_syslog) || (idle >= IDLE_WHEN_MANY && has_many_connections())
-}
 
 /// True if a pause of length `idle` ends the syslog message in `pending`. A message may have several lines, so a
 /// newline alone need not end it. A pause can do so only after a newline: in the middle of a line, more input is sure
@@ -222,51 +213,38 @@ impl Buffer {
     }
 }
 
-/// The reader of one connection. `source` is the address of the sender, and `end` has the signals of a stop. The other
-/// fields come from the [`Port`].
+/// The reader of one connection. `source` is the address of the sender, and `end` has the signals of a stop.
 struct Connection<'p> {
-    ingest: &'p Ingest,
-    inlet: Inlet<'static>,
-    code: u8,
-    name: &'static str,
+    port: &'p Port,
     source: Source,
     end: Ending,
-    /// When a failed handshake at this socket was last logged.
-    warned_at: &'p Mutex<Option<Instant>>,
 }
 
 impl Connection<'_> {
     /// Reads a connection until it ends, over TLS if configured.
-    fn serve(
-        &mut self,
-        stream: Socket,
-        tls: Option<&Tls>,
-        syslog: Option<SyslogState<'_>>,
-        has_many_connections: impl Fn() -> bool,
-    ) -> io::Result<()> {
+    fn serve(&mut self, stream: Socket) -> io::Result<()> {
         stream.set_nonblocking(false)?;
         stream.set_read_timeout(Some(READ_TIMEOUT))?;
         stream.set_keepalive(true)?;
         // The handshake writes to a peer that might not read.
         stream.set_write_timeout(Some(WRITE_TIMEOUT))?;
-        let Some(tls) = tls else { return self.read(stream, syslog, has_many_connections) };
+        let Some(tls) = &self.port.tls else { return self.read(stream) };
         let mut stream = tls.blocking(stream)?;
-        let is_syslog = syslog.is_some();
-        let outcome = self.read(&mut stream, syslog, has_many_connections);
+        let outcome = self.read(&mut stream);
         if let Err(error) = &outcome
             && error.kind() == io::ErrorKind::InvalidData
             && stream.conn.is_handshaking()
         {
             let reason = format!("the port requires TLS, and the handshake failed: {error}");
             // Count the failure for syslog, whose senders never read and so do not notice it.
-            if is_syslog {
-                self.ingest.reject("tls_handshake_failed", 1, self.source, reason.as_bytes());
+            if self.port.collector.is_some() {
+                self.port.ingest.reject("tls_handshake_failed", 1, self.source, reason.as_bytes());
             }
-            let mut warned_at = self.warned_at.lock();
+            let mut warned_at = self.port.warned_at.lock();
             if warned_at.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
                 *warned_at = Some(Instant::now());
                 let peer = self.source.map(|peer| format!(" from {peer}")).unwrap_or_default();
-                tracing::warn!("{}{peer}: {reason}", self.name);
+                tracing::warn!("{}{peer}: {reason}", self.port.name);
             }
         }
         outcome
@@ -275,14 +253,9 @@ impl Connection<'_> {
     /// Journals complete lines, plus an unterminated last line if the sender closes the connection. If the listener or
     /// an error ends the connection, the remainder may be half a line and is rejected, since it could parse as a
     /// different value. Lines that the journal does not accept are retried before anything more is read.
-    ///
-    /// `has_many_connections` returns true if there are so many connections that idle ones should be closed.
-    fn read(
-        &mut self,
-        mut stream: impl Read,
-        mut syslog: Option<SyslogState<'_>>,
-        has_many_connections: impl Fn() -> bool,
-    ) -> io::Result<()> {
+    fn read(&mut self, mut stream: impl Read) -> io::Result<()> {
+        let port = self.port;
+        let mut syslog = port.collector.as_ref().map(|collector| (Framer::default(), collector));
         let mut buffer = Buffer::new();
         let mut give_up_at = None;
         let mut last_read = Instant::now();
@@ -307,7 +280,7 @@ impl Connection<'_> {
                         self.end.caught_up();
                     }
                     let idle = last_read.elapsed();
-                    if must_close || has_timed_out(idle, syslog.is_some(), &has_many_connections) {
+                    if must_close || port.has_timed_out(idle) {
                         return self.finish(buffer.pending(), syslog.as_mut(), Flow::Paused);
                     }
                     if !pause_ends_message(syslog.as_ref(), idle, buffer.pending()) {
@@ -351,7 +324,7 @@ impl Connection<'_> {
         if line.is_empty() {
             return Ok(());
         }
-        self.ingest.reject(reason, 1, self.source, line);
+        self.port.ingest.reject(reason, 1, self.source, line);
         Err(io::Error::new(io::ErrorKind::InvalidData, reason))
     }
 
@@ -362,9 +335,9 @@ impl Connection<'_> {
             let is_end = flow == Flow::Closed;
             let consumed = if is_end { bytes.len() } else { memchr::memrchr(b'\n', bytes).map_or(0, |at| at + 1) };
             let lines = || std::iter::once((&bytes[..consumed], self.source));
-            let offer = || self.ingest.offer(self.inlet, self.code, lines(), Trust::Signature);
+            let offer = || self.port.ingest.offer(self.port.inlet, self.port.code, lines(), Trust::Signature);
             if consumed > 0 && !self.offer_until_stop(offer) {
-                self.ingest.take(self.inlet, self.code, lines());
+                self.port.ingest.take(self.port.inlet, self.port.code, lines());
             }
             return consumed;
         };
@@ -378,15 +351,15 @@ impl Connection<'_> {
                 && let Some(frame) = framer.take(&mut rest, flow)
             {
                 match frame {
-                    Frame::Message(message) => collector.push(message, self.source, now, self.ingest),
-                    Frame::TooLong(start) => self.ingest.reject(TOO_LONG, 1, self.source, start),
+                    Frame::Message(message) => collector.push(message, self.source, now, &self.port.ingest),
+                    Frame::TooLong(start) => self.port.ingest.reject(TOO_LONG, 1, self.source, start),
                     Frame::Skipped => (),
                 }
             }
             let Some(batch) = collector.take(self.source) else { return bytes.len() - rest.len() };
             drop(collector);
-            if !self.offer_until_stop(|| batch.offer(self.ingest, self.inlet)) {
-                batch.journal_or_drop(self.ingest, self.inlet);
+            if !self.offer_until_stop(|| batch.offer(&self.port.ingest, self.port.inlet)) {
+                batch.journal_or_drop(&self.port.ingest, self.port.inlet);
             }
         }
     }
