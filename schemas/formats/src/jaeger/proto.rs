@@ -5,12 +5,12 @@
 //! span's tags become attributes, and its logs become events.
 //!
 //! A [`Cursor`] returns the number and value of each field of a message. If a single-valued field is repeated, protobuf
-//! uses the last value, hence `each(…).last()`. `out.reject` takes the reason, the number of refused spans, and the
+//! uses the last value, hence `values(…).last()`. `out.reject` takes the reason, the number of refused spans, and the
 //! input to keep as an example; `out.counts.fact` counts an accepted span.
 use super::batch::{Reference, rows, write_flags, write_link};
 use super::tags::{self, DerivedColumns};
 use crate::cost::{ATTRIBUTE_BYTES, EVENT_BYTES, LINK_BYTES, SPAN_BYTES, Scale};
-use crate::otlp::proto::{Cursor, Malformed, Value as Field};
+use crate::otlp::proto::{Cursor, Malformed, Value as Field, values};
 use crate::{Decoded, Entry};
 use metlog_model::span::{Refusal, SpanRow, SpanRows, Value};
 use std::borrow::Cow;
@@ -89,36 +89,21 @@ const FOLLOWS_FROM: u64 = 1;
 const REASON: &str = "jaeger_bad_protobuf";
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
-/// Iterates over the values of the length-delimited field with this number, and stops at the first protobuf error.
-pub(super) fn each(message: &[u8], field: u32) -> impl Iterator<Item = &[u8]> {
-    let mut cursor = Cursor::new(message);
-    std::iter::from_fn(move || {
-        while let Ok(Some((number, value))) = cursor.next() {
-            if let Field::Bytes(bytes) = value
-                && number == field
-            {
-                return Some(bytes);
-            }
-        }
-        None
-    })
-}
-
 /// The number of spans in the readable part of a request.
 pub(super) fn count(request: &[u8]) -> u64 {
-    each(request, BATCH).map(|batch| each(batch, batch_field::SPANS).count() as u64).sum()
+    values(request, BATCH).map(|batch| values(batch, batch_field::SPANS).count() as u64).sum()
 }
 
 /// Weighs a request, without its text. Spans share their batch's process, but each has a copy of the service's name,
 /// and of a letter for the type of each tag.
 pub(super) fn weigh(request: &[u8], scale: &mut Scale<'_>) {
-    for batch in each(request, BATCH) {
-        let process = each(batch, batch_field::PROCESS).last().unwrap_or_default();
-        let service = each(process, process_field::SERVICE_NAME).last().unwrap_or_default();
-        let tags = each(process, process_field::TAGS).count();
+    for batch in values(request, BATCH) {
+        let process = values(batch, batch_field::PROCESS).last().unwrap_or_default();
+        let service = values(process, process_field::SERVICE_NAME).last().unwrap_or_default();
+        let tags = values(process, process_field::TAGS).count();
         let repeated = String::from_utf8_lossy(service).len() + tags;
         scale.add_resources(1);
-        for span in each(batch, batch_field::SPANS) {
+        for span in values(batch, batch_field::SPANS) {
             weigh_span(span, scale);
             scale.cost.repeated += repeated;
             scale.cost.shared += process.len() + tags * ATTRIBUTE_BYTES;
@@ -131,7 +116,7 @@ fn weigh_span(span: &[u8], scale: &mut Scale<'_>) {
     let mut parts = 0;
     let mut cursor = Cursor::new(span);
     while let Ok(Some((number, field))) = cursor.next() {
-        let tags_of = |number| each(field.bytes().unwrap_or_default(), number).count();
+        let tags_of = |number| values(field.bytes().unwrap_or_default(), number).count();
         let (part_bytes, tags) = match number {
             span_field::TAGS => (ATTRIBUTE_BYTES, 0),
             span_field::WARNINGS => (EVENT_BYTES, 0),
@@ -166,7 +151,7 @@ pub(super) fn decode(request: &[u8], at: Entry, out: &mut Decoded) {
 
 /// Decodes a `Batch`. The batch's process is the resource of each span that has no process of its own.
 fn decode_batch(batch: &[u8], at: Entry, out: &mut Decoded) {
-    let process = each(batch, batch_field::PROCESS).last().unwrap_or_default();
+    let process = values(batch, batch_field::PROCESS).last().unwrap_or_default();
     let mut cursor = Cursor::new(batch);
     // True while the rows' current resource is the batch's process, which then need not be read again.
     let mut uses_batch_process = false;
@@ -178,7 +163,7 @@ fn decode_batch(batch: &[u8], at: Entry, out: &mut Decoded) {
             Err(Malformed) => return out.reject(at, REASON, 1, batch),
         };
         // A span may have its own process, which applies only to that span.
-        let span_process = each(span, span_field::PROCESS).last();
+        let span_process = values(span, span_field::PROCESS).last();
         let process_result = match span_process {
             Some(span_process) => read_process(span_process, rows(out)),
             None if !uses_batch_process => read_process(process, rows(out)),
@@ -197,16 +182,12 @@ fn decode_batch(batch: &[u8], at: Entry, out: &mut Decoded) {
     }
 }
 
-fn text(value: Field<'_>) -> Result<Cow<'_, str>, Malformed> {
-    value.bytes().map(String::from_utf8_lossy)
-}
-
 /// Reads a `Process` as the resource of the following spans.
 fn read_process(process: &[u8], rows: &mut SpanRows) -> Result<(), Malformed> {
-    let service = each(process, process_field::SERVICE_NAME).last().unwrap_or_default();
+    let service = values(process, process_field::SERVICE_NAME).last().unwrap_or_default();
     let mut resource = rows.resource("jaeger");
     resource.attribute("service.name", Value::Str(&String::from_utf8_lossy(service)));
-    for tag in each(process, process_field::TAGS) {
+    for tag in values(process, process_field::TAGS) {
         let (key, value) = read_tag(tag)?;
         resource.attribute(&key, value);
     }
@@ -224,12 +205,12 @@ fn read_span(span: &[u8], row: &mut SpanRow<'_>) -> Result<bool, Malformed> {
     let mut cursor = Cursor::new(span);
     while let Some((field, value)) = cursor.next()? {
         match field {
-            span_field::TRACE_ID => trace = id(value)?,
+            span_field::TRACE_ID => trace = value.padded_id()?,
             span_field::SPAN_ID => {
-                row.span_id(id(value)?);
+                row.span_id(value.padded_id()?);
             }
             span_field::OPERATION_NAME => {
-                row.name(&text(value)?);
+                row.name(&value.lossy_text()?);
             }
             span_field::FLAGS => flags = value.varint()? as u32,
             span_field::START_TIME => start = nanos(value.bytes()?)?,
@@ -241,7 +222,7 @@ fn read_span(span: &[u8], row: &mut SpanRow<'_>) -> Result<bool, Malformed> {
             }
             span_field::LOGS => read_log(value.bytes()?, row)?,
             span_field::WARNINGS => {
-                row.extra("jaeger.warning", &text(value)?);
+                row.extra("jaeger.warning", &value.lossy_text()?);
             }
             _ => (),
         }
@@ -253,15 +234,6 @@ fn read_span(span: &[u8], row: &mut SpanRow<'_>) -> Result<bool, Malformed> {
     let Ok(start) = u64::try_from(start) else { return Ok(false) };
     row.start(start).duration(duration.cast_unsigned());
     Ok(true)
-}
-
-/// Reads an id of up to `N` bytes, and pads it with leading zeros. A longer id is malformed.
-fn id<const N: usize>(value: Field<'_>) -> Result<[u8; N], Malformed> {
-    let bytes = value.bytes()?;
-    let mut id = [0; N];
-    let start = N.checked_sub(bytes.len()).ok_or(Malformed)?;
-    id[start..].copy_from_slice(bytes);
-    Ok(id)
 }
 
 /// Reads a `Timestamp` or `Duration` as ns. A value that is out of range becomes `i64::MIN`.
@@ -284,7 +256,7 @@ fn nanos(message: &[u8]) -> Result<i64, Malformed> {
 fn read_references(span: &[u8], trace: [u8; 16], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
     let mut child_of = None;
     let mut follows_from = None;
-    for reference in each(span, span_field::REFERENCES) {
+    for reference in values(span, span_field::REFERENCES) {
         let SpanRef { kind, trace_id, span_id } = read_reference(reference)?;
         if trace_id == trace {
             let found = if kind == Reference::ChildOf { &mut child_of } else { &mut follows_from };
@@ -293,7 +265,7 @@ fn read_references(span: &[u8], trace: [u8; 16], row: &mut SpanRow<'_>) -> Resul
     }
     let parent = child_of.or(follows_from);
     row.parent_span_id(parent.unwrap_or_default());
-    for reference in each(span, span_field::REFERENCES) {
+    for reference in values(span, span_field::REFERENCES) {
         let SpanRef { kind, trace_id, span_id } = read_reference(reference)?;
         let is_parent = kind == Reference::ChildOf && trace_id == trace && Some(span_id) == parent;
         if !is_parent {
@@ -317,8 +289,8 @@ fn read_reference(message: &[u8]) -> Result<SpanRef, Malformed> {
     let mut cursor = Cursor::new(message);
     while let Some((field, value)) = cursor.next()? {
         match field {
-            reference_field::TRACE_ID => trace_id = id(value)?,
-            reference_field::SPAN_ID => span_id = id(value)?,
+            reference_field::TRACE_ID => trace_id = value.padded_id()?,
+            reference_field::SPAN_ID => span_id = value.padded_id()?,
             reference_field::TYPE if value.varint()? == FOLLOWS_FROM => kind = Reference::FollowsFrom,
             _ => (),
         }
@@ -328,13 +300,13 @@ fn read_reference(message: &[u8]) -> Result<SpanRef, Malformed> {
 
 /// Reads a `Log` as an event of the span.
 fn read_log(log: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
-    let time = match each(log, log_field::TIMESTAMP).last() {
+    let time = match values(log, log_field::TIMESTAMP).last() {
         Some(timestamp) => nanos(timestamp)?,
         None => 0,
     };
     // The row needs the event's name before its attributes, but Jaeger sends the name as the field `event`.
     let mut name = "";
-    for field in each(log, log_field::FIELDS) {
+    for field in values(log, log_field::FIELDS) {
         if let (key, Value::Str(event)) = read_tag(field)?
             && key == "event"
             && !event.is_empty()
@@ -345,7 +317,7 @@ fn read_log(log: &[u8], row: &mut SpanRow<'_>) -> Result<(), Malformed> {
     }
     // The last argument is the number of dropped attributes, which Jaeger does not report.
     row.event(u64::try_from(time).unwrap_or(0), name, 0);
-    for field in each(log, log_field::FIELDS) {
+    for field in values(log, log_field::FIELDS) {
         let (key, value) = read_tag(field)?;
         row.event_attribute(&key, value);
     }
@@ -365,7 +337,7 @@ fn read_tag(tag: &[u8]) -> Result<(Cow<'_, str>, Value<'_>), Malformed> {
     let mut cursor = Cursor::new(tag);
     while let Some((field, value)) = cursor.next()? {
         match field {
-            tag_field::KEY => key = text(value)?,
+            tag_field::KEY => key = value.lossy_text()?,
             tag_field::TYPE => r#type = value.varint()?,
             tag_field::STRING => string = tags::text(value.bytes()?),
             tag_field::BOOL => boolean = Value::Bool(value.varint()? != 0),

@@ -1,7 +1,7 @@
 //! Validates the structure of requests to Jaeger's collector, before any span of a request is accepted.
 use super::fields::call_field;
-use super::proto::{BATCH, each};
-use crate::otlp::proto::Cursor;
+use super::proto::BATCH;
+use crate::otlp::proto::{is_complete, values};
 use crate::thrift::write::{Writer, call, code};
 use crate::thrift::{Binary, Error, FieldType, Protocol, Result};
 
@@ -26,17 +26,5 @@ pub fn batch(bytes: &[u8]) -> Result<Vec<u8>> {
 
 /// True for a `PostSpansRequest` whose outer structure is intact.
 pub fn is_post_spans(bytes: &[u8]) -> bool {
-    is_protobuf(bytes) && each(bytes, BATCH).all(is_protobuf)
-}
-
-/// True if all top-level fields of a protobuf message are complete.
-fn is_protobuf(message: &[u8]) -> bool {
-    let mut cursor = Cursor::new(message);
-    loop {
-        match cursor.next() {
-            Ok(Some(_)) => (),
-            Ok(None) => return true,
-            Err(_) => return false,
-        }
-    }
+    is_complete(bytes) && values(bytes, BATCH).all(is_complete)
 }

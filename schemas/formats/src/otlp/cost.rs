@@ -16,7 +16,7 @@ use super::fields::{
     scope_group_field, span_field, summary_field,
 };
 use super::nested::{flatten, flattened_bytes_max};
-use super::proto::{Cursor, Value};
+use super::proto::{Cursor, fields, values};
 use super::value::{KEY_TAG, STRING_TAG, VALUE_TAG, attribute};
 use super::{DEPTH_MAX, Signal, is_metric_data};
 use crate::Revision;
@@ -119,26 +119,6 @@ fn copied_resource_bytes(group: &[u8], copied_keys: &[&str]) -> usize {
         }
     }
     bytes
-}
-
-/// The length-delimited fields of a message, up to the first error.
-#[inline(always)]
-fn fields(message: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
-    let mut cursor = Cursor::new(message);
-    std::iter::from_fn(
-        #[inline(always)]
-        move || loop {
-            if let (number, Value::Bytes(bytes)) = cursor.next().ok()?? {
-                return Some((number, bytes));
-            }
-        },
-    )
-}
-
-/// The values of one length-delimited field of a message, up to the first error.
-#[inline(always)]
-fn values(message: &[u8], field: u32) -> impl Iterator<Item = &[u8]> {
-    fields(message).filter_map(move |(number, bytes)| (number == field).then_some(bytes))
 }
 
 /// The key of a `KeyValue`, and its `AnyValue` if that is a list or a map.

@@ -1,6 +1,7 @@
 //! Field-level protobuf: a non-allocating cursor over a message's bytes, and a writer.
 use metlog_wire::varint;
 pub use metlog_wire::varint::put as put_varint;
+use std::borrow::Cow;
 
 /// A field starts with a tag, a varint. The tag's low bits are the wire type, and the other bits the field's number.
 pub(super) const WIRE_TYPE_BITS: u32 = 3;
@@ -46,6 +47,20 @@ impl<'a> Value<'a> {
     #[inline(always)]
     pub fn text(self) -> Result<&'a str, Malformed> {
         metlog_wire::short::utf8(self.bytes()?).map_err(|_| Malformed)
+    }
+
+    /// The value as a string, in which what is not UTF-8 is replaced.
+    pub(crate) fn lossy_text(self) -> Result<Cow<'a, str>, Malformed> {
+        self.bytes().map(String::from_utf8_lossy)
+    }
+
+    /// The value as an id of up to `N` bytes, padded with leading zeros. A longer id is malformed.
+    pub(crate) fn padded_id<const N: usize>(self) -> Result<[u8; N], Malformed> {
+        let bytes = self.bytes()?;
+        let mut id = [0; N];
+        let start = N.checked_sub(bytes.len()).ok_or(Malformed)?;
+        id[start..].copy_from_slice(bytes);
+        Ok(id)
     }
 
     /// The value as bytes, or as an encoded message.
@@ -112,12 +127,17 @@ impl<'a> Value<'a> {
     /// # Errors
     /// If the value is neither a varint nor a packed list of varints.
     pub fn varints(self, to: &mut Vec<u64>) -> Result<(), Malformed> {
+        self.each_varint(|value| to.push(value))
+    }
+
+    /// Visits the varints of a repeated field, packed or not.
+    pub(crate) fn each_varint(self, mut visit: impl FnMut(u64)) -> Result<(), Malformed> {
         match self {
-            Value::Varint(value) => to.push(value),
+            Value::Varint(value) => visit(value),
             Value::Bytes(packed) => {
                 let mut cursor = Cursor::new(packed);
                 while !cursor.is_empty() {
-                    to.push(cursor.varint()?);
+                    visit(cursor.varint()?);
                 }
             }
             _ => return Err(Malformed),
@@ -204,6 +224,38 @@ impl<'a> Cursor<'a> {
     #[inline]
     pub fn varint(&mut self) -> Result<u64, Malformed> {
         varint::take(&mut self.rest).ok_or(Malformed)
+    }
+}
+
+/// The length-delimited fields of a message, up to the first error.
+#[inline(always)]
+pub(crate) fn fields(message: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
+    let mut cursor = Cursor::new(message);
+    std::iter::from_fn(
+        #[inline(always)]
+        move || loop {
+            if let (number, Value::Bytes(bytes)) = cursor.next().ok()?? {
+                return Some((number, bytes));
+            }
+        },
+    )
+}
+
+/// The values of one length-delimited field of a message, up to the first error.
+#[inline(always)]
+pub(crate) fn values(message: &[u8], field: u32) -> impl Iterator<Item = &[u8]> {
+    fields(message).filter_map(move |(number, bytes)| (number == field).then_some(bytes))
+}
+
+/// True if all top-level fields of a message are complete.
+pub(crate) fn is_complete(message: &[u8]) -> bool {
+    let mut cursor = Cursor::new(message);
+    loop {
+        match cursor.next() {
+            Ok(Some(_)) => (),
+            Ok(None) => return true,
+            Err(Malformed) => return false,
+        }
     }
 }
 

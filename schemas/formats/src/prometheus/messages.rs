@@ -147,7 +147,7 @@ impl<'a> Series<'a> {
             match (number, symbols) {
                 (series_field::LABELS, None) => self.read_label(value.bytes()?)?,
                 (series_field::LABELS, Some(symbols)) => {
-                    each_reference(value, |reference| {
+                    value.each_varint(|reference| {
                         expected = self.add_label_part(expected, symbol(symbols, reference))
                     })?;
                 }
@@ -420,19 +420,6 @@ pub(crate) fn put_series(labels: &[u8], sample: Sample, to: &mut Vec<u8>) {
 fn symbol<'a>(symbols: &[Option<&'a str>], reference: u64) -> Option<&'a str> {
     let index = usize::try_from(reference).ok()?;
     symbols.get(index).copied().flatten()
-}
-
-/// Visits the numbers of a field, single or packed.
-fn each_reference(value: Value<'_>, mut visit: impl FnMut(u64)) -> Result<(), Malformed> {
-    let Value::Bytes(packed) = value else {
-        visit(value.varint()?);
-        return Ok(());
-    };
-    let mut references = Cursor::new(packed);
-    while !references.is_empty() {
-        visit(references.varint()?);
-    }
-    Ok(())
 }
 
 /// Appends a field with a message that `content` writes, where writing cannot fail.

@@ -3,7 +3,7 @@
 //! A `Cursor` yields the number and value of each field of a protobuf message. Rows and counts go to `out`:
 //! `out.reject(entry, reason, count, bytes)` counts refused spans, where `entry` is the input's place in the journal
 //! and its time of receipt, and `bytes` is the offending input.
-use super::span::{Endpoint, Span, id_of_bytes};
+use super::span::{Endpoint, Span};
 use super::thrift::{ipv4, ipv6};
 use crate::cost::{ATTRIBUTE_BYTES, EVENT_BYTES, SPAN_BYTES, Scale};
 use crate::otlp::proto::{Cursor, Malformed, Value};
@@ -101,20 +101,16 @@ pub(super) fn decode(list: &[u8], entry: Entry, out: &mut Decoded) {
     }
 }
 
-fn text(value: Value<'_>) -> Result<Cow<'_, str>, Malformed> {
-    value.bytes().map(String::from_utf8_lossy)
-}
-
 fn read_span(bytes: &[u8]) -> Result<Span<'_>, Malformed> {
     let mut span = Span::default();
     let mut cursor = Cursor::new(bytes);
     while let Some((field, value)) = cursor.next()? {
         match field {
-            span_field::TRACE_ID => span.trace_id = id_of_bytes(value.bytes()?).ok_or(Malformed)?,
-            span_field::PARENT_ID => span.parent_id = id_of_bytes(value.bytes()?).ok_or(Malformed)?,
-            span_field::ID => span.id = id_of_bytes(value.bytes()?).ok_or(Malformed)?,
+            span_field::TRACE_ID => span.trace_id = value.padded_id()?,
+            span_field::PARENT_ID => span.parent_id = value.padded_id()?,
+            span_field::ID => span.id = value.padded_id()?,
             span_field::KIND => span.kind = kind(value.varint()?),
-            span_field::NAME => span.name = text(value)?,
+            span_field::NAME => span.name = value.lossy_text()?,
             span_field::TIMESTAMP => span.timestamp = value.fixed64()?,
             span_field::DURATION => span.duration = value.varint()?,
             span_field::LOCAL_ENDPOINT => span.local = read_endpoint(value.bytes()?)?,
@@ -145,7 +141,7 @@ fn read_endpoint(bytes: &[u8]) -> Result<Endpoint<'_>, Malformed> {
     let mut cursor = Cursor::new(bytes);
     while let Some((field, value)) = cursor.next()? {
         match field {
-            endpoint_field::SERVICE_NAME => endpoint.service = text(value)?,
+            endpoint_field::SERVICE_NAME => endpoint.service = value.lossy_text()?,
             endpoint_field::IPV4 => endpoint.ipv4 = ipv4(value.bytes()?),
             endpoint_field::IPV6 => endpoint.ipv6 = ipv6(value.bytes()?),
             endpoint_field::PORT => endpoint.port = u16::try_from(value.varint()?).unwrap_or(0),
@@ -163,7 +159,7 @@ fn read_annotation(bytes: &[u8]) -> Result<(u64, Cow<'_, str>), Malformed> {
     while let Some((field, value)) = cursor.next()? {
         match field {
             annotation_field::TIMESTAMP => timestamp = value.fixed64()?,
-            annotation_field::VALUE => label = text(value)?,
+            annotation_field::VALUE => label = value.lossy_text()?,
             _ => (),
         }
     }
@@ -176,8 +172,8 @@ fn read_tag(bytes: &[u8]) -> Result<(Cow<'_, str>, Cow<'_, str>), Malformed> {
     let mut cursor = Cursor::new(bytes);
     while let Some((field, value)) = cursor.next()? {
         match field {
-            tag_field::KEY => key = text(value)?,
-            tag_field::VALUE => tag_value = text(value)?,
+            tag_field::KEY => key = value.lossy_text()?,
+            tag_field::VALUE => tag_value = value.lossy_text()?,
             _ => (),
         }
     }

@@ -1,6 +1,6 @@
 //! Validates the structure of Zipkin's span lists, before any span of a request is accepted.
 use crate::metlog_json::each_array_item;
-use crate::otlp::proto::Cursor;
+use crate::otlp::proto::is_complete;
 use crate::thrift::{Binary, FieldType, Protocol};
 
 /// Checks a JSON array.
@@ -22,12 +22,5 @@ pub fn is_thrift(bytes: &[u8]) -> bool {
 
 /// True for a `ListOfSpans` whose outer structure is intact.
 pub fn is_proto(bytes: &[u8]) -> bool {
-    let mut cursor = Cursor::new(bytes);
-    loop {
-        match cursor.next() {
-            Ok(Some(_)) => (),
-            Ok(None) => return true,
-            Err(_) => return false,
-        }
-    }
+    is_complete(bytes)
 }

@@ -196,11 +196,3 @@ pub(super) fn id<const N: usize>(digits: &str) -> Option<[u8; N]> {
     }
     Some(id)
 }
-
-/// An id from up to `N` raw bytes. A shorter id is padded with leading zeros, and a longer one is invalid.
-pub(super) fn id_of_bytes<const N: usize>(bytes: &[u8]) -> Option<[u8; N]> {
-    let mut id = [0; N];
-    let padding = N.checked_sub(bytes.len())?;
-    id[padding..].copy_from_slice(bytes);
-    Some(id)
-}
