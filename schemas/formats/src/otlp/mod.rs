@@ -65,12 +65,7 @@ impl Signal {
 /// # Errors
 /// If the bytes are not a valid request for this signal.
 pub fn count(signal: Signal, request: &[u8]) -> Result<u64, Malformed> {
-    let mut items = 0;
-    each(request, request_field::RESOURCES, |resource| {
-        items += count_in(signal, resource)?;
-        Ok(())
-    })?;
-    Ok(items)
+    sum(request, request_field::RESOURCES, |resource| count_in(signal, resource))
 }
 
 /// Validates and counts a single resource of a request, with its items.
@@ -78,19 +73,29 @@ pub fn count(signal: Signal, request: &[u8]) -> Result<u64, Malformed> {
 /// # Errors
 /// If the bytes are not a valid resource.
 pub fn count_in(signal: Signal, resource: &[u8]) -> Result<u64, Malformed> {
-    let mut items = 0;
-    each(resource, resource_group_field::SCOPES, |scope| {
-        items += count_in_scope(signal, scope)?;
-        Ok(())
-    })?;
-    Ok(items)
+    sum(resource, resource_group_field::SCOPES, |scope| count_in_scope(signal, scope))
 }
 
 /// Validates a single scope of a resource, and counts its items.
 fn count_in_scope(signal: Signal, scope: &[u8]) -> Result<u64, Malformed> {
+    sum(scope, scope_group_field::ITEMS, |item| if signal == Signal::Metrics { points(item) } else { Ok(1) })
+}
+
+/// The number of spans or log records in the readable part of a scope.
+pub(crate) fn count_readable(scope: &[u8]) -> u64 {
     let mut items = 0;
-    each(scope, scope_group_field::ITEMS, |item| {
-        items += if signal == Signal::Metrics { points(item)? } else { 1 };
+    let _ = each(scope, scope_group_field::ITEMS, |_| {
+        items += 1;
+        Ok(())
+    });
+    items
+}
+
+/// Adds up what `items_in` counts in each value of the field number `field` in an encoded message.
+fn sum(message: &[u8], field: u32, items_in: impl Fn(&[u8]) -> Result<u64, Malformed>) -> Result<u64, Malformed> {
+    let mut items = 0;
+    each(message, field, |value| {
+        items += items_in(value)?;
         Ok(())
     })?;
     Ok(items)
@@ -139,10 +144,7 @@ pub fn points(metric: &[u8]) -> Result<u64, Malformed> {
         if let Value::Bytes(data) = value
             && is_metric_data(number)
         {
-            each(data, data_field::POINTS, |_| {
-                points += 1;
-                Ok(())
-            })?;
+            points += sum(data, data_field::POINTS, |_| Ok(1))?;
         }
     }
     Ok(points)

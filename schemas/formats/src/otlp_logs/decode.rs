@@ -66,12 +66,7 @@ fn decode_scope(
 ) -> Result<(), Malformed> {
     // A malformed scope is refused with all of its records, and the other scopes are still decoded.
     let Ok(shared) = Shared::read(resource, scope_logs) else {
-        let mut records = 0;
-        let _ = each(scope_logs, scope_group_field::ITEMS, |_| {
-            records += 1;
-            Ok(())
-        });
-        out.reject(entry, MALFORMED, records, scope_logs);
+        out.reject(entry, MALFORMED, otlp::count_readable(scope_logs), scope_logs);
         return Ok(());
     };
     // The stream is created for the first record, so that a scope without records adds none.

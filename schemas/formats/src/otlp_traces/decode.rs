@@ -45,16 +45,8 @@ pub(super) fn decode(request: &[u8], entry: Entry, out: &mut Decoded) {
 
 /// Adds the spans of a `ResourceSpans`.
 fn decode_resource(resource_spans: &[u8], entry: Entry, out: &mut Decoded) -> Result<(), Malformed> {
-    let mut encoded = None;
-    let mut schema_url = "";
-    let mut cursor = Cursor::new(resource_spans);
-    while let Some((number, field)) = cursor.next()? {
-        match number {
-            resource_group_field::RESOURCE => encoded = Some(field.bytes()?),
-            resource_group_field::SCHEMA_URL => schema_url = field.text()?,
-            _ => (),
-        }
-    }
+    let (encoded, schema_url) =
+        read_head(resource_spans, resource_group_field::RESOURCE, resource_group_field::SCHEMA_URL)?;
     // The attributes are validated before the first span is accepted, so that a bad resource rejects all its spans.
     if let Some(resource) = encoded {
         validate_attributes(resource)?;
@@ -70,20 +62,25 @@ fn decode_resource(resource_spans: &[u8], entry: Entry, out: &mut Decoded) -> Re
         if let (resource_group_field::SCOPES, Field::Bytes(scope_spans)) = (number, field)
             && let Err(Malformed) = decode_scope(scope_spans, entry, out)
         {
-            out.reject(entry, MALFORMED, count_spans(scope_spans), scope_spans);
+            out.reject(entry, MALFORMED, otlp::count_readable(scope_spans), scope_spans);
         }
     }
     Ok(())
 }
 
-/// The number of spans in the readable part of a `ScopeSpans`.
-fn count_spans(scope_spans: &[u8]) -> u64 {
-    let mut spans = 0;
-    let _ = each(scope_spans, scope_group_field::ITEMS, |_| {
-        spans += 1;
-        Ok(())
-    });
-    spans
+/// Reads what a group of spans says about itself: its encoded resource or scope, if any, and its schema's URL.
+fn read_head(group: &[u8], owner_field: u32, schema_url_field: u32) -> Result<(Option<&[u8]>, &str), Malformed> {
+    let mut encoded = None;
+    let mut schema_url = "";
+    let mut cursor = Cursor::new(group);
+    while let Some((number, field)) = cursor.next()? {
+        if number == owner_field {
+            encoded = Some(field.bytes()?);
+        } else if number == schema_url_field {
+            schema_url = field.text()?;
+        }
+    }
+    Ok((encoded, schema_url))
 }
 
 fn validate_attributes(resource: &[u8]) -> Result<(), Malformed> {
@@ -107,16 +104,7 @@ fn read_resource(resource: &[u8], set: &mut Set<'_>) -> Result<(), Malformed> {
 
 /// Adds the spans of a `ScopeSpans`.
 fn decode_scope(scope_spans: &[u8], entry: Entry, out: &mut Decoded) -> Result<(), Malformed> {
-    let mut encoded = None;
-    let mut schema_url = "";
-    let mut cursor = Cursor::new(scope_spans);
-    while let Some((number, field)) = cursor.next()? {
-        match number {
-            scope_group_field::SCOPE => encoded = Some(field.bytes()?),
-            scope_group_field::SCHEMA_URL => schema_url = field.text()?,
-            _ => (),
-        }
-    }
+    let (encoded, schema_url) = read_head(scope_spans, scope_group_field::SCOPE, scope_group_field::SCHEMA_URL)?;
     let mut set = out.rows.of::<SpanRows>().scope();
     set.schema_url(schema_url);
     match encoded {
