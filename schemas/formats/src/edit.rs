@@ -11,7 +11,7 @@ use crate::metlog_json::{MetlogJson, objects};
 use crate::otlp::fields::{request_field, resource_group_field, scope_group_field, span_field};
 use crate::otlp::proto::{Cursor, Malformed, Value, put_bytes, put_message};
 use crate::otlp::{self, Signal};
-use crate::statsd::Statsd;
+use crate::statsd::{Statsd, annotation};
 use crate::wire::Wire;
 use crate::{AcceptAll, Decoded, Entry, Format, Redacted, Redactor, Scratch};
 use crate::{jaeger, scribe, spans, streams, syslog, zipkin};
@@ -92,13 +92,13 @@ pub fn take_messages(
     match code {
         Statsd::CODE => {
             // Most datagrams have only values, and are not split into lines.
-            if !memchr::memchr_iter(b'_', datagram).any(|at| starts_statsd_message(&datagram[at..])) {
+            if !memchr::memchr_iter(b'_', datagram).any(|at| annotation::begins(&datagram[at..])) {
                 return None;
             }
             for line in datagram.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty()) {
                 // statsd makes its rows in `enter`. `AcceptAll` stands in for the listener's state, which must not
                 // change here.
-                if starts_statsd_message(line) {
+                if annotation::begins(line) {
                     Statsd::enter(line, at, scratch, &mut AcceptAll, out)
                 } else {
                     keep(line)
@@ -124,11 +124,6 @@ pub fn take_messages(
     }
     let remainder = if values.is_empty() { None } else { Some(values) };
     Some(Redacted { datagram: remainder, moved: Vec::new(), rejected })
-}
-
-/// True if the bytes start like a DogStatsD event or service check.
-fn starts_statsd_message(bytes: &[u8]) -> bool {
-    bytes.starts_with(b"_e{") || bytes.starts_with(b"_sc|")
 }
 
 /// True if [`edit_spans`] can read the datagram, and the datagram may hold a span.

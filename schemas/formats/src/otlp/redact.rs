@@ -352,9 +352,7 @@ impl Writer<'_> {
 
 /// An attribute's value of any type as text, which is the only form that the rules take.
 fn text_of(value: metlog_model::span::Value<'_>) -> Result<String, Reason> {
-    let mut text = Vec::new();
-    value.write(&mut text).ok_or(UNREADABLE)?;
-    String::from_utf8(text).map_err(|_| UNREADABLE)
+    super::nested::text(value).map_err(|Malformed| UNREADABLE)
 }
 
 fn key_value(key: &str, json: &JsonValue<'_>) -> KeyValue {

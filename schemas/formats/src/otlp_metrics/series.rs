@@ -18,6 +18,7 @@
 //! *numbered*, as in `key#2`, to make the key unique. `each(message, number, visit)` calls `visit` with every value of
 //! one protobuf field.
 use super::super::otlp::fields::{resource_field, resource_group_field, scope_field, scope_group_field};
+use super::super::otlp::nested::text;
 use super::super::otlp::proto::{Cursor, Malformed, put_bytes};
 use super::super::otlp::{each, value};
 use super::super::{Revision, SeriesId};
@@ -349,11 +350,4 @@ fn number_duplicates(tags: &mut [Sourced]) {
             }
         };
     }
-}
-
-/// An attribute's value of any type, as the text of a tag.
-fn text(value: Value<'_>) -> Result<String, Malformed> {
-    let mut bytes = Vec::new();
-    value.write(&mut bytes).ok_or(Malformed)?;
-    String::from_utf8(bytes).map_err(|_| Malformed)
 }

@@ -79,7 +79,7 @@ pub struct Check<'a> {
 type SectionRule = fn(&str) -> Parsed<'_, Section<'_>>;
 
 /// True if the line begins like an event or a service check.
-pub(super) fn begins(line: &[u8]) -> bool {
+pub(crate) fn begins(line: &[u8]) -> bool {
     line.starts_with(b"_e{") || line.starts_with(b"_sc|")
 }
 

@@ -28,7 +28,7 @@
 //!
 //! A counter or gauge with a `|T…` section (seconds since 1970) is not aggregated, as in DogStatsD: it becomes a row of
 //! its own. All other values belong to the window in which they were received.
-mod annotation;
+pub(crate) mod annotation;
 mod earlier;
 mod format;
 mod gauge;

@@ -56,30 +56,18 @@ pub(super) fn decode(list: &[u8], entry: Entry, out: &mut Decoded) {
     }
 }
 
-/// A span's parsed ids. The `parent_id` of a root span is all zeros.
-struct Ids {
-    trace_id: [u8; 16],
-    id: [u8; 8],
-    parent_id: [u8; 8],
-}
-
-/// Parses the ids that are present, refusing any that is not hexadecimal of the right length.
-fn ids(span: &JsonSpan<'_>) -> Result<Ids, &'static str> {
+/// Appends a span's rows, or returns the refusal reason for an invalid id. `item` is the span's JSON.
+fn write(span: JsonSpan<'_>, entry: Entry, out: &mut Decoded, item: &[u8]) -> Result<(), &'static str> {
+    // An id that is present must be hexadecimal of the right length. The `parent_id` of a root span is all zeros.
     let trace_id = id(&span.trace_id.0).ok_or("zipkin_bad_trace_id")?;
     let span_id = id(&span.id.0).ok_or("zipkin_bad_span_id")?;
     let parent_id = match &*span.parent_id.0 {
         "" => [0; 8],
         digits => id(digits).ok_or("zipkin_bad_parent_id")?,
     };
-    Ok(Ids { trace_id, id: span_id, parent_id })
-}
-
-/// Appends a span's rows, or returns the refusal reason for an invalid id. `item` is the span's JSON.
-fn write(span: JsonSpan<'_>, entry: Entry, out: &mut Decoded, item: &[u8]) -> Result<(), &'static str> {
-    let Ids { trace_id, id, parent_id } = ids(&span)?;
     let is_v1 = !span.binary_annotations.is_empty() || span.annotations.iter().any(|event| event.endpoint.is_some());
     if is_v1 {
-        let mut v1_span = V1Span { trace_id, id, parent_id, name: span.name.0, ..V1Span::default() };
+        let mut v1_span = V1Span { trace_id, id: span_id, parent_id, name: span.name.0, ..V1Span::default() };
         v1_span.timestamp = span.timestamp;
         v1_span.duration = span.duration;
         v1_span.debug = span.debug;
@@ -90,7 +78,7 @@ fn write(span: JsonSpan<'_>, entry: Entry, out: &mut Decoded, item: &[u8]) -> Re
     }
     let v2_span = Span {
         trace_id,
-        id,
+        id: span_id,
         parent_id,
         name: span.name.0,
         kind: SpanKind::of_word(&span.kind.0).unwrap_or_default(),
@@ -129,15 +117,15 @@ struct JsonSpan<'a> {
     local_endpoint: Option<JsonEndpoint<'a>>,
     #[serde(borrow)]
     remote_endpoint: Option<JsonEndpoint<'a>>,
-    #[serde(borrow, deserialize_with = "list")]
+    #[serde(borrow, deserialize_with = "or_default")]
     annotations: Vec<JsonAnnotation<'a>>,
-    #[serde(borrow, deserialize_with = "list")]
+    #[serde(borrow, deserialize_with = "or_default")]
     binary_annotations: Vec<JsonBinary<'a>>,
     #[serde(borrow)]
     tags: Pairs<'a>,
-    #[serde(deserialize_with = "flag")]
+    #[serde(deserialize_with = "or_default")]
     debug: bool,
-    #[serde(deserialize_with = "flag")]
+    #[serde(deserialize_with = "or_default")]
     shared: bool,
 }
 
@@ -215,14 +203,9 @@ fn number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     }
 }
 
-/// `true`, `false` or null.
-fn flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
-    Ok(Option::<bool>::deserialize(deserializer)?.unwrap_or_default())
-}
-
-/// A list that may be null.
-fn list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
-    Ok(Option::<Vec<T>>::deserialize(deserializer)?.unwrap_or_default())
+/// A flag or a list that may be null.
+fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(deserializer: D) -> Result<T, D::Error> {
+    Ok(Option::<T>::deserialize(deserializer)?.unwrap_or_default())
 }
 
 /// A string, borrowed if it has no escapes. Numbers, `true`, `false` and null are also read as strings.
