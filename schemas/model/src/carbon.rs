@@ -133,10 +133,15 @@ pub fn tags<'t>(tags: impl IntoIterator<Item = (&'t str, &'t str)>) -> String {
 /// Control characters are removed, and so are ASCII characters other than letters, digits and `_ - . ; =`. Unlike in
 /// etsy's statsd, characters beyond ASCII are kept.
 pub fn clean(text: &str) -> String {
+    clean_with(text, char::is_whitespace)
+}
+
+/// Cleans text as [`clean`] describes. `is_whitespace` says which characters are whitespace.
+fn clean_with(text: &str, is_whitespace: impl Fn(char) -> bool) -> String {
     let mut clean = String::with_capacity(text.len());
     let mut in_space = false;
     for character in text.chars() {
-        let is_space = character.is_whitespace();
+        let is_space = is_whitespace(character);
         match character {
             _ if is_space && in_space => (),
             _ if is_space => clean.push('_'),
@@ -174,21 +179,7 @@ pub fn number(value: f64) -> String {
 /// The only difference from `clean` is that whitespace is defined exactly as in JavaScript, the language of etsy's
 /// statsd.
 pub fn sanitise(text: &str) -> String {
-    let mut clean = String::with_capacity(text.len());
-    let mut after_space = false;
-    for c in text.chars() {
-        let space = is_space(c);
-        match c {
-            _ if space && after_space => (),
-            _ if space => clean.push('_'),
-            '/' => clean.push('-'),
-            'a'..='z' | 'A'..='Z' | '0'..='9' | '_' | '-' | '.' | ';' | '=' => clean.push(c),
-            _ if !c.is_ascii() && !c.is_control() => clean.push(c),
-            _ => (),
-        }
-        after_space = space;
-    }
-    clean
+    clean_with(text, is_space)
 }
 
 /// Matches `\s` in a JavaScript regular expression.
