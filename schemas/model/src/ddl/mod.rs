@@ -357,10 +357,7 @@ fn hive_string(text: &str) -> String {
     let mut literal = String::from("'");
     for c in text.chars() {
         match c {
-            '\'' | '\\' | ';' | '$' | '"' | '`' => {
-                let _ = write!(literal, "\\u{:04x}", u32::from(c));
-            }
-            c if c.is_control() => {
+            c if c.is_control() || matches!(c, '\'' | '\\' | ';' | '$' | '"' | '`') => {
                 let _ = write!(literal, "\\u{:04x}", u32::from(c));
             }
             c => literal.push(c),

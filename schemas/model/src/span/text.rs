@@ -115,12 +115,8 @@ pub(super) fn write_double(number: f64, to: &mut Vec<u8>) {
 
 /// Parses the output of [`write_double`].
 pub(super) fn double(text: &str) -> Option<f64> {
-    match text {
-        "NaN" => Some(f64::NAN),
-        "Infinity" => Some(f64::INFINITY),
-        "-Infinity" => Some(f64::NEG_INFINITY),
-        _ => text.parse().ok(),
-    }
+    // Rust reads `NaN`, `Infinity` and `-Infinity` too.
+    text.parse().ok()
 }
 
 /// True if the number's text form round-trips bit for bit. Only a NaN with unusual bits does not.
@@ -155,25 +151,19 @@ enum Field<'a> {
     Other,
 }
 
-fn take<'a>(bytes: &mut &'a [u8], count: usize) -> Option<&'a [u8]> {
-    let (taken, rest) = bytes.split_at_checked(count)?;
-    *bytes = rest;
-    Some(taken)
-}
-
 /// Takes the next field's number and value off the front. `None` for invalid protobuf.
 fn field<'a>(bytes: &mut &'a [u8]) -> Option<(u64, Field<'a>)> {
     let tag = varint::take(bytes)?;
     // The tag's low 3 bits are the wire type: varint, 8 bytes, length-delimited or 4 bytes. The rest is the number.
     let field = match tag & 7 {
         0 => Field::Varint(varint::take(bytes)?),
-        1 => Field::Fixed64(u64::from_le_bytes(take(bytes, 8)?.try_into().ok()?)),
+        1 => Field::Fixed64(u64::from_le_bytes(bytes.split_off(..8)?.try_into().ok()?)),
         2 => {
             let length = usize::try_from(varint::take(bytes)?).ok()?;
-            Field::Bytes(take(bytes, length)?)
+            Field::Bytes(bytes.split_off(..length)?)
         }
         5 => {
-            take(bytes, 4)?;
+            bytes.split_off(..4)?;
             Field::Other
         }
         _ => return None,

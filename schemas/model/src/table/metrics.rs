@@ -4,8 +4,8 @@
 //!
 //! - For a window, `push_window` appends a row for each series that is *fresh*, which means that it received a value in
 //!   that window.
-//! - A `Row` was aggregated by its sender, as is a point of OTLP. `push_point` appends such a row, and `push_row` and
-//!   `push_with_quantiles` are short forms of that method.
+//! - A `Row` was aggregated by its sender, as is a point of OTLP. `push_point` appends such a row, and `push_row` is a
+//!   short form of that method.
 //!
 //! The map column `percentiles` serves both sources. Besides a timer's percentiles, it holds the details from which an
 //! OTLP point can be restored as it was sent, under keys that start with `otlp.`.
@@ -282,14 +282,7 @@ impl MetricRows {
 
     /// Appends a row that did not come from a window.
     pub fn push_row(&mut self, row: &Row<'_>) {
-        self.push_with_quantiles(row, &[]);
-    }
-
-    /// Appends a row that did not come from a window, with the quantiles that the sender computed: pairs of a rank from
-    /// 0 to 1 and a value.
-    #[doc(hidden)]
-    pub fn push_with_quantiles(&mut self, row: &Row<'_>, quantiles: &[(f64, f64)]) {
-        self.push_point(row, quantiles, None);
+        self.push_point(row, &[], None);
     }
 
     /// Appends a row that did not come from a window, with the sender's quantiles as pairs of a rank from 0 to 1 and a
