@@ -27,7 +27,7 @@ use super::report::Report;
 use super::settings::Cutoffs;
 use crate::catalog::Cover;
 use crate::error::{Error, Result};
-use crate::iceberg::{DataFile, Files, ManifestFile, RECEIVED_AT, Transaction, link_directory};
+use crate::iceberg::{DataFile, ManifestFile, RECEIVED_AT, Transaction, link_directory};
 use crate::layout::Day;
 use crate::read::{Catalog, FoundObjects, TableView};
 use metlog_model::object_path::{ObjectPath, Partition};
@@ -242,7 +242,7 @@ impl Attempt<'_> {
         wanted: &dyn Fn(Hour) -> bool,
         digest: Option<u32>,
     ) -> Result<Option<ManifestFile>> {
-        let old: Option<Files> = self.transaction.files(Some(day)).await?;
+        let old = self.transaction.files(Some(day)).await?;
         let is_leaving = self.is_leaving;
         let view = self.view().await?;
         let expired = view.expired_hours(day).await?;

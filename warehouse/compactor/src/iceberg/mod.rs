@@ -102,20 +102,6 @@ pub(crate) struct Transaction {
     unwritten: Vec<(String, Bytes)>,
 }
 
-/// The data files of one manifest.
-#[derive(Debug, Default)]
-pub(crate) struct Files(Vec<DataFile>);
-
-impl Files {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &DataFile> {
-        self.0.iter()
-    }
-}
-
 /// A file of the export that cannot be read.
 pub(crate) struct DamagedFile {
     pub(crate) key: String,
@@ -211,14 +197,14 @@ impl Transaction {
 
     /// Returns the newest version's data files of a day, or of the unknown partition if `day` is `None`. The result is
     /// `None` if the manifest cannot be read.
-    pub(crate) async fn files(&self, day: Option<Day>) -> Result<Option<Files>> {
+    pub(crate) async fn files(&self, day: Option<Day>) -> Result<Option<Vec<DataFile>>> {
         self.files_among(self.manifests(), day).await
     }
 
-    async fn files_among(&self, manifests: &[ManifestFile], day: Option<Day>) -> Result<Option<Files>> {
-        let Some(manifest) = manifests.iter().find(|it| it.day() == day) else { return Ok(Some(Files::default())) };
+    async fn files_among(&self, manifests: &[ManifestFile], day: Option<Day>) -> Result<Option<Vec<DataFile>>> {
+        let Some(manifest) = manifests.iter().find(|it| it.day() == day) else { return Ok(Some(Vec::new())) };
         let stored = self.get(&manifest.name).await?;
-        Ok(stored.and_then(|bytes| manifest::decode_manifest(&self.schema, &bytes)).map(Files))
+        Ok(stored.and_then(|bytes| manifest::decode_manifest(&self.schema, &bytes)))
     }
 
     /// Builds a day's manifest from the objects that were `found`, and the old files that `keeps` accepts. Returns
@@ -229,7 +215,7 @@ impl Transaction {
     pub(crate) async fn add_manifest(
         &mut self,
         day: Option<Day>,
-        Files(old_files): Files,
+        old_files: Vec<DataFile>,
         keeps: &dyn Fn(&DataFile) -> bool,
         found: &FoundObjects,
         digest: Option<u32>,

@@ -10,7 +10,7 @@
 //! If step 2 still finds no room, the snapshot names missing files until the compactor exports the table again.
 use crate::compact::context::{Context, is_full};
 use crate::error::Result;
-use crate::iceberg::{DataFile, Files, Transaction};
+use crate::iceberg::{DataFile, Transaction};
 use crate::layout::Day;
 use crate::read::{FoundObjects, Object};
 use metlog_model::table::Table;
@@ -40,7 +40,7 @@ pub(super) async fn delete_exported(context: &Context, table: Table, day: Option
     let files = transaction.files(day).await?.unwrap_or_default();
     let mut named = BTreeSet::new();
     let mut substitutes = FoundObjects::default();
-    for file in files.iter() {
+    for file in &files {
         let Some(objects) = doomed.get(&storage.path(&file.key)) else { continue };
         named.insert(storage.path(file.exported_key()));
         substitutes.objects.extend(objects.iter().cloned());
@@ -64,7 +64,7 @@ pub(super) async fn delete_exported(context: &Context, table: Table, day: Option
 async fn commit_day(
     mut transaction: Transaction,
     day: Option<Day>,
-    files: Files,
+    files: Vec<DataFile>,
     keeps: &dyn Fn(&DataFile) -> bool,
     substitutes: &FoundObjects,
     now: i64,
