@@ -6,7 +6,6 @@ use super::backlog::BacklogPublisher;
 use super::daily::DailyBuilder;
 use super::daily::tallies::TallyBuilder;
 use super::expire::cap::CapPlanner;
-use super::expire::sweep::Sweeper;
 use super::export::Exporter;
 use super::integrity::heal::Healer;
 use super::integrity::indexed::IndexKeeper;
@@ -35,10 +34,6 @@ impl Compactor {
     pub(super) fn cap_planner(&self) -> CapPlanner<'_> {
         let Compactor { context, outlines, .. } = self;
         CapPlanner { context, outlines }
-    }
-
-    pub(super) fn sweeper(&mut self) -> Sweeper<'_> {
-        Sweeper { index: self.index_keeper() }
     }
 
     pub(super) fn daily_builder(&mut self) -> DailyBuilder<'_> {
@@ -77,7 +72,6 @@ impl Compactor {
     }
 
     pub(super) fn note_checker(&mut self) -> NoteChecker<'_> {
-        let Compactor { context, freed, outlines, index_health, .. } = self;
-        NoteChecker { context, freed, outlines, index_health }
+        NoteChecker { index: self.index_keeper() }
     }
 }

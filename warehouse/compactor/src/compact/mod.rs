@@ -15,7 +15,7 @@
 //! | `plan` | `Planner` | decides what an hour needs; `plan::rules` says which objects survive |
 //! | `merge` | `HourMerger` | merges originals into copies, as `policy` chooses; `work` runs the jobs |
 //! | `replace` | `Replacer` | puts a copy in the place of its inputs; also joins and filters objects |
-//! | `expire` | `Expirer`, `CapPlanner`, `Sweeper` | finds the rows that expire, or that are being erased |
+//! | `expire` | `Expirer`, `CapPlanner` | finds the rows that expire, or that are being erased |
 //! | `moves` | `Mover` | moves rows from the unknown partition to their hours, or removes rows there |
 //! | `shards` | `ShardMerger` | merges the trace index across listeners |
 //! | `garbage` | `GarbageCollector` | deletes the copies and manifests that no query needs |

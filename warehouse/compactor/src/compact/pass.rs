@@ -270,7 +270,7 @@ impl Compactor {
             self.mover().remove_rows(table, task, wanted, report).await?;
         }
         if writes && (!task.cutoffs.is_empty() || self.context.settings.max_bytes.is_some()) {
-            self.sweeper().sweep(table, &task.cutoffs, wanted, report).await?;
+            self.index_keeper().sweep(table, &task.cutoffs, wanted, report).await?;
         }
         Ok(())
     }

@@ -4,10 +4,8 @@
 use super::DayJob;
 use crate::compact::Compactor;
 use crate::compact::expire::Expirer;
-use crate::compact::export::Exporter;
 use crate::compact::garbage::GarbageCollector;
 use crate::compact::integrity::history::DayHistory;
-use crate::compact::integrity::indexed::IndexKeeper;
 use crate::compact::integrity::leftovers::RowRescuer;
 use crate::compact::merge::HourMerger;
 use crate::compact::merge::sides::SideBuilder;
@@ -22,20 +20,15 @@ impl DayJob<'_> {
     }
 
     pub(super) fn merger(&mut self) -> HourMerger<'_> {
+        let DayJob { task, table, .. } = *self;
         let Compactor { context, outlines, crashes, lease, workers, patience, skipped, table_job_bytes, pace, .. } =
             &mut *self.compactor;
+        let planner = Planner { context, task, table, outlines, crashes, first_listed: &self.first_listed };
         HourMerger {
             context,
-            task: self.task,
-            table: self.table,
-            planner: Planner {
-                context,
-                task: self.task,
-                table: self.table,
-                outlines,
-                crashes,
-                first_listed: &self.first_listed,
-            },
+            task,
+            table,
+            planner,
             runner: JobRunner { context, crashes, lease, workers: *workers, patience: *patience },
             skipped,
             table_job_bytes,
@@ -51,22 +44,17 @@ impl DayJob<'_> {
     }
 
     pub(super) fn replacer(&mut self) -> Replacer<'_> {
+        let DayJob { task, table, .. } = *self;
         let Compactor { context, outlines, crashes, lease, workers, patience, skipped, unsound, .. } =
             &mut *self.compactor;
+        let planner = Planner { context, task, table, outlines, crashes, first_listed: &self.first_listed };
         Replacer {
             context,
-            task: self.task,
-            table: self.table,
+            task,
+            table,
             day: self.day,
             started_at: self.started_at,
-            planner: Planner {
-                context,
-                task: self.task,
-                table: self.table,
-                outlines,
-                crashes,
-                first_listed: &self.first_listed,
-            },
+            planner,
             runner: JobRunner { context, crashes, lease, workers: *workers, patience: *patience },
             skipped,
             unsound,
@@ -79,18 +67,9 @@ impl DayJob<'_> {
         Expirer { context, task: self.task, table: self.table, skipped, report: self.report }
     }
 
-    pub(super) fn exporter(&mut self) -> Exporter<'_> {
-        self.compactor.exporter()
-    }
-
     pub(super) fn rescuer(&mut self) -> RowRescuer<'_> {
-        let Compactor { context, freed, outlines, index_health, .. } = &mut *self.compactor;
-        RowRescuer {
-            context,
-            table: self.table,
-            index: IndexKeeper { context, freed, outlines, index_health },
-            report: self.report,
-        }
+        let index = self.compactor.index_keeper();
+        RowRescuer { context: index.context, table: self.table, index, report: self.report }
     }
 
     pub(super) fn history(&mut self) -> DayHistory<'_> {

@@ -249,7 +249,7 @@ impl<'j> DayJob<'j> {
         let is_final = actions.iter().any(|(_, action)| matches!(action, Action::Expire(_)));
         let release = Release { partitions: hours.map(Partition::Hour).collect(), is_final, ..Release::default() };
         let table = self.table;
-        match self.exporter().release(table, &release).await {
+        match self.compactor.exporter().release(table, &release).await {
             Ok(()) => (),
             Err(Error::Conflict) if actions.is_empty() && self.task.erase.is_none() => return Ok(false),
             Err(Error::Conflict) => return Err(Error::Conflict),

@@ -18,12 +18,7 @@ use metlog_model::trace_index::{IndexPath, UNKNOWN_HOUR};
 use object_store::ObjectMeta;
 use std::collections::BTreeSet;
 
-/// Prunes the objects of the trace index.
-pub(in crate::compact) struct Sweeper<'a> {
-    pub(in crate::compact) index: IndexKeeper<'a>,
-}
-
-impl Sweeper<'_> {
+impl IndexKeeper<'_> {
     /// Expires the index entries of a table. Only the `wanted` objects are read.
     pub(in crate::compact) async fn sweep(
         &mut self,
@@ -32,7 +27,7 @@ impl Sweeper<'_> {
         wanted: &dyn Fn(&ObjectMeta) -> bool,
         report: &mut Report,
     ) -> Result<()> {
-        for meta in self.index.context.index_objects(table).await?.into_iter().filter(wanted) {
+        for meta in self.context.index_objects(table).await?.into_iter().filter(wanted) {
             self.prune_index_object(&meta, cutoffs, report).await?;
         }
         Ok(())
@@ -40,7 +35,7 @@ impl Sweeper<'_> {
 
     /// Rewrites one object without the entries whose spans are gone, or deletes the object if no entry is left.
     async fn prune_index_object(&mut self, meta: &ObjectMeta, cutoffs: &Cutoffs, report: &mut Report) -> Result<()> {
-        let context = self.index.context;
+        let context = self.context;
         let Some(path) = IndexPath::parse(context.storage.key(&meta.location)) else { return Ok(()) };
         let Some(bytes) = context.get_unless_refused(&meta.location).await? else { return Ok(()) };
         // List the spans after reading the index object. An entry is written after its spans, so the listing has the
@@ -69,7 +64,7 @@ impl Sweeper<'_> {
         match context.skip_unreadable(meta, pruned, report)?.flatten() {
             None => Ok(()),
             Some((_, 0)) => {
-                self.index.retire(&covered_segments([&path])).await?;
+                self.retire(&covered_segments([&path])).await?;
                 context.storage.delete(vec![meta.location.clone()]).await
             }
             Some((rest, _)) => match context.storage.update(meta, rest).await {

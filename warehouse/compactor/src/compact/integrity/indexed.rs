@@ -93,7 +93,7 @@ pub(in crate::compact) struct IndexKeeper<'a> {
 }
 
 impl IndexKeeper<'_> {
-    fn unpartitioned(&mut self) -> UnpartitionedKeeper<'_> {
+    pub(super) fn unpartitioned(&mut self) -> UnpartitionedKeeper<'_> {
         UnpartitionedKeeper { context: self.context, freed: self.freed, outlines: self.outlines }
     }
 

@@ -12,11 +12,9 @@
 //! a note names web-8, which is unknown but exists      the note normally waits for the next pass
 //! a note names web-9, which is unknown and is gone     web-9 is recorded as lost, unless it may have expired
 //! ```
-use super::indexed::{IndexHealth, IndexKeeper};
-use super::unpartitioned::UnpartitionedKeeper;
+use super::indexed::IndexKeeper;
 use crate::catalog::{self, Cover, Manifest, Versions};
 use crate::compact::context::Context;
-use crate::compact::outlines::Outlines;
 use crate::compact::report::Report;
 use crate::error::{Error, Result};
 use crate::layout::{self, Day};
@@ -75,28 +73,10 @@ pub(in crate::compact) fn may_have_expired(context: &Context, manifest: &Manifes
 
 /// Records in the manifests the objects that listeners have noted.
 pub(in crate::compact) struct NoteChecker<'a> {
-    pub(in crate::compact) context: &'a Context,
-    /// The objects that were deleted to make room on a full volume, before a commit could record that. These objects
-    /// must not be reported as lost.
-    pub(in crate::compact) freed: &'a BTreeSet<Path>,
-    pub(in crate::compact) outlines: &'a mut Outlines,
-    pub(in crate::compact) index_health: &'a mut IndexHealth,
+    pub(in crate::compact) index: IndexKeeper<'a>,
 }
 
 impl NoteChecker<'_> {
-    fn unpartitioned(&mut self) -> UnpartitionedKeeper<'_> {
-        UnpartitionedKeeper { context: self.context, freed: self.freed, outlines: self.outlines }
-    }
-
-    fn index(&mut self) -> IndexKeeper<'_> {
-        IndexKeeper {
-            context: self.context,
-            freed: self.freed,
-            outlines: self.outlines,
-            index_health: self.index_health,
-        }
-    }
-
     /// Records the noted objects that are missing as losses, and deletes the notes that have been dealt with.
     ///
     /// A noted object may exist although no pass has listed it yet. Unless `thorough` is set, such a note is left for
@@ -109,21 +89,21 @@ impl NoteChecker<'_> {
         }
         // If this process has deleted objects to make room, leave no note for later. Another process might not know of
         // these deletions, and would record the noted objects as lost.
-        let thorough = thorough || !self.freed.is_empty();
+        let thorough = thorough || !self.index.freed.is_empty();
         let mut unfinished = BTreeSet::new();
         let of_spans = || notes.objects().filter(|path| layout::has_traces(path.table));
         // The traces of each noted object of spans must also be in the trace index. Record that in the catalog, so that
         // a missing index object is noticed.
-        if let Err(error) = Box::pin(self.index().survey(&of_spans().collect(), thorough)).await {
+        if let Err(error) = Box::pin(self.index.survey(&of_spans().collect(), thorough)).await {
             unfinished.extend(of_spans());
             if !matches!(error, Error::Conflict) {
-                report.errors.push((Table::Spans, Hour::of(self.context.now()).into(), error));
+                report.errors.push((Table::Spans, Hour::of(self.index.context.now()).into(), error));
             }
         }
         for ((table, day), paths) in days {
             let outcome = if day == Day::UNPARTITIONED {
                 let noted = paths.iter().copied().collect();
-                self.unpartitioned().update(table, &noted, |_| ()).await.map(|()| Vec::new())
+                self.index.unpartitioned().update(table, &noted, |_| ()).await.map(|()| Vec::new())
             } else {
                 self.enter_day(table, day, &paths, thorough).await
             };
@@ -138,7 +118,7 @@ impl NoteChecker<'_> {
             }
         }
         let finished = notes.0.iter().filter(|(_, objects)| objects.iter().all(|path| !unfinished.contains(path)));
-        if let Err(error) = self.context.storage.delete(finished.map(|(note, _)| note.clone()).collect()).await {
+        if let Err(error) = self.index.context.storage.delete(finished.map(|(note, _)| note.clone()).collect()).await {
             tracing::debug!("warehouse: cannot delete the notes in {}: {error}", stored::DIRECTORY);
         }
     }
@@ -151,14 +131,14 @@ impl NoteChecker<'_> {
         paths: &[&'p ObjectPath],
         thorough: bool,
     ) -> Result<Vec<&'p ObjectPath>> {
-        let storage = &self.context.storage.clone();
+        let storage = &self.index.context.storage.clone();
         let mut manifest = catalog::load(storage, Versions::list(storage, table).await?.newest(day)).await?;
         let hours: BTreeSet<Hour> = paths.iter().filter_map(|path| path.partition.hour()).collect();
         let known: BTreeMap<Hour, Cover> = hours.into_iter().map(|hour| (hour, manifest.hour(hour).known())).collect();
         let is_new = |(hour, path): &(Hour, &ObjectPath)| {
             !known[hour].contains(path)
-                && !may_have_expired(self.context, &manifest, table, *hour)
-                && !self.freed.contains(&storage.path(&path.key()))
+                && !may_have_expired(self.index.context, &manifest, table, *hour)
+                && !self.index.freed.contains(&storage.path(&path.key()))
         };
         let new = paths.iter().filter_map(|path| Some((path.partition.hour()?, *path))).filter(is_new);
         let look = |(hour, path): (Hour, &'p ObjectPath)| async move {
@@ -180,8 +160,8 @@ impl NoteChecker<'_> {
         }
         // A compactor commits before it deletes an object. So if a missing object was deleted on purpose since the
         // manifest was read, this commit fails, and no false loss is recorded.
-        self.context.commit(table, day, &mut manifest).await?;
-        self.outlines.remember(table, day, &manifest);
+        self.index.context.commit(table, day, &mut manifest).await?;
+        self.index.outlines.remember(table, day, &manifest);
         Ok(Vec::new())
     }
 }
