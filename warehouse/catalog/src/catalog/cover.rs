@@ -151,17 +151,7 @@ impl Cover {
 
 impl<'p> FromIterator<&'p ObjectPath> for Cover {
     fn from_iter<I: IntoIterator<Item = &'p ObjectPath>>(paths: I) -> Cover {
-        let mut paths: Vec<_> = paths.into_iter().collect();
-        paths.sort_by_key(|path| (&path.listener, path.segment));
-        let mut cover = Cover::default();
-        for path in paths {
-            let ranges = cover.0.entry(path.listener.clone()).or_default();
-            match ranges.last_mut() {
-                Some((_, last)) if path.segment - *last <= 1 => *last = path.segment,
-                _ => ranges.push((path.segment, path.segment)),
-            }
-        }
-        cover
+        Cover::from_ranges(paths.into_iter().map(|path| (path.listener.as_str(), path.segment..=path.segment)))
     }
 }
 

@@ -9,7 +9,6 @@ use super::{Object, TableView};
 use crate::catalog::{DailyKind, Detail, Manifest, Outline, SharedHour, StoredDaily};
 use crate::layout::{Day, Side};
 use crate::storage::CONCURRENT_REQUESTS;
-use chrono::DateTime;
 use futures::{StreamExt, stream};
 use metlog_model::time::Hour;
 use metlog_runtime::boxed;
@@ -146,14 +145,9 @@ impl TableView {
         let name = kind.name();
         let of_hour = |hour: Hour| std::iter::repeat_n(hour, outline.hour(hour).daily(self.table, kind).marked);
         let hours: Vec<Hour> = day.hours().flat_map(of_hour).collect();
-        let last_modified = DateTime::from_timestamp_micros(stored.created_at)?;
-        let mut files = stored.files(self.table, day, kind).map(|(key, size)| ObjectMeta {
-            location: self.storage.path(&key),
-            last_modified,
-            size,
-            e_tag: None,
-            version: None,
-        });
+        let resolver = self.resolver();
+        let mut files =
+            stored.files(self.table, day, kind).map(|(key, size)| resolver.meta(stored.created_at, &key, size));
         let path = stored.id.path(self.table, *hours.first()?);
         let meta = files.next()?;
         let object = Object { path, meta, sides: files.map(|meta| (Side::Search, meta)).collect(), is_summary: true };

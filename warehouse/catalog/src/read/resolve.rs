@@ -166,7 +166,8 @@ impl Resolver<'_> {
         Object { path: merged.id.path(self.table, hour), sides: sides.collect(), meta, is_summary: false }
     }
 
-    fn meta(&self, created_at: i64, key: &str, size: u64) -> ObjectMeta {
+    /// Describes a file from what the catalog records, without asking the store.
+    pub(super) fn meta(&self, created_at: i64, key: &str, size: u64) -> ObjectMeta {
         let last_modified = DateTime::from_timestamp_micros(created_at).unwrap_or_default();
         ObjectMeta { location: self.storage.path(key), last_modified, size, e_tag: None, version: None }
     }

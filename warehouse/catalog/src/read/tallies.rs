@@ -5,10 +5,8 @@ use crate::catalog::{HourTotals, StoredTally, TalliedHour};
 use crate::error::Result;
 use crate::layout::Day;
 use crate::tally::{BUSY_OBJECTS_MIN, Grouping};
-use chrono::DateTime;
 use metlog_model::time::Hour;
 use metlog_runtime::boxed;
-use object_store::ObjectMeta;
 use std::cmp::Reverse;
 use std::sync::Arc;
 
@@ -57,13 +55,7 @@ impl TableView {
 
     fn tally(&self, day: Day, stored: &StoredTally) -> Option<Tally> {
         let hours = Vec::from_iter(stored.hours.iter().map(|it| it.hour()));
-        let meta = ObjectMeta {
-            location: self.storage.path(&stored.key(day)),
-            last_modified: DateTime::from_timestamp_micros(stored.created_at)?,
-            size: stored.size,
-            e_tag: None,
-            version: None,
-        };
+        let meta = self.resolver().meta(stored.created_at, &stored.key(day), stored.size);
         let path = stored.id.path(self.table, *hours.first()?);
         let object = Arc::new(Object { path, meta, sides: Vec::new(), is_summary: true });
         let groupings = Grouping::ALL.into_iter().filter(|it| stored.groupings.contains(&(*it as i32))).collect();

@@ -5,7 +5,7 @@
 use super::context::Context;
 use super::outlines::Outlines;
 use super::report::Report;
-use crate::catalog::{Losses, Outline, TRUST_MICROS};
+use crate::catalog::{Losses, TRUST_MICROS};
 use crate::error::Result;
 use crate::layout::{self, Kind};
 use crate::storage::Storage;
@@ -90,8 +90,10 @@ impl BacklogPublisher<'_> {
             arrived += recent.map(|meta| meta.size).sum::<u64>();
         }
         let per_second = |bytes: u64, micros: i64| (bytes as f64 * SECOND as f64 / micros.max(1) as f64) as u64;
-        let waiting =
-            self.hours(table).filter(|(hour, day)| day.head.hour(*hour).pending_since.is_some() || is_waiting(*hour));
+        let waiting = self
+            .outlines
+            .hours(table)
+            .filter(|(hour, day)| day.head.hour(*hour).pending_since.is_some() || is_waiting(*hour));
         let backlog = Backlog::new(
             now,
             waiting.map(|(hour, day)| day.hour(hour).unmerged_bytes).sum(),
@@ -121,7 +123,7 @@ impl BacklogPublisher<'_> {
         finished: &[Table],
         report: &Report,
     ) -> Vec<String> {
-        let hours = tables.iter().flat_map(|table| self.hours(*table));
+        let hours = tables.iter().flat_map(|table| self.outlines.hours(*table));
         let duplicate_bytes = hours.map(|(hour, day)| day.hour(hour).copied_bytes).sum();
         let mut refused_elsewhere = Vec::new();
         self.publish(|Published { status, refusals }| {
@@ -145,7 +147,7 @@ impl BacklogPublisher<'_> {
     }
 
     fn describe_losses(&self, status: &mut MergeStatus) {
-        let hours = Table::ALL.into_iter().flat_map(|table| self.hours(table));
+        let hours = Table::ALL.into_iter().flat_map(|table| self.outlines.hours(table));
         let losses = hours.map(|(hour, day)| &day.head.hour(hour).losses).chain(self.outlines.unpartitioned.values());
         status.lost_objects = losses.map(Losses::count).sum();
         status.losses = self.outlines.losses().take(LOSSES_MAX).map(|loss| loss.to_string()).collect();
@@ -163,12 +165,6 @@ impl BacklogPublisher<'_> {
         if let Err(error) = update.await {
             tracing::warn!("warehouse: cannot update {KEY}: {error}");
         }
-    }
-
-    /// Returns a table's hours, each with its day's outline.
-    fn hours(&self, table: Table) -> impl Iterator<Item = (Hour, &Outline)> {
-        let days = self.outlines.days.iter().filter(move |((of, _), _)| *of == table);
-        days.flat_map(|((_, day), outline)| day.hours().map(move |hour| (hour, outline)))
     }
 }
 

@@ -41,25 +41,28 @@ impl Outlines {
         of_hours.chain(self.unpartitioned.iter().flat_map(|(table, losses)| losses.iter(*table, Partition::Unknown)))
     }
 
+    /// Returns a table's hours, each with its day's outline.
+    pub(super) fn hours(&self, table: Table) -> impl Iterator<Item = (Hour, &Outline)> {
+        let days = self.days.iter().filter(move |((of, _), _)| *of == table);
+        days.flat_map(|((_, day), outline)| day.hours().map(move |hour| (hour, outline)))
+    }
+
     /// True if any hour of a table had objects when it was last listed, or has lost objects.
     pub(super) fn expects_objects(&self, table: Table) -> bool {
-        let mut days = self.days.iter().filter(|((of, _), _)| *of == table);
-        days.any(|((_, day), outline)| day.hours().any(|hour| outline.head.hour(hour).expects_objects()))
+        self.hours(table).any(|(hour, outline)| outline.head.hour(hour).expects_objects())
     }
 
     /// Returns the hours of a table that are [kept out](Context::is_withheld) of the Iceberg export, because they may
     /// be about to be deleted to keep the warehouse below `max_bytes`.
     pub(super) fn withheld_hours(&self, context: &Context, table: Table) -> BTreeSet<Hour> {
-        let days = self.days.iter().filter(|((of, _), _)| *of == table);
-        days.flat_map(|((_, day), outline)| day.hours().filter(|hour| context.is_withheld(outline.head.hour(*hour))))
-            .collect()
+        let withheld = self.hours(table).filter(|(hour, outline)| context.is_withheld(outline.head.hour(*hour)));
+        withheld.map(|(hour, _)| hour).collect()
     }
 
     /// True if a merged object has begun to replace some of the table's objects. New queries no longer read these
     /// objects, which are only kept for running queries.
     pub(super) fn is_replacing(&self, table: Table) -> bool {
-        let mut days = self.days.iter().filter(|((of, _), _)| *of == table);
-        days.any(|((_, day), outline)| day.hours().any(|hour| outline.hour(hour).replacing_bytes > 0))
+        self.hours(table).any(|(hour, outline)| outline.hour(hour).replacing_bytes > 0)
     }
 
     /// Returns the size of the hours that are about to be deleted. These hours have left the Iceberg export, and are
@@ -131,15 +134,13 @@ impl Outlines {
         // Even an unused table has an object without rows, which a listener writes so that other engines find the
         // table's columns.
         let mut rowless = BTreeMap::new();
-        for ((_, day), outline) in self.days.iter().filter(|((of, _), _)| *of == table) {
-            for hour in day.hours() {
-                let state = outline.head.hour(hour);
-                let Some(files) = &outline.hour(hour).files else { return Ok(false) };
-                if !outline.hour(hour).is_rowless || !state.losses.is_empty() || state.pending_since.is_some() {
-                    return Ok(false);
-                }
-                rowless.extend(files.iter().map(|(key, size)| (storage.path(key), *size)));
+        for (hour, outline) in self.hours(table) {
+            let state = outline.head.hour(hour);
+            let Some(files) = &outline.hour(hour).files else { return Ok(false) };
+            if !outline.hour(hour).is_rowless || !state.losses.is_empty() || state.pending_since.is_some() {
+                return Ok(false);
             }
+            rowless.extend(files.iter().map(|(key, size)| (storage.path(key), *size)));
         }
         let listing = storage.store.list(Some(&storage.path(table.name()))).take(rowless.len() + 1);
         let listed: BTreeMap<_, _> = listing.map_ok(|meta| (meta.location, meta.size)).try_collect().await?;

@@ -7,8 +7,8 @@ use super::report::Report;
 use crate::error::{Error, Result};
 use crate::layout::{self, COPIES};
 use crate::storage::Storage;
+use metlog_model::object_path::Partition;
 use metlog_model::table::Table;
-use metlog_model::time::Hour;
 use metlog_model::warehouse_status::WarehouseStatus;
 use metlog_store::ErrorClass;
 use std::cell::RefCell;
@@ -63,12 +63,12 @@ impl Refusals {
         self.reasons.borrow().range(start.clone()..).next().is_some_and(|(key, _)| key.starts_with(&start))
     }
 
-    /// True if the store refuses any object of this hour, in the table or in `merged/`.
-    pub(super) fn has_any_in(&self, table: Table, hour: Hour) -> bool {
+    /// True if the store refuses any object of this partition, in the table or in `merged/`.
+    pub(super) fn has_any_in(&self, table: Table, partition: impl Into<Partition>) -> bool {
         if self.reasons.borrow().is_empty() {
             return false;
         }
-        let directory = layout::directory(table.name(), hour);
+        let directory = layout::directory(table.name(), partition);
         self.has_any_below(&directory) || self.has_any_below(&format!("{COPIES}/{directory}"))
     }
 

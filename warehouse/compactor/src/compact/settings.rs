@@ -1,8 +1,7 @@
 //! A compactor's [`Settings`], the [`Task`] of one pass, and the [`Cutoffs`] that follow from retention.
-use crate::codec::RowFilter;
+use crate::codec::{RowFilter, times};
 use crate::layout;
 use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, StringArray};
-use arrow::datatypes::TimestampMicrosecondType;
 use arrow::error::ArrowError;
 use metlog_model::table::{Owner, Table};
 use metlog_model::time::Hour;
@@ -165,9 +164,7 @@ impl Cutoffs {
 impl RowFilter for Cutoffs {
     fn matches(&self, rows: &RecordBatch) -> Result<BooleanArray, ArrowError> {
         let definition = self.table.definition();
-        let times =
-            rows.column_by_name(definition.time).and_then(|it| it.as_primitive_opt::<TimestampMicrosecondType>());
-        let times = times.ok_or_else(|| ArrowError::SchemaError(format!("no column {}", definition.time)))?;
+        let times = times(self.table, rows)?;
         let owners = match definition.owner {
             Some(Owner::Column(name)) => rows.column_by_name(name).and_then(|column| column.as_string_opt::<i32>()),
             _ => None,
@@ -180,6 +177,6 @@ impl RowFilter for Cutoffs {
         let of_owner = |row| self.owners.get(owners?.value(row));
         let of_service = |row| self.services.get(services.as_ref()?.value(row));
         let cutoff = |row| *of_owner(row).or_else(|| of_service(row)).unwrap_or(&self.default);
-        Ok((0..rows.num_rows()).map(|row| Some(!(cutoff(row)..self.ceiling).contains(&times.value(row)))).collect())
+        Ok((0..rows.num_rows()).map(|row| Some(!(cutoff(row)..self.ceiling).contains(&times[row]))).collect())
     }
 }

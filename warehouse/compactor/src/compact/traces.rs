@@ -11,7 +11,7 @@ use super::report::Report;
 use crate::catalog::{Cover, Shard, covered_segments};
 use crate::codec::{RowFilter, build_index, prune_index};
 use crate::error::{Error, Result};
-use crate::layout::{self, COPIES};
+use crate::layout;
 use arrow::array::{AsArray, BooleanArray, RecordBatch};
 use arrow::error::ArrowError;
 use bytes::Bytes;
@@ -231,10 +231,7 @@ async fn prune_traces(context: &Context, notes: &[ObjectMeta], report: &mut Repo
         };
         context.count_rows(Table::Spans, objects, &Inspect(spare.into()), report).await?;
         // A refused object may have spans of any trace, so keep all entries of this partition.
-        let directory = layout::directory(Table::Spans.name(), partition);
-        if context.refusals.has_any_below(&directory)
-            || context.refusals.has_any_below(&format!("{COPIES}/{directory}"))
-        {
+        if context.refusals.has_any_in(Table::Spans, partition) {
             traces.clear();
             is_complete = false;
         }
