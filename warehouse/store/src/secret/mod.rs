@@ -23,28 +23,24 @@ const MASK: &str = "***";
 
 static REGISTERED: RwLock<Secrets> = RwLock::new(Secrets::new());
 
-fn with_registry(add: impl FnOnce(&mut Secrets)) {
-    add(&mut REGISTERED.write());
-}
-
 /// Registers a password, key or token.
 pub fn register(value: &str) {
-    with_registry(|secrets| secrets.add(value));
+    REGISTERED.write().add(value);
 }
 
 /// Registers the credentials in an option of a store or of Kafka, if it has any.
 pub fn register_option(name: &str, value: &str) {
-    with_registry(|secrets| secrets.add_option(name, value));
+    REGISTERED.write().add_option(name, value);
 }
 
 /// Registers the credentials in a request header. Any header may hold one, whatever its name.
 pub fn register_header(name: &str, value: &str) {
-    with_registry(|secrets| secrets.add_header(name, value));
+    REGISTERED.write().add_header(name, value);
 }
 
 /// Registers the credentials in the URL of a webhook, which may be part of its path. The URL need not be valid.
 pub fn register_url(url: &str) {
-    with_registry(|secrets| secrets.add_webhook(url));
+    REGISTERED.write().add_webhook(url);
 }
 
 /// Returns the text with a mask in place of each registered or recognisable credential.
