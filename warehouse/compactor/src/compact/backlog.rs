@@ -90,10 +90,8 @@ impl BacklogPublisher<'_> {
             arrived += recent.map(|meta| meta.size).sum::<u64>();
         }
         let per_second = |bytes: u64, micros: i64| (bytes as f64 * SECOND as f64 / micros.max(1) as f64) as u64;
-        let waiting = self
-            .outlines
-            .hours(table)
-            .filter(|(hour, day)| day.head.hour(*hour).pending_since.is_some() || is_waiting(*hour));
+        let hours = self.outlines.hours(table);
+        let waiting = hours.filter(|(hour, day)| day.head.hour(*hour).pending_since.is_some() || is_waiting(*hour));
         let backlog = Backlog::new(
             now,
             waiting.map(|(hour, day)| day.hour(hour).unmerged_bytes).sum(),
