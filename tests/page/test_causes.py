@@ -22,17 +22,6 @@ ACCESS = "".join(
 )
 
 
-@pytest.fixture
-def start(start_metlog):
-    def started(extra="", listener="", **options):
-        port = free_port()
-        metlog = start_metlog(listener=f'otlp_http = "127.0.0.1:{port}"\n{listener}', extra=extra, **options)
-        metlog.otlp = port
-        return metlog
-
-    return started
-
-
 def query(statement):
     return {"db.system": "postgresql", "db.statement": statement}
 

@@ -14,17 +14,6 @@ RANGE = Traffic().range
 PLACES = ["production", "staging"]
 
 
-@pytest.fixture
-def start(start_metlog):
-    def started(extra="", listener="", **options):
-        port = free_port()
-        metlog = start_metlog(listener=f'otlp_http = "127.0.0.1:{port}"\n{listener}', extra=extra, **options)
-        metlog.otlp = port
-        return metlog
-
-    return started
-
-
 def fails(place, at):
     return place == "staging" and at >= PAST - 600
 

@@ -4,24 +4,11 @@ import datetime
 import json
 import random
 
-import pytest
 import requests
-from metlog_process import free_port
 from traced_requests import PAST, Traffic, incidents, listed
 from web_pages import text
 
 HOUR = 3600
-
-
-@pytest.fixture
-def start(start_metlog):
-    def started(extra="", listener="", **options):
-        port = free_port()
-        metlog = start_metlog(listener=f'otlp_http = "127.0.0.1:{port}"\n{listener}', extra=extra, **options)
-        metlog.otlp = port
-        return metlog
-
-    return started
 
 
 def seconds(time):
@@ -61,7 +48,8 @@ def test_each_fault_of_a_day_is_listed_once_wherever_the_pieces_meet(start):
         assert abs(seconds(it["until"]) - until) <= 120 if until else it["until"] is None, it["sentence"]
     ends = [seconds(it["until"]) or PAST for it in found]
     assert ends == sorted(ends, reverse=True)
-    assert all(f">{name}</a>" in listed(metlog, f"/incidents?{day}") for name in faults)
+    page = listed(metlog, f"/incidents?{day}")
+    assert all(f">{name}</a>" in page for name in faults)
     assert "across failed" in text(listed(metlog, f"/services?service=across&{day}"))
     in_sql = json.loads(metlog.get(f"/explore/export?format=json&sql=select+cause+from+:incidents&{day}"))
     assert sorted(row["cause"] for row in in_sql) == sorted(faults)
