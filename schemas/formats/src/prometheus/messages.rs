@@ -12,7 +12,7 @@
 //! which is enough to recognise a series that an earlier request has already had.
 //!
 //! *Exemplars* (references to traces) and *native histograms* (a whole histogram in one sample) are only counted.
-use crate::otlp::proto::{Cursor, Malformed, Value, put_bytes, put_fixed64, put_message, put_number};
+use crate::otlp::proto::{Cursor, Malformed, put_bytes, put_fixed64, put_message, put_number};
 use metlog_model::time::{TIMESTAMP_END, TIMESTAMP_MIN};
 use std::convert::Infallible;
 
