@@ -96,6 +96,38 @@ impl<D> Page<'_, D> {
     }
 }
 
+/// What a function has returned for each text of a page.
+pub(super) struct Mapped<'p, T> {
+    /// One result for each text of the page, or of the dictionary if the page has `codes`.
+    results: &'p [T],
+    codes: Option<&'p [u32]>,
+}
+
+impl<T: Copy> Mapped<'_, T> {
+    /// Returns the result for the value with this index in the page, or `None` if the function has returned none.
+    pub(super) fn get(&self, place: usize) -> Option<T> {
+        self.results.get(self.codes.map_or(place, |codes| codes[place] as usize)).copied()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.results.is_empty()
+    }
+}
+
+/// Like [`read`], for a caller that treats the texts of a dictionary and those of a plain page alike. `of_texts` maps
+/// the plain-encoded texts of either to one result each.
+pub(super) fn read_mapped<T>(
+    parts: Vec<(PageRun<'_>, Bytes)>,
+    of_texts: impl Fn(&[u8]) -> Option<Vec<T>>,
+    mut visit: impl FnMut(&Page<'_, Vec<T>>, Mapped<'_, T>) -> Option<()>,
+) -> Option<()> {
+    let of_dictionary = |dictionary: &Bytes| of_texts(dictionary);
+    read(parts, of_dictionary, |page| match page.values {
+        Values::Plain(texts) => visit(&page, Mapped { results: of_texts(texts)?.as_slice(), codes: None }),
+        Values::Coded(codes, results) => visit(&page, Mapped { results: results.as_slice(), codes: Some(codes) }),
+    })
+}
+
 /// Calls `visit` for each data page in `parts`. A dictionary is decompressed, and passed to `of_dictionary`, only when
 /// a page refers to the dictionary.
 pub(super) fn read<D>(

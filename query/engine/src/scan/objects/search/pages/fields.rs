@@ -5,7 +5,7 @@
 //!
 //! Each field is returned as a dictionary with codes. Code 0 is null. Only the selected rows are read.
 use super::Fetched;
-use super::chunks::{Values, map_texts, next_text, read};
+use super::chunks::{Values, map_texts, next_text, read, read_mapped};
 use crate::scan::objects::search::selection::Selection;
 use arrow::array::{ArrayBuilder, BinaryBuilder, StringArray};
 use bytes::Bytes;
@@ -69,33 +69,24 @@ fn pick(
 ) -> Option<Vec<Pick>> {
     let wanted = |page: &[u8]| map_texts(page, &column);
     let mut picks: Vec<Pick> = Vec::with_capacity(distinct.map_or(0, |_| selection.count()));
-    read(
-        parts,
-        |dictionary| wanted(dictionary),
-        |page| {
-            let in_page = if let Values::Plain(texts) = page.values { wanted(texts)? } else { Vec::new() };
-            let first = selection.clip(&page.rows).start;
-            for row in selection.slice(&page.rows).set_indices().map(|at| first + at) {
-                let first_pick = picks.len();
-                for (entry, level) in page.levels(row).enumerate() {
-                    let Some(place) = page.place(level) else { continue };
-                    let key = match page.values {
-                        Values::Coded(codes, dictionary) => dictionary.get(codes[place] as usize)?,
-                        Values::Plain(_) => in_page.get(place)?,
-                    };
-                    if let Some(key) = key.map(|key| key as u32)
-                        && (distinct.is_none() || picks[first_pick..].iter().all(|pick| pick.key != key))
-                    {
-                        picks.push(Pick { row: (row - selection.first) as u32, entry: entry as u32, key });
-                        if distinct == Some(picks.len() - first_pick) {
-                            break;
-                        }
+    read_mapped(parts, wanted, |page, keys| {
+        let first = selection.clip(&page.rows).start;
+        for row in selection.slice(&page.rows).set_indices().map(|at| first + at) {
+            let first_pick = picks.len();
+            for (entry, level) in page.levels(row).enumerate() {
+                let Some(place) = page.place(level) else { continue };
+                if let Some(key) = keys.get(place)?.map(|key| key as u32)
+                    && (distinct.is_none() || picks[first_pick..].iter().all(|pick| pick.key != key))
+                {
+                    picks.push(Pick { row: (row - selection.first) as u32, entry: entry as u32, key });
+                    if distinct == Some(picks.len() - first_pick) {
+                        break;
                     }
                 }
             }
-            Some(())
-        },
-    )?;
+        }
+        Some(())
+    })?;
     Some(picks)
 }
 

@@ -20,7 +20,7 @@ use super::selection::Selection;
 use crate::scan::predicate::pattern::Needle;
 use arrow::array::{ArrayBuilder, ArrayRef, BinaryBuilder, BooleanArray, Int32Builder, StringArray};
 use bytes::Bytes;
-use chunks::{Page, PageRun, Values, decompress_dictionary, next_text, read};
+use chunks::{Page, PageRun, Values, decompress_dictionary, next_text, read, read_mapped};
 use fields::Wanted;
 use memchr::memmem::Finder;
 use metlog_catalog::search::Column;
@@ -178,23 +178,11 @@ fn find_substring(parts: Fetched<'_>, needle: &Needle, selection: &Selection) ->
     };
     let matches = |page: &[u8]| matches(page, find, |text| at_start.as_ref().is_none_or(|it| it.is_match(text)));
     let mut codes = vec![0; selection.bits.len()];
-    let code = |matches: &[bool], place: usize| WITHOUT_SUBSTRING + u32::from(matches.get(place) == Some(&true));
-    read(
-        parts,
-        |dictionary| matches(dictionary),
-        |page| {
-            match page.values {
-                Values::Plain(texts) => {
-                    let matches = matches(texts)?;
-                    set_codes(&mut codes, selection, &page, |place| code(&matches, place));
-                }
-                Values::Coded(coded, matches) => {
-                    set_codes(&mut codes, selection, &page, |place| code(matches, coded[place] as usize));
-                }
-            }
-            Some(())
-        },
-    )?;
+    read_mapped(parts, matches, |page, matches| {
+        let code = |place: usize| WITHOUT_SUBSTRING + u32::from(matches.get(place) == Some(true));
+        set_codes(&mut codes, selection, page, code);
+        Some(())
+    })?;
     Some(Column { values: Arc::new(StringArray::from(vec![None, Some(""), Some(needle.text.as_str())])), codes })
 }
 
@@ -234,23 +222,14 @@ fn find_value(parts: Fetched<'_>, value: &str, selection: &Selection) -> Option<
         Some(_) => map_texts(page, |text| text == value.as_bytes()),
         None => Some(Vec::new()),
     };
-    read(
-        parts,
-        |dictionary| equal(dictionary),
-        |page| {
-            let in_page = if let Values::Plain(texts) = page.values { equal(texts)? } else { Vec::new() };
-            let (equal, coded) = match page.values {
-                Values::Plain(_) => (&in_page, None),
-                Values::Coded(coded, equal) => (equal, Some(coded)),
-            };
-            let is_equal = |place: usize| equal.get(coded.map_or(place, |it| it[place] as usize)) == Some(&true);
-            for row in if equal.is_empty() { 0..0 } else { selection.clip(&page.rows) } {
-                let mut places = page.levels(row).filter_map(|level| page.place(level));
-                codes[row - selection.first] = u32::from(places.any(is_equal));
-            }
-            Some(())
-        },
-    )?;
+    read_mapped(parts, equal, |page, equal| {
+        let is_equal = |place: usize| equal.get(place) == Some(true);
+        for row in if equal.is_empty() { 0..0 } else { selection.clip(&page.rows) } {
+            let mut places = page.levels(row).filter_map(|level| page.place(level));
+            codes[row - selection.first] = u32::from(places.any(is_equal));
+        }
+        Some(())
+    })?;
     Some(Column { values: Arc::new(BooleanArray::from(vec![false, true])), codes })
 }
 

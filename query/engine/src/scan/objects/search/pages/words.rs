@@ -2,7 +2,7 @@
 //!
 //! The values of all keys share the same pages. These pages are searched first, each as one buffer. The keys are needed
 //! only for the rows with a match, to tell whether the match is in a [label](is_label).
-use super::chunks::{Values, map_texts, read};
+use super::chunks::{map_texts, read_mapped};
 use super::{Fetched, Request, Wanted, matches, parts};
 use crate::scan::objects::search::selection::Selection;
 use crate::scan::predicate::pattern::Needle;
@@ -84,30 +84,20 @@ fn find(parts: Fetched<'_>, pattern: &str, selection: &Selection) -> Option<Matc
     };
     let mut rows = no_rows(selection);
     let mut entries = BooleanBufferBuilder::new(0);
-    read(
-        parts,
-        |dictionary| search(dictionary),
-        |page| {
-            let in_page = if let Values::Plain(texts) = page.values { search(texts)? } else { Vec::new() };
-            let (found, coded) = match page.values {
-                Values::Plain(_) => (&in_page, None),
-                Values::Coded(coded, found) => (found, Some(coded)),
-            };
-            if found.is_empty() {
-                return Some(());
+    read_mapped(parts, search, |page, found| {
+        if found.is_empty() {
+            return Some(());
+        }
+        let is_match = |level: usize| page.place(level).and_then(|place| found.get(place)) == Some(true);
+        let first = selection.clip(&page.rows).start;
+        for row in selection.slice(&page.rows).set_indices().map(|at| first + at) {
+            if page.levels(row).any(is_match) {
+                rows.set_bit(row - selection.first, true);
+                page.levels(row).for_each(|level| entries.append(is_match(level)));
             }
-            let is_found = |place: usize| found.get(coded.map_or(place, |it| it[place] as usize)) == Some(&true);
-            let is_match = |level: usize| page.place(level).is_some_and(is_found);
-            let first = selection.clip(&page.rows).start;
-            for row in selection.slice(&page.rows).set_indices().map(|at| first + at) {
-                if page.levels(row).any(is_match) {
-                    rows.set_bit(row - selection.first, true);
-                    page.levels(row).for_each(|level| entries.append(is_match(level)));
-                }
-            }
-            Some(())
-        },
-    )?;
+        }
+        Some(())
+    })?;
     Some(MatchingValues { rows: Selection { first: selection.first, bits: rows.finish() }, entries: entries.finish() })
 }
 
@@ -115,29 +105,21 @@ fn check_keys(parts: Fetched<'_>, found: &MatchingValues) -> Option<BooleanBuffe
     let selection = &found.rows;
     let mut rows = no_rows(selection);
     let mut entries = found.entries.iter();
-    read(
-        parts,
-        |dictionary| map_texts(dictionary, is_label),
-        |page| {
-            let in_page = if let Values::Plain(texts) = page.values { map_texts(texts, is_label)? } else { Vec::new() };
-            let first = selection.clip(&page.rows).start;
-            for row in selection.slice(&page.rows).set_indices().map(|at| first + at) {
-                for level in page.levels(row) {
-                    if !entries.next()? {
-                        continue;
-                    }
-                    let place = page.place(level)?;
-                    let is_label = match page.values {
-                        Values::Coded(codes, labels) => labels.get(codes[place] as usize)?,
-                        Values::Plain(_) => in_page.get(place)?,
-                    };
-                    if !is_label {
-                        rows.set_bit(row - selection.first, true);
-                    }
+    let labels = |page: &[u8]| map_texts(page, is_label);
+    read_mapped(parts, labels, |page, labels| {
+        let first = selection.clip(&page.rows).start;
+        for row in selection.slice(&page.rows).set_indices().map(|at| first + at) {
+            for level in page.levels(row) {
+                if !entries.next()? {
+                    continue;
+                }
+                let place = page.place(level)?;
+                if !labels.get(place)? {
+                    rows.set_bit(row - selection.first, true);
                 }
             }
-            Some(())
-        },
-    )?;
+        }
+        Some(())
+    })?;
     entries.next().is_none().then(|| rows.finish())
 }
