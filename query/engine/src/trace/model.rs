@@ -63,10 +63,10 @@ impl Value {
             Value::Int(value) => value.to_string(),
             Value::Double(value) => double_text(*value),
             Value::Bytes(bytes) => to_base64(bytes),
-            Value::List(_) | Value::Map(_) => {
-                let mut text = String::new();
-                self.write_json(&mut text);
-                text
+            Value::List(values) => format!("[{}]", Vec::from_iter(values.iter().map(Value::to_json)).join(",")),
+            Value::Map(entries) => {
+                let member = |entry: &Attribute| format!("{}:{}", json_string(&entry.key), entry.value.to_json());
+                format!("{{{}}}", Vec::from_iter(entries.iter().map(member)).join(","))
             }
         }
     }
@@ -87,31 +87,12 @@ impl Value {
         }
     }
 
-    fn write_json(&self, out: &mut String) {
+    fn to_json(&self) -> String {
         match self {
-            Value::Empty => out.push_str("null"),
-            Value::Text(text) => write_string(out, text),
-            Value::Bytes(bytes) => write_string(out, &to_base64(bytes)),
-            Value::Double(value) if !value.is_finite() => write_string(out, &double_text(*value)),
-            Value::Bool(_) | Value::Int(_) | Value::Double(_) => out.push_str(&self.to_text()),
-            Value::List(values) => {
-                out.push('[');
-                for (at, value) in values.iter().enumerate() {
-                    out.push_str(if at == 0 { "" } else { "," });
-                    value.write_json(out);
-                }
-                out.push(']');
-            }
-            Value::Map(entries) => {
-                out.push('{');
-                for (at, entry) in entries.iter().enumerate() {
-                    out.push_str(if at == 0 { "" } else { "," });
-                    write_string(out, &entry.key);
-                    out.push(':');
-                    entry.value.write_json(out);
-                }
-                out.push('}');
-            }
+            Value::Empty => "null".to_owned(),
+            Value::Text(_) | Value::Bytes(_) => json_string(&self.to_text()),
+            Value::Double(value) if !value.is_finite() => json_string(&self.to_text()),
+            Value::Bool(_) | Value::Int(_) | Value::Double(_) | Value::List(_) | Value::Map(_) => self.to_text(),
         }
     }
 }
@@ -129,8 +110,8 @@ fn double_text(value: f64) -> String {
     }
 }
 
-fn write_string(out: &mut String, text: &str) {
-    out.push_str(&serde_json::Value::from(text).to_string());
+fn json_string(text: &str) -> String {
+    serde_json::Value::from(text).to_string()
 }
 
 /// Something that happened at a point in time during a span.
