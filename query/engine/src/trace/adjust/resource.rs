@@ -1,6 +1,6 @@
 //! Moves attributes that describe the SDK to the resource, where they belong. OpenTracing bridges put such attributes
 //! on spans.
-use crate::trace::{Attribute, Resource, Trace, value_of};
+use crate::trace::{Trace, value_of};
 use std::sync::Arc;
 
 const KEYS: [&str; 5] = [
@@ -15,33 +15,21 @@ const KEYS: [&str; 5] = [
 /// In both cases the span gets a warning.
 pub(super) fn move_attributes(trace: &mut Trace) {
     for span in &mut trace.spans {
-        if !span.attributes.iter().any(|attribute| KEYS.contains(&attribute.key.as_str())) {
-            continue;
-        }
-        let mut kept = Vec::with_capacity(span.attributes.len());
-        for attribute in std::mem::take(&mut span.attributes) {
-            if !KEYS.contains(&attribute.key.as_str()) {
-                kept.push(attribute);
-                continue;
+        span.attributes.retain(|attribute| {
+            let key = attribute.key.as_str();
+            if !KEYS.contains(&key) {
+                return true;
             }
-            let key = attribute.key.clone();
-            if let Some(attribute) = moved(&mut span.resource, attribute) {
-                span.warnings.push(format!("conflicting values between Span and Resource for attribute {key}"));
-                kept.push(attribute);
-            } else {
-                span.warnings.push(format!("Attribute {key} was moved from the span to its resource"));
+            match value_of(&span.resource.attributes, key) {
+                Some(value) if *value != attribute.value => {
+                    span.warnings.push(format!("conflicting values between Span and Resource for attribute {key}"));
+                    return true;
+                }
+                Some(_) => (),
+                None => Arc::make_mut(&mut span.resource).attributes.push(attribute.clone()),
             }
-        }
-        span.attributes = kept;
+            span.warnings.push(format!("Attribute {key} was moved from the span to its resource"));
+            false
+        });
     }
-}
-
-/// Adds `attribute` to the resource. Returns the attribute if the resource has a different value for the key.
-fn moved(resource: &mut Arc<Resource>, attribute: Attribute) -> Option<Attribute> {
-    match value_of(&resource.attributes, &attribute.key) {
-        Some(value) if *value != attribute.value => return Some(attribute),
-        Some(_) => (),
-        None => Arc::make_mut(resource).attributes.push(attribute),
-    }
-    None
 }

@@ -10,36 +10,30 @@
 //! child     2 .. 6                        as reported
 //! child               13 .. 17            shifted by 11
 //! ```
+use crate::trace::tree::Children;
 use crate::trace::{Span, SpanId, Trace, Value, value_of};
-use std::collections::HashMap;
+use std::collections::HashSet;
 use std::time::Duration;
 
 /// Shifts the times of spans whose host's clock seems to be off. A shift of more than `delta_max` is only reported in a
 /// warning, so with zero no time changes. A trace with duplicate span ids is not shifted at all.
 pub(super) fn adjust(trace: &mut Trace, delta_max: Duration) {
-    let mut places: HashMap<SpanId, usize> = HashMap::new();
-    for (at, span) in trace.spans.iter_mut().enumerate() {
-        if places.insert(span.span_id, at).is_some() {
+    let mut ids: HashSet<SpanId> = HashSet::new();
+    for span in &mut trace.spans {
+        if !ids.insert(span.span_id) {
             span.warnings.push("duplicate span IDs; skipping clock skew adjustment".to_owned());
         }
     }
-    if places.len() < trace.spans.len() {
+    if ids.len() < trace.spans.len() {
         // Without unique span ids there is no tree to adjust.
         return;
     }
-    let mut children: Vec<Vec<usize>> = vec![Vec::new(); trace.spans.len()];
-    let mut roots = Vec::new();
-    for (at, span) in trace.spans.iter_mut().enumerate() {
-        match places.get(&span.parent_id) {
-            Some(parent) if !span.is_root() && *parent != at => children[*parent].push(at),
-            _ => {
-                if !span.is_root() {
-                    let parent = span.parent_id;
-                    span.warnings
-                        .push(format!("parent span ID={parent} is not in the trace; skipping clock skew adjustment"));
-                }
-                roots.push(at);
-            }
+    let Children { roots, of_span: children } = Children::from_spans(&trace.spans);
+    for root in &roots {
+        let span = &mut trace.spans[*root];
+        if !span.is_root() {
+            let parent = span.parent_id;
+            span.warnings.push(format!("parent span ID={parent} is not in the trace; skipping clock skew adjustment"));
         }
     }
     let hosts: Vec<String> = trace.spans.iter().map(host).collect();
