@@ -11,6 +11,7 @@
 //! The pool records what was refused, so that the query can choose its next plan.
 use super::size_text;
 use datafusion::error::{DataFusionError, Result};
+use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::{MemoryLimit, MemoryPool, MemoryReservation};
 use parking_lot::Mutex;
 use std::fmt;
@@ -140,6 +141,14 @@ impl QueryMemory {
         // The guarantee covers the operator's share, and the first request of an operator that has nothing to spill.
         let is_needed = own <= assured || (has == 0 && more <= self.bytes_max);
         has_room || (is_needed && total <= self.bytes_max.saturating_mul(2))
+    }
+}
+
+/// Returns the most memory that the query of `context` may use.
+pub(crate) fn bytes_max(context: &TaskContext) -> usize {
+    match context.memory_pool().memory_limit() {
+        MemoryLimit::Finite(bytes) => bytes,
+        MemoryLimit::Infinite | MemoryLimit::Unknown => usize::MAX,
     }
 }
 

@@ -8,6 +8,7 @@
 //! in place of the object that it summarises, and only if the query wants that whole object. The query itself
 //! summarises the rest: the spans that are not stored yet, and those in objects that have no summary or are only partly
 //! in the time range. For a restricted reader, it summarises all spans.
+use crate::memory::pool::bytes_max;
 use crate::scan::forward::forward_scan;
 use crate::scan::objects::{Object, Reading, summary_of};
 use crate::scan::partition::Pruning;
@@ -24,7 +25,6 @@ use arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::datasource::provider_as_source;
 use datafusion::error::Result;
-use datafusion::execution::memory_pool::MemoryLimit;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::expr_rewriter::unnormalize_cols;
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder, TableProviderFilterPushDown, TableType, col};
@@ -162,10 +162,7 @@ async fn computed(
     let schema = Arc::new(trace_summary::schema().project(&columns)?);
     let output = Arc::clone(&schema);
     let through = move |spans: SendableRecordBatchStream, context: &TaskContext| -> SendableRecordBatchStream {
-        let chunk_bytes = match context.memory_pool().memory_limit() {
-            MemoryLimit::Finite(bytes) => CHUNK_BYTES_MAX.min(bytes / 4 / partitions),
-            MemoryLimit::Infinite | MemoryLimit::Unknown => CHUNK_BYTES_MAX,
-        };
+        let chunk_bytes = CHUNK_BYTES_MAX.min(bytes_max(context) / 4 / partitions);
         let columns = columns.clone();
         let rows = summarized(spans, chunk_bytes).map(move |rows| Ok(rows?.project(&columns)?));
         Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&output), rows))

@@ -7,6 +7,7 @@
 //! segment keeps the rows for the query's other scans.
 use crate::error::HotError;
 use crate::memory::batches::measured;
+use crate::memory::pool::bytes_max;
 use crate::scan::hot::{HotReply, HotSnapshot, Place, Request};
 use crate::scan::partition::dates;
 use crate::scan::predicate::{self, Predicate};
@@ -16,7 +17,7 @@ use arrow::compute::filter_record_batch;
 use arrow::datatypes::SchemaRef;
 use datafusion::common::{internal_datafusion_err, internal_err};
 use datafusion::error::Result;
-use datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryReservation};
+use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
@@ -89,7 +90,7 @@ impl HotReader {
             }
             let pool = context.memory_pool();
             let bytes = metlog_model::streams::memory_bytes(&batches);
-            if is_wanted(of) && pool.reserved() + bytes <= memory_bytes(context) / KEPT_FRACTION {
+            if is_wanted(of) && pool.reserved() + bytes <= bytes_max(context) / KEPT_FRACTION {
                 let held = MemoryConsumer::new("journal segment").register(pool);
                 held.grow(bytes);
                 kept.insert(of, Kept { batches, _held: held });
@@ -261,15 +262,8 @@ impl Partition {
     /// is short only some partitions read cold segments.
     fn cold(&self, context: &TaskContext) -> Vec<usize> {
         let HotShare { nth, parts, .. } = self.part;
-        let readers = (memory_bytes(context) / SEGMENT_MEMORY_BYTES).clamp(1, parts.max(1));
+        let readers = (bytes_max(context) / SEGMENT_MEMORY_BYTES).clamp(1, parts.max(1));
         if nth < readers { (nth..self.hot.snapshot.cold()).step_by(readers).collect() } else { Vec::new() }
-    }
-}
-
-fn memory_bytes(context: &TaskContext) -> usize {
-    match context.memory_pool().memory_limit() {
-        MemoryLimit::Finite(bytes) => bytes,
-        MemoryLimit::Infinite | MemoryLimit::Unknown => usize::MAX,
     }
 }
 

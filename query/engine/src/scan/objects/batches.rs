@@ -10,6 +10,7 @@ use super::reader::{Allowance, OpenObject};
 use super::search::ObjectSearch;
 use super::{Object, ObjectScan};
 use crate::error::{is_missing_object, predicate};
+use crate::memory::pool::bytes_max;
 use crate::scan::footers;
 use crate::scan::started::Started;
 use crate::scan::store::{Gaps, REQUESTS_MAX};
@@ -17,7 +18,6 @@ use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use arrow::error::ArrowError;
 use datafusion::error::{DataFusionError, Result};
-use datafusion::execution::memory_pool::MemoryLimit;
 use datafusion::execution::{RecordBatchStream, TaskContext};
 use futures::stream::{FuturesUnordered, StreamFuture};
 use futures::{Stream, StreamExt, ready};
@@ -159,10 +159,7 @@ pub(super) struct ObjectBatches {
 impl ObjectBatches {
     pub(super) fn new(scan: ObjectScan, queue: Arc<Queue>, context: &TaskContext) -> Result<ObjectBatches> {
         let threads = context.session_config().target_partitions();
-        let open_bytes_max = match context.memory_pool().memory_limit() {
-            MemoryLimit::Finite(bytes) => (bytes / READ_AHEAD_FRACTION / threads) as u64,
-            MemoryLimit::Infinite | MemoryLimit::Unknown => u64::MAX,
-        };
+        let open_bytes_max = (bytes_max(context) / READ_AHEAD_FRACTION / threads) as u64;
         // The first partition to start must leave pieces for the others to decode.
         let width_max = REQUESTS_MAX.div_ceil(threads).min(scan.pieces.len().div_ceil(scan.partitions));
         Ok(ObjectBatches {
