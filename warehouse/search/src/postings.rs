@@ -11,6 +11,7 @@
 //!            5 1 0 2     the fingerprints skipped, the number of blocks less one, the blocks skipped before each
 //!            3 0 2       the same for fingerprint 9
 //! ```
+use crate::hybrid;
 use std::num::NonZeroU64;
 
 /// The range of fingerprints is this many times the number of stored keys. So about one in this many lookups of an
@@ -215,11 +216,7 @@ impl BitReader<'_> {
     /// Returns at least the next 57 bits, padded with zeros at the end of the input.
     fn peek(&self) -> Option<u64> {
         let rest = self.bytes.get(self.at / 8..)?;
-        let word = match rest.first_chunk() {
-            Some(word) => u64::from_le_bytes(*word),
-            None => rest.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte)),
-        };
-        Some(word >> (self.at % 8))
+        Some(hybrid::word(rest) >> (self.at % 8))
     }
 
     fn read(&mut self, low_bits: u32) -> Option<usize> {

@@ -257,6 +257,11 @@ pub(crate) fn dates(times: &[i64]) -> ArrayRef {
     Arc::new(dates.finish())
 }
 
+/// Returns the column `hour` for rows with these times.
+pub(crate) fn hours_of_day(times: &[i64]) -> ArrayRef {
+    Arc::new(Int32Array::from_iter_values(times.iter().map(|time| Hour::of(*time).of_day() as i32)))
+}
+
 /// Presents ranges of hours to DataFusion's pruning as if they were files, with bounds for `dt`, `hour` and the time.
 struct Statistics(Vec<Hours>);
 

@@ -1,8 +1,8 @@
 //! Scans objects with rows from many hours (`Partition::Unknown`), whose `dt` and `hour` must be computed from
 //! `timestamp` instead of from the path. Filters on `dt` and `hour` cannot rule out such an object, but a filter on the
 //! time still skips pages within it.
-use crate::scan::partition::dates;
-use arrow::array::{Array, Int32Array, RecordBatch, TimestampMicrosecondArray};
+use crate::scan::partition::{dates, hours_of_day};
+use arrow::array::{Array, RecordBatch, TimestampMicrosecondArray};
 use arrow::datatypes::{DataType, Field, Schema};
 use datafusion::common::{internal_datafusion_err, internal_err};
 use datafusion::datasource::table_schema::TableSchema;
@@ -13,7 +13,6 @@ use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::projection::ProjectionExec;
 use metlog_model::table::{PARTITION_COLUMNS, Table};
-use metlog_model::time::Hour;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -104,9 +103,7 @@ impl PhysicalExpr for PartOf {
         let times = times.ok_or_else(|| internal_datafusion_err!("unexpected timestamp type"))?;
         Ok(ColumnarValue::Array(match self.part {
             0 => dates(times.values()),
-            _ => Arc::new(Int32Array::from_iter_values(
-                times.values().iter().map(|time| Hour::of(*time).of_day() as i32),
-            )),
+            _ => hours_of_day(times.values()),
         }))
     }
 

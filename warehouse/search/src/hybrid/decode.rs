@@ -13,7 +13,7 @@ enum Run<'b> {
 
 /// Reads the first eight bytes as a little-endian number, padding shorter input with zeros.
 #[inline]
-fn word(bytes: &[u8]) -> u64 {
+pub(crate) fn word(bytes: &[u8]) -> u64 {
     match bytes.first_chunk() {
         Some(word) => u64::from_le_bytes(*word),
         None => bytes.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte)),

@@ -18,6 +18,7 @@
 mod decode;
 mod encode;
 
+pub(crate) use decode::word;
 pub use decode::{each_run, find_zeros, repeats, unpack};
 pub use encode::{Lengths, write_indices};
 

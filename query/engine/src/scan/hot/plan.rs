@@ -9,10 +9,9 @@ use crate::error::HotError;
 use crate::memory::batches::measured;
 use crate::memory::pool::bytes_max;
 use crate::scan::hot::{HotReply, HotSnapshot, Place, Request};
-use crate::scan::partition::dates;
+use crate::scan::partition::{dates, hours_of_day};
 use crate::scan::predicate::{self, Predicate};
-use arrow::array::{Array, ArrayRef, Int32Array, RecordBatch, RecordBatchOptions};
-use arrow::array::{BooleanArray, TimestampMicrosecondArray};
+use arrow::array::{Array, BooleanArray, RecordBatch, RecordBatchOptions, TimestampMicrosecondArray};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::SchemaRef;
 use datafusion::common::{internal_datafusion_err, internal_err};
@@ -23,7 +22,6 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use futures::stream::{self, Stream, StreamExt, TryStreamExt};
 use metlog_model::table::Table;
-use metlog_model::time::Hour;
 use metlog_read::hot::CompiledPushdown;
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
@@ -231,7 +229,7 @@ impl Columns {
                 _ => internal_err!("no column {at}"),
             },
             Some(0) => Ok(dates(self.times(batch)?.values())),
-            Some(1) => hours(self.times(batch)?),
+            Some(1) => Ok(hours_of_day(self.times(batch)?.values())),
             Some(_) => internal_err!("no column {at}"),
         });
         let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
@@ -336,9 +334,4 @@ async fn cold(
 pub(super) fn slices(batch: RecordBatch, rows_max: usize) -> impl Stream<Item = Result<RecordBatch>> {
     let starts = (0..batch.num_rows()).step_by(rows_max);
     stream::iter(starts).map(move |start| Ok(batch.slice(start, rows_max.min(batch.num_rows() - start))))
-}
-
-fn hours(times: &TimestampMicrosecondArray) -> Result<ArrayRef> {
-    let hours = times.values().iter().map(|time| Hour::of(*time).of_day() as i32);
-    Ok(Arc::new(Int32Array::from_iter_values(hours)))
 }

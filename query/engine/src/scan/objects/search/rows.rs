@@ -393,11 +393,7 @@ fn access_plan(footer: &ParquetMetaData, selection: &Selection) -> ParquetAccess
     let access = |(_, rows): (_, Range<usize>)| match selection.slice(&rows).count_set_bits() {
         0 => RowGroupAccess::Skip,
         count if count == rows.len() => RowGroupAccess::Scan,
-        _ => {
-            let mut bits = BooleanBufferBuilder::new(rows.len());
-            selection.append_to(&mut bits, &rows);
-            RowGroupAccess::Selection(bits.finish().into())
-        }
+        _ => RowGroupAccess::Selection(selection.padded_to(&rows).into()),
     };
     ParquetAccessPlan::new(groups(footer).map(access).collect())
 }

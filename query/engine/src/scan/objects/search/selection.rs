@@ -67,6 +67,13 @@ impl Selection {
         bits.append_n(rows.end - clipped.end, false);
     }
 
+    /// Returns the bits that [`Selection::append_to`] appends for `rows`.
+    pub(super) fn padded_to(&self, rows: &Range<usize>) -> BooleanBuffer {
+        let mut bits = BooleanBufferBuilder::new(rows.len());
+        self.append_to(&mut bits, rows);
+        bits.finish()
+    }
+
     /// The number of blocks of [`BLOCK_ROWS`] rows that have a selected row.
     pub(super) fn blocks(&self) -> usize {
         self.range().step_by(BLOCK_ROWS).filter(|start| self.has_any(&(*start..start + BLOCK_ROWS))).count()

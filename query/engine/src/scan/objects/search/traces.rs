@@ -3,7 +3,6 @@ use super::index::Index;
 use super::selection::groups;
 use crate::scan::objects::Object;
 use crate::scan::objects::reader::OpenObject;
-use arrow::array::BooleanBufferBuilder;
 use arrow::buffer::BooleanBuffer;
 use datafusion::physical_plan::metrics::Count;
 use futures::future::join_all;
@@ -46,7 +45,5 @@ async fn in_group(index: &Index, place: Option<Place>, rows: Range<usize>, keys:
     let section = directory.sections.first().filter(|_| directory.indexed.iter().any(|name| name == TRACE_ID))?;
     let any_key = Vec::from_iter(keys.iter().map(|key| vec![*key]));
     let found = index.candidates(section, &[any_key]).await?;
-    let mut bits = BooleanBufferBuilder::new(rows.len());
-    found.append_to(&mut bits, &rows);
-    Some(bits.finish())
+    Some(found.padded_to(&rows))
 }

@@ -10,7 +10,7 @@ use super::pages;
 use super::rows::{Reader, RowRange};
 use super::selection::Selection;
 use crate::scan::store::cache::{Key, digest_version};
-use arrow::array::{BooleanArray, BooleanBufferBuilder};
+use arrow::array::BooleanArray;
 use arrow::buffer::{BooleanBuffer, Buffer};
 use bytes::Bytes;
 use datafusion::error::Result;
@@ -58,9 +58,7 @@ impl Reader {
         {
             known = cached;
         }
-        let mut selected = BooleanBufferBuilder::new(rows.len());
-        selection.append_to(&mut selected, rows);
-        let new = Selection { first: rows.start, bits: &selected.finish() & &!&known.searched };
+        let new = Selection { first: rows.start, bits: &selection.padded_to(rows) & &!&known.searched };
         if new.bits.has_true() {
             let Some(found) = self.read_fields(column, pattern, row_range, &new).await? else { return Ok(None) };
             known = Known { searched: &known.searched | &new.bits, found: &known.found | &found };
