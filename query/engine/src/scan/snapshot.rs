@@ -198,7 +198,6 @@ pub(crate) struct Snapshot {
     /// The tables visible to the user.
     tables: Vec<(&'static str, Arc<dyn TableProvider>)>,
     sources: Arc<Sources>,
-    permissions: Arc<Permissions>,
 }
 
 impl Snapshot {
@@ -209,7 +208,7 @@ impl Snapshot {
         let senders = (has_peers || self.sources.listener.is_some()).then_some(SENDERS);
         // The counts in `listeners` include the messages of all loggers, so the table is hidden from a user who may see
         // only some loggers.
-        let listeners = (has_peers && !self.permissions.is_restricted()).then_some(LISTENERS);
+        let listeners = (has_peers && !self.sources.permissions.is_restricted()).then_some(LISTENERS);
         self.tables.iter().map(|(table, _)| *table).chain(senders).chain(listeners)
     }
 
@@ -218,20 +217,16 @@ impl Snapshot {
     /// # Errors
     /// None that external input can cause.
     pub(crate) fn catalogs(sources: &Arc<Sources>) -> Result<Arc<dyn CatalogProviderList>> {
-        let permissions = Arc::clone(&sources.permissions);
         let seen = |table: Table| Some((table.name(), sources.table(table)?));
         // `trace_summaries` has totals of the spans of each trace. The totals that are stored in the warehouse include
         // spans that a restricted user may not see, so for that user they are computed from the visible spans.
         let summaries = seen(Table::Spans).map(|(_, spans)| {
-            let stored = (!permissions.is_restricted()).then(|| Arc::clone(sources));
+            let stored = (!sources.permissions.is_restricted()).then(|| Arc::clone(sources));
             (trace_summary::NAME, Arc::new(Summaries { spans, stored }) as Arc<dyn TableProvider>)
         });
         let tables = Table::ALL.into_iter().filter_map(seen).chain(summaries).collect();
         let catalog = MemoryCatalogProvider::new();
-        catalog.register_schema(
-            SCHEMA,
-            Arc::new(Snapshot { tables, sources: Arc::clone(sources), permissions: Arc::clone(&permissions) }),
-        )?;
+        catalog.register_schema(SCHEMA, Arc::new(Snapshot { tables, sources: Arc::clone(sources) }))?;
         let catalogs = MemoryCatalogProviderList::new();
         catalogs.register_catalog(CATALOG.to_owned(), Arc::new(catalog));
         Ok(Arc::new(catalogs))
@@ -255,7 +250,7 @@ impl SchemaProvider for Snapshot {
         if let Some(table) = SERIES_OF.iter().find(|(series, _)| *series == name).and_then(|it| Table::from_name(it.1))
         {
             let rows = Arc::new(FactTable::of_series(table, Arc::clone(&self.sources)));
-            return Ok(Filtered::wrap(table, rows, &self.permissions));
+            return Ok(Filtered::wrap(table, rows, &self.sources.permissions));
         }
         let sources = Arc::clone(&self.sources);
         let table = match (name, &self.sources.listener, &self.sources.peers) {
@@ -269,7 +264,7 @@ impl SchemaProvider for Snapshot {
                     Some(listener) => listener.senders().await.map_err(HotError)?,
                     None => SenderRow::batch(&[])?,
                 };
-                StatusTable::senders(own, sources, Arc::clone(&self.permissions))
+                StatusTable::senders(own, sources)
             }
             (LISTENERS, _, Some(peers)) if self.table_exist(name) => {
                 StatusTable::listeners(Arc::clone(peers), sources)?

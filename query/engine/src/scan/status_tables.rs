@@ -2,7 +2,6 @@
 //!
 //! Peers are contacted only when one of the tables is scanned, not when a table's columns are looked up.
 use crate::error::HotError;
-use crate::permissions::Permissions;
 use crate::scan::forward::forward_scan;
 use crate::scan::peers::{Peers, Portion, SENDERS, Selection};
 use crate::scan::snapshot::Sources;
@@ -29,14 +28,14 @@ pub(crate) struct StatusTable {
 }
 
 enum Kind {
-    Senders(Arc<Permissions>),
+    Senders,
     Listeners(Arc<dyn Peers>),
 }
 
 impl StatusTable {
     /// Creates the table of this listener's senders, given as `own`, and the peers' senders.
-    pub(crate) fn senders(own: RecordBatch, sources: Arc<Sources>, permissions: Arc<Permissions>) -> StatusTable {
-        StatusTable { own, kind: Kind::Senders(permissions), sources }
+    pub(crate) fn senders(own: RecordBatch, sources: Arc<Sources>) -> StatusTable {
+        StatusTable { own, kind: Kind::Senders, sources }
     }
 
     pub(crate) fn listeners(peers: Arc<dyn Peers>, sources: Arc<Sources>) -> Result<StatusTable> {
@@ -50,14 +49,14 @@ impl StatusTable {
                 self.sources.gaps().miss_listeners([], status.error.clone())?;
                 Ok(vec![status.batch()?])
             }
-            Kind::Senders(permissions) => {
+            Kind::Senders => {
                 let selection = Selection { table: SENDERS.to_owned(), ..Selection::default() };
                 let mut batches: Vec<RecordBatch> = match self.sources.peers().await? {
                     Some(peers) => peers.read(selection, Portion::All, self.schema()).try_collect().await?,
                     None => Vec::new(),
                 };
                 batches.push(self.own.clone());
-                batches.into_iter().map(|batch| Ok(permissions.filter_senders(&batch)?)).collect()
+                batches.into_iter().map(|batch| Ok(self.sources.permissions().filter_senders(&batch)?)).collect()
             }
         }
     }

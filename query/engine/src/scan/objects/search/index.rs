@@ -9,7 +9,6 @@ use super::selection::Selection;
 use crate::scan::cached;
 use crate::scan::objects::Object;
 use crate::scan::objects::reader::{OpenObject, spawn_if_pending};
-use crate::scan::store::QueryStore;
 use bytes::Bytes;
 use datafusion::physical_plan::metrics::Count;
 use metlog_catalog::Side;
@@ -31,7 +30,6 @@ pub(super) type KeySets = Vec<Vec<u64>>;
 /// The index of one object. The index is either embedded in the object, or is a separate object that an earlier release
 /// wrote.
 pub(super) struct Index {
-    pub(super) store: Arc<QueryStore>,
     pub(super) object: Object,
     pub(super) open: Arc<OpenObject>,
     pub(super) bytes_scanned: Count,
@@ -43,7 +41,7 @@ impl Index {
             let open = Arc::clone(&self.open);
             spawn_if_pending(async move { open.read_index(&ranges).await }).await
         } else {
-            let store = Arc::clone(&self.store);
+            let store = Arc::clone(self.open.store());
             let meta = self.object.side(Side::Search)?.clone();
             // Each part of an index has its own checksum, so no checksums are passed here.
             spawn_if_pending(async move { store.read_ranges(&meta, &ranges, &Checksums::default()).await }).await
@@ -62,12 +60,13 @@ impl Index {
         meta: &ObjectMeta,
         load: impl Future<Output = Option<(Directory, usize)>>,
     ) -> Option<Arc<Directory>> {
-        if let Some(entry) = self.store.cached_footer(meta) {
+        if let Some(entry) = self.open.store().cached_footer(meta) {
             return entry.file_metadata.as_any().downcast_ref::<Arc<Directory>>().cloned();
         }
         let (directory, size) = load.await?;
         let directory = Arc::new(directory);
-        self.store.shared.footers.put(&meta.location, cached::entry(meta.clone(), Arc::clone(&directory), 2 * size));
+        let entry = cached::entry(meta.clone(), Arc::clone(&directory), 2 * size);
+        self.open.store().shared.footers.put(&meta.location, entry);
         Some(directory)
     }
 

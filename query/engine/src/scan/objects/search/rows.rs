@@ -79,7 +79,6 @@ pub(super) struct Reader {
 impl Reader {
     pub(super) fn new(search: Arc<ObjectSearch>, partition: Arc<Partition>, piece: Piece) -> Reader {
         let index = search.uses_index.then(|| Index {
-            store: Arc::clone(&partition.scan.store),
             object: Arc::clone(&piece.object),
             open: Arc::clone(&piece.open),
             bytes_scanned: search.counters.bytes_scanned.clone(),

@@ -26,11 +26,10 @@ pub(crate) async fn rows_of_traces(
     footer: &ParquetMetaData,
     ids: &BTreeSet<String>,
 ) -> Vec<Option<BooleanBuffer>> {
-    let store = Arc::clone(open.store());
-    if ids.len() > TRACES_MAX || (!store.shared.is_local() && footer.num_row_groups() < REMOTE_GROUPS_MIN) {
+    if ids.len() > TRACES_MAX || (!open.store().shared.is_local() && footer.num_row_groups() < REMOTE_GROUPS_MIN) {
         return vec![None; footer.num_row_groups()];
     }
-    let index = Index { store, object: Arc::clone(object), open: Arc::clone(open), bytes_scanned: Count::new() };
+    let index = Index { object: Arc::clone(object), open: Arc::clone(open), bytes_scanned: Count::new() };
     let keys = Keys::of(TRACE_ID);
     let keys: Vec<u64> = ids.iter().map(|id| keys.item(id)).collect();
     let mut lookups = Vec::new();
