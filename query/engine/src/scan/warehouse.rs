@@ -21,6 +21,7 @@ use crate::scan::store::recent_listing::first_recent_hour;
 use crate::scan::store::{Bounded, Gaps, QueryStore};
 use crate::scan::unpartitioned::{self, file_schema};
 use datafusion::catalog::Session;
+use datafusion::datasource::source::DataSourceExec;
 use datafusion::datasource::table_schema::TableSchema;
 use datafusion::error::Result;
 use datafusion::physical_plan::ExecutionPlan;
@@ -465,7 +466,8 @@ impl Warehouse {
         // object, so none is used then.
         let substitutes = if reading.rows.is_empty() { self.substitute(&mut objects) } else { Vec::new() };
         daily::plan(state, &schema, objects, substitutes, reading, &|schema, objects, reading| {
-            ObjectScan::plan(state.config_options(), Arc::clone(&self.store), schema, objects, reading)
+            let scan = ObjectScan::new(state.config_options(), Arc::clone(&self.store), schema, objects, reading)?;
+            Ok(DataSourceExec::from_data_source(scan) as Arc<dyn ExecutionPlan>)
         })
     }
 

@@ -18,7 +18,7 @@ use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use arrow::error::ArrowError;
 use datafusion::error::{DataFusionError, Result};
-use datafusion::execution::{RecordBatchStream, TaskContext};
+use datafusion::execution::TaskContext;
 use futures::stream::{FuturesUnordered, StreamFuture};
 use futures::{Stream, StreamExt, ready};
 use parking_lot::Mutex;
@@ -220,8 +220,35 @@ impl ObjectBatches {
         };
         OpenPiece { object, rows, bytes }
     }
+}
 
-    fn poll_batch(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<RecordBatch>>> {
+/// Returns true if an error in `object` ends the scan, and false if the scan skips the object.
+///
+/// An unreadable summary ends the scan even if a partial result is allowed, so that the query can start again and read
+/// the summarised objects instead.
+fn ends_scan(object: &Object, error: &DataFusionError, gaps: &Gaps) -> bool {
+    let can_skip = is_unreadable(error);
+    let starts_again = object.is_summary
+        && (can_skip || is_missing_object(error))
+        && gaps.sides.note(&object.meta.location, error.find_root());
+    starts_again || gaps.is_strict() || !can_skip
+}
+
+/// Returns true if the store failed to deliver an object, or the object is damaged. A missing object does not count,
+/// and so is never skipped: its rows may have been merged into an object that the query has not listed.
+fn is_unreadable(error: &DataFusionError) -> bool {
+    let is_of_object = match error.find_root() {
+        root @ DataFusionError::ParquetError(_) => predicate::recover(root).is_none(),
+        DataFusionError::ArrowError(error, _) => matches!(**error, ArrowError::ParquetError(_)),
+        _ => false,
+    };
+    is_of_object && !is_missing_object(error)
+}
+
+impl Stream for ObjectBatches {
+    type Item = Result<RecordBatch>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         while self.rows_left > 0 {
             let (step, piece) = match self.next_piece() {
                 Some(mut piece) => match piece.poll_next_unpin(context) {
@@ -257,42 +284,5 @@ impl ObjectBatches {
         self.decoding = None;
         self.waiting.clear();
         Poll::Ready(None)
-    }
-}
-
-/// Returns true if an error in `object` ends the scan, and false if the scan skips the object.
-///
-/// An unreadable summary ends the scan even if a partial result is allowed, so that the query can start again and read
-/// the summarised objects instead.
-fn ends_scan(object: &Object, error: &DataFusionError, gaps: &Gaps) -> bool {
-    let can_skip = is_unreadable(error);
-    let starts_again = object.is_summary
-        && (can_skip || is_missing_object(error))
-        && gaps.sides.note(&object.meta.location, error.find_root());
-    starts_again || gaps.is_strict() || !can_skip
-}
-
-/// Returns true if the store failed to deliver an object, or the object is damaged. A missing object does not count,
-/// and so is never skipped: its rows may have been merged into an object that the query has not listed.
-fn is_unreadable(error: &DataFusionError) -> bool {
-    let is_of_object = match error.find_root() {
-        root @ DataFusionError::ParquetError(_) => predicate::recover(root).is_none(),
-        DataFusionError::ArrowError(error, _) => matches!(**error, ArrowError::ParquetError(_)),
-        _ => false,
-    };
-    is_of_object && !is_missing_object(error)
-}
-
-impl Stream for ObjectBatches {
-    type Item = Result<RecordBatch>;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.poll_batch(context)
-    }
-}
-
-impl RecordBatchStream for ObjectBatches {
-    fn schema(&self) -> SchemaRef {
-        Arc::clone(&self.schema)
     }
 }

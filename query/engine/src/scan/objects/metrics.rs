@@ -7,7 +7,7 @@ use datafusion::error::Result;
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricsSet};
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -51,12 +51,8 @@ pub(super) struct Tracked {
 }
 
 impl ScanMetrics {
-    fn sets(&self) -> MutexGuard<'_, Sets> {
-        self.0.lock()
-    }
-
     pub(super) fn track(self: &Arc<Self>, metrics: ExecutionPlanMetricsSet) -> Tracked {
-        let mut sets = self.sets();
+        let mut sets = self.0.lock();
         let id = sets.next;
         sets.next += 1;
         sets.open.insert(id, metrics);
@@ -65,7 +61,7 @@ impl ScanMetrics {
 
     /// Returns the totals so far, including the objects that are still being read.
     pub(super) fn totals(&self) -> MetricsSet {
-        let sets = self.sets();
+        let sets = self.0.lock();
         let mut all = sets.finished.clone();
         all.extend(sets.open.values().flat_map(ExecutionPlanMetricsSet::clone_inner));
         all.aggregate_by_name()
@@ -87,7 +83,7 @@ impl Tracked {
 
 impl Drop for Tracked {
     fn drop(&mut self) {
-        let mut sets = self.scan.sets();
+        let mut sets = self.scan.0.lock();
         let metrics = sets.open.remove(&self.id).unwrap_or_default();
         sets.finished.extend(metrics.clone_inner());
         if sets.finished.iter().count() > UNSUMMED_MAX {
@@ -112,6 +108,6 @@ mod tests {
         (0..3 * UNSUMMED_MAX).for_each(|_| drop(track()));
         let _open = track();
         assert_eq!(scan.totals().output_rows(), Some(9 * UNSUMMED_MAX + 3));
-        assert!(scan.sets().finished.iter().count() <= UNSUMMED_MAX);
+        assert!(scan.0.lock().finished.iter().count() <= UNSUMMED_MAX);
     }
 }

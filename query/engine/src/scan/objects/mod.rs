@@ -144,22 +144,12 @@ pub(crate) struct ObjectScan {
 }
 
 impl ObjectScan {
-    /// Returns the plan that reads `objects`. If `schema` has partition columns, the values come from the objects'
+    /// Returns the scan that reads `objects`. If `schema` has partition columns, the values come from the objects'
     /// paths.
     ///
     /// # Errors
     /// If the projection names a column that the schema lacks.
-    pub(crate) fn plan(
-        options: &ConfigOptions,
-        store: Arc<QueryStore>,
-        schema: TableSchema,
-        objects: Vec<Object>,
-        reading: Reading,
-    ) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(DataSourceExec::from_data_source(ObjectScan::new(options, store, schema, objects, reading)?))
-    }
-
-    fn new(
+    pub(crate) fn new(
         options: &ConfigOptions,
         store: Arc<QueryStore>,
         schema: TableSchema,

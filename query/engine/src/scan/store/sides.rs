@@ -3,7 +3,7 @@
 //! A side object is computed from the rows of another object, and is read only because it is smaller. So after a
 //! failure, the query starts again and reads the original rows instead.
 use object_store::path::Path;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::HashSet;
 use std::fmt::Display;
 use std::sync::Arc;
@@ -32,18 +32,14 @@ struct State {
 }
 
 impl FailedSides {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock()
-    }
-
     pub(crate) fn enter(&self, stage: Stage) {
-        self.state().stage = stage;
+        self.0.lock().stage = stage;
     }
 
     /// Returns true if the query may begin to return rows, and then enters [`Stage::Returning`]. Returns false if a
     /// scan has asked for a restart and the query can still start again.
     pub(crate) fn may_return(&self) -> bool {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         if state.stage != Stage::Early || !state.wants_restart {
             state.stage = Stage::Returning;
         }
@@ -56,13 +52,13 @@ impl FailedSides {
     /// any has failed. An attempt ends at its first failure, so more side objects may be damaged than are known, and no
     /// attempt is left to recover from them.
     pub(crate) fn allows(&self, side: &Path) -> bool {
-        let state = self.state();
+        let state = self.0.lock();
         state.failed.is_empty() || (state.stage == Stage::Early && !state.failed.contains(side))
     }
 
     /// Records a failure. Returns true if the scan should fail, so that the query starts again.
     pub(crate) fn note(&self, side: &Path, cause: &dyn Display) -> bool {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         if state.failed.is_empty() {
             tracing::warn!("warehouse: cannot read {side}; if it is damaged, delete it: {cause}");
         }
@@ -73,6 +69,6 @@ impl FailedSides {
 
     /// Returns true if a scan has asked for a restart since the last call.
     pub(crate) fn take_restart(&self) -> bool {
-        std::mem::take(&mut self.state().wants_restart)
+        std::mem::take(&mut self.0.lock().wants_restart)
     }
 }

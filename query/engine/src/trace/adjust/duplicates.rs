@@ -1,5 +1,5 @@
 //! Removes the duplicate spans that senders' retries cause. One copy is kept, with a warning.
-use crate::trace::{Span, SpanId, Trace};
+use crate::trace::{SpanId, Trace};
 use std::collections::HashMap;
 use std::hash::BuildHasher;
 
@@ -13,7 +13,8 @@ pub(super) fn remove(trace: &mut Trace) {
     let mut is_kept = vec![true; trace.spans.len()];
     for (at, span) in trace.spans.iter().enumerate().filter(|(_, span)| ids[&span.span_id] > 1) {
         let first = *firsts.entry(ids.hasher().hash_one(format!("{span:?}"))).or_insert(at);
-        if first != at && is_same(&trace.spans[first], span) {
+        // `NaN` does not equal itself, so two spans with such a value are both kept.
+        if first != at && trace.spans[first] == *span {
             *copies.entry(first).or_default() += 1;
             is_kept[at] = false;
         }
@@ -24,9 +25,4 @@ pub(super) fn remove(trace: &mut Trace) {
     }
     let mut kept = is_kept.into_iter();
     trace.spans.retain(|_| kept.next().unwrap_or(true));
-}
-
-/// Returns true if the spans are identical. `NaN` does not equal itself, so two spans with such a value are both kept.
-fn is_same(one: &Span, other: &Span) -> bool {
-    one == other
 }

@@ -1,14 +1,14 @@
 //! Zipkin clients let a server reuse the client's span id. Readers need unique ids, so the server span gets a new one
 //! and becomes a child of the client span.
-use crate::trace::{Span, SpanId, SpanKind, Trace};
+use crate::trace::{SpanId, SpanKind, Trace};
 use std::collections::{HashMap, HashSet};
 
 /// Assigns the smallest free id to each server span that shares its id with a client span, and makes the server span a
 /// child of the client span. The children of the shared id move to the server span, except for those that only the
 /// client's service can have created.
 pub(super) fn separate(trace: &mut Trace) {
-    let clients: HashMap<SpanId, String> =
-        of_kind(trace, SpanKind::Client).map(|span| (span.span_id, span.service.clone())).collect();
+    let clients = trace.spans.iter().filter(|span| span.kind == SpanKind::Client);
+    let clients: HashMap<SpanId, String> = clients.map(|span| (span.span_id, span.service.clone())).collect();
     if clients.is_empty() {
         return;
     }
@@ -41,8 +41,4 @@ pub(super) fn separate(trace: &mut Trace) {
             span.parent_id = *server;
         }
     }
-}
-
-fn of_kind(trace: &Trace, kind: SpanKind) -> impl Iterator<Item = &Span> {
-    trace.spans.iter().filter(move |span| span.kind == kind)
 }

@@ -298,9 +298,7 @@ impl Found {
         traces.iter_mut().for_each(|trace| adjustments.apply(trace));
         otlp::write(traces.iter().flat_map(|trace| &trace.spans))
     }
-}
 
-impl Found {
     /// Like [`Found::otlp`], but returns chunks that each hold at most `spans_max` spans of one trace.
     pub fn otlp_in_pieces(&self, adjustments: Adjustments, spans_max: usize) -> Vec<TracesData> {
         if adjustments == Adjustments::NONE && !self.has_halves() {

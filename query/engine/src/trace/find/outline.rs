@@ -84,12 +84,10 @@ impl Outline {
     }
 
     fn add(&mut self, columns: &Columns<'_>, rows: usize) -> Result<(), Error> {
-        let [ids, parents, services, names] =
-            ["span_id", "parent_span_id", "service", "name"].map(|name| columns.texts(name));
-        let ids = ids?;
-        let parents = parents?;
-        let services = services?;
-        let names = names?;
+        let ids = columns.texts("span_id")?;
+        let parents = columns.texts("parent_span_id")?;
+        let services = columns.texts("service")?;
+        let names = columns.texts("name")?;
         let kinds = columns.texts("kind")?;
         let statuses = columns.texts("status")?;
         let sources = columns.texts("source")?;

@@ -9,7 +9,7 @@ use super::condition::{Columns, Expression, TOKENS, Test};
 use super::index::Index;
 use super::output::Output;
 use super::selection::{Selection, groups};
-use super::times::Overlap;
+use super::times::{Interval, Overlap};
 use super::{ObjectSearch, decode};
 use crate::scan::objects::metrics::Rows;
 use crate::scan::objects::piece::{Partition, Piece, Request};
@@ -318,8 +318,8 @@ impl Reader {
         // after each wave, and a wave is skipped if the filter by then excludes all of its rows.
         let waves = stream::iter(timed.waves(self.partition.scan.reading.newest_rows));
         let row_range = Arc::new(row_range);
-        let decode = move |wave| {
-            let selection = timed.of_wave(wave, self.interval());
+        let decode = move |wave: Interval| {
+            let selection = timed.within(wave.and(self.interval()));
             let reader = Arc::clone(&self);
             let row_range = Arc::clone(&row_range);
             let conditions = parquet_filters.clone();

@@ -77,7 +77,7 @@ impl Interval {
         }
     }
 
-    fn and(self, other: Interval) -> Interval {
+    pub(super) fn and(self, other: Interval) -> Interval {
         let is_exact = self.is_exact && other.is_exact;
         Interval { first: self.first.max(other.first), last: self.last.min(other.last), is_exact }
     }
@@ -139,11 +139,6 @@ impl Timed {
         }
         waves.extend(last.map(|last| Interval { last, ..Interval::ALL }));
         waves
-    }
-
-    /// Returns the rows in both `wave` and `allowed`, the interval that the conditions currently allow.
-    pub(super) fn of_wave(&self, wave: Interval, allowed: Interval) -> Selection {
-        self.within(wave.and(allowed))
     }
 }
 
