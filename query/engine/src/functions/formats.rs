@@ -3,67 +3,31 @@
 //! Without this check, a format from another database, such as `'YYYY-MM-DD'`, would be printed as it is, and a bad
 //! specifier would fail without explanation.
 use arrow::array::{Array, AsArray};
-use arrow::datatypes::{DataType, FieldRef};
+use arrow::datatypes::DataType;
 use chrono::format::{Item, StrftimeItems};
 use datafusion::common::plan_err;
 use datafusion::error::Result;
-use datafusion::logical_expr::{
-    ColumnarValue, Documentation, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
-};
-use std::sync::Arc;
+use datafusion::logical_expr::{ColumnarValue, ReturnFieldArgs};
 
-/// Wraps DataFusion's `to_char` so that it accepts only valid strftime formats.
-pub(super) fn guarded(function: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
-    Arc::new(ScalarUDF::new_from_impl(ToChar { inner: function }))
+/// Checks the format of a call while the query is planned, if the format is a constant.
+pub(super) fn check_constant(call: &ReturnFieldArgs) -> Result<()> {
+    // The format of a duration is the name of a style, such as `'pretty'`, so there are no specifiers to check.
+    let is_duration = call.arg_fields.first().is_some_and(|field| is_duration(field.data_type()));
+    match call.scalar_arguments {
+        [_, Some(format)] if !is_duration => format.try_as_str().flatten().map_or(Ok(()), check),
+        _ => Ok(()),
+    }
 }
 
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct ToChar {
-    inner: Arc<ScalarUDF>,
-}
-
-impl ScalarUDFImpl for ToChar {
-    fn name(&self) -> &str {
-        self.inner.name()
+/// Checks the formats of a call while the query runs, if they come from a column.
+pub(super) fn check_column(arguments: &[ColumnarValue]) -> Result<()> {
+    if let [value, ColumnarValue::Array(formats)] = arguments
+        && !is_duration(&value.data_type())
+        && formats.data_type() == &DataType::Utf8
+    {
+        formats.as_string::<i32>().iter().flatten().try_for_each(check)?;
     }
-
-    fn aliases(&self) -> &[String] {
-        self.inner.aliases()
-    }
-
-    fn signature(&self) -> &Signature {
-        self.inner.signature()
-    }
-
-    fn return_type(&self, arguments: &[DataType]) -> Result<DataType> {
-        self.inner.return_type(arguments)
-    }
-
-    fn return_field_from_args(&self, arguments: ReturnFieldArgs) -> Result<FieldRef> {
-        // The format of a duration is the name of a style, such as `'pretty'`, so there are no specifiers to check.
-        let is_duration = arguments.arg_fields.first().is_some_and(|field| is_duration(field.data_type()));
-        if let [_, Some(format)] = arguments.scalar_arguments
-            && !is_duration
-            && let Some(format) = format.try_as_str().flatten()
-        {
-            check(format)?;
-        }
-        self.inner.return_field_from_args(arguments)
-    }
-
-    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        if let [value, ColumnarValue::Array(formats)] = call.args.as_slice()
-            && !is_duration(&value.data_type())
-            && formats.data_type() == &DataType::Utf8
-        {
-            formats.as_string::<i32>().iter().flatten().try_for_each(check)?;
-        }
-        self.inner.invoke_with_args(call)
-    }
-
-    fn documentation(&self) -> Option<&Documentation> {
-        self.inner.documentation()
-    }
+    Ok(())
 }
 
 fn is_duration(data_type: &DataType) -> bool {

@@ -7,7 +7,7 @@
 //! [`Growth`] says which estimate a function gets. The guard is a wrapper around the function, and also corrects a few
 //! functions that give wrong results in DataFusion.
 use super::listed::Growth;
-use super::{documents, formats, json, regex, types};
+use super::{checked, documents, json, regex};
 use crate::error::{Error, ErrorKind};
 use crate::output::slice_bytes;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, UInt32Array};
@@ -43,9 +43,8 @@ const SHORTENING: [&str; 13] = [
 /// Wraps a function in the guard that it needs, or returns the function unchanged if it needs none.
 pub(super) fn guarded(function: Arc<ScalarUDF>, growth: Growth) -> Arc<ScalarUDF> {
     match (function.name(), growth) {
-        ("arrow_cast" | "arrow_try_cast", _) => types::guarded(function),
-        ("to_char", _) => formats::guarded(Arc::new(ScalarUDF::new_from_impl(Guarded::new(function, growth)))),
-        ("regexp_like", _) => regex::like(function),
+        ("arrow_cast" | "arrow_try_cast" | "regexp_like", _) => checked::wrap(function),
+        ("to_char", _) => checked::wrap(Arc::new(ScalarUDF::new_from_impl(Guarded::new(function, growth)))),
         // A function with `Growth::Fixed` has results of a fixed size, and needs no guard. `to_timestamp`, `log` and
         // `power` get the wrapper anyway, for its corrections. For example, the wrapper turns off DataFusion's
         // simplifications that hold only for some numbers, such as `log(x, x)` to 1.

@@ -6,6 +6,7 @@
 //! compares the list with DataFusion's registry, in both directions.
 pub(crate) mod attributes;
 mod charts;
+mod checked;
 mod derived;
 mod documents;
 pub(crate) mod duration;

@@ -7,11 +7,7 @@ use arrow::array::{Array, ArrayRef, AsArray, ListBuilder, StringBuilder};
 use arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::{ScalarValue, exec_datafusion_err, exec_err};
 use datafusion::error::Result;
-use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
-use datafusion::logical_expr::{
-    ColumnarValue, Documentation, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, TypeSignature,
-    Volatility,
-};
+use datafusion::logical_expr::{Expr, ScalarUDF, Signature, TypeSignature, Volatility};
 use regex::Regex;
 use std::sync::Arc;
 
@@ -36,49 +32,10 @@ fn is_rewritten_wrongly(pattern: &str) -> bool {
     pattern == ".*" || [r"\\", r"\x", r"\u", r"\U"].iter().any(|part| pattern.contains(part))
 }
 
-/// Wraps `regexp_like`, which DataFusion simplifies to `~`. The wrapper prevents that step if the `~` could then be
+/// True if DataFusion may simplify `regexp_like` with this pattern to `~`. It may not if the `~` could then be
 /// rewritten wrongly.
-pub(super) fn like(inner: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
-    Arc::new(ScalarUDF::new_from_impl(Like { inner }))
-}
-
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct Like {
-    inner: Arc<ScalarUDF>,
-}
-
-impl ScalarUDFImpl for Like {
-    fn name(&self) -> &str {
-        self.inner.name()
-    }
-
-    fn aliases(&self) -> &[String] {
-        self.inner.aliases()
-    }
-
-    fn signature(&self) -> &Signature {
-        self.inner.signature()
-    }
-
-    fn documentation(&self) -> Option<&Documentation> {
-        self.inner.documentation()
-    }
-
-    fn return_type(&self, arguments: &[DataType]) -> Result<DataType> {
-        self.inner.return_type(arguments)
-    }
-
-    fn simplify(&self, arguments: Vec<Expr>, info: &SimplifyContext) -> Result<ExprSimplifyResult> {
-        let is_plain = |text: &Expr| matches!(text, Expr::Literal(ScalarValue::Utf8(Some(text)), _) if !is_rewritten_wrongly(text));
-        match arguments.get(1).is_some_and(is_plain) {
-            true => self.inner.simplify(arguments, info),
-            false => Ok(ExprSimplifyResult::Original(arguments)),
-        }
-    }
-
-    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        self.inner.invoke_with_args(call)
-    }
+pub(super) fn may_be_simplified(pattern: &Expr) -> bool {
+    matches!(pattern, Expr::Literal(ScalarValue::Utf8(Some(text)), _) if !is_rewritten_wrongly(text))
 }
 
 /// `regexp_match` for a constant pattern, with a null for each group that took no part in the match.

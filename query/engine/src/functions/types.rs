@@ -7,10 +7,6 @@ use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::{plan_datafusion_err, plan_err};
 use datafusion::error::Result;
 use datafusion::logical_expr::planner::TypePlanner;
-use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
-use datafusion::logical_expr::{
-    ColumnarValue, Documentation, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
-};
 use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, DataType as SqlType, ExactNumberInfo};
 use std::sync::Arc;
 
@@ -20,60 +16,11 @@ const TYPE_DEPTH_MAX: usize = 16;
 /// Maximum length of a type name.
 const TYPE_NAME_BYTES_MAX: usize = 1_000;
 
-/// `arrow_cast` and `arrow_try_cast` with limits on the target type.
-pub(super) fn guarded(function: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
-    Arc::new(ScalarUDF::new_from_impl(ToType { inner: function }))
-}
-
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct ToType {
-    inner: Arc<ScalarUDF>,
-}
-
-impl ScalarUDFImpl for ToType {
-    fn name(&self) -> &str {
-        self.inner.name()
-    }
-
-    fn signature(&self) -> &Signature {
-        self.inner.signature()
-    }
-
-    fn return_type(&self, arguments: &[DataType]) -> Result<DataType> {
-        self.inner.return_type(arguments)
-    }
-
-    fn return_field_from_args(&self, arguments: ReturnFieldArgs) -> Result<FieldRef> {
-        match arguments.scalar_arguments {
-            [_, Some(name)] => match name.try_as_str().flatten() {
-                Some(name) => check_name(self.name(), name)?,
-                None => return self.not_constant(),
-            },
-            _ => return self.not_constant(),
-        }
-        self.inner.return_field_from_args(arguments)
-    }
-
-    fn simplify(&self, arguments: Vec<Expr>, info: &SimplifyContext) -> Result<ExprSimplifyResult> {
-        match arguments.get(1) {
-            Some(Expr::Literal(name, _)) => check_name(self.name(), name.try_as_str().flatten().unwrap_or_default())?,
-            _ => return self.not_constant(),
-        }
-        self.inner.inner().simplify(arguments, info)
-    }
-
-    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        self.inner.invoke_with_args(call)
-    }
-
-    fn documentation(&self) -> Option<&Documentation> {
-        self.inner.documentation()
-    }
-}
-
-impl ToType {
-    fn not_constant<T>(&self) -> Result<T> {
-        plan_err!("{}: the second argument must be a constant type name, such as 'Int64'", self.name())
+/// Checks the target type of `arrow_cast` or `arrow_try_cast`. `name` is `None` if the argument is no constant text.
+pub(super) fn check_target(function: &str, name: Option<&str>) -> Result<()> {
+    match name {
+        Some(name) => check_name(function, name),
+        None => plan_err!("{function}: the second argument must be a constant type name, such as 'Int64'"),
     }
 }
 
