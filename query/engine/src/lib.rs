@@ -36,6 +36,7 @@ pub use memory::spill::Spill;
 pub use metlog_model::hot::{ColdSegment, Decoder, HotRows};
 pub use metlog_read::{Error, ErrorKind, Hot, Permissions};
 pub use output::Batches;
+pub use output::buffer::OutputBuffer;
 pub use plan::distribution;
 pub use plan::meaning::{Bound, Measure, NOTES, notes};
 pub use plan::prepare::SQL_BYTES_MAX;

@@ -5,6 +5,7 @@
 //! **Invariant.** A writer buffers only what its format needs: at most the rows that determine a table's widths, or one
 //! Parquet row group. So results of any length can be streamed.
 mod batches;
+pub(crate) mod buffer;
 pub(crate) mod frames;
 mod nested;
 mod parquet;

@@ -9,13 +9,12 @@ use super::remote::Channel;
 use crate::engine::result::{ResultRows, Step};
 use crate::error::{Error, ErrorKind};
 use crate::memory::size_text;
+use crate::output::buffer::OutputBuffer;
 use crate::output::{Format, Writer, batch_bytes};
 use crate::scan::store::Gaps;
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
-use parking_lot::Mutex;
 use std::io;
-use std::sync::Arc;
 
 /// A result up to this size is complete before its first byte is sent, unless the query asks for its first rows
 /// immediately.
@@ -58,7 +57,7 @@ pub(crate) async fn write(
         partial: None,
         text: Vec::new(),
     };
-    let mut buffer = Buffer::default();
+    let mut buffer = OutputBuffer::default();
     let unwritable = |error| unwritable(&error, format);
     let mut writer = Writer::new(format, &result.schema(), buffer.clone()).map_err(unwritable)?;
     if query.is_live {
@@ -74,7 +73,7 @@ pub(crate) async fn write(
             // names and types, which stay valid.
             if !response.has_begun {
                 response.text.clear();
-                buffer = Buffer::default();
+                buffer = OutputBuffer::default();
                 writer = Writer::new(format, &result.schema(), buffer.clone()).map_err(unwritable)?;
             }
             continue;
@@ -101,27 +100,6 @@ fn slices(batch: &RecordBatch) -> impl Iterator<Item = RecordBatch> + use<> {
 
 fn unwritable(error: &ArrowError, format: Format) -> Error {
     Error::new(ErrorKind::Sql, format!("the result cannot be written as {}: {error}", format.name()))
-}
-
-/// Collects the format writer's output until the output is taken.
-#[derive(Clone, Default)]
-struct Buffer(Arc<Mutex<Vec<u8>>>);
-
-impl Buffer {
-    fn take(&self) -> Vec<u8> {
-        std::mem::take(&mut *self.0.lock())
-    }
-}
-
-impl io::Write for Buffer {
-    fn write(&mut self, more: &[u8]) -> io::Result<usize> {
-        self.0.lock().extend_from_slice(more);
-        Ok(more.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
 }
 
 /// Buffers serialised output, and sends the output to the server in frames.

@@ -12,10 +12,8 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use metlog_engine::api::responses::explained;
 use metlog_engine::output::{Format, Writer};
-use metlog_engine::{Error, ErrorKind, Query, Streamed};
+use metlog_engine::{Error, ErrorKind, OutputBuffer, Query, Streamed};
 use metlog_reports::chart::{Description, Keys};
-use parking_lot::Mutex;
-use std::io::{self, Write};
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -104,7 +102,7 @@ async fn file(request: &RequestContext) -> Result<Response, ViewError> {
     let readable = (name == SPREADSHEET).then(|| for_people(&schema, &request.calendar().name()));
     let schema = readable.clone().unwrap_or(schema);
     let (start, extension) = if name == SPREADSHEET { ("\u{feff}", "csv") } else { ("", name) };
-    let out = Shared(Arc::new(Mutex::new(start.into())));
+    let out = OutputBuffer::starting_with(start);
     let writer = Writer::new(format, &schema, out.clone()).map_err(|error| ViewError::new(error.to_string()))?;
     // An error aborts the transfer, so that a partial file is not mistaken for a complete one.
     let chunks = futures::stream::try_unfold(Some(State { rows, readable, writer, out }), |state| async move {
@@ -126,8 +124,8 @@ struct State {
     rows: Rows,
     /// The schema [`for_people`], if the rows must be converted to it.
     readable: Option<SchemaRef>,
-    writer: Writer<Shared>,
-    out: Shared,
+    writer: Writer<OutputBuffer>,
+    out: OutputBuffer,
 }
 
 impl State {
@@ -139,32 +137,11 @@ impl State {
             Rows::Streamed(streamed) => streamed.next().await?,
             Rows::Read(batches) => batches.next(),
         };
-        let Some(mut batch) = next else { return Ok((self.writer.finish().map_err(unwritable)?.take(), None)) };
+        let Some(mut batch) = next else { return Ok((self.writer.finish().map_err(unwritable)?.take().into(), None)) };
         if let Some(schema) = &self.readable {
             batch = with_schema(&batch, schema).map_err(unwritable)?;
         }
         self.writer.write(&batch).map_err(unwritable)?;
-        Ok((self.out.take(), Some(self)))
-    }
-}
-
-/// A buffer that collects the writer's output until the next chunk is sent.
-#[derive(Clone, Default)]
-struct Shared(Arc<Mutex<Vec<u8>>>);
-
-impl Shared {
-    fn take(&self) -> Bytes {
-        Bytes::from(std::mem::take(&mut *self.0.lock()))
-    }
-}
-
-impl Write for Shared {
-    fn write(&mut self, more: &[u8]) -> io::Result<usize> {
-        self.0.lock().extend_from_slice(more);
-        Ok(more.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+        Ok((self.out.take().into(), Some(self)))
     }
 }
