@@ -4,6 +4,7 @@
 //!
 //! **Invariant.** Only reviewed functions are available, so a DataFusion upgrade adds nothing unnoticed. A test
 //! compares the list with DataFusion's registry, in both directions.
+mod aggregates;
 pub(crate) mod attributes;
 mod charts;
 mod checked;

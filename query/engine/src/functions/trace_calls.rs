@@ -8,16 +8,15 @@
 //!
 //! `summary_calls(trace_id, shape, span_ids)` gives the same result from the table `trace_summaries`, in which one row
 //! describes many spans of a trace.
-use arrow::array::{Array, ArrayRef, BinaryArray, Int64Array, ListArray, StringArray, StructArray};
-use arrow::buffer::OffsetBuffer;
+use super::aggregates;
+use arrow::array::{ArrayRef, BinaryArray, Int64Array, StringArray};
 use arrow::datatypes::{DataType, Field, Fields};
 use calls::{Call, Calls, Spans};
 use datafusion::common::ScalarValue;
 use datafusion::common::cast::as_binary_array;
 use datafusion::common::exec_datafusion_err;
 use datafusion::error::Result;
-use datafusion::logical_expr::function::AccumulatorArgs;
-use datafusion::logical_expr::{Accumulator, AggregateUDF, Volatility, create_udaf};
+use datafusion::logical_expr::{Accumulator, AggregateUDF};
 use std::sync::Arc;
 use summaries::Summaries;
 
@@ -37,8 +36,8 @@ pub(super) fn of_summaries() -> AggregateUDF {
 }
 
 fn counting<S: State>(name: &str, arguments: Vec<DataType>) -> AggregateUDF {
-    let new = Arc::new(|_: AccumulatorArgs| Ok(Box::new(Counting(S::default())) as Box<dyn Accumulator>));
-    create_udaf(name, arguments, Arc::new(list()), Volatility::Immutable, new, Arc::new(vec![DataType::Binary]))
+    let returns = DataType::List(aggregates::element(fields()));
+    aggregates::function::<Counting<S>>(name, arguments, returns, vec![DataType::Binary])
 }
 
 /// What an aggregate keeps of its rows. Calls can be counted only after all rows have been seen.
@@ -70,15 +69,7 @@ fn fields() -> Fields {
     ])
 }
 
-fn element() -> Arc<Field> {
-    Arc::new(Field::new("element", DataType::Struct(fields()), true))
-}
-
-fn list() -> DataType {
-    DataType::List(element())
-}
-
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Counting<S>(S);
 
 impl<S: State> Accumulator for Counting<S> {
@@ -112,9 +103,7 @@ impl<S: State> Accumulator for Counting<S> {
             numbers(|call| call.count),
             numbers(|call| call.errors),
         ];
-        let entries = StructArray::try_new(fields(), columns, None)?;
-        let offsets = OffsetBuffer::from_lengths([entries.len()]);
-        Ok(ScalarValue::List(Arc::new(ListArray::try_new(element(), offsets, Arc::new(entries), None)?)))
+        aggregates::list(fields(), columns)
     }
 
     fn size(&self) -> usize {

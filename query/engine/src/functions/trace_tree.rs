@@ -6,16 +6,15 @@
 //!
 //! The function is an aggregate rather than a table function, so that it works on any rows and on many traces at once,
 //! under the query's permissions and memory limit.
+use super::aggregates;
 use crate::trace::{Span, SpanId, Trace, critical_path, tree};
-use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, Int64Array, ListArray, StringArray, StructArray};
-use arrow::buffer::OffsetBuffer;
+use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, Int64Array, StringArray};
 use arrow::datatypes::{DataType, Field, Fields, Int64Type};
 use datafusion::common::ScalarValue;
 use datafusion::common::cast::as_binary_array;
 use datafusion::common::exec_datafusion_err;
 use datafusion::error::Result;
-use datafusion::logical_expr::function::AccumulatorArgs;
-use datafusion::logical_expr::{Accumulator, AggregateUDF, Volatility, create_udaf};
+use datafusion::logical_expr::{Accumulator, AggregateUDF};
 use std::sync::Arc;
 
 /// Bytes per span in the state: two ids, start and end.
@@ -26,9 +25,8 @@ const TREE_BYTES: usize = 600;
 
 pub(super) fn function() -> AggregateUDF {
     let arguments = vec![DataType::Utf8, DataType::Utf8, DataType::Int64, DataType::Int64];
-    let new = Arc::new(|_: AccumulatorArgs| Ok(Box::new(Spans::default()) as Box<dyn Accumulator>));
-    let state = Arc::new(vec![DataType::Binary]);
-    create_udaf("trace_tree", arguments, Arc::new(list()), Volatility::Immutable, new, state)
+    let returns = DataType::List(aggregates::element(fields()));
+    aggregates::function::<Spans>("trace_tree", arguments, returns, vec![DataType::Binary])
 }
 
 /// The fields of one entry of the result. `position` is the span's place in depth-first order, `self_nanos` is its time
@@ -44,14 +42,6 @@ fn fields() -> Fields {
         number("self_nanos"),
         number("critical_nanos"),
     ])
-}
-
-fn element() -> Arc<Field> {
-    Arc::new(Field::new("element", DataType::Struct(fields()), true))
-}
-
-fn list() -> DataType {
-    DataType::List(element())
 }
 
 /// The spans seen so far, packed into [`SPAN_BYTES`] each. These bytes are also the aggregate's intermediate state.
@@ -133,9 +123,7 @@ impl Accumulator for Spans {
             numbers(&|_, node| node.self_nanos),
             numbers(&|_, node| critical[node.span]),
         ];
-        let entries = StructArray::try_new(fields(), columns, None)?;
-        let offsets = OffsetBuffer::from_lengths([entries.len()]);
-        Ok(ScalarValue::List(Arc::new(ListArray::try_new(element(), offsets, Arc::new(entries), None)?)))
+        aggregates::list(fields(), columns)
     }
 
     fn size(&self) -> usize {

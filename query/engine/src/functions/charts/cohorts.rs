@@ -15,14 +15,14 @@
 //!
 //! In a cohort's own period, `users` is the size of the cohort, and `returned` counts only the users with `is_again`.
 //! In later periods, the two are equal.
+use crate::functions::aggregates;
 use arrow::array::{ArrayRef, Int64Array, StructArray, TimestampNanosecondArray};
 use arrow::datatypes::{DataType, Field, Fields, TimeUnit};
 use datafusion::common::cast::{as_binary_array, as_boolean_array, as_int64_array, as_timestamp_nanosecond_array};
 use datafusion::common::utils::SingleRowListArrayBuilder;
 use datafusion::common::{HashMap, ScalarValue, exec_err};
 use datafusion::error::Result;
-use datafusion::logical_expr::function::AccumulatorArgs;
-use datafusion::logical_expr::{Accumulator, AggregateUDF, Volatility, create_udaf};
+use datafusion::logical_expr::{Accumulator, AggregateUDF};
 use std::sync::Arc;
 
 /// The most distinct periods. Each user has a bit for each period.
@@ -46,10 +46,9 @@ fn cell_fields() -> Fields {
 }
 
 pub(crate) fn function() -> AggregateUDF {
-    let new = Arc::new(|_: AccumulatorArgs| Ok(Box::new(Cohorts::default()) as Box<dyn Accumulator>));
     let takes = vec![DataType::Int64, time_type(), DataType::Boolean, DataType::Boolean];
-    let returns = Arc::new(DataType::new_list(DataType::Struct(cell_fields()), true));
-    create_udaf("cohorts", takes, returns, Volatility::Immutable, new, Arc::new(vec![DataType::Binary]))
+    let returns = DataType::new_list(DataType::Struct(cell_fields()), true);
+    aggregates::function::<Cohorts>("cohorts", takes, returns, vec![DataType::Binary])
 }
 
 /// The periods in which a user was seen, as indexes into [`Cohorts::periods`].

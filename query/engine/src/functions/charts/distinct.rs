@@ -3,19 +3,16 @@
 //! Charts count users with `hashed_distinct(text_hash(id))`. The partial results of an aggregate are cached between
 //! queries, and so must be small. This aggregate's partial result is one binary value for each group, with eight bytes
 //! for each hash, which is more compact than that of `count(distinct …)`.
+use crate::functions::aggregates;
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 use datafusion::common::cast::{as_binary_array, as_int64_array};
 use datafusion::common::{HashSet, ScalarValue};
 use datafusion::error::Result;
-use datafusion::logical_expr::function::AccumulatorArgs;
-use datafusion::logical_expr::{Accumulator, AggregateUDF, Volatility, create_udaf};
-use std::sync::Arc;
+use datafusion::logical_expr::{Accumulator, AggregateUDF};
 
 pub(crate) fn function() -> AggregateUDF {
-    let new = Arc::new(|_: AccumulatorArgs| Ok(Box::new(Hashes::default()) as Box<dyn Accumulator>));
-    let state = Arc::new(vec![DataType::Binary]);
-    create_udaf("hashed_distinct", vec![DataType::Int64], Arc::new(DataType::Int64), Volatility::Immutable, new, state)
+    aggregates::function::<Hashes>("hashed_distinct", vec![DataType::Int64], DataType::Int64, vec![DataType::Binary])
 }
 
 #[derive(Debug, Default)]

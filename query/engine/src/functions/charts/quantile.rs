@@ -3,14 +3,13 @@
 //! Values are counted in bins that are at most 0.4 % wide, and the result is the least value in the bin that holds the
 //! wanted rank. The result is therefore a value that occurred. Unlike a t-digest's result, it does not depend on the
 //! order of the rows.
+use crate::functions::aggregates;
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 use datafusion::common::cast::{as_binary_array, as_float64_array};
 use datafusion::common::{HashMap, ScalarValue, exec_err};
 use datafusion::error::Result;
-use datafusion::logical_expr::function::AccumulatorArgs;
-use datafusion::logical_expr::{Accumulator, AggregateUDF, Volatility, create_udaf};
-use std::sync::Arc;
+use datafusion::logical_expr::{Accumulator, AggregateUDF};
 
 /// The number of low bits of a double that do not affect its bin. A bin's values thus share their sign, their exponent
 /// and the first eight bits of their mantissa.
@@ -19,10 +18,8 @@ const IGNORED_BITS: u32 = 44;
 const TOLERANCE: f64 = 1e-10;
 
 pub(crate) fn function() -> AggregateUDF {
-    let new = Arc::new(|_: AccumulatorArgs| Ok(Box::new(Bins::default()) as Box<dyn Accumulator>));
-    let takes = vec![DataType::Float64; 3];
-    let state = Arc::new(vec![DataType::Binary, DataType::Float64]);
-    create_udaf("binned_quantile", takes, Arc::new(DataType::Float64), Volatility::Immutable, new, state)
+    let state = vec![DataType::Binary, DataType::Float64];
+    aggregates::function::<Bins>("binned_quantile", vec![DataType::Float64; 3], DataType::Float64, state)
 }
 
 #[derive(Debug)]

@@ -5,16 +5,13 @@
 //! without loss, whereas a percentile of percentiles has no bound on its error.
 pub(super) mod scale;
 
-use super::simple;
+use super::{aggregates, simple};
 use arrow::array::{ArrayRef, BinaryArray, Float64Array};
 use arrow::datatypes::DataType;
 use datafusion::common::cast::{as_binary_array, as_float64_array};
 use datafusion::common::{DataFusionError, ScalarValue, exec_datafusion_err, plan_datafusion_err};
 use datafusion::error::Result;
-use datafusion::logical_expr::function::AccumulatorArgs;
-use datafusion::logical_expr::{
-    Accumulator, AggregateUDF, ReturnFieldArgs, ScalarUDF, Signature, Volatility, create_udaf,
-};
+use datafusion::logical_expr::{Accumulator, AggregateUDF, ReturnFieldArgs, ScalarUDF, Signature, Volatility};
 use metlog_model::sent::sketch::Bins;
 use sketches_ddsketch::DDSketch;
 use std::fmt;
@@ -25,10 +22,7 @@ const BIN_BYTES: usize = 8;
 
 /// `sketch_merge(sketch) -> binary`: merges all sketches into one. Null if there are none.
 pub(super) fn merge() -> AggregateUDF {
-    let binary = Arc::new(DataType::Binary);
-    let new = Arc::new(|_: AccumulatorArgs| Ok(Box::new(Merge::default()) as Box<dyn Accumulator>));
-    let state = Arc::new(vec![DataType::Binary]);
-    create_udaf("sketch_merge", vec![DataType::Binary], binary, Volatility::Immutable, new, state)
+    aggregates::function::<Merge>("sketch_merge", vec![DataType::Binary], DataType::Binary, vec![DataType::Binary])
 }
 
 /// `sketch_quantile(sketch, q) -> double`, with `q` from 0 to 1, at the rank of [`Bins::quantile`]. Null if either
