@@ -6,7 +6,6 @@ use crate::memory::pool::WINDOW;
 use crate::output::batch_bytes;
 use crate::scan::pass_through::PassThrough;
 use crate::walk::Walk;
-use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -19,17 +18,16 @@ use std::sync::Arc;
 
 /// Inserts an accounting node below each window operator that buffers its whole input.
 pub(crate) fn count_windows(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
-    let counted = plan.rewrite_up(|plan| {
+    plan.replace_up(|plan| {
         if !plan.is::<WindowAggExec>() {
-            return Ok(Transformed::no(plan));
+            return Ok(None);
         }
         let reserving =
             |input: &Arc<dyn ExecutionPlan>| PassThrough::over("ReserveMemory", Arc::clone(input), Arc::new(reserve));
         let inputs = plan.children().into_iter().map(reserving).collect();
         let options = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);
-        plan.replace_children(inputs, options).map(Transformed::yes)
-    });
-    counted.map(|counted| counted.data)
+        Arc::clone(plan).replace_children(inputs, options).map(Some)
+    })
 }
 
 /// Passes batches on, and reserves their memory until the stream is dropped.

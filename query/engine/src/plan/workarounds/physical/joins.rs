@@ -8,7 +8,6 @@ use super::fence::Fence;
 use crate::walk::Walk;
 use arrow::datatypes::{Field, Schema};
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::Transformed;
 use datafusion::common::{JoinSide, JoinType};
 use datafusion::error::Result;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
@@ -23,12 +22,11 @@ use std::sync::Arc;
 /// # Errors
 /// Only if DataFusion rejects a rebuilt node, which would be a defect.
 pub(crate) fn without_second_execution(plan: Plan) -> Result<Plan> {
-    let guarded = plan.rewrite_up(|plan| {
-        let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>() else { return Ok(Transformed::no(plan)) };
+    plan.replace_up(|plan| {
+        let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>() else { return Ok(None) };
         let inputs = vec![Fence::Once.above(Arc::clone(join.left())), Arc::clone(join.right())];
-        replace_children_if_necessary(plan, inputs).map(Transformed::yes)
-    });
-    Ok(guarded?.data)
+        replace_children_if_necessary(Arc::clone(plan), inputs).map(Some)
+    })
 }
 
 /// Which side each join without an equality holds in memory on a retry. At first, DataFusion holds the side that seems
@@ -87,16 +85,12 @@ fn holds_subquery(node: &Plan) -> Option<bool> {
 
 impl PhysicalOptimizerRule for HeldSides {
     fn optimize(&self, plan: Plan, _: &ConfigOptions) -> Result<Plan> {
-        let swapped = plan.rewrite_up(|plan| {
-            if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>().filter(|_| self.swaps(&plan)) {
-                return join.swap_inputs().map(Transformed::yes);
+        plan.replace_up(|plan| {
+            if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>().filter(|_| self.swaps(plan)) {
+                return join.swap_inputs().map(Some);
             }
-            match plan.downcast_ref::<CrossJoinExec>().filter(|_| self.swaps(&plan)) {
-                Some(join) => join.swap_inputs().map(Transformed::yes),
-                None => Ok(Transformed::no(plan)),
-            }
-        });
-        Ok(swapped?.data)
+            plan.downcast_ref::<CrossJoinExec>().filter(|_| self.swaps(plan)).map(|it| it.swap_inputs()).transpose()
+        })
     }
 
     fn name(&self) -> &str {

@@ -9,7 +9,6 @@ use crate::scan::pass_through::{PassThrough, Through};
 use crate::walk::Walk;
 use arrow::array::{Array, RecordBatch};
 use arrow::compute::concat_batches;
-use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -29,18 +28,17 @@ type Keys = Vec<Arc<dyn PhysicalExpr>>;
 /// # Errors
 /// Only if DataFusion rejects a rebuilt node, which would be a defect.
 pub(crate) fn apply(plan: Plan) -> Result<Plan> {
-    let rebuilt = plan.rewrite_up(|plan| {
-        let Some(bounded) = plan.downcast_ref::<BoundedWindowAggExec>() else { return Ok(Transformed::no(plan)) };
+    plan.replace_up(|plan| {
+        let Some(bounded) = plan.downcast_ref::<BoundedWindowAggExec>() else { return Ok(None) };
         let windows = bounded.window_expr().iter().filter(|window| ends_early(window.get_window_frame()));
         let keys: Keys = windows.flat_map(|window| window.order_by()).map(|key| Arc::clone(&key.expr)).collect();
         if keys.is_empty() {
-            return Ok(Transformed::no(plan));
+            return Ok(None);
         }
         let through: Through = Arc::new(move |input, context| gather(input, keys.clone(), context));
         let input = PassThrough::over("GatherNulls", Arc::clone(bounded.input()), through);
-        replace_children_if_necessary(plan, vec![input]).map(Transformed::yes)
-    });
-    Ok(rebuilt?.data)
+        replace_children_if_necessary(Arc::clone(plan), vec![input]).map(Some)
+    })
 }
 
 fn ends_early(frame: &WindowFrame) -> bool {
