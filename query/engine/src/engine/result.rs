@@ -225,7 +225,8 @@ impl ResultRows {
                 "the result has more than {} rows, which is `query.rows_max`: raise that, or add LIMIT",
                 self.bounds.rows_max
             );
-            return Some(Err(self.stop(Error::new(ErrorKind::Limit, message))));
+            self.leave_out_rows();
+            return Some(Err(Error::new(ErrorKind::Limit, message)));
         }
         if let Some(export) = &mut self.export {
             export.returned_at = Instant::now();
@@ -308,10 +309,5 @@ impl ResultRows {
     pub(crate) fn leave_out_rows(&mut self) {
         let schema = self.stream.schema();
         self.stream = Box::pin(datafusion::physical_plan::EmptyRecordBatchStream::new(schema));
-    }
-
-    fn stop(&mut self, error: Error) -> Error {
-        self.leave_out_rows();
-        error
     }
 }

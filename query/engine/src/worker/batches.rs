@@ -69,7 +69,7 @@ impl Streamed {
     pub async fn next(&mut self) -> Result<Option<RecordBatch>, Error> {
         match self.first.take() {
             Some(first) => Ok(Some(first)),
-            None => self.read().await,
+            None => self.read_until(|_| false).await,
         }
     }
 
@@ -92,10 +92,6 @@ impl Streamed {
             }
         }
         Ok(Batches { schema: self.schema, batches, partial: self.partial })
-    }
-
-    async fn read(&mut self) -> Result<Option<RecordBatch>, Error> {
-        self.read_until(|_| false).await
     }
 
     /// Returns the next batch. Returns `None` at the end of the result, or if `is_enough` becomes true before a batch

@@ -10,7 +10,7 @@ use super::pool::Pool;
 use super::shared_basis::SharedBasis;
 use crate::error::Error;
 use crate::output::{Batches, MaybePartial};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,23 +47,19 @@ impl Round {
     /// # Errors
     /// The same errors as [`Pool::query`].
     pub async fn query(&self, pool: &Arc<Pool>, query: Query) -> Result<MaybePartial<Batches>, Error> {
-        let earlier = self.state().basis.clone().filter(|basis| basis.began.elapsed() < BASIS_AGE_MAX);
+        let earlier = self.0.lock().basis.clone().filter(|basis| basis.began.elapsed() < BASIS_AGE_MAX);
         if let Some(basis) = earlier {
             let found = pool.query(query.clone().on_basis(basis)).await?;
             // The basis's age may be the only cause of the gap, as when a peer has stopped or restarted since the
             // snapshot. So retry on a new basis, unless a new basis has had the same gap before.
-            if found.reason().is_none_or(|why| self.state().is_lasting(why)) {
+            if found.reason().is_none_or(|why| self.0.lock().is_lasting(why)) {
                 return Ok(found);
             }
         }
         let basis = Arc::new(SharedBasis::new());
-        self.state().basis = Some(Arc::clone(&basis));
+        self.0.lock().basis = Some(Arc::clone(&basis));
         let found = pool.query(query.on_basis(basis)).await?;
-        self.state().lasting_gaps.extend(found.reason().map(str::to_owned));
+        self.0.lock().lasting_gaps.extend(found.reason().map(str::to_owned));
         Ok(found)
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock()
     }
 }
