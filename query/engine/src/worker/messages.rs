@@ -28,11 +28,9 @@ use std::time::Duration;
 /// The first message to a worker, with everything needed to create an engine.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Setup {
-    memory_bytes: usize,
-    cache_bytes: usize,
-    rows_max: usize,
-    time_max: Duration,
-    store_wait: Duration,
+    /// The limits for the worker's engine.
+    #[serde(with = "Limits")]
+    pub(crate) config: Config,
     /// The store's location and options. Only the function `open` that is passed to [`super::run_worker`] interprets
     /// them. May contain secrets.
     pub(crate) store: Value,
@@ -52,38 +50,30 @@ pub(crate) struct Setup {
     pub(crate) cluster: Option<Value>,
 }
 
+/// Serialises [`Config`], which is public and should not promise a serialised form.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Config")]
+struct Limits {
+    memory_bytes: usize,
+    cache_bytes: usize,
+    rows_max: usize,
+    time_max: Duration,
+    store_wait: Duration,
+    concurrency: usize,
+}
+
 impl Setup {
     pub(crate) fn new(config: &Config, store: Value, has_hot: bool, options: &StoreOptions) -> Setup {
-        let has_cache = options.cache.is_some();
-        let directory = options.directory.clone().map(Into::into);
-        let Config { memory_bytes, cache_bytes, rows_max, time_max, store_wait, .. } = *config;
-        let has_peers = options.peers.is_some();
         Setup {
-            memory_bytes,
-            cache_bytes,
-            rows_max,
-            time_max,
-            store_wait,
+            config: Config { concurrency: 1, ..config.clone() },
             store,
             has_hot,
-            has_peers,
-            has_cache,
-            directory,
+            has_peers: options.peers.is_some(),
+            has_cache: options.cache.is_some(),
+            directory: options.directory.clone().map(Into::into),
             spill: options.spill.clone(),
             services: service::rules().clone(),
             cluster: options.cluster.as_ref().map(|links| links.settings()),
-        }
-    }
-
-    /// Returns the limits for the worker's engine.
-    pub(crate) fn config(&self) -> Config {
-        Config {
-            memory_bytes: self.memory_bytes,
-            cache_bytes: self.cache_bytes,
-            rows_max: self.rows_max,
-            time_max: self.time_max,
-            store_wait: self.store_wait,
-            concurrency: 1,
         }
     }
 }

@@ -77,7 +77,7 @@ pub fn run_worker_with(
     let channel = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     let mut input = BufReader::new(channel.try_clone()?);
     let setup: Setup = frame::read(&mut input, BYTES_MAX_TO_WORKER)?.value()?;
-    let config = setup.config();
+    let config = setup.config;
     setup.services.install();
     let runtime = runtime()?;
     let _inside = runtime.enter();
