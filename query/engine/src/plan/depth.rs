@@ -5,7 +5,7 @@
 //! as `a + b + c` is as deep as it is long, whereas the list in `a IN (1, 2, 3)` adds the same depth at any length.
 use crate::error::{Error, ErrorKind};
 use crate::plan::expansion::too_large;
-use crate::walk::WalkPlan;
+use crate::walk::{Walk, WalkPlan};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::LogicalPlan;
@@ -129,30 +129,21 @@ fn close(level: &mut Level, outer: &mut Vec<Level>) {
 /// # Errors
 /// [`ErrorKind::Limit`] if it is too deep or too large.
 pub(crate) fn check_plan(plan: &LogicalPlan) -> Result<(), Error> {
-    match is_within(plan, 1, &mut 0)? {
-        true => Ok(()),
-        false => Err(too_large()),
+    match count_nodes(plan, 1, &mut 0)? {
+        TreeNodeRecursion::Stop => Err(too_large()),
+        _ => Ok(()),
     }
 }
 
-/// True if `plan`, which lies at `depth`, stays within both limits. Adds the visited operators to `nodes`. The depth
-/// limit bounds this function's recursion.
-fn is_within(plan: &LogicalPlan, depth: usize, nodes: &mut usize) -> DataFusionResult<bool> {
+/// Adds the operators of `plan`, which lies at `depth`, to `nodes`. Returns `Stop` as soon as a limit is exceeded. The
+/// depth limit bounds this function's recursion.
+fn count_nodes(plan: &LogicalPlan, depth: usize, nodes: &mut usize) -> DataFusionResult<TreeNodeRecursion> {
     *nodes += 1;
     if *nodes > PLAN_NODES_MAX || depth > PLAN_DEPTH_MAX {
-        return Ok(false);
+        return Ok(TreeNodeRecursion::Stop);
     }
-    for input in plan.inputs() {
-        if !is_within(input, depth + 1, nodes)? {
-            return Ok(false);
-        }
-    }
-    let mut is_ok = true;
-    plan.walk_subqueries(|subquery| {
-        is_ok = is_within(subquery, depth + 1, nodes)?;
-        Ok(if is_ok { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
-    })?;
-    Ok(is_ok)
+    let after_inputs = plan.walk_children(|input| count_nodes(input, depth + 1, nodes))?;
+    after_inputs.visit_sibling(|| plan.walk_subqueries(|subquery| count_nodes(subquery, depth + 1, nodes)))
 }
 
 #[cfg(test)]

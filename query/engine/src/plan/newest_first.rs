@@ -115,12 +115,7 @@ fn sorted_scan(sort: &Sort) -> Option<(Table, &TableScan)> {
 /// node in between is a join or treats each row independently.
 fn origin<'p>(plan: &'p LogicalPlan, column: &Column) -> Option<(&'p TableScan, String)> {
     let at = plan.schema().maybe_index_of_column(column)?;
-    let mut has_subquery = false;
-    let visit = |_: &LogicalPlan| {
-        has_subquery = true;
-        Ok(TreeNodeRecursion::Stop)
-    };
-    plan.walk_subqueries(visit).ok()?;
+    let has_subquery = plan.walk_subqueries(|_| Ok(TreeNodeRecursion::Stop)).ok()? == TreeNodeRecursion::Stop;
     match plan {
         _ if has_subquery => None,
         LogicalPlan::TableScan(scan) => Some((scan, column.name.clone())),
