@@ -3,7 +3,7 @@ use crate::error::{Error, ErrorKind};
 use crate::functions::short_circuit;
 use crate::plan::meaning::Scope;
 use crate::plan::{depth, dialect, idioms, rules, workarounds};
-use crate::walk::Walk;
+use crate::walk::{Walk, is_subquery};
 use arrow::array::{ArrayRef, AsArray, BooleanArray, Int32Array, RecordBatch, StringArray};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimestampMicrosecondType};
 use datafusion::common::DFSchema;
@@ -93,10 +93,6 @@ impl Condition {
         let values = self.expression.evaluate(&rows)?.into_array(rows.num_rows())?;
         values.as_boolean_opt().cloned().ok_or_else(|| internal("the condition is not boolean"))
     }
-}
-
-fn is_subquery(expr: &Expr) -> bool {
-    matches!(expr, Expr::Exists(_) | Expr::InSubquery(_) | Expr::SetComparison(_) | Expr::ScalarSubquery(_))
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //!
 //! DataFusion does not do this itself. A table is a union of its stored rows and the rows that are not stored yet, and
 //! DataFusion moves a projection through a union only if the projection has fewer columns than its input.
+use super::aggregate_cache::only_schedules;
 use crate::scan::objects::ObjectScan;
 use crate::scan::objects::search::takes_fields;
 use crate::walk::Walk;
@@ -10,12 +11,10 @@ use datafusion::error::Result;
 use datafusion::physical_expr::expressions::Literal;
 use datafusion::physical_expr::projection::ProjectionExprs;
 use datafusion::physical_expr_common::physical_expr::is_volatile;
-use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::execution_plan::ChildrenPropertiesMode;
 use datafusion::physical_plan::projection::ProjectionExec;
-use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::union::UnionExec;
-use datafusion::physical_plan::{ExecutionPlan, Partitioning, ReplaceChildrenOptions};
+use datafusion::physical_plan::{ExecutionPlan, ReplaceChildrenOptions};
 use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -51,11 +50,7 @@ fn push(columns: &ProjectionExprs, plan: &Plan) -> Result<Option<Plan>> {
             Ok(None)
         };
     }
-    let partitioning = plan.downcast_ref::<RepartitionExec>().map(RepartitionExec::partitioning);
-    let keeps_rows = plan.is::<UnionExec>()
-        || plan.is::<CooperativeExec>()
-        || matches!(partitioning, Some(Partitioning::RoundRobinBatch(_)));
-    if !keeps_rows {
+    if !plan.is::<UnionExec>() && !only_schedules(plan) {
         return Ok(None);
     }
     let pushed = plan.children().into_iter().map(|input| push(columns, input)).collect::<Result<Vec<_>>>()?;

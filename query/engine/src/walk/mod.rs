@@ -9,4 +9,4 @@
 mod plans;
 pub(crate) mod sql;
 
-pub(crate) use plans::{Pass, PhysicalPass, Walk, WalkPlan, any_expression, any_node, map_expressions};
+pub(crate) use plans::{Pass, PhysicalPass, Walk, WalkPlan, any_expression, any_node, is_subquery, map_expressions};

@@ -174,6 +174,11 @@ impl PhysicalOptimizerRule for PhysicalPass {
     }
 }
 
+/// True if the expression itself, and not only one of its operands, has a subquery.
+pub(crate) fn is_subquery(expr: &Expr) -> bool {
+    matches!(expr, Expr::Exists(_) | Expr::InSubquery(_) | Expr::SetComparison(_) | Expr::ScalarSubquery(_))
+}
+
 /// True if any node of a plan or its subqueries passes a test.
 pub(crate) fn any_node(plan: &LogicalPlan, test: impl Fn(&LogicalPlan) -> bool) -> bool {
     let visit = |node: &LogicalPlan| Ok(if test(node) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue });

@@ -167,7 +167,7 @@ impl Split<'_> {
 }
 
 /// True for operators that decide which thread gets a batch, and when, but leave the rows alone.
-fn only_schedules(plan: &Plan) -> bool {
+pub(super) fn only_schedules(plan: &Plan) -> bool {
     let partitioning = plan.downcast_ref::<RepartitionExec>().map(RepartitionExec::partitioning);
     matches!(partitioning, Some(Partitioning::RoundRobinBatch(_))) || plan.is::<CooperativeExec>()
 }

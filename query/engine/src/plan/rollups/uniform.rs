@@ -3,7 +3,7 @@
 //! A rollup row combines the rows of one metric series for a minute or an hour, its *resolution*. So a series' name is
 //! uniform, and so is `date_trunc('hour', timestamp)`. The bare `timestamp` is not.
 use super::{TIME, column_name};
-use crate::walk::Walk;
+use crate::walk::{Walk, is_subquery};
 use arrow::datatypes::{DataType, IntervalMonthDayNano, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -32,14 +32,8 @@ pub(super) fn depends_only_on(expr: &Expr, is_known: impl Fn(&Expr) -> bool) -> 
     let outcome = expr.walk(|expr| {
         Ok(match expr {
             _ if is_known(expr) => TreeNodeRecursion::Jump,
-            _ if expr.is_volatile_node() => TreeNodeRecursion::Stop,
-            Expr::Column(_)
-            | Expr::Exists(_)
-            | Expr::InSubquery(_)
-            | Expr::SetComparison(_)
-            | Expr::ScalarSubquery(_)
-            | Expr::OuterReferenceColumn(..)
-            | Expr::GroupingSet(_) => TreeNodeRecursion::Stop,
+            _ if expr.is_volatile_node() || is_subquery(expr) => TreeNodeRecursion::Stop,
+            Expr::Column(_) | Expr::OuterReferenceColumn(..) | Expr::GroupingSet(_) => TreeNodeRecursion::Stop,
             _ => TreeNodeRecursion::Continue,
         })
     });

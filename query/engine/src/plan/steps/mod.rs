@@ -27,7 +27,7 @@ pub(crate) use table::Step;
 
 use super::workarounds::{is_correlated, lacks_its_recursion};
 use crate::functions::short_circuit::fallible::node_can_fail;
-use crate::walk::{Walk, WalkPlan, any_expression, any_node};
+use crate::walk::{Walk, WalkPlan, any_expression, any_node, is_subquery};
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DFSchema, TableReference};
 use datafusion::error::Result;
@@ -101,10 +101,7 @@ fn ends_with_fallible(step: &LogicalPlan) -> bool {
     let (LogicalPlan::Projection(Projection { input, .. }) | LogicalPlan::Filter(Filter { input, .. })) = step else {
         return false;
     };
-    let may_differ = |part: &Expr| {
-        use Expr::{Exists, InSubquery, ScalarSubquery, SetComparison};
-        part.is_volatile_node() || matches!(part, Exists(_) | InSubquery(_) | ScalarSubquery(_) | SetComparison(_))
-    };
+    let may_differ = |part: &Expr| part.is_volatile_node() || is_subquery(part);
     !any_expression(step, may_differ)
         && (any_expression(step, |part| node_can_fail(part, input.schema())) || ends_with_fallible(input))
 }

@@ -89,7 +89,8 @@ impl PhysicalOptimizerRule for HeldSides {
             if let Some(join) = plan.downcast_ref::<NestedLoopJoinExec>().filter(|_| self.swaps(plan)) {
                 return join.swap_inputs().map(Some);
             }
-            plan.downcast_ref::<CrossJoinExec>().filter(|_| self.swaps(plan)).map(|it| it.swap_inputs()).transpose()
+            let join = plan.downcast_ref::<CrossJoinExec>().filter(|_| self.swaps(plan));
+            join.map(CrossJoinExec::swap_inputs).transpose()
         })
     }
 
