@@ -1,5 +1,6 @@
 //! Reads and renders the state, history, silences and links of alerts, for every page that shows alerts.
 use crate::cell::to_the_second;
+use crate::part::block;
 use crate::part::scroll::ScrollTable;
 use crate::request::{RequestContext, segment};
 use crate::text::{visible, visible_lines};
@@ -163,20 +164,18 @@ pub(crate) fn history(request: &RequestContext, rows: &[Row]) -> Markup {
         .collect();
     transitions.sort_by_key(|(_, transition)| Reverse(transition.at));
     transitions.truncate(HISTORY_MAX);
-    html! {
-        section.card #history {
-            div.card-head { h2 { "Recent history" } }
-            @if transitions.is_empty() { p.note { "No alert has fired yet." } } @else {
-                @let table = ScrollTable::new("Recent history", "data").texts(["time", "state", "alert", "labels"]);
-                (table.show(html! { @for (rule, transition) in transitions { tr {
-                    td.t { (to_the_second(transition.at)) }
-                    td.t { (badge(transition.phase)) }
-                    td.wide { a href=(report_link(request, rule)) { (visible(&transition.summary)) } }
-                    td.wide { (labels(&transition.labels)) }
-                } } }))
-            }
+    let body = html! {
+        @if transitions.is_empty() { p.note { "No alert has fired yet." } } @else {
+            @let table = ScrollTable::new("Recent history", "data").texts(["time", "state", "alert", "labels"]);
+            (table.show(html! { @for (rule, transition) in transitions { tr {
+                td.t { (to_the_second(transition.at)) }
+                td.t { (badge(transition.phase)) }
+                td.wide { a href=(report_link(request, rule)) { (visible(&transition.summary)) } }
+                td.wide { (labels(&transition.labels)) }
+            } } }))
         }
-    }
+    };
+    block::card("history", "Recent history", "", body)
 }
 
 /// Renders a link to the silence form. Without labels, the silence covers the whole rule. Renders nothing for users who

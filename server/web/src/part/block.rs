@@ -1,4 +1,5 @@
-//! Notices that replace or accompany a result: loading, empty, failed, truncated, and how much was read.
+//! The card around a result, and the notices that replace or accompany a result: loading, empty, failed, truncated, and
+//! how much was read.
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -12,6 +13,14 @@ use metlog_reports::range::Micros;
 /// it does not flash, and hides it once the part has arrived.
 pub fn loading() -> Markup {
     html! { p.loading role="status" { "Loading…" } }
+}
+
+/// Renders a card whose body is already known. `note` stands beside the title, unless it is empty.
+pub(crate) fn card(id: &str, title: &str, note: &str, body: Markup) -> Markup {
+    html! { section.card id=(id) {
+        div.card-head { h2 { (title) } @if !note.is_empty() { span.note { (note) } } }
+        (body)
+    } }
 }
 
 /// Renders a notice that nothing was found, with optional advice.

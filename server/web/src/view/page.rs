@@ -138,9 +138,9 @@ impl Page {
         title: &'static str,
         part: impl Future<Output = Result<Markup, ViewError>> + Send + 'static,
     ) {
-        self.when_ready(block::build(part).map(move |body| {
-            html! { @if !body.0.is_empty() { section.card id=(slug(title)) { div.card-head { h2 { (title) } } (body) } } }
-        }));
+        let card =
+            move |body: Markup| if body.0.is_empty() { body } else { block::card(&slug(title), title, "", body) };
+        self.when_ready(block::build(part).map(card));
     }
 
     /// Appends `more` to the last card if that card shows the notice for an empty result. The notice is sent without

@@ -1,5 +1,6 @@
 //! The card of current alerts: firing, pending, and resolved but not yet accepted by a receiver.
 use crate::part::alert;
+use crate::part::block;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
@@ -21,18 +22,17 @@ pub(crate) fn card(request: &RequestContext, alerts: &Alerts) -> Markup {
     let webhook_error = alerts.webhook_error().filter(|_| !request.rights.is_restricted());
     let sharing_error = alerts.sharing_error().filter(|_| !request.rights.is_restricted());
     let firing: usize = seen.iter().map(|(_, state, _)| alert::count(state, Phase::Firing)).sum();
-    html! {
-        @if !seen.is_empty() || webhook_error.is_some() {
-            section.card #alerts {
-                div.card-head { h2 { "Active alerts" } span.note { (counted(seen.len() as u64, "rule")) ", " (firing) " firing" } }
-                @if let Some(why) = &webhook_error {
-                    p { span.badge.bad { "receiver" } " " span.note { "Notifications are not delivered: " (visible(why)) } }
-                }
-                @if let Some(why) = &sharing_error {
-                    p { span.badge.warn { "sharing" } " " span.note { "Notifications cannot be recorded in the warehouse, so another server may send them too: " (visible(why)) } }
-                }
-                (alert::current(request, &seen, None))
-            }
-        }
+    if seen.is_empty() && webhook_error.is_none() {
+        return html! {};
     }
+    let body = html! {
+        @if let Some(why) = &webhook_error {
+            p { span.badge.bad { "receiver" } " " span.note { "Notifications are not delivered: " (visible(why)) } }
+        }
+        @if let Some(why) = &sharing_error {
+            p { span.badge.warn { "sharing" } " " span.note { "Notifications cannot be recorded in the warehouse, so another server may send them too: " (visible(why)) } }
+        }
+        (alert::current(request, &seen, None))
+    };
+    block::card("alerts", "Active alerts", &format!("{}, {firing} firing", counted(seen.len() as u64, "rule")), body)
 }

@@ -95,35 +95,33 @@ fn notice(request: &RequestContext, title: &str, status: StatusCode, text: &str)
 fn rules(request: &RequestContext, alerts: &Alerts, rows: &[Row], silenced: &[SavedSilence]) -> Markup {
     let has_default = alerts.receivers_for(&request.rights).iter().any(|receiver| receiver.name == DEFAULT_RECEIVER);
     let is_silenced = |rule: &str| silenced.iter().any(|it| it.silence.rule == rule && it.silence.labels.is_empty());
-    html! {
-        section.card #rules {
-            div.card-head { h2 { "Rules" } span.note { "The value is the worst of a rule's rows." } }
-            @let table = ScrollTable::new("Rules", "data").texts(["state", "rule"]).numbers(["value"])
-                .texts(["condition"]).numbers(["interval"]).texts(["last evaluation", "receiver"]);
-            (table.actions(request.rights.can_edit()).show(html! { @for (name, state, rule) in rows { tr {
-                td.t { (state_badge(state, rule.is_some() || name == OUTAGE)) @if is_silenced(name) { " " span.badge { "silenced" } } }
-                td.wide {
-                    a href=(report_link(request, name)) { (visible(&state.title)) }
-                    @if let Some(owner) = alerts.owner_of(name) { " " span.note { "of " (visible(&owner)) } }
-                    @for remark in state.error.iter().chain(&state.gap).chain(&state.notes) {
-                        br; span.note { (visible(remark)) }
-                    }
+    let body = html! {
+        @let table = ScrollTable::new("Rules", "data").texts(["state", "rule"]).numbers(["value"])
+            .texts(["condition"]).numbers(["interval"]).texts(["last evaluation", "receiver"]);
+        (table.actions(request.rights.can_edit()).show(html! { @for (name, state, rule) in rows { tr {
+            td.t { (state_badge(state, rule.is_some() || name == OUTAGE)) @if is_silenced(name) { " " span.badge { "silenced" } } }
+            td.wide {
+                a href=(report_link(request, name)) { (visible(&state.title)) }
+                @if let Some(owner) = alerts.owner_of(name) { " " span.note { "of " (visible(&owner)) } }
+                @for remark in state.error.iter().chain(&state.gap).chain(&state.notes) {
+                    br; span.note { (visible(remark)) }
                 }
-                td.n { (alert::value(state, rule.as_ref())) }
-                td.t { @if let Some(rule) = rule {
-                    code { (visible(&unit::condition(&rule.with_own_threshold().as_ref().unwrap_or(rule).condition(), &state.unit))) }
-                    @if rule.hold > 0 { " for " (span(rule.hold as f64 / 1e6)) }
-                } }
-                td.n { @if let Some(rule) = rule { (span(rule.every as f64 / 1e6)) } }
-                td.t { @if let Some(at) = state.evaluated { (to_the_second(at)) } }
-                td.t { (receivers::of_rule(&state.route, has_default)) }
-                @if request.rights.can_edit() { td.t.action {
-                    @if alerts.is_saved(name) {
-                        a.button.save href=(request.link(&format!("{}/edit", draft::path(Kind::Report, name)), &[])) { "Edit" } " "
-                    }
-                    (alert::silence_link(request, name, &Labels::new()))
-                } }
-            } } }))
-        }
-    }
+            }
+            td.n { (alert::value(state, rule.as_ref())) }
+            td.t { @if let Some(rule) = rule {
+                code { (visible(&unit::condition(&rule.with_own_threshold().as_ref().unwrap_or(rule).condition(), &state.unit))) }
+                @if rule.hold > 0 { " for " (span(rule.hold as f64 / 1e6)) }
+            } }
+            td.n { @if let Some(rule) = rule { (span(rule.every as f64 / 1e6)) } }
+            td.t { @if let Some(at) = state.evaluated { (to_the_second(at)) } }
+            td.t { (receivers::of_rule(&state.route, has_default)) }
+            @if request.rights.can_edit() { td.t.action {
+                @if alerts.is_saved(name) {
+                    a.button.save href=(request.link(&format!("{}/edit", draft::path(Kind::Report, name)), &[])) { "Edit" } " "
+                }
+                (alert::silence_link(request, name, &Labels::new()))
+            } }
+        } } }))
+    };
+    block::card("rules", "Rules", "The value is the worst of a rule's rows.", body)
 }

@@ -1,5 +1,6 @@
 //! The card of configured receivers, and the handler that sends a test notification.
 use super::{notice, to_the_second};
+use crate::part::block;
 use crate::part::scroll::ScrollTable;
 use crate::request::RequestContext;
 use crate::text::visible;
@@ -13,8 +14,7 @@ pub(super) const TEST: &str = "/alerts/test";
 
 pub(super) fn card(request: &RequestContext, alerts: &Alerts) -> Markup {
     let receivers = alerts.receivers_for(&request.rights);
-    html! { section.card #receivers {
-        div.card-head { h2 { "Receivers" } span.note { "Their addresses are in the server's configuration." } }
+    let body = html! {
         @if receivers.is_empty() {
             p.note { "This server notifies nobody. Add " code { "[[alert.receivers]]" } " to its configuration." }
         } @else {
@@ -40,7 +40,8 @@ pub(super) fn card(request: &RequestContext, alerts: &Alerts) -> Markup {
                 } } }
             } } }))
         }
-    } }
+    };
+    block::card("receivers", "Receivers", "Their addresses are in the server's configuration.", body)
 }
 
 /// Renders the names of the receivers that a rule notifies.

@@ -3,6 +3,7 @@
 use super::REJECTED;
 use super::links::SENDERS_WITH_LOSSES;
 use crate::live::Snapshot;
+use crate::part::block;
 use crate::part::flow::{Loss, Stage, flow};
 use crate::request::RequestContext;
 use maud::{Markup, html};
@@ -79,13 +80,11 @@ pub(super) fn card(request: &RequestContext, status: &Snapshot) -> Markup {
             losses: Vec::new(),
         },
     ];
-    html! {
-        section.card #ledger {
-            div.card-head { h2 { "Where every message is" } span.note { "since the data directory was created" } }
-            (flow(&stages))
-            @for (address, count) in &status.kernel_drops {
-                p.note { "Dropped by the kernel at " code { (address) } ": " (counted(*count, "datagram")) }
-            }
+    let body = html! {
+        (flow(&stages))
+        @for (address, count) in &status.kernel_drops {
+            p.note { "Dropped by the kernel at " code { (address) } ": " (counted(*count, "datagram")) }
         }
-    }
+    };
+    block::card("ledger", "Where every message is", "since the data directory was created", body)
 }

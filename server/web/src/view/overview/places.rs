@@ -20,27 +20,25 @@ const LATE_SECONDS: f64 = 300.0;
 
 /// Renders the card with each sink's state and lag.
 pub(super) fn sinks(status: &Snapshot) -> Markup {
-    html! {
-        section.card #sinks {
-            div.card-head { h2 { "Sinks" } span.note { "where batches go" } }
-            @let table = ScrollTable::new("Sinks", "bars").texts(["sink", "state"]);
-            (table.numbers(["lag", "waiting", "written", "failures"]).show(html! { @for sink in &status.sinks { tr {
-                th scope="row" { (sink.sink) }
-                td {
-                    @match &sink.failing {
-                        Some(why) => { span.badge.bad { "failing" } " " span.note { (visible(why)) } }
-                        None if sink.lag_seconds > LATE_SECONDS => { span.badge.warn { "late" } }
-                        None => { span.badge.good { "good" } }
-                    }
+    let body = html! {
+        @let table = ScrollTable::new("Sinks", "bars").texts(["sink", "state"]);
+        (table.numbers(["lag", "waiting", "written", "failures"]).show(html! { @for sink in &status.sinks { tr {
+            th scope="row" { (sink.sink) }
+            td {
+                @match &sink.failing {
+                    Some(why) => { span.badge.bad { "failing" } " " span.note { (visible(why)) } }
+                    None if sink.lag_seconds > LATE_SECONDS => { span.badge.warn { "late" } }
+                    None => { span.badge.good { "good" } }
                 }
-                td.n { (if sink.segments_waiting == 0 { "none".to_owned() } else { span(sink.lag_seconds) }) }
-                td.n { (grouped(sink.segments_waiting)) }
-                td.n { (grouped(sink.written)) }
-                td.n { (grouped(sink.failures)) }
-            } } }))
-            p.note { "Lag is how long the oldest journal segment has waited for the sink. While a sink is unavailable, the journal keeps its undelivered data." }
-        }
-    }
+            }
+            td.n { (if sink.segments_waiting == 0 { "none".to_owned() } else { span(sink.lag_seconds) }) }
+            td.n { (grouped(sink.segments_waiting)) }
+            td.n { (grouped(sink.written)) }
+            td.n { (grouped(sink.failures)) }
+        } } }))
+        p.note { "Lag is how long the oldest journal segment has waited for the sink. While a sink is unavailable, the journal keeps its undelivered data." }
+    };
+    block::card("sinks", "Sinks", "where batches go", body)
 }
 
 /// Renders the card with the journal's size and the rate of intake over the last hour.
@@ -49,18 +47,16 @@ pub(super) fn journal(request: &RequestContext, status: &Snapshot) -> Markup {
     let share = if journal.budget_bytes > 0 { journal.bytes as f64 / journal.budget_bytes as f64 } else { 0.0 };
     let rates = request.site.watch.rates(|sample| sample.received);
     let fill: Vec<f64> = request.site.watch.samples().iter().map(|sample| sample.journal_bytes as f64).collect();
-    html! {
-        section.card #journal {
-            div.card-head { h2 { "Journal and intake" } span.note { "up to the last hour" } }
-            div.tiles {
-                div { span.note { "current rate" } strong { (rate(rates.last().copied().unwrap_or_default())) " /s" } (spark(&rates, "received per second")) }
-                div { span.note { "journal" } strong { (with_unit(journal.bytes as f64, "bytes")) } (spark(&fill, "journal size")) }
-                div { span.note { "metric series" } strong { (grouped(status.series)) } }
-            }
-            p.note { (format!("{:.1} %", share * 100.0)) " of its budget of " (bytes(journal.budget_bytes)) ", in " (counted(journal.segments, "file")) }
-            (track(share))
+    let body = html! {
+        div.tiles {
+            div { span.note { "current rate" } strong { (rate(rates.last().copied().unwrap_or_default())) " /s" } (spark(&rates, "received per second")) }
+            div { span.note { "journal" } strong { (with_unit(journal.bytes as f64, "bytes")) } (spark(&fill, "journal size")) }
+            div { span.note { "metric series" } strong { (grouped(status.series)) } }
         }
-    }
+        p.note { (format!("{:.1} %", share * 100.0)) " of its budget of " (bytes(journal.budget_bytes)) ", in " (counted(journal.segments, "file")) }
+        (track(share))
+    };
+    block::card("journal", "Journal and intake", "up to the last hour", body)
 }
 
 /// Renders the card of the senders that the user may see, with the largest losses first.
@@ -70,26 +66,24 @@ pub(super) fn senders(request: &RequestContext, mut senders: Vec<SenderRow>) -> 
     let total = senders.len();
     let losing = senders.iter().filter(|sender| sender.lost + sender.dropped > 0).count();
     senders.truncate(SENDERS_MAX);
-    html! {
-        section.card #senders {
-            div.card-head { h2 { "Senders" } span.note { (grouped(total as u64)) " known, " (losing) " with losses" } }
-            @if senders.is_empty() {
-                (block::empty("No senders with sequence numbers yet.", "The client libraries and `metlog send` number their datagrams. statsd and JSON have no sequence numbers, so their losses cannot be counted per sender."))
-            } @else {
-                @let table = ScrollTable::new("Senders", "data").texts(["logger", "host"])
-                    .numbers(["pid", "lost", "dropped", "out of order", "duplicates", "datagrams"]).texts(["last seen"]);
-                (table.show(html! { @for sender in &senders { tr {
-                    td { (visible(&sender.logger)) }
-                    td { (visible(&sender.hostname)) }
-                    td.n { (sender.pid) }
-                    (count(sender.lost, true)) (count(sender.dropped, true)) (count(sender.late, false)) (count(sender.duplicates, false))
-                    td.n { (grouped(sender.datagrams)) }
-                    td.t { (to_the_second(sender.last_seen)) }
-                } } }))
-                @if total > SENDERS_MAX { (block::truncated(SENDERS_MAX, Some(total as u64))) }
-            }
+    let body = html! {
+        @if senders.is_empty() {
+            (block::empty("No senders with sequence numbers yet.", "The client libraries and `metlog send` number their datagrams. statsd and JSON have no sequence numbers, so their losses cannot be counted per sender."))
+        } @else {
+            @let table = ScrollTable::new("Senders", "data").texts(["logger", "host"])
+                .numbers(["pid", "lost", "dropped", "out of order", "duplicates", "datagrams"]).texts(["last seen"]);
+            (table.show(html! { @for sender in &senders { tr {
+                td { (visible(&sender.logger)) }
+                td { (visible(&sender.hostname)) }
+                td.n { (sender.pid) }
+                (count(sender.lost, true)) (count(sender.dropped, true)) (count(sender.late, false)) (count(sender.duplicates, false))
+                td.n { (grouped(sender.datagrams)) }
+                td.t { (to_the_second(sender.last_seen)) }
+            } } }))
+            @if total > SENDERS_MAX { (block::truncated(SENDERS_MAX, Some(total as u64))) }
         }
-    }
+    };
+    block::card("senders", "Senders", &format!("{} known, {losing} with losses", grouped(total as u64)), body)
 }
 
 fn count(count: u64, is_loss: bool) -> Markup {

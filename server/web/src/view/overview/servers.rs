@@ -1,4 +1,5 @@
 //! The card that lists the servers taking part in distributed queries, with each server's share of the work.
+use crate::part::block;
 use crate::part::scroll::ScrollTable;
 use crate::text::visible;
 use maud::{Markup, html};
@@ -13,18 +14,16 @@ pub(super) fn card(status: &ServersStatus) -> Markup {
     if status.servers.is_empty() {
         return html! {};
     }
-    html! {
-        section.card #servers {
-            div.card-head { h2 { "Servers" } span.note { "Distributed queries since each server started" } }
-            @for warning in status.warnings().iter().take(WARNINGS_MAX) {
-                p { span.badge.warn { "attention" } " " (visible(warning)) }
-            }
-            @let table = ScrollTable::new("Servers and their work", "data")
-                .texts(["server", "address", "state", "version"])
-                .numbers(["coordinated", "assisted", "objects", "read", "share"]);
-            (table.show(html! { @for server in &status.servers { (row(server, status.share(server))) } }))
+    let body = html! {
+        @for warning in status.warnings().iter().take(WARNINGS_MAX) {
+            p { span.badge.warn { "attention" } " " (visible(warning)) }
         }
-    }
+        @let table = ScrollTable::new("Servers and their work", "data")
+            .texts(["server", "address", "state", "version"])
+            .numbers(["coordinated", "assisted", "objects", "read", "share"]);
+        (table.show(html! { @for server in &status.servers { (row(server, status.share(server))) } }))
+    };
+    block::card("servers", "Servers", "Distributed queries since each server started", body)
 }
 
 fn row(server: &ServerRow, share: f64) -> Markup {

@@ -24,12 +24,8 @@ const SPAN_KEYS: [&str; 2] = ["resource_attributes.service.version", "attributes
 /// Renders the card, or omits it if the service reports no version.
 pub(super) async fn card(service: Service) -> Markup {
     let body = block::build(table(&service)).await;
-    html! { @if body.0.is_empty() { (deploys::marks(&[])) } @else {
-        section.card #versions {
-            div.card-head { h2 { "Versions" } span.note { "With the previous period. Changes are from the version below." } }
-            (body)
-        }
-    } }
+    let note = "With the previous period. Changes are from the version below.";
+    if body.0.is_empty() { deploys::marks(&[]) } else { block::card("versions", "Versions", note, body) }
 }
 
 /// Returns the filter for the rows of a version, written with or without a leading `v`.

@@ -96,12 +96,11 @@ impl Health {
     /// Renders the card of dependencies, or nothing if there are none.
     pub(in crate::view) async fn dependencies(self) -> Markup {
         let Ok(report) = self.report.get().await else { return html! {} };
-        html! { @if report.system.peers.iter().any(|peer| peer.is_dependency()) {
-            section.card #dependencies {
-                div.card-head { h2 { "Dependencies" } span.note { "As their callers see them." } }
-                (table::dependencies(&self.request, &report))
-            }
-        } }
+        if !report.system.peers.iter().any(|peer| peer.is_dependency()) {
+            return html! {};
+        }
+        let table = table::dependencies(&self.request, &report);
+        block::card("dependencies", "Dependencies", "As their callers see them.", table)
     }
 
     pub(in crate::view) async fn deploys(self) -> Result<Markup, ViewError> {
