@@ -5,15 +5,15 @@ use maud::{Markup, Render, html};
 /// A builder for the table. Columns are added from left to right.
 pub(crate) struct ScrollTable {
     label: String,
-    class: &'static str,
+    class: String,
     caption: Option<Markup>,
     headings: Markup,
 }
 
 impl ScrollTable {
     /// Starts a table with the CSS classes `class`. The label is for screen readers.
-    pub(crate) fn new(label: impl Into<String>, class: &'static str) -> ScrollTable {
-        ScrollTable { label: label.into(), class, caption: None, headings: html! {} }
+    pub(crate) fn new(label: impl Into<String>, class: &str) -> ScrollTable {
+        ScrollTable { label: label.into(), class: class.to_owned(), caption: None, headings: html! {} }
     }
 
     /// Adds a caption for screen readers.

@@ -11,6 +11,7 @@ use crate::part::block;
 use crate::part::chart::{Chart, Links, Series, Shape};
 use crate::part::colour;
 use crate::part::measure::change;
+use crate::part::scroll::ScrollTable;
 use crate::part::style::{Style, Summary, promql_label, temporal_comparison, temporal_tile};
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -226,20 +227,17 @@ impl<'d> Drawing<'d> {
         let colour = colour::of_chart(subject, &[""], true).concat();
         let mut lines = Vec::from_iter(self.pairs().into_iter().map(|(line, _)| line));
         lines.dedup_by(|one, two| std::ptr::eq(*one, *two));
-        html! { div.scroll tabindex="0" role="group" aria-label=(table.title) { table.bars.ranked.(colour) {
-            thead { tr {
-                th scope="col" { (visible(&table.keys.join(" · "))) }
-                @for &column in &self.shown { (self.headings(column, order)) }
-                th aria-hidden="true" {}
-            } }
-            tbody { @for line in lines { tr {
-                th scope="row" { (link_to(line.link(self.shown[0]), visible(&self.in_legend(line, &line.label)))) }
-                @for &column in &self.shown { (self.cells(line, column)) }
-                td.track aria-hidden="true" { @if let Some(size) = size(line) {
-                    a href=[line.link(barred)] tabindex="-1" { (track(size / most)) }
-                } }
-            } } }
-        } } }
+        let scroll = ScrollTable::new(&table.title, &format!("bars ranked {colour}"));
+        let headings =
+            html! { @for &column in &self.shown { (self.headings(column, order)) } th aria-hidden="true" {} };
+        let rows = html! { @for line in lines { tr {
+            th scope="row" { (link_to(line.link(self.shown[0]), visible(&self.in_legend(line, &line.label)))) }
+            @for &column in &self.shown { (self.cells(line, column)) }
+            td.track aria-hidden="true" {
+                @if let Some(size) = size(line) { a href=[line.link(barred)] tabindex="-1" { (track(size / most)) } }
+            }
+        } } };
+        scroll.texts([visible(&table.keys.join(" · "))]).cells(headings).show(rows)
     }
 
     fn headings(&self, column: usize, order: &Order) -> Markup {
