@@ -1,5 +1,5 @@
 //! Finds the environments that a service's rows name in the time range.
-use super::service::{Service, filter};
+use super::service::Service;
 use crate::query::ViewError;
 use metlog_incidents::version::environment_of;
 use metlog_model::table::Table;
@@ -9,12 +9,7 @@ const LISTED_MAX: usize = 30;
 
 pub(super) async fn names(service: &Service, has_spans: bool) -> Result<Vec<String>, ViewError> {
     let service = Service { environment: None, ..service.clone() };
-    let time = service.request.range.condition("timestamp");
-    let of = |table: Table| {
-        let rows = filter(table, &service.rows(table, ""))?.to_sql();
-        let name = environment_of(table);
-        Ok::<_, ViewError>(format!("select {name} as place from {} where {time} and ({rows}) group by 1", table.name()))
-    };
+    let of = |table: Table| service.distinct(table, &environment_of(table), "place");
     // The messages would have to be read one by one, so the spans stand in for them.
     let all = [of(if has_spans { Table::Spans } else { Table::Messages })?, of(Table::Metrics)?].join(" union ");
     let sql = format!("select place from ({all}) where place != '' order by 1 limit {LISTED_MAX}");

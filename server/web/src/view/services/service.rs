@@ -50,6 +50,13 @@ impl Service {
         format!("{} {}", rows.trim_end(), self.in_environment(table)).trim_end().to_owned()
     }
 
+    /// Returns the SQL for the distinct values of `value` in the service's rows of the range, as the column `name`.
+    pub(super) fn distinct(&self, table: Table, value: &str, name: &str) -> Result<String, ViewError> {
+        let time = self.request.range.condition("timestamp");
+        let rows = filter(table, &self.rows(table, ""))?.to_sql();
+        Ok(format!("select {value} as {name} from {} where {time} and ({rows}) group by 1", table.name()))
+    }
+
     /// Returns the filter for the rows of any service in the chosen environment, which is empty without a choice.
     pub(super) fn in_environment(&self, table: Table) -> String {
         self.environment.as_ref().map(|name| in_environment(table, name)).unwrap_or_default()

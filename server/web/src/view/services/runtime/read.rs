@@ -3,7 +3,7 @@
 use super::standards::{STANDARDS, Standard};
 use crate::part::style::promql_label;
 use crate::query::ViewError;
-use crate::view::services::service::{Service, filter};
+use crate::view::services::service::Service;
 use metlog_model::table::Table;
 use metlog_read::filter::term;
 use metlog_reports::chart::{Keys, scraped_among};
@@ -68,16 +68,11 @@ fn host_search(label: &str, hosts: &[String]) -> String {
 
 /// Returns the hosts that the service's messages and spans come from.
 async fn hosts(service: &Service) -> Result<Vec<String>, ViewError> {
-    let time = service.request.range.condition("timestamp");
-    let of = |table: Table, host: &str| {
-        let rows = filter(table, &service.rows(table, ""))?.to_sql();
-        Ok::<_, ViewError>(format!("select {host} as host from {} where {time} and ({rows}) group by 1", table.name()))
-    };
     let sql = format!(
         "select host from ({} union {}) where length(host) between 1 and {HOST_CHARACTERS_MAX} \
          order by 1 limit {HOSTS_MAX}",
-        of(Table::Messages, "hostname")?,
-        of(Table::Spans, "resource_attributes['host.name']")?
+        service.distinct(Table::Messages, "hostname", "host")?,
+        service.distinct(Table::Spans, "resource_attributes['host.name']", "host")?
     );
     Ok(service.request.query(&sql).await?.texts())
 }
