@@ -150,25 +150,20 @@ impl Draft {
         (kind, name): (Kind, String),
         read: impl FnOnce(&str) -> Result<Fields, Vec<String>>,
     ) -> Result<Draft, Box<Page>> {
-        let item = match library.get(kind, &name).await {
-            Ok(Some(item)) if item.can_be_changed_by(&request.rights) => item,
-            Ok(Some(_)) => {
-                let mut page = refusal(request, &Error::OtherLoggers);
-                page.now(html! { p { (copy_link(request, kind, &name)) } });
-                return Err(page.into());
-            }
-            Ok(None) => return Err(not_found(request, kind, html! {}).into()),
-            Err(error) => return Err(refusal(request, &error).into()),
-        };
+        let refused = |error: Error| Box::new(refusal(request, &error));
+        let missing = |reasons: Markup| Box::new(not_found(request, kind, reasons));
+        let item = library.get(kind, &name).await.map_err(refused)?.ok_or_else(|| missing(html! {}))?;
+        if !item.can_be_changed_by(&request.rights) {
+            let mut page = refused(Error::OtherLoggers);
+            page.now(html! { p { (copy_link(request, kind, &name)) } });
+            return Err(page);
+        }
         let text = match request.get(EARLIER).and_then(|version| version.parse().ok()) {
             None => item.text,
-            Some(version) => match library.version(kind, &name, version).await {
-                Ok(Some(earlier)) => earlier.text,
-                Ok(None) => {
-                    return Err(not_found(request, kind, html! { p { "This version is no longer kept." } }).into());
-                }
-                Err(error) => return Err(refusal(request, &error).into()),
-            },
+            Some(version) => {
+                let earlier = library.version(kind, &name, version).await.map_err(refused)?;
+                earlier.ok_or_else(|| missing(html! { p { "This version is no longer kept." } }))?.text
+            }
         };
         let mut draft = Draft::new(kind, Some(name), Fields::default());
         match text.map_err(|damage| vec![format!("The saved file {damage}")]).and_then(|text| read(&text)) {
