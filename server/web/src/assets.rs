@@ -10,7 +10,7 @@
 use crate::site::Site;
 use axum::Router;
 use axum::extract::Path;
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bytes::Bytes;
@@ -115,16 +115,13 @@ fn respond(name: &str, headers: &HeaderMap) -> Response {
     let Some(asset) = ASSETS.iter().find(|asset| asset.name == name) else {
         return (StatusCode::NOT_FOUND, "no such file").into_response();
     };
-    let fixed = [
-        (header::CONTENT_TYPE, HeaderValue::from_static(media_type(name))),
-        (header::CACHE_CONTROL, HeaderValue::from_static(CACHE)),
-        (header::VARY, HeaderValue::from_static("accept-encoding")),
-    ];
+    let fixed =
+        [(header::CONTENT_TYPE, media_type(name)), (header::CACHE_CONTROL, CACHE), (header::VARY, "accept-encoding")];
     let accepted = headers.get(header::ACCEPT_ENCODING).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let is_packed =
         accepted.split(',').any(|coding| coding.split(';').next().is_some_and(|name| name.trim() == "gzip"));
     if is_packed && let Some(packed) = asset.packed() {
-        return (fixed, [(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"))], packed).into_response();
+        return (fixed, [(header::CONTENT_ENCODING, "gzip")], packed).into_response();
     }
     (fixed, Bytes::from_static(asset.plain)).into_response()
 }

@@ -8,7 +8,7 @@ use crate::request::RequestContext;
 use crate::round;
 use crate::view::{layout, mesh_presence};
 use axum::body::{Body, Bytes};
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures::future::{BoxFuture, FutureExt, ready};
 use futures::stream::{self, BoxStream, FuturesOrdered, StreamExt};
@@ -196,9 +196,9 @@ impl IntoResponse for Page {
         let chunks = chunks.flatten();
         let body = Body::from_stream(chunks.map(|chunk| Ok::<_, Infallible>(Bytes::from(chunk))));
         let headers = [
-            (header::CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8")),
+            (header::CONTENT_TYPE, "text/html; charset=utf-8"),
             // Forbid caching: a cached page would show outdated data, and its URL can contain SQL.
-            (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
+            (header::CACHE_CONTROL, "no-store"),
         ];
         (self.status, headers, body).into_response()
     }
