@@ -161,12 +161,9 @@ body.addEventListener("metlog:opened", () => {
 });
 
 document.addEventListener("visibilitychange", () => {
-  if (!document.hidden) {
-    connect();
-    return;
-  }
-  clearTimeout(timer);
-  connection?.abort();
+  // While the tab is hidden, `connect` only ends the connection.
+  connect();
+  if (!document.hidden) return;
   say("Paused while the tab is hidden", false);
   take({ gap: "Logs that arrived while the tab was hidden are not shown", isLasting: true });
 });

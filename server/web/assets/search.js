@@ -1,6 +1,7 @@
 // The search boxes: offers the names of fields, and their values, for the term that is being typed. A chart's boxes
 // for one field get only names.
 import { onServer } from "./address.js";
+import { create } from "./elements.js";
 
 /** How long typing must pause before the server is asked. */
 const PAUSE_MS = 150;
@@ -10,8 +11,7 @@ const NAME = String.raw`[A-Za-z_@][\w@.-]*`;
 const VALUE = new RegExp(String.raw`(?:^|[\s(!-])(${NAME})(?::|!?=)(?:\((?:[^()]*[\s,])?)?("[^"]*|[^\s()"]*)$`);
 const WORD = new RegExp(String.raw`(?:^|[\s(])[-!]?(${NAME})$`);
 
-const list = document.createElement("datalist");
-list.id = "completions";
+const list = create("datalist", { id: "completions" });
 let pending = new AbortController();
 
 /** Fills the list for the end of a box's text.
@@ -40,8 +40,7 @@ async function offer(box, signal) {
   const offered = await response.json();
   const before = text.slice(0, text.length - typed.length);
   list.replaceChildren(...offered.map((word) => {
-    const option = document.createElement("option");
-    option.value = `${before}${word}${value || isField ? "" : ":"}`;
+    const option = create("option", { value: `${before}${word}${value || isField ? "" : ":"}` });
     // A browser lists only the options whose value or label contains the box's text.
     if (!option.value.toLowerCase().includes(text.toLowerCase())) option.label = text;
     return option;
@@ -65,5 +64,3 @@ document.addEventListener("focusin", (event) => {
   list.replaceChildren();
   if (event.target instanceof window.HTMLInputElement && event.target.hasAttribute("data-field")) complete(event);
 });
-
-export {};

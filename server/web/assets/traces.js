@@ -67,19 +67,16 @@ const read = () => JSON.parse(localStorage.getItem(SAVED) ?? "[]");
 function saved() {
   const list = document.querySelector(".saved");
   if (!list) return;
-  const show = () => {
-    const all = read();
-    list.hidden = all.length === 0;
-    list.querySelector("ul").replaceChildren(...all.map(({ name, search }, at) => {
-      const remove = create("button", { type: "button", title: `Forget ${name}` }, "×");
-      remove.addEventListener("click", () => {
-        localStorage.setItem(SAVED, JSON.stringify(read().filter((_, other) => other !== at)));
-        show();
-      });
-      return create("li", {}, create("a", { href: onServer(`/traces?${search}`).href }, name), " ", remove);
-    }));
-  };
-  show();
+  const all = read();
+  list.hidden = all.length === 0;
+  list.querySelector("ul").replaceChildren(...all.map(({ name, search }, at) => {
+    const remove = create("button", { type: "button", title: `Forget ${name}` }, "×");
+    remove.addEventListener("click", () => {
+      localStorage.setItem(SAVED, JSON.stringify(read().filter((_, other) => other !== at)));
+      saved();
+    });
+    return create("li", {}, create("a", { href: onServer(`/traces?${search}`).href }, name), " ", remove);
+  }));
 }
 
 /** A file that is chosen is opened. */
