@@ -39,9 +39,14 @@ impl Body {
         Ok((Body { bytes, encoding, bytes_max }, room))
     }
 
-    /// A body that is compressed with Snappy, although no header says so.
-    pub(super) fn from_snappy(bytes: Vec<u8>, bytes_max: usize) -> Body {
-        Body { bytes, encoding: Encoding::Snappy, bytes_max }
+    /// A body whose encoding is not given by `Content-Encoding`.
+    pub(super) fn new(bytes: Vec<u8>, encoding: Encoding, bytes_max: usize) -> Body {
+        Body { bytes, encoding, bytes_max }
+    }
+
+    /// True if no bytes were sent.
+    pub(super) fn is_empty(&self) -> bool {
+        self.bytes.is_empty()
     }
 
     /// True if `Content-Encoding` names Snappy.
@@ -49,9 +54,14 @@ impl Body {
         self.encoding == Encoding::Snappy
     }
 
+    /// Decompresses the body.
+    pub(super) fn inflate(self, room: &mut Room) -> Result<Vec<u8>, Failure> {
+        inflate(self.encoding, self.bytes, self.bytes_max, room)
+    }
+
     /// Decompresses the body, and reserves the memory to journal it.
     pub(super) fn into_bytes(self, room: &mut Room) -> Result<Vec<u8>, Failure> {
-        let body = inflate(self.encoding, self.bytes, self.bytes_max, room)?;
+        let body = self.inflate(room)?;
         room.grow(COPIES * body.len())?;
         Ok(body)
     }

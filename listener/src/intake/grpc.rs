@@ -123,22 +123,15 @@ const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 const ACCEPTED: HeaderName = HeaderName::from_static("grpc-accept-encoding");
 const CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/grpc");
 
-/// The message of a call, still compressed.
-#[derive(Debug)]
-pub struct Call {
-    /// The bytes of the message, without the prefix.
-    pub message: Vec<u8>,
-    /// How the message is compressed.
-    pub encoding: Encoding,
-    /// The memory reserved for the message.
-    pub room: Room,
-}
-
-/// Reads a call's single message, up to `bytes_max`.
+/// Reads a call's single message, which has at most `bytes_max` bytes, both before and after decompression.
 ///
 /// # Errors
 /// If the message is too long, incomplete or compressed in an unknown way, or there is no memory for it.
-pub async fn receive(submit: &Submit, request: Request, bytes_max: usize) -> Result<Call, Failure> {
+pub(super) async fn receive(
+    submit: &Submit,
+    request: Request,
+    bytes_max: usize,
+) -> Result<(body::Body, Room), Failure> {
     let (head, body) = request.into_parts();
     let (mut bytes, room) = body::read(submit, &head, body, bytes_max + PREFIX_BYTES).await?;
     let malformed = || Failure::Invalid("the call must contain exactly one complete message".to_owned());
@@ -155,7 +148,7 @@ pub async fn receive(submit: &Submit, request: Request, bytes_max: usize) -> Res
     };
     let encoding = encoding.ok_or(Failure::Unsupported("`grpc-encoding` must be gzip, zstd, snappy or identity"))?;
     bytes.drain(..PREFIX_BYTES);
-    Ok(Call { message: bytes, encoding, room })
+    Ok((body::Body::new(bytes, encoding, bytes_max), room))
 }
 
 /// The response to a successful call.

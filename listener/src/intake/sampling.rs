@@ -1,7 +1,7 @@
 //! Serves sampling strategies to tracing clients: over HTTP like Jaeger's agent and collector, and over gRPC like
 //! Jaeger's sampling manager.
 use crate::intake::connections::service::{Server, Service};
-use crate::intake::grpc::{Call, Status, receive, respond, unimplemented};
+use crate::intake::grpc::{Status, receive, respond, unimplemented};
 use crate::intake::submit::Submit;
 use crate::sampling::strategy::{Pick, Strategy};
 use axum::extract::{Request, State};
@@ -99,12 +99,10 @@ fn service(query: &str) -> Option<String> {
 
 /// Handles the gRPC method `GetSamplingStrategy`.
 pub async fn grpc(State(submit): State<Submit>, request: Request) -> Response {
-    let Call { message, encoding, mut room } = match receive(&submit, request, NAME_BYTES_MAX).await {
-        Ok(call) => call,
-        Err(failure) => return Status::from(failure).into_response(),
-    };
-    let message = match crate::intake::inflate::inflate(encoding, message, NAME_BYTES_MAX, &mut room) {
-        Ok(message) => message,
+    let received = receive(&submit, request, NAME_BYTES_MAX).await;
+    let inflated = received.and_then(|(body, mut room)| body.inflate(&mut room).map(|message| (message, room)));
+    let (message, _room) = match inflated {
+        Ok(inflated) => inflated,
         Err(failure) => return Status::from(failure).into_response(),
     };
     let mut service = String::new();

@@ -107,7 +107,9 @@ impl Intake {
         let (logger, id) = address(request.uri().path()).map_err(Failure::NotFound)?;
         self.config.allow(&logger, request.headers(), wall_seconds())?;
         let source = peer_of(&request);
-        let ReadBody { body, items, room } = read_items(&self.submit, request).await?;
+        let (body, mut room) = Body::read(&self.submit, request, BODY_BYTES_MAX).await?;
+        let body = body.into_text(&mut room)?;
+        let items: Vec<_> = split_within(&body, ITEMS_MAX, &mut room)?.into_iter().map(<[u8]>::to_vec).collect();
         if items.is_empty() {
             return Err(Failure::Empty);
         }
@@ -149,20 +151,6 @@ impl Intake {
         }
         Ok(created(&id.unwrap_or_else(new_id), &submitted.rejected))
     }
-}
-
-/// A request's body and a copy of each message, with their memory reservation.
-struct ReadBody {
-    body: Vec<u8>,
-    items: Vec<Vec<u8>>,
-    room: Room,
-}
-
-async fn read_items(submit: &Submit, request: Request) -> Result<ReadBody, Failure> {
-    let (body, mut room) = Body::read(submit, request, BODY_BYTES_MAX).await?;
-    let text = body.into_text(&mut room)?;
-    let items = split_within(&text, ITEMS_MAX, &mut room)?.into_iter().map(<[u8]>::to_vec).collect();
-    Ok(ReadBody { body: text, items, room })
 }
 
 /// 201 with the id. Rejections are reported in headers, since the body is the id.

@@ -1,7 +1,7 @@
 //! OTLP over gRPC: the `Export` method of the trace, logs and metrics services.
-use super::{Form, REFUSAL_REASONS, REQUEST_BYTES_MAX, Received, export, response};
+use super::{Form, REFUSAL_REASONS, REQUEST_BYTES_MAX, export, response};
 use crate::intake::failure::Failure;
-use crate::intake::grpc::{Call, Status, receive, respond};
+use crate::intake::grpc::{Status, receive, respond};
 use crate::intake::peer::peer_of;
 use crate::intake::submit::{Submit, Whole};
 use axum::Router;
@@ -29,6 +29,6 @@ async fn handle_export(State(submit): State<Submit>, request: Request, signal: S
 /// Reads a call's request, and returns once it is on disk.
 async fn take(submit: &Submit, request: Request, signal: Signal) -> Result<Whole, Failure> {
     let source = peer_of(&request);
-    let Call { message, encoding, room } = receive(submit, request, REQUEST_BYTES_MAX).await?;
-    export(submit, Received { signal, form: Form::Protobuf, encoding, bytes: message }, source, room).await
+    let (body, room) = receive(submit, request, REQUEST_BYTES_MAX).await?;
+    export(submit, signal, Form::Protobuf, body, source, room).await
 }

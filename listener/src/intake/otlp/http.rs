@@ -1,14 +1,11 @@
 //! OTLP over HTTP: `POST /v1/traces`, `/v1/logs` and `/v1/metrics`, protobuf or JSON, compressed or not.
 //!
 //! A response uses the request's format. 503 says when to retry; other errors are final.
-use super::{
-    Form, PartialSuccess, REFUSAL_REASONS, REQUEST_BYTES_MAX, Received, export, partial, rejected_name, response,
-};
-use crate::intake::body;
+use super::{Form, PartialSuccess, REFUSAL_REASONS, REQUEST_BYTES_MAX, export, partial, rejected_name, response};
+use crate::intake::body::Body;
 use crate::intake::cors;
 use crate::intake::failure::Failure;
 use crate::intake::grpc::{self, Code, Status};
-use crate::intake::inflate::{Encoding, UNSUPPORTED};
 use crate::intake::peer::peer_of;
 use crate::intake::submit::{Submit, Whole};
 use axum::Router;
@@ -90,11 +87,9 @@ async fn handle_export(State(submit): State<Submit>, request: Request, signal: S
 /// Reads a request, and returns once it is on disk.
 async fn take(submit: &Submit, request: Request, signal: Signal) -> Result<Whole, Failure> {
     let source = peer_of(&request);
-    let (head, body) = request.into_parts();
-    let form = form_of(&head.headers).ok_or(Failure::Unsupported(CONTENT_TYPES))?;
-    let encoding = Encoding::from_headers(&head.headers).ok_or(Failure::Unsupported(UNSUPPORTED))?;
-    let (bytes, room) = body::read(submit, &head, body, REQUEST_BYTES_MAX).await?;
-    export(submit, Received { signal, form, encoding, bytes }, source, room).await
+    let form = form_of(request.headers()).ok_or(Failure::Unsupported(CONTENT_TYPES))?;
+    let (body, room) = Body::read(submit, request, REQUEST_BYTES_MAX).await?;
+    export(submit, signal, form, body, source, room).await
 }
 
 fn refusal(form: Form, status: StatusCode, code: Code, message: &str) -> Response {

@@ -7,9 +7,9 @@ mod grpc;
 mod http;
 mod unique;
 
+use super::body::Body;
 use super::connections::service::{Server, Service};
 use super::failure::{Failure, Reasons};
-use super::inflate::{Encoding, inflate};
 use super::submit::{Room, Submit, Whole};
 use crate::pipeline::Source;
 use metlog_formats::otlp::proto::put_bytes;
@@ -42,28 +42,25 @@ enum Form {
     Json,
 }
 
-/// A request as received.
-#[derive(Debug)]
-struct Received {
-    signal: Signal,
-    form: Form,
-    encoding: Encoding,
-    bytes: Vec<u8>,
-}
-
 fn service(submit: Submit) -> Service {
     Service::Http(http::router(&submit).merge(grpc::router()).with_state(submit))
 }
 
 /// Journals a request, and returns once the request is on disk. The result has the numbers of accepted and rejected
 /// items (spans, log records or data points).
-async fn export(submit: &Submit, received: Received, source: Source, room: Room) -> Result<Whole, Failure> {
-    let signal = received.signal;
+async fn export(
+    submit: &Submit,
+    signal: Signal,
+    form: Form,
+    body: Body,
+    source: Source,
+    room: Room,
+) -> Result<Whole, Failure> {
     // Two identical requests with span IDs or timestamps can only be a retry, so the second is not stored.
     let is_unique = move |request: &[u8]| unique::is_unique(signal, request);
     let metrics_submit = (signal == Signal::Metrics).then(|| submit.clone());
     let prepare = move |room: &mut Room| {
-        let request = to_journal(received, room)?;
+        let request = to_journal(signal, form, body, room)?;
         if let Some(submit) = &metrics_submit {
             // If a reload has changed the labels that the configuration adds, end the gauges that have the old labels
             // before the new points are journaled.
@@ -75,9 +72,8 @@ async fn export(submit: &Submit, received: Received, source: Source, room: Room)
 }
 
 /// The request as protobuf, with its outer structure validated.
-fn to_journal(received: Received, room: &mut Room) -> Result<Vec<u8>, Failure> {
-    let Received { signal, form, encoding, bytes } = received;
-    let mut bytes = inflate(encoding, bytes, REQUEST_BYTES_MAX, room)?;
+fn to_journal(signal: Signal, form: Form, body: Body, room: &mut Room) -> Result<Vec<u8>, Failure> {
+    let mut bytes = body.inflate(room)?;
     if form == Form::Json {
         room.grow(JSON_COPIES * bytes.len())?;
         bytes = json::to_protobuf(signal.request(), &bytes).map_err(|invalid| Failure::Invalid(invalid.0))?;

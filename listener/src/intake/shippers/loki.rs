@@ -3,6 +3,7 @@ use super::Intake;
 use crate::clock::wall_seconds;
 use crate::intake::body::{BODY_BYTES_MAX, Body};
 use crate::intake::failure::{Failure, Reasons};
+use crate::intake::inflate::Encoding;
 use crate::intake::response::refusal;
 use crate::intake::submit::Room;
 use axum::extract::{Request, State};
@@ -29,7 +30,7 @@ async fn serve(intake: &Intake, request: Request) -> Result<Response, Failure> {
             body.into_bytes(room)
         } else {
             // Loki's protobuf is always compressed with Snappy, inside any encoding that the header names.
-            Body::from_snappy(body.into_bytes(room)?, BODY_BYTES_MAX).into_bytes(room)
+            Body::new(body.into_bytes(room)?, Encoding::Snappy, BODY_BYTES_MAX).into_bytes(room)
         }
     };
     let decode = if is_json { loki::read_json } else { loki::read_protobuf };

@@ -2,7 +2,7 @@
 use super::{JAEGER_REASONS, REQUEST_BYTES_MAX, RequestFormat, Unreadable, refused, take};
 use crate::intake::connections::service::{Server, Service};
 use crate::intake::failure::Failure;
-use crate::intake::grpc::{Call, Code, Status, receive, respond, unimplemented};
+use crate::intake::grpc::{Code, Status, receive, respond, unimplemented};
 use crate::intake::peer::peer_of;
 use crate::intake::submit::{Submit, Whole};
 use axum::Router;
@@ -42,12 +42,12 @@ async fn not_found(State(submit): State<Submit>, request: Request) -> Response {
 /// Reads a call's spans, and returns once they are on disk.
 async fn take_call(submit: &Submit, request: Request) -> Result<Whole, Failure> {
     let source = peer_of(&request);
-    let Call { message, encoding, room } = receive(submit, request, REQUEST_BYTES_MAX).await?;
+    let (message, room) = receive(submit, request, REQUEST_BYTES_MAX).await?;
     // An empty request has no spans to journal, and no bytes by which the decoder could identify its format.
     if message.is_empty() {
         return Ok(Whole::default());
     }
-    take(submit, POST_SPANS, encoding, message, source, room).await
+    take(submit, POST_SPANS, message, source, room).await
 }
 
 async fn post_spans(State(submit): State<Submit>, request: Request) -> Response {

@@ -12,9 +12,8 @@ pub use jaeger_http::JAEGER_HTTP;
 pub use scribe::{MILO, SCRIBE};
 pub use zipkin::ZIPKIN;
 
-use super::body;
+use super::body::Body;
 use super::failure::{Failure, Reasons};
-use super::inflate::{Encoding, UNSUPPORTED, inflate};
 use super::peer::peer_of;
 use super::submit::{Room, Submit, Whole};
 use crate::pipeline::Source;
@@ -60,13 +59,12 @@ pub(super) struct RequestFormat {
 async fn take(
     submit: &Submit,
     format: RequestFormat,
-    encoding: Encoding,
-    bytes: Vec<u8>,
+    body: Body,
     source: Source,
     room: Room,
 ) -> Result<Whole, Failure> {
     let prepare = move |room: &mut Room| {
-        let bytes = inflate(encoding, bytes, REQUEST_BYTES_MAX, room)?;
+        let bytes = body.inflate(room)?;
         // Reserve memory for the body, and for the copy that `to_journal` may make.
         room.grow(2 * bytes.len())?;
         (format.to_journal)(bytes).map_err(|error| Failure::Invalid(error.to_string()))
@@ -78,10 +76,8 @@ async fn take(
 async fn take_http(submit: &Submit, request: Request, format: RequestFormat) -> Response {
     let read_and_take = |request: Request| async move {
         let source = peer_of(&request);
-        let (head, body) = request.into_parts();
-        let encoding = Encoding::from_headers(&head.headers).ok_or(Failure::Unsupported(UNSUPPORTED))?;
-        let (bytes, room) = body::read(submit, &head, body, REQUEST_BYTES_MAX).await?;
-        take(submit, format, encoding, bytes, source, room).await
+        let (body, room) = Body::read(submit, request, REQUEST_BYTES_MAX).await?;
+        take(submit, format, body, source, room).await
     };
     match submit.attempt(format.reasons, request, read_and_take).await {
         Err(failure) => failure_response(&failure),

@@ -5,6 +5,7 @@
 //! sequence number that the reply repeats, and then the arguments. The one argument of `Log` is a list of entries,
 //! which is journaled as it is.
 use super::{REQUEST_BYTES_MAX, RequestFormat, Unreadable, take};
+use crate::intake::body::Body;
 use crate::intake::connections::service::{Server, Service, Stream};
 use crate::intake::failure::{Failure, Reasons, Unavailable};
 use crate::intake::inflate::Encoding;
@@ -124,7 +125,8 @@ async fn take_call(stream: &mut Stream, length: usize, peer: SocketAddr, submit:
     let outcome = match method(&frame).map_err(|error| Failure::Invalid(error.reason().to_owned()))? {
         Method::Unknown => Ok(Reply::Exception(UNKNOWN_METHOD, "unknown method".to_owned())),
         Method::Log { start, end } => {
-            let taken = take(submit, LOG, Encoding::Identity, frame[start..end].to_vec(), Some(peer), room).await;
+            let entries = Body::new(frame[start..end].to_vec(), Encoding::Identity, REQUEST_BYTES_MAX);
+            let taken = take(submit, LOG, entries, Some(peer), room).await;
             // Reply OK even if some entries were rejected: those are counted, and a retry would be rejected too.
             taken.map(|_| Reply::Result(OK))
         }
