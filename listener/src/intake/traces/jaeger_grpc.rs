@@ -12,12 +12,8 @@ use axum::routing::post;
 use metlog_formats::jaeger;
 
 /// This server's entry in `SERVERS`.
-pub static JAEGER_GRPC: Server = Server {
-    key: "jaeger_grpc",
-    name: "listener.jaeger_grpc",
-    default_port: 14250,
-    service: |submit| Service::Http(router(submit)),
-};
+pub static JAEGER_GRPC: Server =
+    Server { key: "jaeger_grpc", name: "listener.jaeger_grpc", default_port: 14250, service };
 
 const POST_SPANS: RequestFormat = RequestFormat {
     code: jaeger::CODE,
@@ -26,12 +22,12 @@ const POST_SPANS: RequestFormat = RequestFormat {
     to_journal: |bytes| if jaeger::request::is_post_spans(&bytes) { Ok(bytes) } else { Err(Unreadable::JaegerProto) },
 };
 
-fn router(submit: Submit) -> Router {
-    Router::new()
+fn service(submit: Submit) -> Service {
+    let router = Router::new()
         .route("/jaeger.api_v2.CollectorService/PostSpans", post(post_spans))
         .route(crate::intake::sampling::GRPC_PATH, post(crate::intake::sampling::grpc))
-        .fallback(not_found)
-        .with_state(submit)
+        .fallback(not_found);
+    Service::Http(router.with_state(submit))
 }
 
 async fn not_found(State(submit): State<Submit>, request: Request) -> Response {

@@ -12,12 +12,8 @@ use axum::routing::{get, post};
 use metlog_formats::jaeger;
 
 /// This server's entry in `SERVERS`.
-pub static JAEGER_HTTP: Server = Server {
-    key: "jaeger_http",
-    name: "listener.jaeger_http",
-    default_port: 14268,
-    service: |submit| Service::Http(router(submit)),
-};
+pub static JAEGER_HTTP: Server =
+    Server { key: "jaeger_http", name: "listener.jaeger_http", default_port: 14268, service };
 
 const BATCH: RequestFormat = RequestFormat {
     code: jaeger::CODE,
@@ -26,14 +22,14 @@ const BATCH: RequestFormat = RequestFormat {
     to_journal: |bytes| jaeger::request::batch(&bytes).map_err(Unreadable::JaegerThrift),
 };
 
-fn router(submit: Submit) -> Router {
-    crate::intake::openapi::JAEGER
+fn service(submit: Submit) -> Service {
+    let router = crate::intake::openapi::JAEGER
         .register(Router::new(), Router::route, [("/api/traces", post(traces))])
         // Jaeger's clients can also fetch strategies from the collector. The OpenAPI description lists this path with
         // the sampling server.
         .route("/api/sampling", get(crate::intake::sampling::strategy))
-        .fallback(not_found)
-        .with_state(submit)
+        .fallback(not_found);
+    Service::Http(router.with_state(submit))
 }
 
 async fn not_found(State(submit): State<Submit>, request: Request) -> StatusCode {

@@ -15,12 +15,7 @@ use metlog_formats::zipkin::{self, request};
 use tower::ServiceExt;
 
 /// This server's entry in `SERVERS`.
-pub static ZIPKIN: Server = Server {
-    key: "zipkin",
-    name: "listener.zipkin",
-    default_port: 9411,
-    service: |submit| Service::Http(router(submit)),
-};
+pub static ZIPKIN: Server = Server { key: "zipkin", name: "listener.zipkin", default_port: 9411, service };
 
 const REASONS: Reasons = Reasons { unreadable: "zipkin_unreadable", ..Reasons::GENERAL };
 const NOT_FOUND: &str = "no such path: send spans to /api/v2/spans";
@@ -56,14 +51,14 @@ const PROTO: RequestFormat = RequestFormat {
     },
 };
 
-fn router(submit: Submit) -> Router {
+fn service(submit: Submit) -> Service {
     let routes = [("/api/v1/spans", post(v1).fallback(read)), ("/api/v2/spans", post(v2).fallback(read))];
     let add = |router: Router<Submit>, path: &str, methods: axum::routing::MethodRouter<Submit>| {
         router.route(path, methods.clone()).route(&format!("/zipkin{path}"), methods)
     };
     let router = crate::intake::openapi::ZIPKIN.register(Router::new(), add, routes);
     let cors = from_fn_with_state(submit.clone(), cors::open_posts);
-    router.route_layer(cors).fallback(read).with_state(submit)
+    Service::Http(router.route_layer(cors).fallback(read).with_state(submit))
 }
 
 /// Passes any other request to the read API, if one is installed.
