@@ -300,14 +300,11 @@ impl Inner {
     /// Starts a thread for each socket. A socket's position in `sources` is the number of its worker.
     fn start_intake(&mut self, sources: Vec<intake::Source>) -> std::io::Result<()> {
         for (worker, source) in sources.into_iter().enumerate() {
-            let state = source.state();
-            self.sockets.extend(state.clone());
-            // Only a datagram socket has a `state`, which holds its statistics. The threads of datagram sockets form a
-            // group of their own, because a stop ends them last.
-            let threads = if state.is_some() { &self.datagrams } else { &self.intake };
+            // The threads of datagram sockets form a group of their own, because a stop ends them last.
+            let threads = if source.receives_datagrams() { &self.datagrams } else { &self.intake };
             // Through `end`, a stop asks the thread to catch up with its socket, and later to exit.
             let end = self.barrier.add_reader(threads.end_flag());
-            let thread = source.start(self.pipeline.ingest.clone(), worker, state, end, &self.tls)?;
+            let thread = source.start(self.pipeline.ingest.clone(), worker, &mut self.sockets, end, &self.tls)?;
             threads.add(thread);
         }
         Ok(())

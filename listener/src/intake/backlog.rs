@@ -9,30 +9,19 @@ const LIMIT_FILE: &str = "/proc/sys/net/unix/max_dgram_qlen";
 /// The requested limit: about 1 ms of traffic from a fast sender.
 const WANTED_DATAGRAMS: u64 = 512;
 
-/// Raises the limit, if permitted, before the first Unix datagram socket is created, and reports the effective value.
-#[derive(Debug, Default)]
-pub(super) struct Backlog {
-    is_done: bool,
-}
-
-impl Backlog {
-    /// Raises the limit, on the first call only.
-    pub fn ensure(&mut self) {
-        if !self.is_done {
-            self.is_done = true;
-            match raise(Path::new(LIMIT_FILE)) {
-                LimitOutcome::Enough => (),
-                LimitOutcome::Raised(before) => tracing::info!(
-                    "net.unix.max_dgram_qlen raised from {before} to {WANTED_DATAGRAMS}: this is the queue length of \
-                     Unix datagram sockets"
-                ),
-                LimitOutcome::Small(limit) => tracing::warn!(
-                    "Unix datagram sockets queue only {limit} datagrams (net.unix.max_dgram_qlen): larger bursts \
-                     fail at the sender and are not counted here; set it to {WANTED_DATAGRAMS}, or use a stream \
-                     socket"
-                ),
-            }
-        }
+/// Raises the limit, if permitted, and reports the effective value. Must run before a Unix datagram socket is created.
+pub(super) fn ensure() {
+    match raise(Path::new(LIMIT_FILE)) {
+        LimitOutcome::Enough => (),
+        LimitOutcome::Raised(before) => tracing::info!(
+            "net.unix.max_dgram_qlen raised from {before} to {WANTED_DATAGRAMS}: this is the queue length of \
+             Unix datagram sockets"
+        ),
+        LimitOutcome::Small(limit) => tracing::warn!(
+            "Unix datagram sockets queue only {limit} datagrams (net.unix.max_dgram_qlen): larger bursts \
+             fail at the sender and are not counted here; set it to {WANTED_DATAGRAMS}, or use a stream \
+             socket"
+        ),
     }
 }
 

@@ -39,11 +39,10 @@ pub use receive::SocketState;
 
 use crate::config::{At, Config, Listen, Options};
 use crate::pipeline::{Ingest, Inlet};
-use backlog::Backlog;
 use bind::Bound;
 use ending::Ending;
 use metlog_formats::{Socket, Transport};
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::thread::JoinHandle;
 use tls::PortTls;
 
@@ -74,15 +73,12 @@ enum SourceKind {
 /// The first bind failure, with its address.
 pub fn bind_all(config: &Config, options: &Options, left_out: &mut Vec<String>) -> std::io::Result<Vec<Source>> {
     let mut sources = Vec::new();
-    let mut backlog = Backlog::default();
+    let raise_backlog = Once::new();
     // Bind the configured addresses first, so that a default never takes an address that was asked for.
     let (defaults, configured): (Vec<_>, Vec<_>) = config.sockets.iter().partition(|listen| listen.is_default);
-    for listen in configured {
-        bind_one(listen, config, options, &mut backlog, &mut sources)?;
-    }
-    for listen in defaults {
-        match bind_one(listen, config, options, &mut backlog, &mut sources) {
-            Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => {
+    for listen in configured.into_iter().chain(defaults) {
+        match bind_one(listen, config, options, &raise_backlog, &mut sources) {
+            Err(error) if listen.is_default && error.kind() == std::io::ErrorKind::AddrInUse => {
                 let At::Addresses(addresses) = &listen.at else { return Err(error) };
                 left_out.extend(addresses.iter().map(|address| server::in_use(listen.socket.key, *address)));
             }
@@ -92,13 +88,13 @@ pub fn bind_all(config: &Config, options: &Options, left_out: &mut Vec<String>) 
     Ok(sources)
 }
 
-/// Binds the sockets of one input, and adds them to `sources`. `backlog` raises the queue length of Unix datagram
-/// sockets.
+/// Binds the sockets of one input, and adds them to `sources`. `raise_backlog` guards raising the queue length of Unix
+/// datagram sockets.
 fn bind_one(
     listen: &Listen,
     config: &Config,
     options: &Options,
-    backlog: &mut Backlog,
+    raise_backlog: &Once,
     sources: &mut Vec<Source>,
 ) -> std::io::Result<()> {
     let socket = listen.socket;
@@ -114,7 +110,7 @@ fn bind_one(
             add(address, SourceKind::Lines(listener));
         }
         (At::Path(path), _) => {
-            backlog.ensure();
+            raise_backlog.call_once(backlog::ensure);
             let bound = bind::unix(path, unix, config.receive_buffer)?;
             add(bound.address.clone(), SourceKind::Datagrams(bound));
         }
@@ -137,20 +133,13 @@ fn bind_one(
 }
 
 impl Source {
-    /// Creates the statistics of a datagram socket; `None` for a stream socket.
-    pub fn state(&self) -> Option<Arc<SocketState>> {
-        match &self.kind {
-            SourceKind::Datagrams(bound) => {
-                let address = self.address.clone();
-                let receive_buffer = bound.receive_buffer;
-                Some(Arc::new(SocketState { address, receive_buffer, kernel_dropped: 0.into() }))
-            }
-            SourceKind::Lines(_) => None,
-        }
+    /// False for a stream socket.
+    pub fn receives_datagrams(&self) -> bool {
+        matches!(self.kind, SourceKind::Datagrams(_))
     }
 
     /// Starts receiving in a thread of its own, until `end` asks it to stop. The thread passes its input to the worker
-    /// with the index `worker` in the pipeline `ingest`. `state` is the result of [`Source::state`].
+    /// with the index `worker` in the pipeline `ingest`. A datagram socket adds its statistics to `states`.
     ///
     /// # Errors
     /// If the thread cannot be spawned.
@@ -158,27 +147,21 @@ impl Source {
         self,
         ingest: Arc<Ingest>,
         worker: usize,
-        state: Option<Arc<SocketState>>,
+        states: &mut Vec<Arc<SocketState>>,
         end: Ending,
         tls: &PortTls,
     ) -> std::io::Result<JoinHandle<()>> {
         let Source { socket, address, kind, syslog } = self;
         let thread = std::thread::Builder::new().name(format!("{}-{worker}", socket.name));
-        match (kind, state) {
-            (SourceKind::Datagrams(bound), Some(state)) => thread.spawn(move || {
-                receive::receive(
-                    &ingest,
-                    Inlet::for_input(worker, socket.key),
-                    socket.code,
-                    &bound,
-                    &state,
-                    end,
-                    syslog,
-                )
-            }),
-            // A datagram socket needs the statistics from `Source::state`.
-            (SourceKind::Datagrams(_), None) => Err(std::io::ErrorKind::InvalidInput.into()),
-            (SourceKind::Lines(listener), _) => {
+        match kind {
+            SourceKind::Datagrams(bound) => {
+                let receive_buffer = bound.receive_buffer;
+                let state = Arc::new(SocketState { address, receive_buffer, kernel_dropped: 0.into() });
+                states.push(Arc::clone(&state));
+                let inlet = Inlet::for_input(worker, socket.key);
+                thread.spawn(move || receive::receive(&ingest, inlet, socket.code, &bound, &state, end, syslog))
+            }
+            SourceKind::Lines(listener) => {
                 let tls = if socket.transport == Transport::TcpLines { tls.for_input(socket.key) } else { None };
                 thread.spawn(move || {
                     if let Err(error) = stream::accept(&ingest, worker, &socket, listener, end, tls.as_ref(), syslog) {
