@@ -68,12 +68,9 @@ pub fn decode(
         refusal: None,
         is_full: &is_full,
     };
-    let replayed = replay::replay(
-        AbortableReader { source: Cursor::new(segment), is_full: &is_full },
-        state,
-        label.sealed,
-        &mut rows,
-    );
+    let reader = AbortableReader { source: Cursor::new(segment), is_full: &is_full };
+    let record_bytes_max = usize::try_from(rows.room.bytes_max).unwrap_or(usize::MAX);
+    let replayed = replay::replay(reader, state, label.sealed, Some(record_bytes_max), &mut rows);
     if let Some(refusal) = rows.refusal {
         return Err(refusal);
     }
@@ -125,10 +122,6 @@ impl Collector for Rows<'_> {
     fn window(&mut self, window: Arc<Window>, rows: RecordBatch) {
         self.series = self.series.max(window.rows.len() as u64);
         self.rows(Table::Metrics, rows);
-    }
-
-    fn record_bytes_max(&self) -> Option<usize> {
-        Some(usize::try_from(self.room.bytes_max).unwrap_or(usize::MAX))
     }
 }
 

@@ -4,7 +4,7 @@
 //! [`Cold`] holds the files of the segment and of its start state open, so they stay readable after being deleted.
 //! [`decode_segment`] turns their bytes into rows, possibly in another process.
 use crate::config::scale::replayed_bytes_max;
-use crate::journal::replay::{self, Collected, Limited, Sealed};
+use crate::journal::replay::{self, Collected, Sealed};
 use crate::journal::segment::Segment;
 use crate::journal::state_file;
 use arrow::array::RecordBatch;
@@ -190,11 +190,12 @@ pub fn decode_compact_segment(description: &str, bytes: &[u8]) -> Result<TableMa
     let Some((state, segment)) = bytes.split_at_checked(state_bytes as usize) else {
         return Err(to_arrow_error(io::ErrorKind::UnexpectedEof.into()));
     };
-    let mut limited = Limited { collector: Collected::default(), record_bytes_max };
+    let mut collected = Collected::default();
     // Version 0.1 kept the start state in the first record of the segment, and later versions in the state file.
     let state = replay::state_in(segment).or_else(|| state_file::decode(state)).ok_or_else(|| {
         to_arrow_error(io::Error::new(io::ErrorKind::InvalidData, "the state of a segment cannot be read"))
     })?;
-    replay::replay(io::Cursor::new(segment), state, sealed, &mut limited).map_err(to_arrow_error)?;
-    Ok(limited.collector.rows)
+    replay::replay(io::Cursor::new(segment), state, sealed, record_bytes_max, &mut collected)
+        .map_err(to_arrow_error)?;
+    Ok(collected.rows)
 }

@@ -16,12 +16,12 @@
 //!
 //! A replay with a memory limit *leaves out* each record that would exceed the limit, or that has ended an earlier
 //! replay. The record's messages count as accepted but are missing from the rows, so delivery sets the segment aside.
+//! The limit, `record_bytes_max`, is the most memory that decoding one record may take; `None` decodes every record.
 use crate::aggregate::{Aggregator, Closer, Closing};
-use crate::config::scale::replayed_bytes_max;
 use crate::journal::begin::Begin;
 use crate::journal::ordered::{self, Ordered};
 use crate::journal::reader::{Entry, Reader};
-use crate::journal::record::{Framing, Opened, Record, code, digest, input, is_fatal};
+use crate::journal::record::{Opened, Record, code, digest, input, is_fatal};
 use crate::journal::state_file::{self, StateAt};
 use crate::journal::{self, v01};
 use crate::ledger::Totals;
@@ -32,7 +32,6 @@ use metlog_formats::cost::{Terms, estimate};
 use metlog_formats::{Decoded, Revision, Scratch};
 use metlog_model::table::{Table, TableMap};
 use metlog_model::window::Window;
-use metlog_runtime::budget::Budget;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io::{self, Read, Seek};
@@ -76,38 +75,8 @@ pub trait Collector {
     fn rows(&mut self, table: Table, batch: RecordBatch);
     /// Receives a closed window, with its `metrics` rows, if any.
     fn window(&mut self, window: Arc<Window>, rows: RecordBatch);
-    /// The most memory that decoding one record may take; `None` to decode every record.
-    fn record_bytes_max(&self) -> Option<usize> {
-        None
-    }
     /// Learns the offset of the record that is decoded next, and then `None` once that is done.
     fn decodes(&mut self, _offset: Option<u64>) {}
-}
-
-/// Gives a collector a limit on the memory for one record.
-#[derive(Debug)]
-pub struct Limited<C> {
-    pub collector: C,
-    pub(super) record_bytes_max: Option<usize>,
-}
-
-impl<C> Limited<C> {
-    /// Limits a collector to what a listener with this budget can decode.
-    pub fn new(collector: C, budget: &Budget) -> Limited<C> {
-        Limited { collector, record_bytes_max: Some(replayed_bytes_max(budget)) }
-    }
-}
-
-impl<C: Collector> Collector for Limited<C> {
-    fn rows(&mut self, table: Table, batch: RecordBatch) {
-        self.collector.rows(table, batch);
-    }
-    fn window(&mut self, window: Arc<Window>, rows: RecordBatch) {
-        self.collector.window(window, rows);
-    }
-    fn record_bytes_max(&self) -> Option<usize> {
-        self.record_bytes_max
-    }
 }
 
 /// A collector that keeps everything in memory. Its batches may be [compact](metlog_model::streams).
@@ -257,7 +226,7 @@ pub fn state_within(folder: &Path, segment: u64, record_bytes_max: Option<usize>
     while from < segment {
         let sealed = self::head(&journal::path(folder, from + 1))?.map(|head| head.begin.sealed());
         let file = File::open(journal::path(folder, from))?;
-        state = replay(file, state, sealed, &mut Limited { collector: Discard, record_bytes_max })?.state();
+        state = replay(file, state, sealed, record_bytes_max, &mut Discard)?.state();
         from += 1;
     }
     Ok(Some(state))
@@ -271,9 +240,10 @@ pub fn segment(
     folder: &Path,
     number: u64,
     sealed: Option<Sealed>,
+    record_bytes_max: Option<usize>,
     collector: &mut dyn Collector,
 ) -> io::Result<Replayed> {
-    segment_from(folder, number, sealed, MissingState::Fail, collector)
+    segment_from(folder, number, sealed, MissingState::Fail, record_bytes_max, collector)
 }
 
 /// How to handle a missing state.
@@ -295,12 +265,13 @@ pub fn segment_from(
     number: u64,
     sealed: Option<Sealed>,
     missing: MissingState,
+    record_bytes_max: Option<usize>,
     collector: &mut dyn Collector,
 ) -> io::Result<Replayed> {
     let path = journal::path(folder, number);
     let file = File::open(&path)?;
     // During the search, another thread may write the state file and remove the previous segment, so look again.
-    let state = match state_within(folder, number, collector.record_bytes_max())? {
+    let state = match state_within(folder, number, record_bytes_max)? {
         None => state_file::read(folder, number),
         found => found,
     };
@@ -312,7 +283,7 @@ pub fn segment_from(
             return Err(io::Error::new(io::ErrorKind::InvalidData, lost));
         }
     };
-    replay(file, state, sealed, collector)
+    replay(file, state, sealed, record_bytes_max, collector)
         .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
 }
 
@@ -330,6 +301,7 @@ pub fn replay(
     segment: impl Read + Seek,
     state: StateAt,
     sealed: Option<Sealed>,
+    record_bytes_max: Option<usize>,
     collector: &mut dyn Collector,
 ) -> io::Result<Replayed> {
     let problem = "not a journal segment of this version, or its beginning is corrupt";
@@ -362,7 +334,7 @@ pub fn replay(
         records: 0,
         last_received_at,
     };
-    let mut reading = Reading::new(replayed, framing, collector);
+    let mut reading = Reading::new(replayed, record_bytes_max, collector);
     while let Some((range, entry)) = reader.next()? {
         match entry {
             Entry::Record(record, bytes) => reading.record(&record, bytes, range)?,
@@ -380,7 +352,7 @@ fn arrow_to_io(error: ArrowError) -> io::Error {
 /// A replay in progress.
 struct Reading<'k> {
     replayed: Replayed,
-    framing: Framing,
+    record_bytes_max: Option<usize>,
     scratch: Scratch,
     decoded: Decoded,
     /// The counts of this segment alone.
@@ -389,10 +361,17 @@ struct Reading<'k> {
 }
 
 impl<'k> Reading<'k> {
-    fn new(replayed: Replayed, framing: Framing, collector: &'k mut dyn Collector) -> Reading<'k> {
+    fn new(replayed: Replayed, record_bytes_max: Option<usize>, collector: &'k mut dyn Collector) -> Reading<'k> {
         let mut scratch = replayed.ordered.context.scratch();
         scratch.revision = replayed.ordered.revision;
-        Reading { replayed, framing, scratch, decoded: Decoded::default(), counted: Totals::default(), collector }
+        Reading {
+            replayed,
+            record_bytes_max,
+            scratch,
+            decoded: Decoded::default(),
+            counted: Totals::default(),
+            collector,
+        }
     }
 
     /// Applies one intact record. `bytes` is the raw record with its header, and `range` is its place in the file.
@@ -431,9 +410,9 @@ impl<'k> Reading<'k> {
         Ok(())
     }
 
-    /// If a record of datagrams cannot be decoded within the collector's limit, counts its messages and returns true.
+    /// If a record of datagrams cannot be decoded within the memory limit, counts its messages and returns true.
     fn leave_out_if_too_large(&mut self, record: &Record<'_>, is_fatal: bool) -> bool {
-        let Some(bytes_max) = self.collector.record_bytes_max() else { return false };
+        let Some(bytes_max) = self.record_bytes_max else { return false };
         let bytes_max = if is_fatal { 0 } else { bytes_max };
         let Opened { constants, positions, input } = record.open();
         let terms = Terms { constants: &constants, revision: self.scratch.revision, ..Terms::new(bytes_max) };
@@ -466,7 +445,7 @@ impl<'k> Reading<'k> {
     /// Applies a record of datagrams in three phases: `enter` updates the state that depends on journal order, `decode`
     /// builds the rows, and `settle` adds the metric values that decoding found, if any, to the open window.
     fn datagrams(&mut self, record: &Record<'_>, bytes: &[u8]) -> io::Result<()> {
-        if self.framing.is_v1() {
+        if self.replayed.ordered.is_v1 {
             self.close_until(record.received_at)?;
         }
         self.replayed.last_received_at = record.received_at;
@@ -514,7 +493,7 @@ impl<'k> Reading<'k> {
         let open_until = self.replayed.ordered.aggregator.window_end();
         match sealed {
             // This arm is for the current format. The next three reproduce how version 0.1 closed windows.
-            Some(Sealed { until, serial, .. }) if !self.framing.is_v1() => self.window_began(until, serial)?,
+            Some(Sealed { until, serial, .. }) if !self.replayed.ordered.is_v1 => self.window_began(until, serial)?,
             // At start-up, version 0.1 closed only the last window, and skipped the windows of the downtime.
             Some(Sealed { until, by_start: true, .. }) if open_until < until => {
                 self.replayed.close_window(until - 1, self.collector)?;

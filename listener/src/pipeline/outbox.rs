@@ -10,9 +10,10 @@ use super::quota::SetAsideQuota;
 use super::writer::Writer;
 use crate::checkpoint::Checkpoints;
 use crate::config::Config;
+use crate::config::scale::replayed_bytes_max;
 use crate::journal::cold::Cold;
 use crate::journal::receipts::write_receipts;
-use crate::journal::replay::{self, Collected, Limited, Sealed};
+use crate::journal::replay::{self, Collected, Sealed};
 use crate::journal::segment::{Content, Segments};
 use crate::ledger::Receipts;
 use arrow::array::RecordBatch;
@@ -248,9 +249,10 @@ impl Outbox {
         match content {
             Content { rows: Some(rows), windows: Some(windows), .. } if !in_order => Ok(Collected { rows, windows }),
             _ => {
-                let mut limited = Limited::new(Collected::default(), &self.config.budget);
-                replay::segment(&self.writer.folder, number, sealed, &mut limited)?;
-                Ok(limited.collector)
+                let mut collected = Collected::default();
+                let record_bytes_max = Some(replayed_bytes_max(&self.config.budget));
+                replay::segment(&self.writer.folder, number, sealed, record_bytes_max, &mut collected)?;
+                Ok(collected)
             }
         }
     }
@@ -269,8 +271,8 @@ impl Outbox {
     /// # Errors
     /// If the segment cannot be read at all.
     pub fn recount(&self, number: u64) -> io::Result<u64> {
-        let mut limited = Limited::new(replay::Discard, &self.config.budget);
-        Ok(replay::segment(&self.writer.folder, number, self.sealed(number), &mut limited)?.facts)
+        let limit = Some(replayed_bytes_max(&self.config.budget));
+        Ok(replay::segment(&self.writer.folder, number, self.sealed(number), limit, &mut replay::Discard)?.facts)
     }
 
     /// True if a sealed segment is known to have nothing for the store.

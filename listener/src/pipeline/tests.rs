@@ -372,7 +372,7 @@ fn a_segment_that_is_set_aside_without_its_state_file_can_be_read_back() {
     };
     note.keep(folder.path(), number, None).unwrap();
     let aside = folder.path().join("set_aside");
-    let replayed = replay::segment(&aside, number, Some(sealed), &mut replay::Discard).unwrap();
+    let replayed = replay::segment(&aside, number, Some(sealed), None, &mut replay::Discard).unwrap();
     assert_eq!(replayed.facts, 1);
 }
 

@@ -17,13 +17,14 @@ pub use damage::Damage;
 pub use redeliver::{Redelivered, redeliver, redeliver_all};
 
 use crate::aggregate::{Aggregator, Closer};
+use crate::config::scale::replayed_bytes_max;
 use crate::config::{Config, Options};
 use crate::journal::begin::{Begin, Context};
 use crate::journal::ordered::Ordered;
 use crate::journal::reader::{Entry, Reader};
 use crate::journal::receipts::{self, write_receipts};
 use crate::journal::record::length_of;
-use crate::journal::replay::{self, Collector, Discard, Head, Limited, MissingState, Replayed, Sealed};
+use crate::journal::replay::{self, Discard, Head, MissingState, Replayed, Sealed};
 use crate::journal::reserve::Reserve;
 use crate::journal::segment::{Bounded, Content, Segment, Segments};
 use crate::journal::state_file::{self, StateAt};
@@ -373,8 +374,9 @@ fn load_older_segment(
     // If a first record was rebuilt, or segments between the two are gone, the difference does not count this segment
     // alone.
     if healed || next_number != number + 1 {
-        let mut limited = Limited::new(Discard, &config.budget);
-        let replayed = replay::segment_from(folder, number, Some(sealed), MissingState::StartEmpty, &mut limited)?;
+        let limit = Some(replayed_bytes_max(&config.budget));
+        let replayed =
+            replay::segment_from(folder, number, Some(sealed), MissingState::StartEmpty, limit, &mut Discard)?;
         facts = replayed.facts + replayed.left_out;
     }
     let content = Content::cold(facts);
@@ -443,8 +445,9 @@ fn state_after(
     receipts: &Receipts,
     last_stored: u64,
 ) -> io::Result<(StateAt, Totals)> {
-    let mut limited = Limited::new(Discard, &config.budget);
-    let mut replayed = replay::segment_from(folder, previous.number, None, MissingState::StartEmpty, &mut limited)?;
+    let limit = Some(replayed_bytes_max(&config.budget));
+    let mut replayed =
+        replay::segment_from(folder, previous.number, None, MissingState::StartEmpty, limit, &mut Discard)?;
     // Only the store's receipt reveals whether the last statsd window closed before or after the seal: if the
     // store has all messages of the previous segment, the window closed before.
     let all_stored = receipts.stored + receipts.set_aside >= replayed.totals.facts;
@@ -469,13 +472,14 @@ fn replay_newest_segment(
 ) -> io::Result<(Segment, StartState)> {
     let OnDisk { number, path, has_state, mut bytes, .. } = found;
     // Keep the rows in memory up to the limit; beyond the limit, only count them.
-    let limited = Limited::new(Bounded { content: Content::empty(), bytes_max: config.memory_bytes }, &config.budget);
-    if !has_state && replay::state_within(folder, number, limited.record_bytes_max())?.is_none() {
+    let bounded = Bounded { content: Content::empty(), bytes_max: config.memory_bytes };
+    let limit = Some(replayed_bytes_max(&config.budget));
+    if !has_state && replay::state_within(folder, number, limit)?.is_none() {
         tracing::error!("the start state of {} is lost: series and senders start afresh", path.display());
     }
-    let mut watched = Watched::new(limited, &config.data, number, &path)?;
-    let replayed = replay::segment_from(folder, number, None, MissingState::StartEmpty, &mut watched);
-    let mut collected = watched.finish().collector;
+    let mut watched = Watched::new(bounded, &config.data, number, &path)?;
+    let replayed = replay::segment_from(folder, number, None, MissingState::StartEmpty, limit, &mut watched);
+    let mut collected = watched.finish();
     let mut replayed = replayed?;
     damage.left_out = replayed.left_out;
     // Keep a copy of the corrupt regions, and of the records of a newer version, for an operator.

@@ -166,7 +166,7 @@ async fn redeliver_segment(
     // Decode the segment into rows. `sealed` says which statsd windows closed within the segment, and `facts` is the
     // number of accepted messages.
     let mut collected = replay::Collected::default();
-    let replayed = match replay::segment(&folder, number, note.as_ref().map(|note| note.sealed), &mut collected) {
+    let replayed = match replay::segment(&folder, number, note.as_ref().map(|note| note.sealed), None, &mut collected) {
         Ok(replayed) => replayed,
         Err(error) => return Ok(undelivered(error)),
     };
@@ -339,7 +339,7 @@ async fn redeliver_newer_records(
     let mut found = replay::Collected::default();
     // The file has no start state and was never sealed, so the replay gets the default state and no seal. `unknown`
     // lists the records that this version cannot read either.
-    let replayed = match replay::replay(segment, Default::default(), None, &mut found) {
+    let replayed = match replay::replay(segment, Default::default(), None, None, &mut found) {
         Ok(mut replayed) if replayed.unknown.is_empty() => {
             // No record follows, so close the open statsd window to get its rows.
             let end = replayed.ordered.aggregator.window_end();

@@ -80,10 +80,6 @@ impl<C: Collector> Collector for Watched<C> {
         self.collector.window(window, rows);
     }
 
-    fn record_bytes_max(&self) -> Option<usize> {
-        self.collector.record_bytes_max()
-    }
-
     fn decodes(&mut self, offset: Option<u64>) {
         if let Some(notes) = &self.notes {
             // No record starts at 0, where the file's header is.
