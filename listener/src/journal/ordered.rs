@@ -8,8 +8,9 @@
 //! - `Decoded` collects the output of the phases: rows, counts and metric values. `Scratch` holds the decoders'
 //!   settings and buffers, and carries what a decoder learns in the first phase over to the second.
 use crate::aggregate::Aggregator;
-use crate::journal::begin::Context;
+use crate::journal::begin::{Begin, Context};
 use crate::journal::record::{Opened, Record};
+use crate::ledger::{Receipts, Totals};
 use crate::senders::Senders;
 use metlog_formats::statsd::Sample;
 use metlog_formats::{Decoded, Delta, Entry, InOrder, Revision, Scratch, SeriesId, Total, Verdict, oslo_metrics};
@@ -32,6 +33,21 @@ pub struct Ordered {
     pub revision: Revision,
     /// Set when replaying version 0.1 data: whatever that version accepted is accepted.
     pub is_v1: bool,
+}
+
+impl Ordered {
+    /// The first record of a segment that a running listener begins now: the settings, counts and open window.
+    pub fn first_record(&self, totals: Totals, receipts: Receipts) -> Begin {
+        Begin {
+            context: self.context.clone(),
+            by_start: false,
+            totals,
+            open_values: self.aggregator.open_values(),
+            window_end: self.aggregator.window_end(),
+            window_serial: self.aggregator.window_serial(),
+            receipts,
+        }
+    }
 }
 
 /// The callbacks through which a decoder reads and changes the ordered state. An error is a rejection reason.
@@ -92,15 +108,10 @@ impl InOrder for Ordered {
     }
 }
 
-/// The first phase of applying a record, which must run in journal order. `input` is the number in the record's header
-/// that identifies the listener's input, or 0 if that is unknown.
-pub fn enter(record: &Record<'_>, input: u16, ordered: &mut Ordered, scratch: &mut Scratch, decoded: &mut Decoded) {
-    enter_observed(record, input, ordered, scratch, decoded, |_, _| ());
-}
-
-/// Runs the first phase: sets the record's constant fields, and lets the decoder of each datagram update `ordered`.
-/// Calls `observe` after each datagram with the datagram's index and the output so far.
-pub(crate) fn enter_observed(
+/// The first phase, which must run in journal order: sets the record's constant fields, and lets the decoder of each
+/// datagram update `ordered`. `input` is the number in the record's header that identifies the listener's input, or 0
+/// if that is unknown. Calls `observe` after each datagram with the datagram's index and the output so far.
+pub fn enter(
     record: &Record<'_>,
     input: u16,
     ordered: &mut Ordered,
@@ -135,14 +146,9 @@ pub(crate) fn enter_observed(
     }
 }
 
-/// The second phase: decodes the record into rows, in any order. Returns true if [`settle`] must follow.
-pub fn decode(record: &Record<'_>, scratch: &mut Scratch, decoded: &mut Decoded) -> bool {
-    decode_observed(record, scratch, decoded, |_, _| ())
-}
-
-/// Runs the second phase, and calls `observe` after each datagram with the datagram's index and the output so far.
-/// Returns true if there are metric values for [`settle`].
-pub(crate) fn decode_observed(
+/// The second phase: decodes the record into rows, in any order. Calls `observe` after each datagram with the
+/// datagram's index and the output so far. Returns true if there are metric values for [`settle`].
+pub fn decode(
     record: &Record<'_>,
     scratch: &mut Scratch,
     decoded: &mut Decoded,

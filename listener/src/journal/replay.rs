@@ -449,8 +449,15 @@ impl<'k> Reading<'k> {
             self.close_until(record.received_at)?;
         }
         self.replayed.last_received_at = record.received_at;
-        ordered::enter(record, input(bytes), &mut self.replayed.ordered, &mut self.scratch, &mut self.decoded);
-        if ordered::decode(record, &mut self.scratch, &mut self.decoded) {
+        ordered::enter(
+            record,
+            input(bytes),
+            &mut self.replayed.ordered,
+            &mut self.scratch,
+            &mut self.decoded,
+            |_, _| (),
+        );
+        if ordered::decode(record, &mut self.scratch, &mut self.decoded, |_, _| ()) {
             ordered::settle(record, &mut self.replayed.ordered, &mut self.decoded);
         }
         // Remember a request of which something was accepted, so that a retry is recognised.

@@ -9,9 +9,7 @@ use super::memory::Memory;
 use crate::clock::Now;
 use crate::config::Config;
 use crate::journal;
-use crate::journal::begin::Begin;
-use crate::journal::ordered::Ordered;
-use crate::journal::segment::{Segment, Segments};
+use crate::journal::segment::Segment;
 use crate::ledger::Totals;
 use std::io;
 use std::sync::Arc;
@@ -139,7 +137,7 @@ impl Sealer {
         // Switch the journal to the spare. On failure, put the spare back for the next attempt.
         let mut journal = writer.journal.lock();
         let mut ordered = self.active.ordered.lock();
-        let begin = self.first_record(&ordered, &segments);
+        let begin = ordered.first_record(self.counters.totals(), segments.receipts.clone());
         let bytes = journal.bytes();
         if let Err((spare, error)) = journal.switch(spare, &begin, now.wall) {
             drop((ordered, journal));
@@ -176,19 +174,5 @@ impl Sealer {
         let Totals { received, rejected, dropped, .. } = &begin.totals;
         tracing::info!(segment = number - 1, bytes, received, ?rejected, dropped, "sealed; the counts are totals");
         Ok(())
-    }
-
-    /// The first record of the next segment: the settings, counts and open window at this moment.
-    fn first_record(&self, ordered: &Ordered, segments: &Segments) -> Begin {
-        Begin {
-            context: ordered.context.clone(),
-            // Only start-up writes a first record with `by_start`.
-            by_start: false,
-            totals: self.counters.totals(),
-            open_values: ordered.aggregator.open_values(),
-            window_end: ordered.aggregator.window_end(),
-            window_serial: ordered.aggregator.window_serial(),
-            receipts: segments.receipts.clone(),
-        }
     }
 }

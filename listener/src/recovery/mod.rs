@@ -163,7 +163,7 @@ pub fn open(
     }
     // Make the ledger balance: count the messages that were not found as missing, and add those that were found but
     // never counted.
-    let open_values = start_state.open_values();
+    let open_values = start_state.ordered.aggregator.open_values();
     damage::reconcile(&mut start_state.totals, open_values, damage.healed, &mut segments);
     let recovered = begin_segment(config, &folder, number, segments, start_state, reserve, now)?;
     Ok((recovered, damage))
@@ -207,10 +207,6 @@ impl StartState {
             totals,
         }
     }
-
-    fn open_values(&self) -> u64 {
-        self.ordered.aggregator.open_values()
-    }
 }
 
 /// Writes the state and the first record of the new segment, and removes the segments that every sink has.
@@ -219,27 +215,16 @@ fn begin_segment(
     folder: &Path,
     number: u64,
     mut segments: Segments,
-    mut start_state: StartState,
+    StartState { mut ordered, closer, totals }: StartState,
     reserve: Reserve,
     now: i64,
 ) -> io::Result<Recovered> {
-    let state = StateAt {
-        // `cut` takes a snapshot of the open window.
-        aggregate: start_state.closer.state(&start_state.ordered.aggregator.cut()),
-        senders: start_state.ordered.senders.clone(),
-    };
+    // `cut` takes a snapshot of the open window.
+    let state = StateAt { aggregate: closer.state(&ordered.aggregator.cut()), senders: ordered.senders.clone() };
     // Write the state first, so that it exists whenever the segment's file does.
     let state_bytes = reserve.with(|| state_file::write(folder, number, &state))?;
     // `by_start` notes that the record is written at start-up, and not by a running listener.
-    let record = Begin {
-        context: start_state.ordered.context.clone(),
-        by_start: true,
-        totals: start_state.totals.clone(),
-        open_values: start_state.open_values(),
-        window_end: start_state.ordered.aggregator.window_end(),
-        window_serial: start_state.ordered.aggregator.window_serial(),
-        receipts: segments.receipts.clone(),
-    };
+    let record = Begin { by_start: true, ..ordered.first_record(totals.clone(), segments.receipts.clone()) };
     let other_bytes = segments.list.iter().map(|segment| segment.bytes).sum::<u64>() + state_bytes;
     let start = || {
         let spare = Spare::new(folder, number)?;
@@ -257,14 +242,7 @@ fn begin_segment(
         }
         journal.removed(retired.bytes);
     }
-    Ok(Recovered {
-        journal,
-        ordered: start_state.ordered,
-        closer: start_state.closer,
-        totals: start_state.totals,
-        segments,
-        reserve,
-    })
+    Ok(Recovered { journal, ordered, closer, totals, segments, reserve })
 }
 
 /// The readable segments, oldest first. Files that never became segments are removed; completely unreadable ones are

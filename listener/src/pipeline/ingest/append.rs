@@ -177,13 +177,13 @@ impl Ingest {
             }
         };
         let values_before = ordered.aggregator.open_values();
-        ordered::enter_observed(&record, builder.input(), &mut ordered, scratch, decoded, &mut observe);
+        ordered::enter(&record, builder.input(), &mut ordered, scratch, decoded, &mut observe);
         // Remember the first window that got values from this batch.
         if window.is_none() {
             *window = ordered.aggregator.window_if_grown(values_before);
         }
         drop(ordered);
-        let has_statsd_values = ordered::decode_observed(&record, scratch, decoded, observe);
+        let has_statsd_values = ordered::decode(&record, scratch, decoded, observe);
         if has_statsd_values {
             let mut ordered = self.active.ordered.lock();
             let values_before = ordered.aggregator.open_values();
