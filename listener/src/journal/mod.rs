@@ -310,6 +310,17 @@ pub fn path(folder: &Path, segment: u64) -> PathBuf {
     folder.join(file_name(segment))
 }
 
+/// Removes those of the files that exist, and stops at the first error.
+pub(crate) fn remove_files(paths: &[PathBuf]) -> io::Result<()> {
+    for path in paths {
+        match fs::remove_file(path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => (),
+        }
+    }
+    Ok(())
+}
+
 /// Creates the file `path` in `folder` with the content `head`, syncs both, and opens the file for appending.
 fn create_synced(folder: &Path, path: &Path, head: &[u8]) -> io::Result<File> {
     let mut file = OpenOptions::new().create(true).truncate(true).write(true).open(path)?;

@@ -20,7 +20,6 @@ use metlog_model::window::{Metric, MetricData, Window};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::{fs, io};
 
 /// A segment's decoded rows and windows, or only their counts if the segment is not in memory.
 #[derive(Debug, Clone, Default)]
@@ -185,18 +184,11 @@ impl Segment {
         self.sealed.is_some() && self.closing == 0
     }
 
-    /// Removes the segment's file and its state file.
-    ///
-    /// # Errors
-    /// On a disk error.
-    pub fn remove_files(&self, folder: &Path) -> io::Result<()> {
-        for path in [&self.path, &state_file::path(folder, self.number)] {
-            match fs::remove_file(path) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                _ => (),
-            }
+    /// Removes the segment's file and its state file. A failure is only logged.
+    pub fn remove_files(&self, folder: &Path) {
+        if let Err(error) = super::remove_files(&[self.path.clone(), state_file::path(folder, self.number)]) {
+            tracing::warn!("{} cannot be removed: {error}", self.path.display());
         }
-        Ok(())
     }
 
     /// The memory that the content takes while a sink writes the segment. For a segment that was never decoded, the

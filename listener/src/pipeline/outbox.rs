@@ -341,9 +341,7 @@ impl Outbox {
     pub(super) fn retire(&self) {
         let retired = self.segments.lock().take_retired();
         for segment in retired {
-            if let Err(error) = segment.remove_files(&self.writer.folder) {
-                tracing::warn!("{} cannot be removed: {error}", segment.path.display());
-            }
+            segment.remove_files(&self.writer.folder);
             self.writer.journal.lock().removed(segment.bytes);
         }
     }

@@ -237,9 +237,7 @@ fn begin_segment(
     segments.list.push_back(active);
     reserve.with(|| write_receipts(&config.data, &segments.receipts))?;
     for retired in segments.take_retired() {
-        if let Err(error) = retired.remove_files(folder) {
-            tracing::warn!("{} cannot be removed: {error}", retired.path.display());
-        }
+        retired.remove_files(folder);
         journal.removed(retired.bytes);
     }
     Ok(Recovered { journal, ordered, closer, totals, segments, reserve })

@@ -278,13 +278,11 @@ fn count_as_stored(config: &Config, receipts: &mut Receipts, number: u64, recove
 
 /// Deletes a set-aside segment, its start state and its note.
 fn remove_segment_files(folder: &Path, number: u64) -> io::Result<()> {
-    for path in [journal::path(folder, number), state_file::path(folder, number), Note::path(folder, number)] {
-        match fs::remove_file(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => (),
-        }
-    }
-    Ok(())
+    journal::remove_files(&[
+        journal::path(folder, number),
+        state_file::path(folder, number),
+        Note::path(folder, number),
+    ])
 }
 
 /// Gives the store a segment that has this many messages. Gateways get the open `segment_files`; other stores get the
