@@ -34,12 +34,8 @@ impl Problems {
 
     /// The current problems of all subjects with this level.
     pub fn at_level(&self, level: Level) -> Vec<String> {
-        let mut found = Vec::new();
-        for ((subject_level, _), problems) in self.0.lock().iter() {
-            if *subject_level == level {
-                found.extend_from_slice(problems);
-            }
-        }
-        found
+        let all = self.0.lock();
+        let at_level = all.iter().filter(|((subject_level, _), _)| *subject_level == level);
+        at_level.flat_map(|(_, problems)| problems).cloned().collect()
     }
 }

@@ -26,13 +26,7 @@ impl Aggregator {
     fn add_loss(&mut self, name: &str, logger: &str, count: f64) -> Result<(), Refused> {
         let tags = vec![("logger".to_owned(), logger.to_owned())];
         let identity = Identity { kind: MetricKind::Counter, name: name.into(), tags: tags.into() };
-        let at = match self.index.find_or_create(identity) {
-            Ok(at) => at,
-            Err(refused) => {
-                count_overflow(&mut self.overflow, name);
-                return Err(refused);
-            }
-        };
+        let at = self.index.find_or_create(identity).inspect_err(|_| count_overflow(&mut self.overflow, name))?;
         // A series with another epoch has no entry in the current portion of the window yet.
         if self.index.at(at).epoch != self.epoch {
             self.add_slot(at)?;

@@ -93,7 +93,7 @@ impl Data {
 }
 
 /// The series that had values, in order of first appearance.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Portion {
     /// One slot for each series: its identity and its aggregate.
     pub slots: Vec<(Arc<Identity>, Data)>,
@@ -140,10 +140,7 @@ impl Portion {
         if portions.len() == 1
             && let Some(only) = portions.pop()
         {
-            return match Arc::try_unwrap(only) {
-                Ok(portion) => portion.slots,
-                Err(shared) => shared.slots.clone(),
-            };
+            return Arc::unwrap_or_clone(only).slots;
         }
         Portion::merged(&portions)
     }

@@ -2,6 +2,7 @@
 //! values so far of the open window.
 use super::identity::Identity;
 use super::portion::Data;
+use super::timer::Samples;
 use super::{Gauges, Open, Weights};
 use metlog_formats::statsd::MetricKind;
 use metlog_model::sent::TimerTypes;
@@ -81,29 +82,23 @@ impl State {
         self.open.serial
     }
 
+    /// The open window's timers, each with the index of its series.
+    fn timers(&self) -> impl Iterator<Item = (u32, &Samples)> {
+        self.data.iter().filter_map(|(series, data)| match data {
+            Data::Timer(samples) => Some((*series, samples)),
+            _ => None,
+        })
+    }
+
     /// The statsd types with which the open window's timers were sent. The types are saved in a separate section of the
     /// state file, so that older releases can read the rest.
     pub(crate) fn timer_types(&self) -> Vec<TimerTypes> {
-        let mut types = Vec::new();
-        for (_, data) in &self.data {
-            if let Data::Timer(samples) = data {
-                types.push(samples.types);
-            }
-        }
-        types
+        self.timers().map(|(_, samples)| samples.types).collect()
     }
 
     /// The weights of the open window's sampled timers, by series index. The weights also have a separate section.
     pub(crate) fn timer_weights(&self) -> BTreeMap<u32, Box<Weights>> {
-        let mut by_series = BTreeMap::new();
-        for (series, data) in &self.data {
-            if let Data::Timer(samples) = data
-                && let Some(weights) = &samples.weights
-            {
-                by_series.insert(*series, weights.clone());
-            }
-        }
-        by_series
+        self.timers().filter_map(|(series, samples)| Some((series, samples.weights.clone()?))).collect()
     }
 
     /// Restores what [`State::timer_weights`] returned.

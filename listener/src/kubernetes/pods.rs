@@ -251,13 +251,9 @@ impl Pods {
                  annotations, because the API has no such pod on the node `{node}`{advice}"
             )
         });
-        if is_wrong_node {
-            self.problems.set(NODE, problem);
-            self.problems.set(UNKNOWN, None);
-        } else {
-            self.problems.set(NODE, None);
-            self.problems.set(UNKNOWN, problem);
-        }
+        let (of_node, of_pods) = if is_wrong_node { (problem, None) } else { (None, problem) };
+        self.problems.set(NODE, of_node);
+        self.problems.set(UNKNOWN, of_pods);
     }
 
     /// Adds or replaces a pod. `is_gone` is true if the pod has been deleted.

@@ -89,16 +89,11 @@ pub(super) fn read(file: &std::path::Path, probability: f64) -> Result<Strategie
 
 /// Loads the saved state of adaptive sampling, or starts afresh if that fails.
 fn load(goal: Goal, file: &std::path::Path) -> Adaptive {
-    let saved = match std::fs::read(file) {
-        Ok(saved) => saved,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Adaptive::new(goal),
-        Err(error) => {
+    let loaded = std::fs::read(file).and_then(|saved| Adaptive::load(goal, &saved).map_err(std::io::Error::other));
+    loaded.unwrap_or_else(|error| {
+        if error.kind() != std::io::ErrorKind::NotFound {
             tracing::warn!("{}: {error}: sampling probabilities are reset", file.display());
-            return Adaptive::new(goal);
         }
-    };
-    Adaptive::load(goal, &saved).unwrap_or_else(|error| {
-        tracing::warn!("{}: {error}: sampling probabilities are reset", file.display());
         Adaptive::new(goal)
     })
 }
