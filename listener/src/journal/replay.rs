@@ -203,25 +203,17 @@ fn read_head<R: Read + Seek>(segment: R) -> io::Result<Option<(Head, Reader<R>)>
 /// # Errors
 /// If a file cannot be read.
 pub fn state_within(folder: &Path, segment: u64, record_bytes_max: Option<usize>) -> io::Result<Option<StateAt>> {
-    let Some(head) = head(&journal::path(folder, segment))? else { return Ok(None) };
-    if let Some(state) = head.state {
-        return Ok(Some(*state));
-    }
-    if let Some(state) = state_file::read(folder, segment) {
-        return Ok(Some(state));
-    }
+    let Some(mut head) = head(&journal::path(folder, segment))? else { return Ok(None) };
     // Go back to a segment that has a state, then replay forwards. Recursion could be deep if many states are missing.
     let mut from = segment;
     let mut state = loop {
-        let Some(before) = from.checked_sub(1) else { return Ok(None) };
-        let Ok(Some(head)) = self::head(&journal::path(folder, before)) else { return Ok(None) };
-        from = before;
-        if let Some(state) = head.state {
-            break *state;
-        }
-        if let Some(state) = state_file::read(folder, before) {
+        if let Some(state) = head.state.map(|state| *state).or_else(|| state_file::read(folder, from)) {
             break state;
         }
+        let Some(before) = from.checked_sub(1) else { return Ok(None) };
+        let Ok(Some(earlier)) = self::head(&journal::path(folder, before)) else { return Ok(None) };
+        head = earlier;
+        from = before;
     };
     while from < segment {
         let sealed = self::head(&journal::path(folder, from + 1))?.map(|head| head.begin.sealed());
@@ -449,16 +441,10 @@ impl<'k> Reading<'k> {
             self.close_until(record.received_at)?;
         }
         self.replayed.last_received_at = record.received_at;
-        ordered::enter(
-            record,
-            input(bytes),
-            &mut self.replayed.ordered,
-            &mut self.scratch,
-            &mut self.decoded,
-            |_, _| (),
-        );
-        if ordered::decode(record, &mut self.scratch, &mut self.decoded, |_, _| ()) {
-            ordered::settle(record, &mut self.replayed.ordered, &mut self.decoded);
+        let Reading { replayed, scratch, decoded, .. } = self;
+        ordered::enter(record, input(bytes), &mut replayed.ordered, scratch, decoded, |_, _| ());
+        if ordered::decode(record, scratch, decoded, |_, _| ()) {
+            ordered::settle(record, &mut replayed.ordered, decoded);
         }
         // Remember a request of which something was accepted, so that a retry is recognised.
         if let Some(digest) = digest(bytes)

@@ -32,16 +32,11 @@ const JSON: RequestFormat = RequestFormat {
 };
 
 const THRIFT: RequestFormat = RequestFormat {
-    code: zipkin::CODE,
-    reasons: REASONS,
-    has_spans: |_| true,
     to_journal: |bytes| if request::is_thrift(&bytes) { Ok(bytes) } else { Err(Unreadable::ZipkinThrift) },
+    ..JSON
 };
 
 const PROTO: RequestFormat = RequestFormat {
-    code: zipkin::CODE,
-    reasons: REASONS,
-    has_spans: |_| true,
     to_journal: |bytes| {
         if !request::is_proto(&bytes) {
             return Err(Unreadable::ZipkinProto);
@@ -49,6 +44,7 @@ const PROTO: RequestFormat = RequestFormat {
         // An empty span list encodes to no bytes; use the JSON equivalent.
         if bytes.is_empty() { Ok(b"[]".to_vec()) } else { Ok(bytes) }
     },
+    ..JSON
 };
 
 fn service(submit: Submit) -> Service {
