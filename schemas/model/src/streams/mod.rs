@@ -37,7 +37,6 @@ use arrow::array::{Array, ArrayRef, AsArray, MapArray, RecordBatch, StringArray,
 use arrow::compute::take_record_batch;
 use arrow::datatypes::{DataType, Schema, SchemaRef, UInt32Type};
 use arrow::error::ArrowError;
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -188,74 +187,10 @@ impl<'a> Entries<'a> {
         self.offsets[row] as usize..self.offsets[row + 1] as usize
     }
 
-    fn pairs(&self, row: usize) -> Vec<(&'a str, &'a str)> {
-        self.range(row).map(|at| (self.keys.value(at), self.values.value(at))).collect()
-    }
-
     /// The memory of a row's entries: their text, and an offset for each key and each value.
     fn bytes(&self, row: usize) -> usize {
         let range = self.range(row);
         let text = |texts: &StringArray| texts.value_offsets()[range.end] - texts.value_offsets()[range.start];
         text(self.keys) as usize + text(self.values) as usize + 2 * size_of::<i32>() * range.len()
-    }
-}
-
-/// The distinct streams of several batches, numbered in the sort order of their fields. Each batch has its own stream
-/// indexes, and this type maps them to common numbers. Stream 0 has no fields, and is the stream of every row in a
-/// batch that is not compact.
-#[derive(Debug)]
-pub struct Streams<'a> {
-    /// The keys and values of each stream, indexed by the stream's common number.
-    fields: Vec<Vec<(&'a str, &'a str)>>,
-    /// For each batch: every row's stream index within the batch, and the stream number that each such index maps to.
-    batches: Vec<(&'a [u32], Vec<u32>)>,
-}
-
-impl<'a> Streams<'a> {
-    /// Collects the streams of the batches, without visiting their rows.
-    pub fn new(batches: &'a [RecordBatch]) -> Streams<'a> {
-        // Number the streams in order of first appearance.
-        let mut found = BTreeMap::from([(Vec::new(), 0)]);
-        let mut numbered: Vec<(&[u32], Vec<u32>)> = Vec::with_capacity(batches.len());
-        for batch in batches {
-            let Some((_, _, shared)) = compact_column(batch) else {
-                numbered.push((&[], Vec::new()));
-                continue;
-            };
-            let streams = Entries::new(shared.streams);
-            let mut numbers = Vec::with_capacity(shared.streams.len());
-            for stream in 0..shared.streams.len() {
-                let next = found.len() as u32;
-                numbers.push(*found.entry(streams.pairs(stream)).or_insert(next));
-            }
-            numbered.push((shared.of_rows, numbers));
-        }
-        // Renumber the streams in sort order, which is the order of the map `found`. `ranks` maps each first number to
-        // the final one.
-        let mut ranks = vec![0; found.len()];
-        for (rank, number) in found.values().enumerate() {
-            ranks[*number as usize] = rank as u32;
-        }
-        for number in numbered.iter_mut().flat_map(|(_, numbers)| numbers) {
-            *number = ranks[*number as usize];
-        }
-        Streams { fields: found.into_keys().collect(), batches: numbered }
-    }
-
-    /// The number of streams, which is at least one.
-    pub fn count(&self) -> usize {
-        self.fields.len()
-    }
-
-    /// The number of a row's stream.
-    #[inline]
-    pub fn row_stream(&self, batch: usize, row: usize) -> u32 {
-        let (of_rows, numbers) = &self.batches[batch];
-        of_rows.get(row).map_or(0, |index| numbers[*index as usize])
-    }
-
-    /// A stream's keys and values.
-    pub fn fields(&self, stream: u32) -> &[(&'a str, &'a str)] {
-        &self.fields[stream as usize]
     }
 }

@@ -25,6 +25,12 @@ fn add(rows: &mut MessageRows, own: Pairs<'_>, stream: Option<Pairs<'_>>) {
     row.commit(RECEIVED_AT);
 }
 
+impl<'a> Entries<'a> {
+    fn pairs(&self, row: usize) -> Vec<(&'a str, &'a str)> {
+        self.range(row).map(|at| (self.keys.value(at), self.values.value(at))).collect()
+    }
+}
+
 /// The fields of each row of an expanded batch.
 fn fields(batch: &RecordBatch) -> Vec<Vec<(&str, &str)>> {
     let entries = Entries::new(batch["fields"].as_map());
@@ -166,13 +172,15 @@ fn batch_with_pods(pods: &[&str]) -> RecordBatch {
 }
 
 #[test]
-fn streams_are_numbered_across_batches_by_their_fields() {
-    let batches = [batch_with_pods(&["c", "", "a"]), batch_with_pods(&[""]), batch_with_pods(&["b", "c"])];
-    let streams = Streams::new(&batches);
-    let numbers = [(0, 0), (0, 1), (0, 2), (1, 0), (2, 0), (2, 1)].map(|(batch, row)| streams.row_stream(batch, row));
-    // 0 is no stream, and the pods `a`, `b` and `c` are 1, 2 and 3.
-    assert_eq!(numbers, [3, 0, 1, 0, 2, 3]);
-    assert_eq!((streams.count(), streams.fields(0), streams.fields(2)), (4, &[][..], &[("pod", "b")][..]));
+fn rows_index_the_streams_of_their_batch() {
+    let batch = batch_with_pods(&["c", "", "a"]);
+    let (_, _, shared) = compact_column(&batch).unwrap();
+    // 0 is no stream.
+    assert_eq!(shared.of_rows, [1, 0, 2]);
+    let streams = Entries::new(shared.streams);
+    let expected: [Pairs<'_>; 3] = [&[], &[("pod", "c")], &[("pod", "a")]];
+    assert_eq!(Vec::from_iter((0..shared.streams.len()).map(|stream| streams.pairs(stream))), expected);
+    assert!(compact_column(&batch_with_pods(&[""])).is_none());
 }
 
 /// A compact batch with one sample for each of `series_count` series, whose labels take 1,000 bytes each. All batches
