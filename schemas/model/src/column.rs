@@ -1,10 +1,16 @@
 //! The Arrow types of columns, shared by the table definitions and the code that builds their rows.
+use arrow::array::{ArrayRef, TimestampMicrosecondArray};
 use arrow::datatypes::{DataType, Field, Fields, TimeUnit};
 use std::sync::Arc;
 
 /// The type of timestamp columns: microseconds, in UTC.
 pub fn timestamp_type() -> DataType {
     DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into()))
+}
+
+/// A timestamp column of these µs since 1970 UTC.
+pub(crate) fn timestamps(micros: Vec<i64>) -> ArrayRef {
+    Arc::new(TimestampMicrosecondArray::from(micros).with_data_type(timestamp_type()))
 }
 
 /// `map<string, string>` with the names that the Parquet format gives its parts.

@@ -4,10 +4,10 @@
 //! columns at once. If a row is never committed, its values are removed when the next row begins.
 //!
 //! Besides its own fields, a row has those of its [stream](crate::streams), and the listener's constant fields.
-use crate::column::timestamp_type;
+use crate::column::timestamps;
 use crate::packed::{KeySet, Packed, last_end, list, map, take_values};
 use crate::streams::{StreamColumn, StreamId, batch_with_types};
-use arrow::array::{ArrayRef, Int32Array, Int64Array, RecordBatch, TimestampMicrosecondArray};
+use arrow::array::{ArrayRef, Int32Array, Int64Array, RecordBatch};
 use arrow::datatypes::SchemaRef;
 use arrow::error::ArrowError;
 use metlog_wire::Severity;
@@ -200,12 +200,9 @@ impl MessageRows {
     pub(crate) fn drain(&mut self, schema: SchemaRef) -> Result<RecordBatch, ArrowError> {
         self.rollback();
         let [r#type, logger, hostname, payload, env_version] = &mut self.texts;
-        let time = |values: &mut Vec<i64>| -> ArrayRef {
-            Arc::new(TimestampMicrosecondArray::from(take_values(values)).with_data_type(timestamp_type()))
-        };
         let columns: Vec<ArrayRef> = vec![
-            time(&mut self.timestamp),
-            time(&mut self.received_at),
+            timestamps(take_values(&mut self.timestamp)),
+            timestamps(take_values(&mut self.received_at)),
             Arc::new(r#type.texts()?),
             Arc::new(logger.texts()?),
             Arc::new(Int32Array::from(take_values(&mut self.severity))),

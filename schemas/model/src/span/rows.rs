@@ -17,10 +17,10 @@ use super::attributes::Attributes;
 use super::parts::{Parts, event_fields, link_fields};
 use super::row::SpanRow;
 use super::shared::{Set, Shared};
-use crate::column::timestamp_type;
+use crate::column::timestamps;
 use crate::packed::{Packed, take_values};
 use crate::streams::{ListColumn, StreamColumn, batch_with_types};
-use arrow::array::{ArrayRef, Float64Array, Int32Array, Int64Array, RecordBatch, TimestampMicrosecondArray};
+use arrow::array::{ArrayRef, Float64Array, Int32Array, Int64Array, RecordBatch};
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::{DataType, SchemaRef};
 use arrow::error::ArrowError;
@@ -203,9 +203,6 @@ impl SpanRows {
         self.rollback();
         self.fill_shared_columns();
         self.shared_bytes = 0;
-        let time = |values: &mut Vec<i64>| -> ArrayRef {
-            Arc::new(TimestampMicrosecondArray::from(take_values(values)).with_data_type(timestamp_type()))
-        };
         let ended = NullBuffer::from(take_values(&mut self.has_end));
         let [attributes, attribute_types, attribute_nested] = self.attributes.finish()?;
         let [empty_maps, resource_types, empty_lists] = self.resource_attributes.finish()?;
@@ -223,8 +220,8 @@ impl SpanRows {
         let numbers = self.numbers.each_mut().map(|column| Arc::new(Int64Array::from(take_values(column))) as ArrayRef);
         let number = |column: Number| numbers[column as usize].clone();
         let columns: Vec<ArrayRef> = vec![
-            time(&mut self.timestamp),
-            time(&mut self.received_at),
+            timestamps(take_values(&mut self.timestamp)),
+            timestamps(take_values(&mut self.received_at)),
             text(Text::TraceId),
             text(Text::SpanId),
             text(Text::ParentSpanId),

@@ -11,13 +11,12 @@
 //! OTLP point can be restored as it was sent, under keys that start with `otlp.`.
 use super::{Column, ColumnEncoding, Definition, Owner, RowBuilder, Table, TableRows, map_type, timestamp_type};
 use crate::carbon::percentile_names;
-use crate::column::map_of;
+use crate::column::{map_of, timestamps};
 use crate::sent::{Description, Origin, SentPoint, TagSource};
 use crate::streams::{StreamColumn, batch_with_types, expand};
 use crate::window::{Metric, MetricData, Window};
 use arrow::array::{
     ArrayRef, BinaryBuilder, Float64Builder, Int64Builder, MapBuilder, MapFieldNames, RecordBatch, StringBuilder,
-    TimestampMicrosecondArray,
 };
 use arrow::datatypes::DataType::{Binary, Float64, Int64, Utf8};
 use arrow::error::ArrowError;
@@ -422,11 +421,8 @@ impl RowBuilder for MetricRows {
 
     fn finish_compact(&mut self) -> Result<RecordBatch, ArrowError> {
         self.text_bytes = 0;
-        let time = |column: &mut Vec<i64>| -> ArrayRef {
-            Arc::new(TimestampMicrosecondArray::from(std::mem::take(column)).with_data_type(timestamp_type()))
-        };
         let mut columns: Vec<ArrayRef> = vec![
-            time(&mut self.timestamp),
+            timestamps(std::mem::take(&mut self.timestamp)),
             Arc::new(self.seconds.finish()),
             Arc::new(self.name.finish()),
             Arc::new(self.kind.finish()),
@@ -436,7 +432,7 @@ impl RowBuilder for MetricRows {
         columns.extend(self.numbers.iter_mut().map(|builder| Arc::new(builder.finish()) as ArrayRef));
         columns.push(Arc::new(self.sketch.finish()));
         columns.push(Arc::new(self.samples.finish()));
-        columns.push(time(&mut self.start));
+        columns.push(timestamps(std::mem::take(&mut self.start)));
         columns.extend(self.timer_statistics.iter_mut().map(|builder| Arc::new(builder.finish()) as ArrayRef));
         columns.push(Arc::new(self.percentiles.finish()));
         batch_with_types(Table::Metrics.schema(), columns)

@@ -4,10 +4,9 @@
 //! A `Ping` is such a row as it arrives in a datagram, and its `Pair` names the two nodes and the kind of probe. `rtt`
 //! stands for round-trip time.
 use super::{Column, ColumnEncoding, Definition, RowBuilder, Table, TableRows, timestamp_type};
+use crate::column::timestamps;
 use crate::wire::v1::{Pair, Ping};
-use arrow::array::{
-    ArrayRef, BinaryBuilder, Float64Builder, Int64Builder, RecordBatch, StringBuilder, TimestampMicrosecondArray,
-};
+use arrow::array::{ArrayRef, BinaryBuilder, Float64Builder, Int64Builder, RecordBatch, StringBuilder};
 use arrow::datatypes::DataType::{Binary, Float64, Int64, Utf8};
 use arrow::error::ArrowError;
 use std::sync::Arc;
@@ -110,7 +109,7 @@ impl Pairs {
 
 /// Drains a column of µs since 1970 UTC into an Arrow array of timestamps.
 pub(super) fn times(column: &mut Vec<i64>) -> ArrayRef {
-    Arc::new(TimestampMicrosecondArray::from(std::mem::take(column)).with_data_type(timestamp_type()))
+    timestamps(std::mem::take(column))
 }
 
 /// Converts an unsigned number from the wire to SQL's signed type, saturating on overflow.
