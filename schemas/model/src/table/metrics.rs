@@ -240,13 +240,7 @@ impl MetricRows {
         self.seconds.append_value(window.length as f64 / crate::time::SECOND as f64);
         self.name.append_value(&row.name);
         self.kind.append_value(row.data.kind());
-        for (key, value) in row.tags.iter() {
-            self.tags.keys().append_value(key);
-            self.tags.values().append_value(value);
-            self.text_bytes += key.len() + value.len();
-        }
-        // This fails only if the key and value counts differ, which they never do.
-        let _ = self.tags.append(true);
+        self.push_tags(&row.tags, &row.tags, &[]);
         self.hostname.append_value(&window.hostname);
         self.text_bytes += row.name.len() + window.hostname.len();
         for (builder, number) in self.numbers.iter_mut().zip(numbers_of(&row.data)) {
@@ -336,6 +330,7 @@ impl MetricRows {
                 self.tags.values().append_value(value);
             }
         }
+        // This fails only if the key and value counts differ, which they never do.
         let _ = self.tags.append(true);
     }
 
