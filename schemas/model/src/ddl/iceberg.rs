@@ -9,33 +9,16 @@ pub const ICEBERG_DIRECTORY: &str = "iceberg";
 pub const ICEBERG_CURRENT_METADATA: &str = "v0.metadata.json";
 
 /// Why there are no statements for the Iceberg export.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum IcebergError {
     /// The engine has no SQL for an existing Iceberg table.
+    #[error("{} cannot declare an existing Iceberg table; use hive4, spark, trino or duckdb", .0.name())]
     Unsupported(Engine),
     /// The warehouse's URL contains this character, which Spark's `SET` statement cannot quote or escape.
+    #[error("Spark's SET cannot quote the character {0:?} in the URL")]
     Unquotable(char),
 }
-
-impl std::fmt::Display for IcebergError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            IcebergError::Unsupported(engine) => {
-                write!(
-                    f,
-                    "{} cannot declare an existing Iceberg table; use hive4, spark, trino or duckdb",
-                    engine.name()
-                )
-            }
-            IcebergError::Unquotable(character) => {
-                write!(f, "Spark's SET cannot quote the character {character:?} in the URL")
-            }
-        }
-    }
-}
-
-impl std::error::Error for IcebergError {}
 
 impl Engine {
     /// Like [`Engine::statements`], for the Iceberg export.

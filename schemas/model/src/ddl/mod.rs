@@ -23,7 +23,8 @@ use std::borrow::Cow;
 use std::fmt::Write;
 
 /// A column whose type has no name in a dialect.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{column} is {}, which has no type in {dialect}", self.r#type)]
 pub struct UnknownType {
     /// The column as `table.column`, followed by the path to the nested field if that field has the unknown type.
     pub column: String,
@@ -32,14 +33,6 @@ pub struct UnknownType {
     /// The dialect's name.
     pub dialect: &'static str,
 }
-
-impl std::fmt::Display for UnknownType {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} is {}, which has no type in {}", self.column, self.r#type, self.dialect)
-    }
-}
-
-impl std::error::Error for UnknownType {}
 
 impl Engine {
     /// The statements that declare all tables, with SQL comments on how to run them. `warehouse_url` is the tables'
