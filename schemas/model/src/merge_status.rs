@@ -94,7 +94,7 @@ impl MergeStatus {
 
     /// The names of the tables that have or had objects.
     pub fn tables<'s>(&'s self, warehouse: &'s WarehouseStatus) -> std::collections::BTreeSet<&'s str> {
-        let stored = warehouse.tables.iter().filter(|(_, table)| table.bytes + table.expired_objects > 0);
+        let stored = warehouse.used_tables();
         stored.map(|(name, _)| name).chain(self.backlogs.keys()).map(String::as_str).collect()
     }
 

@@ -228,10 +228,7 @@ impl TableDdl<'_> {
 
     /// Checks that every type has a name, for statements that do not spell types out.
     fn check_types(self) -> Result<(), UnknownType> {
-        for field in self.schema.fields() {
-            self.column_type(field)?;
-        }
-        Ok(())
+        self.schema.fields().iter().try_for_each(|field| self.column_type(field).map(drop))
     }
 
     /// The names and SQL types of the partition columns.
@@ -371,14 +368,8 @@ fn local_or_url(folder: &str) -> String {
 
 /// A path with its wildcards escaped.
 fn duckdb_escaped(path: &str) -> String {
-    let mut escaped = String::with_capacity(path.len());
-    for c in path.chars() {
-        match c {
-            '*' | '?' | '[' => escaped.extend(['[', c, ']']),
-            c => escaped.push(c),
-        }
-    }
-    escaped
+    // The bracket comes first, because the other replacements add brackets.
+    path.replace('[', "[[]").replace('*', "[*]").replace('?', "[?]")
 }
 
 /// Decodes `%20` to a space, and so on; returns the input unchanged if the result is not UTF-8.

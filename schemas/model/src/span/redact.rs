@@ -182,10 +182,7 @@ impl<'r> SpanRules<'r> {
                 false
             }
         });
-        match refusal {
-            Some(reason) => Err(reason),
-            None => Ok(()),
-        }
+        refusal.map_or(Ok(()), Err)
     }
 
     /// Redacts one attribute in place. Returns false if the attribute must be removed.
