@@ -181,7 +181,7 @@ struct Stall {
 }
 
 /// What is known about the log that lines come from.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Source {
     /// The logger of messages that name none.
     pub name: String,
@@ -226,19 +226,7 @@ impl Source {
 
     fn new(path: &Path) -> Source {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        Source {
-            name,
-            is_name_configured: false,
-            path: None,
-            similar_loggers: None,
-            fields: container::kubernetes_fields(path),
-            service: None,
-            table: None,
-            plan: Plan::default(),
-            calendar: None,
-            list: None,
-            is_single: false,
-        }
+        Source { name, fields: container::kubernetes_fields(path), ..Source::default() }
     }
 }
 
