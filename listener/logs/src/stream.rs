@@ -114,13 +114,9 @@ impl Stream {
                 }
                 Ok(true)
             }
-            Ok(None) => {
+            end_or_error => {
                 self.planner.flush(Settled::ALL, &mut output);
-                Ok(false)
-            }
-            Err(error) => {
-                self.planner.flush(Settled::ALL, &mut output);
-                Err(error)
+                end_or_error.map(|_| false)
             }
         }
     }

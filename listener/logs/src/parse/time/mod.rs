@@ -28,19 +28,17 @@ use chrono::{
 use chrono_tz::{OffsetName, Tz};
 use grammar::{Date, WrittenZone};
 use metlog_formats::syslog::{self, zones};
+use metlog_model::time::{DAY, SECOND, TIMESTAMP_END, TIMESTAMP_MIN};
 use std::str::FromStr;
 
-const SECOND_MICROSECONDS: i64 = 1_000_000;
 /// How far in the future a date without a year may be before it is assigned to the previous year.
-const AHEAD_MICROSECONDS: i64 = 24 * 3_600 * SECOND_MICROSECONDS;
+const AHEAD_MICROSECONDS: i64 = DAY;
 /// How far a line's time may be behind the previous line's before the clocks are assumed to have been set back.
-const DISORDER_MICROSECONDS: i64 = 300 * SECOND_MICROSECONDS;
+const DISORDER_MICROSECONDS: i64 = 300 * SECOND;
 /// Maximum number of years between leap days.
 const YEARS_BACK: i32 = 8;
 /// September 2001, when the number of seconds since 1970 reached ten digits.
-const TEN_DIGITS_SINCE: i64 = 1_000_000_000 * SECOND_MICROSECONDS;
-/// The end of the year 9999, in µs since 1970: the latest time a listener accepts.
-const LATEST: i64 = 253_402_300_799_999_999;
+const TEN_DIGITS_SINCE: i64 = 1_000_000_000 * SECOND;
 
 /// A time zone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -231,9 +229,7 @@ impl TimeReader {
     fn resolve(&self, local: NaiveDateTime, zone: Option<WrittenZone<'_>>, moment: Moment) -> Option<Stamp> {
         let zone = if zone.is_none() && moment.is_utc { Some(WrittenZone::Offset(0)) } else { zone };
         let micros = match (zone, moment.better) {
-            (Some(WrittenZone::Offset(east)), _) => {
-                local.and_utc().timestamp_micros() - i64::from(east) * SECOND_MICROSECONDS
-            }
+            (Some(WrittenZone::Offset(east)), _) => local.and_utc().timestamp_micros() - i64::from(east) * SECOND,
             (Some(WrittenZone::Name(name)), _) => self.in_zone_named(local, name, moment.previous)?,
             (None, Some(better)) => better,
             (None, None) => {
@@ -365,7 +361,7 @@ fn is_like_calendar(text: &str) -> bool {
 
 /// Returns the time if it is in the range that a listener accepts.
 pub(super) fn storable(time: i64) -> Option<i64> {
-    (0..=LATEST).contains(&time).then_some(time)
+    (TIMESTAMP_MIN..TIMESTAMP_END).contains(&time).then_some(time)
 }
 
 /// Parses the start of a text in the user's format. Returns the parts of the timestamp, the name of its zone, and the

@@ -81,7 +81,7 @@ fn digits_of_a_calendar_date_are_not_taken_for_a_number() {
     check(None, "utc", "1703040506", Some("2023-12-20T02:48:26Z"));
     check(None, "utc", "2025999999", Some("2034-03-15T01:46:39Z"));
     // Digits that were rejected above are plausible as seconds when they are read in 2034.
-    let in_2034 = 2_025_030_405 * SECOND_MICROSECONDS;
+    let in_2034 = 2_025_030_405 * SECOND;
     let found = TimeReader::new(None, Zone::default()).read("2025030405", in_2034, None);
     assert_eq!(found.map(|time| time.micros), Some(in_2034));
 }
