@@ -7,18 +7,12 @@
 use crate::typed::{compared_names, write_out, write_out_among};
 use crate::{FILTER_BYTES_MAX, Filter, TERMS_MAX};
 use metlog_model::table::Table;
-use regex::Regex;
-use std::sync::LazyLock;
+use regex::regex;
 
 /// The name of the URL parameter, and of a chart's key, that holds typed texts.
 pub const KEY: &str = "as";
 /// The most typed texts that are tried, which is more than any form has boxes.
 const TEXTS_MAX: usize = 20;
-
-/// Matches one typed term, with its spaces in quotes and brackets.
-static TERM: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(r#"(?:"(?:\\"|[^"])*"|\([^()]*\)|\[[^\[\]]*\]|\S)+"#).expect("a constant pattern is valid")
-});
 
 /// Returns the text that a search box shows for the filter `written`.
 pub fn shown<'t>(table: Table, written: &str, typed: impl IntoIterator<Item = &'t str>) -> String {
@@ -49,7 +43,9 @@ pub fn text(filter: &Filter) -> String {
 /// Prints a filter to which a click has added a part, or from which a click has removed one. Returns `None` if no part
 /// is among the `typed` terms.
 fn by_parts(filter: &Filter, typed: &[&str]) -> Option<String> {
-    let terms = typed.iter().flat_map(|text| TERM.find_iter(text)).map(|term| term.as_str()).take(TERMS_MAX);
+    // A term may have spaces in quotes and brackets.
+    let one_term = regex!(r#"(?:"(?:\\"|[^"])*"|\([^()]*\)|\[[^\[\]]*\]|\S)+"#);
+    let terms = typed.iter().flat_map(|text| one_term.find_iter(text)).map(|term| term.as_str()).take(TERMS_MAX);
     let names = compared_names(filter.table, &filter.to_string());
     let meanings = Vec::from_iter(terms.map(|term| (term, meanings(filter.table, term, &names))));
     let parts = filter.parts();

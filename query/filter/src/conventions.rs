@@ -2,6 +2,7 @@
 //!
 //! Incident detection and the service pages share these tables. The *standard* names are those that OpenTelemetry
 //! defines. In Prometheus, they have `_` for each dot.
+use crate::constant;
 use crate::service::entries;
 use arrow::array::{ArrayRef, BooleanArray, StringArray};
 use arrow::error::ArrowError;
@@ -91,7 +92,7 @@ struct Outcomes {
 
 impl Outcomes {
     fn new(statuses: &Statuses) -> Outcomes {
-        let whole = |pattern: &str| Regex::new(&format!("^({pattern})$")).expect("a constant pattern is valid");
+        let whole = |pattern: &str| constant(&format!("^({pattern})$"));
         Outcomes { failed: whole(statuses.failed), served: whole(statuses.served) }
     }
 

@@ -10,7 +10,7 @@
 //! | other text | itself |
 //!
 //! A row whose text does not match keeps its stored field of that name, if it has one.
-use crate::{PATTERN_BYTES_MAX, PATTERN_MEMORY_BYTES_MAX};
+use crate::{PATTERN_BYTES_MAX, PATTERN_MEMORY_BYTES_MAX, constant};
 use metlog_model::sql;
 use regex::{Regex, RegexBuilder};
 use std::ops::Range;
@@ -44,10 +44,6 @@ const UNITS: [&str; 17] = [
 ];
 /// The most words on each side of a selection that a template includes.
 const WORDS_MAX: usize = 6;
-
-fn constant(pattern: &str) -> Regex {
-    Regex::new(pattern).expect("a constant pattern is valid")
-}
 
 /// Matches the field in a template, with its name and its kind.
 static FIELD: LazyLock<Regex> = LazyLock::new(|| constant("<([A-Za-z_][A-Za-z0-9_.]*)(|:number|:text)>"));

@@ -64,6 +64,7 @@ use arrow::compute::filter_record_batch;
 use arrow::error::ArrowError;
 use expression::Expression;
 use metlog_model::table::Table;
+use regex::Regex;
 use std::fmt;
 use std::ops::Range;
 
@@ -81,6 +82,11 @@ pub const PATTERN_MEMORY_BYTES_MAX: usize = 1 << 20;
 /// Returns the column names that a filter on this table can use: `type`, `token`, `fields.<key>`.
 pub fn names(table: Table) -> Vec<String> {
     column::names(table)
+}
+
+/// Compiles a regular expression that is made of constants.
+fn constant(pattern: &str) -> Regex {
+    Regex::new(pattern).expect("a constant pattern is valid")
 }
 
 /// Selects rows of a table.

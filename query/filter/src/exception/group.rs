@@ -16,10 +16,9 @@
 //! change to the rules, it must still be possible to compute the ID that each earlier release gave to the group.
 use super::{Frame, Raised, Thrown, former, read, short_kind};
 use metlog_search::pattern;
-use regex::Regex;
+use regex::regex;
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
-use std::sync::LazyLock;
 
 /// How many directories above a frame's source file count towards the ID. Higher ones depend on where the application
 /// is installed.
@@ -31,23 +30,6 @@ const HASH_BYTES_MIN: usize = 8;
 const ANONYMOUS: [&str; 7] = ["<anonymous>", "<lambda>", "<module>", "lambda$", "$lambda", ">b__", "{closure"];
 /// Exception types whose messages put identifiers from the code in quotes. Other types quote data, which varies.
 const QUOTING_CODE: [&str; 5] = ["TypeError", "ReferenceError", "NullPointerException", "AttributeError", "NameError"];
-
-/// Matches the variable data in a message: quoted text, and a single word after the last colon. An apostrophe within a
-/// word does not count as a quote.
-static DATA: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r#"\B'.*?'\B|"[^"]*"|: [^\sA-Z]\S*$"#).expect("a constant pattern is valid"));
-
-/// Matches the start of a Ruby or PHP message, up to the name of a missing method. Ruby then prints the object on which
-/// the method was called, which varies and is left out.
-static MISSING_METHOD: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(r"^undefined [a-z ]*method [`'][^']*'|^Call to [^(]*").expect("a constant pattern is valid")
-});
-/// Matches a variable name of up to three characters, as minifiers produce, in the places where JavaScript's error
-/// messages name a variable.
-static MANGLED_WORD: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(r"(^|[ (\[]|(?:of|access|evaluating) ')[A-Za-z_$][A-Za-z0-9_$]{0,2}([.(\[\]']| is )")
-        .expect("a constant pattern is valid")
-});
 
 /// The group of one occurrence of an exception.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -187,7 +169,9 @@ fn script_calls(raised: &Raised<'_>, has_own: bool) -> Vec<String> {
     let mut innermost = own.iter().take_while(|frame| frame.path == own[0].path && frame.line == own[0].line);
     let says_little = innermost.any(|frame| is_anonymous(frame.function) || frame.function.ends_with('>'));
     // The name of a missing method identifies the bug, so always include it.
-    let missing = MISSING_METHOD.find(raised.message).map(|found| found.as_str().replace('`', "'"));
+    // The match ends with that name. Ruby then prints the object on which the method was called, which varies.
+    let missing_method = regex!(r"^undefined [a-z ]*method [`'][^']*'|^Call to [^(]*");
+    let missing = missing_method.find(raised.message).map(|found| found.as_str().replace('`', "'"));
     let text = missing.or_else(|| says_little.then(|| masked(raised)));
     // The web framework Rails compiles a template into a method whose name contains generated numbers, so only the file
     // counts.
@@ -244,7 +228,10 @@ fn is_minified(frame: &Frame<'_>) -> bool {
 /// Like [`calls`], for minified JavaScript. Each build renames files, functions and variables, so only the message and
 /// the names of methods are stable.
 fn minified_calls(raised: &Raised<'_>, has_own: bool) -> Vec<String> {
-    let message = MANGLED_WORD.replace_all(raised.message, "$1$2");
+    // A variable name of up to three characters, as minifiers produce, in the places where JavaScript's error messages
+    // name a variable.
+    let mangled_word = regex!(r"(^|[ (\[]|(?:of|access|evaluating) ')[A-Za-z_$][A-Za-z0-9_$]{0,2}([.(\[\]']| is )");
+    let message = mangled_word.replace_all(raised.message, "$1$2");
     let text = masked(&Raised { kind: raised.kind, message: &message, frames: Vec::new() });
     let own = raised.frames.iter().filter(|frame| frame.is_own || !has_own);
     let names = own.flat_map(|frame| frame.function.split(|c: char| !c.is_alphanumeric() && c != '_'));
@@ -259,7 +246,10 @@ fn is_anonymous(function: &str) -> bool {
 
 /// Returns an exception's message with the variable data masked.
 fn masked(raised: &Raised<'_>) -> String {
-    let unquoted = DATA.replace_all(raised.message, "");
+    // The variable data is quoted text, and a single word after the last colon. An apostrophe within a word does not
+    // count as a quote.
+    let data = regex!(r#"\B'.*?'\B|"[^"]*"|: [^\sA-Z]\S*$"#);
+    let unquoted = data.replace_all(raised.message, "");
     let quotes_code = QUOTING_CODE.contains(&short_kind(raised.kind));
     let mut masked = String::new();
     pattern::write(if quotes_code { raised.message } else { &unquoted }, &mut masked);

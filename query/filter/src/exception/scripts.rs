@@ -1,30 +1,27 @@
 //! Parses the stack traces of Ruby, PHP, Firefox and Safari. The trace can be preceded by a log line.
 use super::library;
 use super::stack::{Frame, Raised, javascript_frame};
+use crate::constant;
 use regex::{Captures, Regex};
 use std::sync::LazyLock;
-
-fn pattern(text: &str) -> Regex {
-    Regex::new(text).expect("a constant pattern is valid")
-}
 
 /// Matches a Ruby frame. In a library's frame, the web framework Rails puts the library's name and version (`gem`)
 /// before the path. For an uncaught exception, the message and type (`said`) follow the first frame on the same line.
 static RUBY_FRAME: LazyLock<Regex> = LazyLock::new(|| {
-    pattern(r"(?<gem>\([0-9][^ )]*\) )?(?<path>[^ \t]+):(?<line>[0-9]+):in [`'](?<function>[^']*)'(?:: (?<said>.*))?")
+    constant(r"(?<gem>\([0-9][^ )]*\) )?(?<path>[^ \t]+):(?<line>[0-9]+):in [`'](?<function>[^']*)'(?:: (?<said>.*))?")
 });
 /// Match a *heading*, the line with an exception's type and message. The three forms are `KeyError (message):` from
 /// Rails, `message (KeyError)` from plain Ruby or its logger, and `KeyError: message` from Sidekiq, a job queue.
 static RUBY_HEADINGS: LazyLock<[Regex; 3]> = LazyLock::new(|| {
     let kind = "(?<kind>(?:[A-Z][A-Za-z0-9_]*::)*[A-Z][A-Z0-9]*[a-z][A-Za-z0-9_]*)";
     [
-        pattern(&format!(r"(?:^| ){kind} \((?<message>.*)\):$")),
-        pattern(&format!(r"^(?:.* -- [^:]*: )?(?<message>.*) \({kind}\)$")),
-        pattern(&format!(r"(?:^| ){kind}(?:: | - | \()(?<message>.*)")),
+        constant(&format!(r"(?:^| ){kind} \((?<message>.*)\):$")),
+        constant(&format!(r"^(?:.* -- [^:]*: )?(?<message>.*) \({kind}\)$")),
+        constant(&format!(r"(?:^| ){kind}(?:: | - | \()(?<message>.*)")),
     ]
 });
 static PHP_CALL: LazyLock<Regex> = LazyLock::new(|| {
-    pattern(r"^#[0-9]+ (?:(?:(?<path>.+?)\((?<line>[0-9]+)\)|\[internal function\]): (?<function>[^(]*)|\{main\})")
+    constant(r"^#[0-9]+ (?:(?:(?<path>.+?)\((?<line>[0-9]+)\)|\[internal function\]): (?<function>[^(]*)|\{main\})")
 });
 /// Match a PHP heading, whose message may span several lines. The first form is from Monolog, a logging library. The
 /// other two are PHP's own, for an uncaught exception and for one that is printed as text.
@@ -32,9 +29,9 @@ static PHP_HEADINGS: LazyLock<[Regex; 3]> = LazyLock::new(|| {
     let kind = r"(?<kind>[A-Za-z_\\][A-Za-z0-9_\\]*)";
     let rest = r"(?<message>[^\r\n]*)(?s:.*) (?:in|at) (?<path>[^ \n]+):(?<line>[0-9]+)";
     [
-        pattern(&format!(r"\[object\] \({kind}\(code: [^)]*\): {rest}")),
-        pattern(&format!(r"(?m)(?:Uncaught|^Next) {kind}(?:: )?{rest}")),
-        pattern(&format!(r"(?m)(?:^|[\]:] )(?<kind>[A-Z][A-Z0-9\\]*[a-z][A-Za-z0-9_\\]*)(?:: {rest}| in )")),
+        constant(&format!(r"\[object\] \({kind}\(code: [^)]*\): {rest}")),
+        constant(&format!(r"(?m)(?:Uncaught|^Next) {kind}(?:: )?{rest}")),
+        constant(&format!(r"(?m)(?:^|[\]:] )(?<kind>[A-Z][A-Z0-9\\]*[a-z][A-Za-z0-9_\\]*)(?:: {rest}| in )")),
     ]
 });
 

@@ -6,6 +6,7 @@
 //! | `service:(a OR b)` or `service in (a, b)` | `(service:a or service:b)` |
 //! | `amount:[50 TO 100]` or `amount:50..100` | `(amount:>=50 and amount:<=100)` |
 use super::units::nanos;
+use crate::constant;
 use crate::parse::resolved;
 use metlog_model::table::Table;
 use regex::{Captures, Regex};
@@ -18,25 +19,21 @@ const QUOTED: &str = r#""(?:\\"|[^"])*""#;
 static START: LazyLock<Regex> = LazyLock::new(|| {
     let name = r"[A-Za-z_@][A-Za-z0-9_@.-]*";
     let operator = r"(?<operator>:|!?=|\s+(?i:not\s+)?(?i:in)\s*)";
-    Regex::new(&format!(r"^(?<sign>[-!]?)(?<name>{name}){operator}(?<rest>[(\[{{]|[^\s()]+\.\.)"))
-        .expect("a constant pattern is valid")
+    constant(&format!(r"^(?<sign>[-!]?)(?<name>{name}){operator}(?<rest>[(\[{{]|[^\s()]+\.\.)"))
 });
 
 /// Matches `[50 TO 100]`, capturing the opening bracket, both bounds and the closing bracket.
 static RANGE: LazyLock<Regex> = LazyLock::new(|| {
     let end = format!(r#"({QUOTED}|[^\s"\]}}]+)"#);
-    Regex::new(&format!(r"^([\[{{])\s*{end}\s+(?i:to)\s+{end}\s*([\]}}])")).expect("a constant pattern is valid")
+    constant(&format!(r"^([\[{{])\s*{end}\s+(?i:to)\s+{end}\s*([\]}}])"))
 });
 
 /// Matches the next value, keyword or parenthesis of a group.
-static ITEM: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(&format!(r#"^[\s,]*([()]|(?:{QUOTED}|[^\s,()"])+)"#)).expect("a constant pattern is valid")
-});
+static ITEM: LazyLock<Regex> = LazyLock::new(|| constant(&format!(r#"^[\s,]*([()]|(?:{QUOTED}|[^\s,()"])+)"#)));
 
 /// Matches one word, or the separators between two words.
-static PIECE: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(&format!(r#"^(?:[\s(]+|[-!]\(|(?i:not)\(|(?:{QUOTED}|[^\s"])+)"#)).expect("a constant pattern is valid")
-});
+static PIECE: LazyLock<Regex> =
+    LazyLock::new(|| constant(&format!(r#"^(?:[\s(]+|[-!]\(|(?i:not)\(|(?:{QUOTED}|[^\s"])+)"#)));
 
 /// A group or range that starts correctly but cannot be parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,26 +1,22 @@
 //! Recognises Loki's LogQL, and translates stream selectors, line filters and label filters into a filter.
 use super::write_out_among;
 use crate::anywhere::ANYWHERE;
+use crate::constant;
 use crate::text::{quoted, term};
 use metlog_model::table::Table;
-use regex::Regex;
+use regex::{Regex, regex};
 use std::sync::LazyLock;
-
-/// Matches a sign of LogQL: a selector at the start or inside a function call, or a line filter outside quotes.
-static SIGN: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(r#"^([^"]*\()?\s*\{\s*\w+\s*(=~?|![=~])\s*["`]|^([^"]*\s)?\|[=~]\s*["`]"#)
-        .expect("a constant pattern is valid")
-});
 
 /// Matches the next step of a query: a condition on a label or on the line, or else punctuation or a parser stage such
 /// as `| json`, which is skipped.
 static STEP: LazyLock<Regex> = LazyLock::new(|| {
     let condition = r#"(?:\|?\s*(\w+)\s*)?(\|[=~]|=~?|![=~]|[<>]=?)\s*("(?:[^"\\]|\\.)*"|`[^`]*`|[0-9.]+)"#;
-    Regex::new(&format!(r"^\s*(?:{condition}|[{{}},]|\|\s*(?:json|logfmt)\b)")).expect("a constant pattern is valid")
+    constant(&format!(r"^\s*(?:{condition}|[{{}},]|\|\s*(?:json|logfmt)\b)"))
 });
 
+/// Looks for a sign of LogQL: a selector at the start or inside a function call, or a line filter outside quotes.
 pub(super) fn is_used_in(text: &str) -> bool {
-    SIGN.is_match(text)
+    regex!(r#"^([^"]*\()?\s*\{\s*\w+\s*(=~?|![=~])\s*["`]|^([^"]*\s)?\|[=~]\s*["`]"#).is_match(text)
 }
 
 /// Translates a LogQL query. Returns `None` if the query does more than select rows.
