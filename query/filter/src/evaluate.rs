@@ -9,7 +9,7 @@ use arrow::array::{
 };
 use arrow::compute::kernels::cmp;
 use arrow::compute::{and, cast, contains, not, or, prep_null_mask_filter};
-use arrow::datatypes::{DataType, Float64Type};
+use arrow::datatypes::Float64Type;
 use arrow::error::ArrowError;
 use metlog_model::table::timestamp_type;
 use metlog_search::pattern::patterns;
@@ -148,14 +148,7 @@ fn other_type(column: &Column) -> ArrowError {
 
 /// Casts the values to the literal's type; non-numeric text becomes null.
 fn as_type(values: &ArrayRef, literal: &Literal) -> Result<ArrayRef, ArrowError> {
-    let r#type = match literal {
-        Literal::Text(_) => DataType::Utf8,
-        Literal::Whole(_) => DataType::Int64,
-        Literal::Number(_) | Literal::Long(_) => DataType::Float64,
-        Literal::Time(_) => timestamp_type(),
-        Literal::Truth(_) => DataType::Boolean,
-    };
-    let values = cast(values, &r#type)?;
+    let values = cast(values, scalar(literal).into_inner().data_type())?;
     // In SQL, -0 equals 0, but Arrow's comparisons tell them apart. Adding zero turns -0 into 0.
     Ok(match values.as_primitive_opt::<Float64Type>() {
         Some(numbers) => Arc::new(numbers.unary::<_, Float64Type>(|number| number + 0.0)),

@@ -190,7 +190,7 @@ impl Filter {
     /// Returns the condition for an SQL `where`, which is `true` for an empty filter. Put the condition in parentheses
     /// before combining it with `not`, `and` or `or`.
     pub fn to_sql(&self) -> String {
-        self.wanted.as_ref().map_or_else(|| "true".to_owned(), sql::condition)
+        self.wanted.as_ref().map_or_else(|| "true".to_owned(), |wanted| sql::stated(wanted, true))
     }
 
     /// Returns whether each row matches.

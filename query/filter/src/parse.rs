@@ -140,33 +140,27 @@ impl<'p> Parser<'p> {
 
     /// Parses a word as a comparison if it names a column, and otherwise as text to search for.
     fn term(&mut self, word: &Word, position: usize) -> Result<Expression, FilterError> {
-        // `text=x` and the like search several columns only in exactly this form. In quotes, or with spaces around
-        // the operator, they are plain words to search for, because saved filters rely on that meaning.
-        if let Some((left, operator, right)) = compared(word)
-            && !word.is_quoted
-            && NAMES.contains(&left.as_str())
-        {
-            return Term { word, position }.anywhere(self.table, &left, operator, &right);
-        }
-        if let Some((left, "=", template)) = compared(word)
-            && !word.is_quoted
-            && left == EXTRACT
-            && self.table == Table::Messages
-        {
-            let extraction = Extraction::from_template(&template).map_err(|why| Term { word, position }.wrong(why))?;
-            if column::find(self.table, &extraction.name).is_some() {
-                let message = format!("`{}` is a column: choose another name", extraction.name);
-                return Err(FilterError::new(position, message));
+        let term = Term { word, position };
+        if let Some((left, operator, right)) = compared(word) {
+            // `text=x` and the like search several columns only in exactly this form. In quotes, or with spaces around
+            // the operator, they are plain words to search for, because saved filters rely on that meaning.
+            if !word.is_quoted && NAMES.contains(&left.as_str()) {
+                return term.anywhere(self.table, &left, operator, &right);
             }
-            return Ok(Expression::Extract(extraction));
-        }
-        if let Some((left, operator, right)) = compared(word)
-            && let Some(column) = named(self.table, &left, word, position)?
-        {
-            return Term { word, position }.compare(self.table, column, operator, &right);
+            if !word.is_quoted && left == EXTRACT && operator == "=" && self.table == Table::Messages {
+                let extraction = Extraction::from_template(&right).map_err(|why| term.wrong(why))?;
+                if column::find(self.table, &extraction.name).is_some() {
+                    let message = format!("`{}` is a column: choose another name", extraction.name);
+                    return Err(FilterError::new(position, message));
+                }
+                return Ok(Expression::Extract(extraction));
+            }
+            if let Some(column) = named(self.table, &left, word, position)? {
+                return term.compare(self.table, column, operator, &right);
+            }
         }
         if let Some((column, operator, right)) = self.apart(word) {
-            return Term { word, position }.compare(self.table, column, operator, &right);
+            return term.compare(self.table, column, operator, &right);
         }
         let text = word.text();
         if is_map(self.table, &text) && !word.is_quoted {

@@ -17,12 +17,8 @@ use metlog_model::time::rfc3339;
 /// term adds a level to the SQL syntax tree, and a deep tree needs deep recursion.
 const CHAIN_MAX: usize = 8;
 
-pub(super) fn condition(expression: &Expression) -> String {
-    stated(expression, true)
-}
-
 /// Writes an expression as SQL, negated unless `is_wanted`.
-fn stated(expression: &Expression, is_wanted: bool) -> String {
+pub(super) fn stated(expression: &Expression, is_wanted: bool) -> String {
     match expression {
         Expression::Not(inner) => stated(inner, !is_wanted),
         Expression::Is(column, test)
