@@ -69,10 +69,15 @@ impl Plan {
             }
         }
         if !is_full {
-            let own_zone = own.zone;
             let own_nodes = zones.remove(own.zone).unwrap_or_default();
-            for (zone, nodes) in &zones {
-                self.add_between(me, (own_zone, &own_nodes), (zone, nodes), &mut peers);
+            // For each slot that `me` holds, the peer is the node that holds the slot in the other zone.
+            for (zone, nodes) in zones {
+                // Both ends order the pair of zones the same way, so that they agree on the slots.
+                let pair = hash::of(&[own.zone.min(zone), own.zone.max(zone)]);
+                let own_holder = holder_among(own_nodes.iter().copied(), pair);
+                let other_holder = holder_among(nodes.iter().copied(), pair);
+                let own_slots = (0..self.edges_between_zones as u64).filter(|slot| own_holder(*slot) == Some(me));
+                peers.extend(own_slots.filter_map(other_holder));
             }
         }
         peers.into_iter().collect()
@@ -96,44 +101,16 @@ impl Plan {
         for (at, (low, low_nodes)) in zones.iter().enumerate() {
             for (high, high_nodes) in &zones[at + 1..] {
                 let pair = hash::of(&[low, high]);
-                let named = |nodes: &[usize]| -> (Vec<&str>, Vec<u64>) {
-                    let names = nodes.iter().map(|node| places[*node].name);
-                    names.map(|name| (name, hash::with(pair, hash::of(&[name])))).unzip()
-                };
-                let low_named = named(low_nodes);
-                let high_named = named(high_nodes);
+                let low_holder = holder_among(low_nodes.iter().map(|node| places[*node].name), pair);
+                let high_holder = holder_among(high_nodes.iter().map(|node| places[*node].name), pair);
                 for slot in 0..self.edges_between_zones as u64 {
-                    let one = holder(&low_named.0, &low_named.1, slot).and_then(|name| find(low_nodes, places, name));
-                    let other =
-                        holder(&high_named.0, &high_named.1, slot).and_then(|name| find(high_nodes, places, name));
+                    let one = low_holder(slot).and_then(|name| find(low_nodes, places, name));
+                    let other = high_holder(slot).and_then(|name| find(high_nodes, places, name));
                     edges.extend(one.zip(other).into_iter().flat_map(|(one, other)| [(one, other), (other, one)]));
                 }
             }
         }
         edges
-    }
-
-    /// Adds the peers of `me` in another zone: for each slot that `me` holds, the node that holds the slot in the other
-    /// zone.
-    fn add_between<'a>(
-        &self,
-        me: &str,
-        (own_zone, own): (&'a str, &[&'a str]),
-        (zone, nodes): (&'a str, &[&'a str]),
-        peers: &mut BTreeSet<&'a str>,
-    ) {
-        // Both ends order the pair of zones the same way, so that they agree on the slots.
-        let (low, high) = if own_zone < zone { (own_zone, zone) } else { (zone, own_zone) };
-        let pair = hash::of(&[low, high]);
-        let mine = own.iter().map(|name| hash::with(pair, hash::of(&[name]))).collect::<Vec<_>>();
-        let theirs = nodes.iter().map(|name| hash::with(pair, hash::of(&[name]))).collect::<Vec<_>>();
-        for slot in 0..self.edges_between_zones as u64 {
-            if holder(own, &mine, slot) == Some(me)
-                && let Some(peer) = holder(nodes, &theirs, slot)
-            {
-                peers.insert(peer);
-            }
-        }
     }
 }
 
@@ -141,9 +118,11 @@ fn find(nodes: &[usize], places: &[Place<'_>], name: &str) -> Option<usize> {
     nodes.iter().copied().find(|node| places[*node].name == name)
 }
 
-/// The node with the highest hash for a slot; ties go to the greater name.
-fn holder<'a>(names: &[&'a str], hashes: &[u64], slot: u64) -> Option<&'a str> {
-    names.iter().zip(hashes).map(|(name, hash)| (hash::with(*hash, slot), *name)).max().map(|(_, name)| name)
+/// Returns a function that gives the holder of a slot: the node with the highest hash for it, where ties go to the
+/// greater name. `pair` is the hash of the two zones that the slots are between.
+fn holder_among<'a>(names: impl Iterator<Item = &'a str>, pair: u64) -> impl Fn(u64) -> Option<&'a str> {
+    let hashed: Vec<(u64, &'a str)> = names.map(|name| (hash::with(pair, hash::of(&[name])), name)).collect();
+    move |slot| hashed.iter().map(|(own, name)| (hash::with(*own, slot), *name)).max().map(|(_, name)| name)
 }
 
 /// Returns the offset in each interval at which a source probes a target, which is less than `interval`. The offsets
