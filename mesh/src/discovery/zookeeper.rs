@@ -14,6 +14,7 @@ pub use crate::node::{PROTOCOL_GRPC, PROTOCOL_LABEL};
 
 use super::{Discovery, Identity, Roster, Sighting};
 use crate::node::View;
+use metlog_runtime::backoff::Backoff;
 use metlog_runtime::outage::Outage;
 use record::Record;
 use session::Session;
@@ -21,7 +22,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 /// Initial and maximum backoff when ZooKeeper is unreachable.
-const BACKOFF: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(10));
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
 
 /// How often the registry is listed again if nothing changes, to confirm that the list of nodes is still current.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(10);
@@ -66,7 +67,7 @@ pub struct ZooKeeper {
     own: Identity,
     config: Config,
     session: Option<Session>,
-    backoff: Duration,
+    backoff: Backoff,
     /// Nodes from the last successful listing, by registration name.
     known: BTreeMap<String, Sighting>,
     roster: Roster,
@@ -77,13 +78,11 @@ pub struct ZooKeeper {
 impl ZooKeeper {
     /// Creates the discovery, which connects only when the first view is requested.
     pub fn new(own: &Identity, config: Config) -> ZooKeeper {
-        let own = own.clone();
-        let backoff = BACKOFF.0;
         ZooKeeper {
-            own,
+            own: own.clone(),
             config,
             session: None,
-            backoff,
+            backoff: BACKOFF,
             known: BTreeMap::new(),
             roster: Roster::default(),
             has_looked: false,
@@ -99,7 +98,7 @@ impl ZooKeeper {
         }
         let Some(session) = &mut self.session else { return Ok(()) };
         if self.has_looked {
-            session.changed(CONFIRM_INTERVAL).await?;
+            session.changed(CONFIRM_INTERVAL).await;
         }
         let records = session.records().await?;
         let mut known = BTreeMap::new();
@@ -126,11 +125,10 @@ impl Discovery for ZooKeeper {
                 "ZooKeeper at {servers}: the last view stays, and the session is made anew: {error}"
             ));
             self.session = None;
-            tokio::time::sleep(self.backoff).await;
-            self.backoff = (self.backoff * 2).min(BACKOFF.1);
+            tokio::time::sleep(self.backoff.next_wait()).await;
         }
         outage.end("ZooKeeper responds again");
-        self.backoff = BACKOFF.0;
+        self.backoff.reset();
         let others = self.known.values().filter(|sighting| sighting.name != self.own.name);
         // A node that has opened a new session is registered twice until its old session expires, so deduplicate by
         // name.

@@ -32,8 +32,7 @@ pub struct PingMsgResp {
 
 /// Calls `PingNode`, and returns the outcome. `late` is how far the agent is behind its schedule.
 pub async fn ping(to: SocketAddr, timeout: Duration, late: Duration) -> ProbeResult {
-    let sent_at = i64::try_from(wall_nanos() / 1_000).unwrap_or(i64::MAX);
-    let single = ProbeResult { sent_at, source_late: late, ..ProbeResult::default() };
+    let single = ProbeResult::unanswered(wall_nanos(), late);
     let started = Instant::now();
     match tokio::time::timeout(timeout, call(to)).await {
         Ok(Ok(true)) => ProbeResult { outcome: Outcome::Received, rtt: Some(started.elapsed()), ..single },

@@ -13,8 +13,7 @@ static CLIENT: LazyLock<Option<reqwest::Client>> =
 /// Sends the request and returns the outcome. A response with any status counts as received. `late` is how far the
 /// agent is behind its schedule.
 pub async fn get(to: SocketAddr, timeout: Duration, late: Duration) -> ProbeResult {
-    let sent_at = i64::try_from(wall_nanos() / 1_000).unwrap_or(i64::MAX);
-    let single = ProbeResult { sent_at, source_late: late, ..ProbeResult::default() };
+    let single = ProbeResult::unanswered(wall_nanos(), late);
     let Some(client) = CLIENT.as_ref() else { return single };
     let started = Instant::now();
     match client.get(format!("http://{to}/")).timeout(timeout).send().await {

@@ -27,11 +27,7 @@ pub async fn echo(to: SocketAddr, payload_bytes: usize, timeout: Duration, late:
     let mut bytes = vec![0; HEADER_BYTES + payload_bytes];
     bytes[0] = if to.is_ipv4() { ECHO_REQUEST_V4 } else { ECHO_REQUEST_V6 };
     let at = wall_nanos();
-    let single = ProbeResult {
-        sent_at: i64::try_from(at / 1_000).unwrap_or(i64::MAX),
-        source_late: late,
-        ..ProbeResult::default()
-    };
+    let single = ProbeResult::unanswered(at, late);
     if socket.send(&bytes, SocketAddr::new(to.ip(), 0)).is_err() {
         return Ok(single);
     }

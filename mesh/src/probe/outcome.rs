@@ -59,6 +59,11 @@ pub struct ProbeResult {
 pub type Single = ProbeResult;
 
 impl ProbeResult {
+    /// The result of a probe that has no reply yet. `at` is when it was sent, in ns since 1970 UTC.
+    pub(super) fn unanswered(at: u64, source_late: Duration) -> ProbeResult {
+        ProbeResult { sent_at: i64::try_from(at / 1_000).unwrap_or(i64::MAX), source_late, ..ProbeResult::default() }
+    }
+
     /// True if the source or the target delayed the probe so much that its time says nothing about the network.
     pub fn is_host_late(&self) -> bool {
         self.source_late.max(self.target_late) >= HOST_LATE_MIN

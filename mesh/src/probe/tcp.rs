@@ -42,11 +42,11 @@ struct Response {
 impl Connecting {
     /// Sends the SYN. `late` is how far the agent is behind its schedule.
     pub fn start(to: SocketAddr, late: Duration) -> Connecting {
-        let sent_at = i64::try_from(wall_nanos() / 1_000).unwrap_or(i64::MAX);
+        let at = wall_nanos();
         let socket = begin(to);
         let from = socket.as_ref().ok().and_then(|socket| socket.local_addr().ok()?.as_socket());
         let source_port = from.map_or(0, |from| from.port());
-        let single = ProbeResult { sent_at, source_port, source_late: late, ..ProbeResult::default() };
+        let single = ProbeResult { source_port, ..ProbeResult::unanswered(at, late) };
         Connecting { socket, single, started: Instant::now() }
     }
 

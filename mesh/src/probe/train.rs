@@ -113,13 +113,11 @@ impl Train {
                 None => Outcome::LostUnknown,
             };
             ProbeResult {
-                sent_at: i64::try_from(probe.at / 1_000).unwrap_or(i64::MAX),
                 source_port,
                 outcome,
                 rtt: probe.rtt(),
-                source_late,
                 target_late: probe.stay.unwrap_or_default(),
-                ..ProbeResult::default()
+                ..ProbeResult::unanswered(probe.at, source_late)
             }
         };
         self.probes.iter().enumerate().map(single).collect()

@@ -32,12 +32,11 @@ impl Session {
 
     /// Waits up to `longest` for a node to join or leave. Returns at once if [`Session::records`] has not set a watcher
     /// since the last wait.
-    pub(super) async fn changed(&mut self, longest: Duration) -> Result<(), Error> {
+    pub(super) async fn changed(&mut self, longest: Duration) {
         if let Some(watcher) = self.watcher.take() {
             // A timeout or cancellation drops the watcher. That is harmless, because the next listing sets a new one.
             _ = timeout(longest, watcher.changed()).await;
         }
-        Ok(())
     }
 
     /// Returns all readable registrations. Fails if this node's own registration is missing, so that the caller
