@@ -120,22 +120,12 @@ impl UrlTemplate {
 
     /// The URL of a document.
     pub(super) fn fill(&self, uuid: Uuid, logger: &str, r#type: &str, listener: &str) -> String {
-        // Fill in one pass, so that a value that looks like a placeholder is not expanded in turn.
-        let mut url = String::with_capacity(self.0.len() + 64);
-        let mut rest = self.0.as_str();
-        while let Some((before, after)) = rest.split_once('{') {
-            url.push_str(before);
-            let (placeholder, after) = after.split_once('}').unwrap_or_default();
-            match placeholder {
-                "uuid" => url.push_str(&uuid.to_string()),
-                "logger" => url.push_str(&escaped(logger)),
-                "type" => url.push_str(&escaped(r#type)),
-                _ => url.push_str(&escaped(listener)),
-            }
-            rest = after;
-        }
-        url.push_str(rest);
-        url
+        // An escaped value has no braces, so one that looks like a placeholder is not expanded in turn.
+        self.0
+            .replace("{uuid}", &uuid.to_string())
+            .replace("{logger}", &escaped(logger))
+            .replace("{type}", &escaped(r#type))
+            .replace("{listener}", &escaped(listener))
     }
 }
 
