@@ -20,7 +20,7 @@ use metlog_store::parquet::{object_properties, order};
 use metlog_writer::order::{Ranks, Run, by_time, times};
 use metlog_writer::{INDEXED_ROWS_MIN, Writer};
 use parquet::errors::ParquetError;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 /// How many hours per batch and table get their own object, however few rows they have.
 pub const HOURS_MAX: usize = 64;
@@ -35,7 +35,7 @@ pub struct OrderedRows {
     batches: Vec<RecordBatch>,
     /// False if the rows use a custom definition instead of their table's, so that no search index can be built.
     may_be_indexed: bool,
-    separate_hours: SeparateHours,
+    stray_hours: StrayHours,
     /// For each object, its partition and its rows in order. A run is a range of rows in one of the `batches`.
     parts: Vec<(Partition, Vec<Run>)>,
 }
@@ -69,11 +69,11 @@ impl OrderedRows {
     ) -> Result<OrderedRows, ArrowError> {
         // Each run comes with its hour, and the runs of one hour are adjacent.
         let runs = by_time(&batches, definition.time)?;
-        let separate_hours = SeparateHours::from_runs(&runs);
+        let stray_hours = StrayHours::from_runs(&runs);
         let mut parts: BTreeMap<Partition, Vec<Run>> = BTreeMap::new();
         for hour_runs in runs.chunk_by(|(a, _), (b, _)| a == b) {
             let (hour, _) = hour_runs[0];
-            let part = parts.entry(separate_hours.partition(hour)).or_default();
+            let part = parts.entry(stray_hours.partition(hour)).or_default();
             part.extend(hour_runs.iter().map(|(_, run)| run.clone()));
         }
         // The rows are in time order now, which is the order of the unknown partition. In the partitions of hours, sort
@@ -91,7 +91,7 @@ impl OrderedRows {
             definition,
             batches,
             may_be_indexed: false,
-            separate_hours,
+            stray_hours,
             parts: parts.into_iter().collect(),
         })
     }
@@ -103,7 +103,7 @@ impl OrderedRows {
             definition: table.definition(),
             batches: Vec::new(),
             may_be_indexed: true,
-            separate_hours: SeparateHours(None),
+            stray_hours: StrayHours::default(),
             parts: vec![(partition, Vec::new())],
         }
     }
@@ -127,7 +127,7 @@ impl OrderedRows {
             let strings = rows.column_by_name(column).and_then(|column| column.as_string_opt::<i32>());
             let strings = strings.ok_or_else(|| ArrowError::SchemaError(format!("{column} is not a string column")))?;
             for (row, time) in times(rows, self.definition.time)?.iter().enumerate() {
-                visit(self.separate_hours.partition(Hour::of(*time)), strings.value(row));
+                visit(self.stray_hours.partition(Hour::of(*time)), strings.value(row));
             }
         }
         Ok(())
@@ -181,36 +181,25 @@ impl OrderedRows {
     }
 }
 
-/// The hours that get their own objects, each with its number of rows; `None` means all hours.
-#[derive(Debug)]
-struct SeparateHours(Option<HashMap<Hour, usize>>);
+/// The hours that get no object of their own.
+#[derive(Debug, Default)]
+struct StrayHours(HashSet<Hour>);
 
-impl SeparateHours {
-    fn from_runs(runs: &[(Hour, Run)]) -> SeparateHours {
+impl StrayHours {
+    fn from_runs(runs: &[(Hour, Run)]) -> StrayHours {
         let mut rows: HashMap<Hour, usize> = HashMap::new();
         for hour_runs in runs.chunk_by(|(a, _), (b, _)| a == b) {
             let (hour, _) = hour_runs[0];
             *rows.entry(hour).or_default() += hour_runs.iter().map(|(_, run)| run.rows.len()).sum::<usize>();
         }
-        if rows.len() <= HOURS_MAX {
-            return SeparateHours(None);
-        }
-        let mut by_size: Vec<(usize, Hour)> = rows.iter().map(|(hour, rows)| (*rows, *hour)).collect();
+        let mut by_size = Vec::from_iter(rows);
         // Ties go to the earlier hour, so that the same batch always produces the same objects.
-        by_size.sort_by_key(|(rows, hour)| (std::cmp::Reverse(*rows), *hour));
-        let mut separate = HashMap::new();
-        for (rank, (rows, hour)) in by_size.into_iter().enumerate() {
-            if rank < HOURS_MAX || rows >= OWN_ROWS_MIN {
-                separate.insert(hour, rows);
-            }
-        }
-        SeparateHours(Some(separate))
+        by_size.sort_by_key(|(hour, rows)| (std::cmp::Reverse(*rows), *hour));
+        let strays = by_size.into_iter().skip(HOURS_MAX).filter(|(_, rows)| *rows < OWN_ROWS_MIN);
+        StrayHours(strays.map(|(hour, _)| hour).collect())
     }
 
     fn partition(&self, hour: Hour) -> Partition {
-        match &self.0 {
-            Some(separate) if !separate.contains_key(&hour) => Partition::Unknown,
-            _ => Partition::Hour(hour),
-        }
+        if self.0.contains(&hour) { Partition::Unknown } else { Partition::Hour(hour) }
     }
 }
