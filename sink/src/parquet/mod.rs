@@ -242,13 +242,11 @@ impl Parquet {
             let batch = shared_batch.clone();
             move || objects::rows_of(&batch).map_err(SinkError::set_aside)
         });
+        let ordered = ordered.await?;
         // Any empty objects go into a partition that the batch has rows in.
-        let mut first_partition = None;
+        let first_partition = ordered.iter().find_map(OrderedRows::first_partition);
         let mut paths = Vec::new();
-        for rows in ordered.await?.into_iter().map(Arc::new) {
-            if first_partition.is_none() {
-                first_partition = rows.first_partition();
-            }
+        for rows in ordered.into_iter().map(Arc::new) {
             paths.extend(self.put_objects(&rows, &shared_batch, existing, checkpoint).await?);
             // Write the trace index after the objects, so that every object that the index refers to exists.
             self.put_trace_index(rows, shared_batch.clone()).await?;
@@ -280,15 +278,14 @@ impl Parquet {
             let config = self.config.clone();
             let checkpoint = checkpoint.map(str::to_owned);
             let encoded = in_background(move || encode(&rows, index, &batch, &config, checkpoint.as_deref()));
-            if let Some((path, bytes)) = encoded.await? {
-                let key = path.key();
-                if existing == Existing::Overwrite || self.writer.head(&key).await?.is_none() {
-                    self.writer.put(&key, bytes).await?;
-                }
-                // Tell compactors about the object, if it is stored long after its hour.
-                marker::announce(&self.writer, &path).await?;
-                paths.push(path);
+            let (path, bytes) = encoded.await?;
+            let key = path.key();
+            if existing == Existing::Overwrite || self.writer.head(&key).await?.is_none() {
+                self.writer.put(&key, bytes).await?;
             }
+            // Tell compactors about the object, if it is stored long after its hour.
+            marker::announce(&self.writer, &path).await?;
+            paths.push(path);
         }
         Ok(paths)
     }
@@ -339,11 +336,8 @@ impl Parquet {
         if self.writer.has_any(table.name()).await? {
             return Ok(());
         }
-        let encoded = encode(&OrderedRows::empty(table, partition), 0, batch, &self.config, None)?;
-        if let Some((path, bytes)) = encoded {
-            self.writer.put(&path.key(), bytes).await?;
-        }
-        Ok(())
+        let (path, bytes) = encode(&OrderedRows::empty(table, partition), 0, batch, &self.config, None)?;
+        self.writer.put(&path.key(), bytes).await
     }
 }
 
@@ -363,16 +357,16 @@ fn receipt(batch: &Batch) -> Receipt {
     Receipt { written: batch.fact_rows() + batch.value_count(), set_aside: 0 }
 }
 
-/// Encodes object number `index` of `rows`, with the checkpoint in its footer; `None` past the last object.
+/// Encodes object number `index` of `rows`, with the checkpoint in its footer.
 fn encode(
     rows: &OrderedRows,
     index: usize,
     batch: &Batch,
     config: &Config,
     checkpoint: Option<&str>,
-) -> Result<Option<(ObjectPath, Bytes)>, SinkError> {
+) -> Result<(ObjectPath, Bytes), SinkError> {
     let key_value = checkpoint.and_then(checkpoint::key_value);
-    rows.encode(index, batch, config, key_value.as_slice()).transpose().map_err(SinkError::set_aside)
+    rows.encode(index, batch, config, key_value.as_slice()).map_err(SinkError::set_aside)
 }
 
 /// Encodes a batch, discards the bytes and returns their count, for the benchmark.
@@ -384,7 +378,8 @@ pub fn encode_only(batch: &Batch, config: &Config) -> Result<usize, SinkError> {
     let mut bytes = 0;
     for rows in objects::rows_of(batch).map_err(SinkError::set_aside)? {
         for index in 0..rows.len() {
-            bytes += encode(&rows, index, batch, config, None)?.map_or(0, |(_, bytes)| bytes.len());
+            let (_, object) = encode(&rows, index, batch, config, None)?;
+            bytes += object.len();
         }
     }
     Ok(bytes)

@@ -138,8 +138,8 @@ impl OrderedRows {
         self.parts.len()
     }
 
-    /// The warehouse-relative key and the bytes of object `index`, with `key_values` in its footer; `None` past the
-    /// last.
+    /// The warehouse-relative key and the bytes of object `index`, with `key_values` in its footer. `index` is below
+    /// [`OrderedRows::len`].
     ///
     /// # Errors
     /// Only if Parquet refuses the columns, which would be a bug, or the compression level is out of range.
@@ -149,24 +149,10 @@ impl OrderedRows {
         batch: &Batch,
         config: &Config,
         key_values: &[(&str, &str)],
-    ) -> Option<Result<(ObjectPath, Bytes), ParquetError>> {
-        let (partition, runs) = self.parts.get(index)?;
-        let table = self.table;
+    ) -> Result<(ObjectPath, Bytes), ParquetError> {
+        let (partition, runs) = &self.parts[index];
         let partition = *partition;
-        let listener = batch.listener.to_string();
-        let path = ObjectPath { table, partition, listener, segment: batch.segment };
-        Some(self.write(partition, runs, config, key_values).map(|bytes| (path, bytes)))
-    }
-
-    /// Encodes the rows of `runs` as one Parquet file. An hour's messages or spans get a search index if there are
-    /// enough rows.
-    fn write(
-        &self,
-        partition: Partition,
-        runs: &[Run],
-        config: &Config,
-        key_values: &[(&str, &str)],
-    ) -> Result<Bytes, ParquetError> {
+        // An hour's messages or spans get a search index if there are enough rows.
         let is_indexed = matches!(self.table, Table::Messages | Table::Spans)
             && self.may_be_indexed
             && partition != Partition::Unknown
@@ -177,7 +163,9 @@ impl OrderedRows {
             Writer::new(self.definition.schema(), object_properties(self.definition, partition, config)?, false)?
         };
         writer.write_runs(&self.batches, runs)?;
-        writer.finish(key_values)
+        let listener = batch.listener.to_string();
+        let path = ObjectPath { table: self.table, partition, listener, segment: batch.segment };
+        Ok((path, writer.finish(key_values)?))
     }
 }
 

@@ -87,7 +87,7 @@ fn batch_of(messages: Vec<RecordBatch>) -> Batch {
 
 /// Encodes object number `index` of `rows`. `batch` only supplies the listener and the segment for the object's path.
 fn encode_object(rows: &OrderedRows, index: usize, batch: &Batch, config: &Config) -> (ObjectPath, Bytes) {
-    rows.encode(index, batch, config, &[]).unwrap().unwrap()
+    rows.encode(index, batch, config, &[]).unwrap()
 }
 
 /// The values of the first column, which must hold timestamps.
