@@ -98,9 +98,7 @@ pub async fn in_last_object(writer: &ObjectWriter, listener: &str) -> Result<Opt
             && path.listener == listener
         {
             let found = SegmentObject { segment: path.segment, location: object.location, size: object.size };
-            if last.as_ref().is_none_or(|last| found >= *last) {
-                last = Some(found);
-            }
+            last = last.max(Some(found));
         }
     }
     let Some(SegmentObject { location, size, .. }) = last else { return Ok(None) };

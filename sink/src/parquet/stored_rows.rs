@@ -387,15 +387,9 @@ impl Tally {
             }
         }
         let times = times(rows, self.time)?;
-        let mut keys = Vec::with_capacity(times.len());
-        for (row, &time) in times.iter().enumerate() {
-            if !self.times.contains(&time) {
-                keys.push(None);
-                continue;
-            }
-            keys.push(Some(Key { time, hash: hash_row(&columns, row) }));
-        }
-        Ok(keys)
+        let key =
+            |row: usize, time: i64| self.times.contains(&time).then(|| Key { time, hash: hash_row(&columns, row) });
+        Ok(times.iter().enumerate().map(|(row, time)| key(row, *time)).collect())
     }
 
     /// Removes one unmatched row with this key. Returns false if there is none.
@@ -433,10 +427,7 @@ impl Tally {
         let mut unstored = Vec::new();
         for rows in batches {
             // A row stays as long as its key has a count left, so of two equal rows with one stored, one stays.
-            let mut is_unmatched = Vec::new();
-            for key in self.keys(rows)? {
-                is_unmatched.push(self.take(key));
-            }
+            let is_unmatched: Vec<bool> = self.keys(rows)?.into_iter().map(|key| self.take(key)).collect();
             unstored.push(filter_record_batch(rows, &BooleanArray::from(is_unmatched))?);
         }
         unstored.retain(|rows| rows.num_rows() > 0);
