@@ -25,12 +25,8 @@ fn milliseconds(text: &str) -> Option<i64> {
 impl Parameters {
     /// Collects the parameters. If a name is in both the form and the URL, the form takes precedence.
     pub(super) fn new(form: &[u8], query: &str) -> Parameters {
-        Parameters(
-            form_urlencoded::parse(form)
-                .chain(form_urlencoded::parse(query.as_bytes()))
-                .map(|(name, value)| (name.into_owned(), value.into_owned()))
-                .collect(),
-        )
+        let of_query = form_urlencoded::parse(query.as_bytes()).into_owned();
+        Parameters(form_urlencoded::parse(form).into_owned().chain(of_query).collect())
     }
 
     /// Returns the first value of a parameter. An empty value counts as absent.

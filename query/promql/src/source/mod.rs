@@ -83,16 +83,14 @@ fn block_on<T>(work: impl Future<Output = T>) -> T {
 impl Source {
     pub(crate) fn new(engine: Engine, permissions: Permissions, deadline: Instant) -> Source {
         let now = chrono::Utc::now().timestamp_millis();
-        let steps = Default::default();
-        let warnings = Default::default();
         Source {
             engine,
             permissions,
             deadline,
             now,
             settings: Settings::installed(),
-            steps,
-            warnings,
+            steps: RefCell::default(),
+            warnings: RefCell::default(),
             gap: OnceCell::new(),
             shared: Arc::default(),
             rule: None,
@@ -145,33 +143,31 @@ impl Source {
         Reading { selection: *selection, has_values, now: self.now, idle_after }
     }
 
+    /// Gathers the series of `reading` from a scan of the `metrics` table.
+    fn gather_metrics<'s>(&self, reading: Reading<'s>, scan: SeriesScan) -> Result<Metrics<'s>, Error> {
+        self.gather([scan], || Metrics::new(reading), |all, _, rows| all.add(rows).map(|()| all.memory_bytes()))
+    }
+
     /// Finds the selected series in the `metrics` table, without their values.
     fn metrics<'s>(&self, selection: &Selection<'s>) -> Result<Metrics<'s>, Error> {
-        let new = || Metrics::new(self.reading(selection, false));
-        self.gather([self.reading(selection, false).scan()], new, |all, _, rows| {
-            all.add(rows).map(|()| all.memory_bytes())
-        })
+        let reading = self.reading(selection, false);
+        self.gather_metrics(reading, reading.scan())
     }
 
     fn samples<'s>(&self, selection: &Selection<'s>, wanted: Wanted<'s>) -> Samples<'s> {
         Samples::new(selection, wanted, &self.settings, self.engine.config().memory_bytes)
     }
 
-    /// Finds the selected series in both tables, `samples` and `metrics`.
-    fn both<'s>(&self, selection: &Selection<'s>, wanted: Wanted<'s>) -> Result<(Samples<'s>, Metrics<'s>), Error> {
-        let reading = self.reading(selection, false);
-        self.both_from(selection, wanted, self.samples(selection, wanted).scan().into_iter().chain([reading.scan()]))
-    }
-
-    /// Gathers the selected series from these scans of both tables.
-    fn both_from<'s>(
+    /// Finds the selected series in both tables, `samples` and `metrics`, and in the rows of the `further` scans.
+    fn both<'s>(
         &self,
         selection: &Selection<'s>,
         wanted: Wanted<'s>,
-        scans: impl IntoIterator<Item = SeriesScan>,
+        further: Vec<SeriesScan>,
     ) -> Result<(Samples<'s>, Metrics<'s>), Error> {
-        let has_values = wanted == Wanted::Samples;
-        let new = || (self.samples(selection, wanted), Metrics::new(self.reading(selection, has_values)));
+        let reading = self.reading(selection, wanted == Wanted::Samples);
+        let scans = self.samples(selection, wanted).scan().into_iter().chain([reading.scan()]).chain(further);
+        let new = || (self.samples(selection, wanted), Metrics::new(reading));
         self.gather(scans, new, |(samples, metrics), table, rows| {
             if table == Table::Metrics { metrics.add(rows) } else { samples.add(rows) }?;
             Ok(samples.memory_bytes().max(metrics.memory_bytes()))
@@ -191,14 +187,10 @@ impl Source {
             return Ok((samples, Metrics::new(reading)));
         }
         let before = reading.before();
-        let listed = self.gather(
-            [before.scan_of_gauges()],
-            || Metrics::new(before),
-            |all, _, rows| all.add(rows).map(|()| all.memory_bytes()),
-        )?;
+        let listed = self.gather_metrics(before, before.scan_of_gauges())?;
         let further = reading.scans_of_last_reports(&listed);
         drop(listed);
-        self.both_from(selection, Wanted::Samples, samples.scan().into_iter().chain([reading.scan()]).chain(further))
+        self.both(selection, Wanted::Samples, further)
     }
 
     /// Returns the selection's one metric name if it has series in these whole hours, and otherwise no name. Returns
@@ -233,7 +225,7 @@ impl Source {
 
     /// Returns the distinct label names or label values of the selected series.
     fn texts<'s>(&self, selection: &Selection<'s>, wanted: Wanted<'s>) -> Result<Vec<String>, Error> {
-        let (samples, metrics) = self.both(selection, wanted)?;
+        let (samples, metrics) = self.both(selection, wanted, Vec::new())?;
         let mut texts = samples.into_texts();
         for labels in metrics.into_series() {
             for text in labels.iter().filter_map(|pair| wanted.text(pair)) {
@@ -262,12 +254,12 @@ impl Source {
 /// Widens a selection to whole hours, because the engine can answer for a whole hour from the summary that is stored
 /// with the hour's compacted files. Prometheus is just as coarse: it looks up labels in whole storage blocks.
 fn whole_hours<'s>(selection: &Selection<'s>) -> Selection<'s> {
-    let floor = |time: i64| time.saturating_sub(time.rem_euclid(HOUR_MILLISECONDS));
-    Selection {
-        start: floor(selection.start),
-        end: floor(selection.end).saturating_add(HOUR_MILLISECONDS - 1),
-        ..*selection
-    }
+    let end = floor_hour(selection.end).saturating_add(HOUR_MILLISECONDS - 1);
+    Selection { start: floor_hour(selection.start), end, ..*selection }
+}
+
+fn floor_hour(time: Millis) -> Millis {
+    time.saturating_sub(time.rem_euclid(HOUR_MILLISECONDS))
 }
 
 impl Storage for Source {
@@ -287,7 +279,7 @@ impl Storage for Source {
     }
 
     fn series(&self, selection: &Selection<'_>) -> Result<Vec<Labels>, Error> {
-        let (samples, metrics) = self.both(selection, Wanted::Labels)?;
+        let (samples, metrics) = self.both(selection, Wanted::Labels, Vec::new())?;
         let mut series = Vec::from_iter(metrics.into_series());
         samples.finish(&mut |labels, _, _| {
             series.push(labels);

@@ -4,7 +4,7 @@
 //! tell the last hour of each gauge. Rows are then read just for the hours in which a gauge fell silent. A gauge that
 //! reports steadily needs none.
 use super::{Metrics, Reading, names};
-use crate::source::{HOUR_MILLISECONDS, conditions};
+use crate::source::{HOUR_MILLISECONDS, conditions, floor_hour};
 use crate::storage::Selection;
 use metlog_engine::{SeriesScan, TextCondition, Values};
 use metlog_model::sent::idle;
@@ -15,8 +15,7 @@ impl<'s> Reading<'s> {
     pub(in crate::source) fn before(&self) -> Reading<'s> {
         let start = self.selection.start.saturating_sub(idle::GAUGE_LIFE / 1_000);
         // Begin with a whole hour, which a summary can serve.
-        let start = start.saturating_sub(start.rem_euclid(HOUR_MILLISECONDS));
-        let selection = Selection { start, end: self.selection.start, ..self.selection };
+        let selection = Selection { start: floor_hour(start), end: self.selection.start, ..self.selection };
         Reading { selection, has_values: false, ..*self }
     }
 

@@ -10,7 +10,7 @@ mod read;
 mod tests;
 
 use super::samples::only_name;
-use super::{HOUR_MILLISECONDS, Source};
+use super::{HOUR_MILLISECONDS, Source, floor_hour};
 use crate::storage::Selection;
 use crate::timing::Millis;
 use hashbrown::HashMap;
@@ -75,10 +75,6 @@ impl Prediction {
         let start = now - minutes * MINUTE_MILLISECONDS;
         if need.is_by_hours { floor_hour(start) } else { start }
     }
-}
-
-fn floor_hour(time: i64) -> i64 {
-    time - time.rem_euclid(HOUR_MILLISECONDS)
 }
 
 impl Shared {

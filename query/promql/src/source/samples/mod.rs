@@ -194,10 +194,7 @@ impl<'s> Samples<'s> {
             if let [(.., at)] = copies {
                 std::mem::take(&mut self.samples[*at]).unpack(&mut series);
             } else {
-                let unpack = |(.., at): &(_, _, usize)| {
-                    std::mem::take(&mut self.samples[*at]).unpack(&mut series);
-                    std::mem::take(&mut series)
-                };
+                let unpack = |(.., at): &(_, _, usize)| recorded::take(&mut self.samples[*at]);
                 series = replicas::merge(&copies.iter().map(unpack).collect::<Vec<_>>());
             }
             let Replica { times, values } = &series;

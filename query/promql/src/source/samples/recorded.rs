@@ -74,7 +74,7 @@ pub(super) fn give_way(all: &mut [Entry], samples: &mut [Series]) -> Result<(), 
     Ok(())
 }
 
-fn take(series: &mut Series) -> Replica {
+pub(super) fn take(series: &mut Series) -> Replica {
     let mut unpacked = Replica::default();
     std::mem::take(series).unpack(&mut unpacked);
     unpacked
