@@ -88,8 +88,9 @@ struct Announcement<'a> {
     name: &'a str,
     /// The ID of the host's data directory.
     instance: &'a str,
-    #[serde(flatten)]
-    location: Unreachable,
+    /// A placeholder. Servers of every release require an address, but never call a loopback address on another host.
+    address: SocketAddr,
+    host: &'static str,
     /// The earliest event time, in µs since 1970, of the rows that the host may not have stored yet.
     oldest: i64,
     stopped: bool,
@@ -98,20 +99,6 @@ struct Announcement<'a> {
     profile: &'a Option<Value>,
     #[serde(flatten)]
     report: &'a Report,
-}
-
-/// A placeholder address. Servers of every release require an address, but never call a loopback address on another
-/// host.
-#[derive(Serialize)]
-struct Unreachable {
-    address: SocketAddr,
-    host: &'static str,
-}
-
-impl Default for Unreachable {
-    fn default() -> Unreachable {
-        Unreachable { address: (Ipv4Addr::LOCALHOST, 0).into(), host: "behind a gateway" }
-    }
 }
 
 /// A gateway's access to its warehouse.
@@ -230,7 +217,8 @@ impl Relay {
         let announcement = encode_json(&Announcement {
             name: listener,
             instance: &host.id,
-            location: Unreachable::default(),
+            address: (Ipv4Addr::LOCALHOST, 0).into(),
+            host: "behind a gateway",
             // Messages that the host still holds may have any time.
             oldest: if report.ledger.held > 0 { TIMESTAMP_MIN } else { recent },
             stopped: *stopped,
