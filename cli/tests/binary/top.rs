@@ -2,6 +2,7 @@
 use crate::running::{Running, metlog, run, stdout_of, until};
 use crate::terminal::Terminal;
 use nix::sys::signal::Signal;
+use serde_json::json;
 
 const LEAVE_ALTERNATE_SCREEN: &str = "\x1b[?1049l";
 const SHOW_CURSOR: &str = "\x1b[?25h";
@@ -63,4 +64,36 @@ fn once_is_for_scripts() {
     let refused = run(&["top", "--server", &metlog.http()]);
     assert_eq!(refused.status.code(), Some(2));
     assert!(String::from_utf8_lossy(&refused.stderr).contains("--once"));
+}
+
+/// The words of each row of a table in the output of `--once`, without the row of column titles.
+#[track_caller]
+fn rows<'t>(text: &'t str, title: &str) -> Vec<Vec<&'t str>> {
+    let table = text.split("\n\n").find(|table| table.starts_with(title)).unwrap();
+    table.lines().skip(2).map(|row| row.split_whitespace().collect()).collect()
+}
+
+/// Scenario: messages of two types arrive, and a counter with two series, a sampled timer and a gauge.
+/// Guarantees: the server accepts the SQL of every table, and each column has the right value.
+#[test]
+fn the_tables_from_sql_count_what_was_sent() {
+    let metlog = Running::up("");
+    for (kind, severity) in [("login", 3), ("login", 4), ("login", 6), ("logout", 2)] {
+        let message = json!({"type": kind, "logger": "accounts", "payload": "x", "severity": severity});
+        metlog.send("metlog", &message.to_string());
+    }
+    // The values are in one datagram, so that they fall into one window.
+    let timings = "api.time:3|ms|@0.1\n".repeat(6);
+    metlog.send("statsd", &format!("hits:100|c|#page:a\nhits:200|c|#page:b\n{timings}depth:70|g"));
+    until("all is stored", || metlog.ledger()["stored"] == 13);
+
+    let text = stdout_of(&["top", "--once", "--server", &metlog.http()]);
+    let types = [["login", "accounts", "3", "0.05", "1"], ["logout", "accounts", "1", "0.02", "1"]];
+    assert_eq!(rows(&text, "TYPES"), types, "{text}");
+    let names = [
+        ["hits", "counter", "2", "300", "0.5"],
+        ["api.time", "timer", "1", "6", "0.01"],
+        ["depth", "gauge", "1", "1", "0.00"],
+    ];
+    assert_eq!(rows(&text, "NAMES"), names, "{text}");
 }
