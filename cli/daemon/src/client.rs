@@ -5,6 +5,7 @@ use crate::config::PORT_QUERY;
 use crate::failure::Failure;
 use metlog_runtime::boxed;
 use reqwest::{Client, Request, RequestBuilder, Response, StatusCode, Url};
+use serde::de::DeserializeOwned;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -142,6 +143,22 @@ impl ApiClient {
             }
             Failure::failed(format!("{address}: {}", root_cause(&error)))
         })
+    }
+
+    /// Returns the response if its status is one of success.
+    ///
+    /// # Errors
+    /// The server's message, for any other status.
+    pub async fn successful(&self, response: Response) -> Result<Response, Failure> {
+        if response.status().is_success() { Ok(response) } else { Err(self.error(response).await) }
+    }
+
+    /// Reads the body of a response from `path` as JSON, whatever its status.
+    ///
+    /// # Errors
+    /// If the body is cut off, or is not the expected JSON.
+    pub async fn decode<T: DeserializeOwned>(&self, path: &str, response: Response) -> Result<T, Failure> {
+        response.json().await.map_err(|error| Failure::failed(format!("{}{path}: {error}", self.address())))
     }
 
     /// Converts an error response into a failure with the server's message.

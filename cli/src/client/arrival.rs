@@ -175,11 +175,7 @@ impl Arrival {
     }
 
     async fn read<T: DeserializeOwned>(&self, path: &str, response: Response) -> Result<T, Failure> {
-        if !response.status().is_success() {
-            return Err(self.server.error(response).await);
-        }
-        let unreadable = |error| Failure::failed(format!("{}{path}: {error}", self.server.address()));
-        response.json().await.map_err(unreadable)
+        self.server.decode(path, self.server.successful(response).await?).await
     }
 }
 

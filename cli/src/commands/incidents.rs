@@ -14,10 +14,7 @@ pub fn run(options: &IncidentsOptions) -> Result<(), Failure> {
     let answer: Value = runtime()?.block_on(async {
         let server = ApiClient::new(&options.server)?;
         let response = server.get("/api/incidents", &[("from", &options.from), ("to", &options.to)]).await?;
-        if !response.status().is_success() {
-            return Err(server.error(response).await);
-        }
-        response.json().await.map_err(Failure::failed)
+        server.successful(response).await?.json().await.map_err(Failure::failed)
     })?;
     if let Some(reason) = answer["partial"].as_str() {
         eprintln!("warning: the result is partial: {}", harmless(reason));

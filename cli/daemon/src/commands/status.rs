@@ -17,7 +17,7 @@ use metlog_model::fleet::{FleetStatus, ServersStatus, State};
 use metlog_model::losses::{Kind, Loss, recent, recent_in_fleet};
 use metlog_model::merge_status::MergeStatus;
 use metlog_model::status::Ledger;
-use reqwest::{Response, StatusCode};
+use reqwest::StatusCode;
 use serde_json::{Value, json};
 use std::fmt::Write;
 
@@ -197,7 +197,9 @@ fn in_json(address: &str, health: &Value, ledger: &Value, wrong: Option<&str>) -
 /// Fetches `path` as JSON. With `even_if_failed`, the body of an error response is returned too: `/health` responds
 /// with an error status if something is wrong, and has the details in the body.
 pub(super) async fn json(server: &ApiClient, path: &str, even_if_failed: bool) -> Result<Value, Failure> {
-    decode(server, path, server.get_with_timeout(path, &[]).await?, even_if_failed).await
+    let response = server.get_with_timeout(path, &[]).await?;
+    let response = if even_if_failed { response } else { server.successful(response).await? };
+    server.decode(path, response).await
 }
 
 /// Fetches `path` as JSON, or returns `None` if the server lacks the route.
@@ -206,14 +208,7 @@ async fn optional(server: &ApiClient, path: &str) -> Result<Option<Value>, Failu
     if response.status() == StatusCode::NOT_FOUND {
         return Ok(None);
     }
-    decode(server, path, response, false).await.map(Some)
-}
-
-async fn decode(server: &ApiClient, path: &str, response: Response, even_if_failed: bool) -> Result<Value, Failure> {
-    if !response.status().is_success() && !even_if_failed {
-        return Err(server.error(response).await);
-    }
-    response.json().await.map_err(|error| Failure::failed(format!("{}{path}: {error}", server.address())))
+    server.decode(path, server.successful(response).await?).await.map(Some)
 }
 
 /// The problems and warnings, one per line.

@@ -187,10 +187,7 @@ impl Opened<'_> {
 async fn stored_times(address: SocketAddr) -> Result<Option<RangeInclusive<i64>>, Failure> {
     let client = ApiClient::new(&ServerOptions { server: Some(address.to_string()), ..ServerOptions::default() })?;
     let response = client.post("/api/sql", &json!({ "query": RANGE }), "application/x-ndjson").await?;
-    if !response.status().is_success() {
-        return Err(client.error(response).await);
-    }
-    let RangeRow { first, last } = response.json().await.map_err(Failure::failed)?;
+    let RangeRow { first, last } = client.successful(response).await?.json().await.map_err(Failure::failed)?;
     Ok(first.zip(last).map(|(first, last)| first..=last))
 }
 

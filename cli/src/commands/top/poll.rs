@@ -95,9 +95,7 @@ pub async fn sample(server: &ApiClient, started: Instant) -> Result<Sample, Fail
 
 async fn get<T: DeserializeOwned>(server: &ApiClient, path: &str, even_if_failed: bool) -> Result<T, Failure> {
     let response = server.get_with_timeout(path, &[]).await?;
-    if !response.status().is_success() && !even_if_failed {
-        return Err(server.error(response).await);
-    }
+    let response = if even_if_failed { response } else { server.successful(response).await? };
     let invalid = |error: &dyn std::error::Error| Failure::failed(format!("{path}: {error}"));
     parse(response.json().await.map_err(|error| invalid(&error))?).map_err(|error| invalid(&error))
 }
@@ -118,10 +116,7 @@ async fn query(server: &ApiClient, pane: Pane, sql: &str) -> Result<Vec<Row>, No
         if response.status() == reqwest::StatusCode::NOT_FOUND {
             return Err(Failure::failed("this server does not serve SQL: it was started with `metlog listen`"));
         }
-        if !response.status().is_success() {
-            return Err(server.error(response).await);
-        }
-        response.json::<Vec<Value>>().await.map_err(Failure::failed)
+        server.successful(response).await?.json::<Vec<Value>>().await.map_err(Failure::failed)
     };
     let found = found.await.map_err(|failure: Failure| NoRows::Failed(harmless(&failure.to_string())))?;
     Ok(found.iter().map(|row| cells(pane, row)).collect())
