@@ -1,26 +1,6 @@
 //! The settings of glibc's allocator, from which listeners allocate, as do C libraries such as zstd.
 
-/// Returns glibc's free memory to the kernel. Threads that allocate from glibc wait meanwhile.
-pub fn trim() {
-    c::trim();
-}
-
-/// Makes glibc keep up to `bytes` of free memory at the end of a heap. Returns false if glibc refuses the setting.
-///
-/// A large block gets its own mapping instead of a place in a heap, and returns to the kernel as soon as it is freed.
-/// So this also sets the size from which that happens, to half of `bytes` but at most 4 MiB.
-///
-/// With its defaults, glibc returns the pages of each freed row buffer and zstd context, and has to fault them in again
-/// for the next. That takes a quarter of the time of merging small objects.
-pub fn keep_free(bytes: i32) -> bool {
-    c::keep_free(bytes)
-}
-
-/// Limits glibc to `count` heaps. Threads that share a heap reuse each other's free memory, but also share a lock. Must
-/// be called before any other thread starts. Returns false if glibc refuses the setting.
-pub fn limit_heaps(count: usize) -> bool {
-    c::limit_heaps(i32::try_from(count).unwrap_or(i32::MAX))
-}
+pub use c::{keep_free, limit_heaps, trim};
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[allow(unsafe_code)]
@@ -36,14 +16,24 @@ mod c {
         unsafe { mallopt(option, value) == 1 }
     }
 
+    /// Makes glibc keep up to `bytes` of free memory at the end of a heap. Returns false if glibc refuses the setting.
+    ///
+    /// A large block gets its own mapping instead of a place in a heap, and returns to the kernel as soon as it is
+    /// freed. So this also sets the size from which that happens, to half of `bytes` but at most 4 MiB.
+    ///
+    /// With its defaults, glibc returns the pages of each freed row buffer and zstd context, and has to fault them in
+    /// again for the next. That takes a quarter of the time of merging small objects.
     pub fn keep_free(bytes: c_int) -> bool {
         set(M_MMAP_THRESHOLD, MAPPED_BYTES.min(bytes / 2)) && set(M_TRIM_THRESHOLD, bytes)
     }
 
-    pub fn limit_heaps(count: c_int) -> bool {
-        set(M_ARENA_MAX, count)
+    /// Limits glibc to `count` heaps. Threads that share a heap reuse each other's free memory, but also share a lock.
+    /// Must be called before any other thread starts. Returns false if glibc refuses the setting.
+    pub fn limit_heaps(count: usize) -> bool {
+        set(M_ARENA_MAX, c_int::try_from(count).unwrap_or(c_int::MAX))
     }
 
+    /// Returns glibc's free memory to the kernel. Threads that allocate from glibc wait meanwhile.
     pub fn trim() {
         // SAFETY: any thread may call `malloc_trim` at any time, and the function touches only free memory.
         unsafe { malloc_trim(0) };
@@ -53,14 +43,17 @@ mod c {
 /// Stubs for other C libraries, which have no such settings.
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 mod c {
+    /// Does nothing, and succeeds.
     pub fn keep_free(_bytes: i32) -> bool {
         true
     }
 
-    pub fn limit_heaps(_count: i32) -> bool {
+    /// Does nothing, and succeeds.
+    pub fn limit_heaps(_count: usize) -> bool {
         true
     }
 
+    /// Does nothing.
     pub fn trim() {}
 }
 
