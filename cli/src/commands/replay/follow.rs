@@ -3,9 +3,8 @@
 //!
 //! The command ends at the end of the files. With `--follow`, it runs forever and reports problems as they appear.
 use super::deliver::Delivery;
-use super::rate_limit::RateLimit;
 use super::report::{self, Totals};
-use super::{now, origin, parse_options, progress_bar, show_progress, transport};
+use super::{now, origin, parse_options, progress_bar, rate_limit, show_progress, transport};
 use crate::arguments::ReplayOptions;
 use crate::client::arrival::Arrival;
 use crate::commands::{is_stdin, print};
@@ -72,7 +71,6 @@ pub fn ship(options: &ReplayOptions, state: &Path) -> Result<Shipped, Failure> {
     let address = arrival.address().to_owned();
     let mut delivery = Delivery::new(options, transport, arrival, &shipper.origin);
     let started = Instant::now();
-    let rate_limit = RateLimit::new(options.rate);
     let mut totals = Totals::default();
     let mut reporter = Reporter::default();
     let bar = if follow { ProgressBar::hidden() } else { progress_bar() };
@@ -97,8 +95,11 @@ pub fn ship(options: &ReplayOptions, state: &Path) -> Result<Shipped, Failure> {
         } else if is_idle {
             break;
         }
-        let wait =
-            if is_idle { Some(shipper.follower.rest()) } else { rate_limit.wait(totals.messages, started.elapsed()) };
+        let wait = if is_idle {
+            Some(shipper.follower.rest())
+        } else {
+            rate_limit::wait(options.rate, totals.messages, started.elapsed())
+        };
         wait.into_iter().for_each(std::thread::sleep);
     }
     bar.finish_and_clear();

@@ -27,7 +27,6 @@ use metlog_logs::stream::Stream;
 use metlog_model::rows::MessageRows;
 use metlog_model::wire::limits::DATAGRAM_BYTES_MAX;
 use metlog_model::wire::v1::{SigningKey, secret};
-use rate_limit::RateLimit;
 use report::Totals;
 use serde_json::{Map, Value, json};
 use std::fs::File;
@@ -58,14 +57,13 @@ pub fn run(options: &ReplayOptions) -> Result<(), Failure> {
     let totals = Totals::default();
     let mut replay = Replay { to: &options.to, transport, sender: origin.sender, packer, sequence: 0, totals };
     let mut parser = parser(options);
-    let rate_limit = RateLimit::new(options.rate);
     let files = files(options)?;
     let started = Instant::now();
     let bar = bar(&files);
     read_files(options, &files, &mut parser, &bar, |parsed| {
         let may_block = parsed.is_none();
         parsed.map_or(Ok(()), |parsed| replay.message(parsed))?;
-        let wait = rate_limit.wait(replay.totals.messages, started.elapsed());
+        let wait = rate_limit::wait(options.rate, replay.totals.messages, started.elapsed());
         if wait.is_some() || may_block {
             replay.flush()?;
         }
