@@ -53,7 +53,6 @@ fn rule(mut section: Section<'_>) -> Option<Rule> {
         section.read("action", values::choice(&[("drop", Verb::Drop), ("hash", Verb::Hash), ("mask", Verb::Mask)]));
     let key = section.read("key", |value| secret(&values::text(value)?).map_err(ValueError::refused));
     let mask = section.read("mask", values::any_text);
-    let named = [tokens.is_some(), fields.is_some(), payload.is_some()].into_iter().filter(|named| *named).count();
     let typed = ["tokens", "fields", "payload"].into_iter().filter(|key| section.has(key)).count();
     if typed > 1 {
         section.problem(
@@ -87,8 +86,8 @@ fn rule(mut section: Section<'_>) -> Option<Rule> {
         );
     }
     section.finish();
-    let target = if named == 0 { Some(Target::Message) } else { tokens.or(fields).or(payload) };
-    let rule = Rule { r#type, logger, target: target?, action: action? };
+    let target = tokens.or(fields).or(payload).unwrap_or(Target::Message);
+    let rule = Rule { r#type, logger, target, action: action? };
     Some(match service {
         Some(service) => rule.for_service(&service),
         None => rule,

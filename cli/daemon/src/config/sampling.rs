@@ -9,19 +9,12 @@ use std::path::Path;
 pub fn read(root: &mut Section<'_>, folder: &Path) -> SamplingConfig {
     let mut section = root.section("sampling");
     let usual = Goal::default();
+    let mut number = |key: &'static str, bounds| section.read(key, values::number(bounds));
     let goal = Goal {
-        target_per_second: section
-            .read("target_per_second", values::number(0.001..=1e6))
-            .unwrap_or(usual.target_per_second),
-        lower_bound_per_second: section
-            .read("lower_bound_per_second", values::number(0.0..=1e6))
-            .unwrap_or(usual.lower_bound_per_second),
-        initial_probability: section
-            .read("initial_probability", values::number(0.0..=1.0))
-            .unwrap_or(usual.initial_probability),
-        least_probability: section
-            .read("least_probability", values::number(0.0..=1.0))
-            .unwrap_or(usual.least_probability),
+        target_per_second: number("target_per_second", 0.001..=1e6).unwrap_or(usual.target_per_second),
+        lower_bound_per_second: number("lower_bound_per_second", 0.0..=1e6).unwrap_or(usual.lower_bound_per_second),
+        initial_probability: number("initial_probability", 0.0..=1.0).unwrap_or(usual.initial_probability),
+        least_probability: number("least_probability", 0.0..=1.0).unwrap_or(usual.least_probability),
     };
     let is_adaptive = section.read("adaptive", values::boolean).unwrap_or(false);
     let config = SamplingConfig {

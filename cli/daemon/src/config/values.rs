@@ -177,11 +177,6 @@ pub fn whole_regex(value: &DeValue<'_>) -> Result<Regex, ValueError> {
         .map_err(ValueError::refused)
 }
 
-fn number_and_unit(text: &str) -> Option<(u64, &str)> {
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    Some((text[..digits].parse().ok()?, text[digits..].trim_start()))
-}
-
 /// Parses a duration such as `10s` or `1h30m`.
 pub fn parse_duration(text: &str) -> Option<Duration> {
     metlog_model::duration::millis(text).map(|millis| Duration::from_millis(millis.unsigned_abs()))
@@ -197,7 +192,9 @@ pub fn format_duration(duration: Duration) -> String {
 }
 
 fn parse_size(text: &str) -> Option<u64> {
-    let (number, unit) = number_and_unit(text)?;
+    let digits = text.find(|c: char| !c.is_ascii_digit())?;
+    let number: u64 = text[..digits].parse().ok()?;
+    let unit = text[digits..].trim_start();
     let (_, bytes) = SIZE_UNITS.iter().find(|(name, _)| *name == unit)?;
     number.checked_mul(*bytes)
 }
