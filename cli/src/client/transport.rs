@@ -54,14 +54,9 @@ impl Transport {
     /// # Errors
     /// `ConnectionRefused` if nothing is listening at the destination.
     pub fn settle(&self) -> Result<(), Error> {
-        let error = match self {
-            Transport::Udp(socket) => {
-                std::thread::sleep(REFUSAL_WAIT);
-                socket.take_error()?
-            }
-            // A Unix socket reports a refusal in the send call itself, so there is nothing to wait for.
-            Transport::Unix(_) => None,
-        };
-        error.map_or(Ok(()), Err)
+        // A Unix socket reports a refusal in the send call itself, so there is nothing to wait for.
+        let Transport::Udp(socket) = self else { return Ok(()) };
+        std::thread::sleep(REFUSAL_WAIT);
+        socket.take_error()?.map_or(Ok(()), Err)
     }
 }

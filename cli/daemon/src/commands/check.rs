@@ -166,12 +166,9 @@ fn listens(listener: &metlog_listener::config::Config, socket: &Socket) -> Strin
 
 /// Describes where one of the listener's input servers listens, such as the one with the key `otlp_http`.
 fn serves(listener: &metlog_listener::config::Config, key: &str) -> String {
-    let serve = listener.servers.iter().find(|serve| serve.key == key);
-    let list = serve.map(|serve| serve.addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "));
-    match serve {
-        Some(serve) if serve.is_default => format!("{} if free", list.unwrap_or_default()),
-        _ => list.unwrap_or_else(|| "nowhere".to_owned()),
-    }
+    let Some(serve) = listener.servers.iter().find(|serve| serve.key == key) else { return "nowhere".to_owned() };
+    let list = serve.addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    if serve.is_default { format!("{list} if free") } else { list }
 }
 
 fn access(config: &Config) -> String {

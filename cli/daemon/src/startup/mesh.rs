@@ -33,7 +33,7 @@ struct Unresolved {
 /// A running agent.
 #[derive(Debug)]
 pub struct Mesh {
-    stop: Option<oneshot::Sender<()>>,
+    stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
     publisher: Option<Publisher>,
     /// The address at which the agent answers probes.
@@ -77,12 +77,12 @@ impl Mesh {
         let task = tokio::spawn(agent.run(discovery, client, async {
             let _ = stopped.await;
         }));
-        Ok(Mesh { stop: Some(stop), task, publisher, address })
+        Ok(Mesh { stop, task, publisher, address })
     }
 
     /// Tells the other agents that this one is leaving, and waits for work in progress.
-    pub async fn stop(mut self) {
-        drop(self.stop.take());
+    pub async fn stop(self) {
+        drop(self.stop);
         let _ = self.task.await;
         if let Some(publisher) = self.publisher {
             publisher.stop().await;

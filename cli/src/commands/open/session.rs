@@ -140,14 +140,12 @@ impl Session {
                 tokio::time::sleep(POLL).await;
             }
         };
-        let (finished, files) = tokio::select! {
-            read = reading => read,
-            failure = self.failure(POLL) => {
-                bar.finish_and_clear();
-                return Err(failure);
-            }
+        let read = tokio::select! {
+            read = reading => Ok(read),
+            failure = self.failure(POLL) => Err(failure),
         };
         bar.finish_and_clear();
+        let (finished, files) = read?;
         report::files(sources, &finished.summaries, &finished.failures);
         finished.warnings.iter().for_each(|warning| logs::say(warning));
         let ledger = self.listener.ledger();

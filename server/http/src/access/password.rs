@@ -4,7 +4,7 @@ use argon2::password_hash::{PasswordHash, PasswordHasher, PasswordVerifier, Salt
 use argon2::{Algorithm, Argon2, Params, Version};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
-use std::collections::HashMap;
+use std::collections::HashSet;
 use std::sync::{Arc, LazyLock};
 use tokio::sync::Semaphore;
 
@@ -75,7 +75,7 @@ pub(super) struct Passwords {
     queue: Semaphore,
     /// The cache of successful checks. Each entry is a digest of the user, the hash and the password, salted with this
     /// process's random `key`.
-    known: Mutex<HashMap<[u8; 32], ()>>,
+    known: Mutex<HashSet<[u8; 32]>>,
     key: [u8; 32],
 }
 
@@ -108,7 +108,7 @@ impl Passwords {
             return PasswordCheck::Wrong;
         }
         let digest = hash.map(|hash| self.digest(user, hash, password));
-        if digest.is_some_and(|digest| self.is_known(&digest)) {
+        if digest.is_some_and(|digest| self.known.lock().contains(&digest)) {
             return PasswordCheck::Right;
         }
         let Ok(_slot) = self.queue.try_acquire() else { return PasswordCheck::TooMany };
@@ -132,16 +132,12 @@ impl Passwords {
         }
     }
 
-    fn is_known(&self, digest: &[u8; 32]) -> bool {
-        self.known.lock().contains_key(digest)
-    }
-
     fn remember(&self, digest: [u8; 32]) {
         let mut known = self.known.lock();
         if known.len() >= KNOWN_MAX {
             known.clear();
         }
-        known.insert(digest, ());
+        known.insert(digest);
     }
 }
 
