@@ -30,5 +30,5 @@ pub use pieces::left_out;
 pub use read::cache::Cache;
 pub use read::earlier::earlier_times;
 pub use read::peers::dependencies;
-pub use read::warehouse::{Error, NewException, Row, SqlForTime, Warehouse, rows as read_rows};
+pub use read::warehouse::{Error, NewException, Reply, Row, Rows, SqlForTime, Warehouse, rows as read_rows};
 pub use report::Report;

@@ -12,7 +12,7 @@ use crate::statement::Prepared;
 use arrow::array::RecordBatch;
 use futures::future::{BoxFuture, FutureExt, TryFutureExt};
 use metlog_engine::{Error, ErrorKind, Permissions};
-use metlog_incidents::{Cache, Incident, Memory, NewException, Report, Severity, Warehouse};
+use metlog_incidents::{Cache, Incident, Memory, NewException, Reply, Report, Rows, Severity, Warehouse};
 use metlog_model::sql::string;
 use metlog_model::time::MINUTE;
 use metlog_promql::Timing;
@@ -130,16 +130,11 @@ fn from_engine(error: Error) -> metlog_incidents::Error {
 }
 
 impl Warehouse for Reader<'_> {
-    fn query(&self, sql: String) -> BoxFuture<'_, Result<Vec<RecordBatch>, metlog_incidents::Error>> {
+    fn query(&self, sql: String) -> Rows<'_> {
         (self.run)(Prepared::from_text(&sql, None)).map_err(from_engine).boxed()
     }
 
-    fn promql(
-        &self,
-        expression: String,
-        first: Micros,
-        last: Micros,
-    ) -> BoxFuture<'_, Result<Vec<RecordBatch>, metlog_incidents::Error>> {
+    fn promql(&self, expression: String, first: Micros, last: Micros) -> Rows<'_> {
         let timing = Timing::range(first / 1_000, last / 1_000, MINUTE / 1_000);
         (self.run)(Prepared::from_text(&expression, Some(timing))).map_err(from_engine).boxed()
     }
@@ -165,7 +160,7 @@ impl Warehouse for Reader<'_> {
         service: String,
         time: std::ops::Range<Micros>,
         start: Micros,
-    ) -> BoxFuture<'_, Result<Option<NewException>, metlog_incidents::Error>> {
+    ) -> Reply<'_, Option<NewException>> {
         Box::pin(async move {
             let range = Range::from_instants(time.start, time.end);
             let run = |sql: String| (self.run)(Prepared::from_text(&sql, None));

@@ -7,15 +7,12 @@
 //! third         1 2 3 4 5       5
 //! ```
 use super::cache::{Cache, copy, times_in};
-use super::warehouse::{Error, NewException, SqlForTime, Warehouse, normalised, rows, union};
+use super::warehouse::{Error, NewException, Reply, Rows, SqlForTime, Warehouse, normalised, rows, union};
 use crate::judge::figures::Micros;
 use arrow::array::{ArrayRef, RecordBatch, StringArray};
-use futures::future::BoxFuture;
 use metlog_model::time::{HOUR, MINUTE};
 use std::ops::Range;
 use std::sync::Arc;
-
-type Rows<'r> = BoxFuture<'r, Result<Vec<RecordBatch>, Error>>;
 
 /// A wrapper around a warehouse that caches the results of queries.
 pub(super) struct Kept<'w> {
@@ -166,12 +163,7 @@ impl Warehouse for Kept<'_> {
         self.warehouse.may_see(service)
     }
 
-    fn new_exception(
-        &self,
-        service: String,
-        time: Range<Micros>,
-        start: Micros,
-    ) -> BoxFuture<'_, Result<Option<NewException>, Error>> {
+    fn new_exception(&self, service: String, time: Range<Micros>, start: Micros) -> Reply<'_, Option<NewException>> {
         Box::pin(async move {
             let query = format!("the new exception of {service:?} in {time:?} since {start}");
             let run = async { as_rows(self.warehouse.new_exception(service, time, start).await?) };
@@ -252,12 +244,7 @@ mod tests {
             true
         }
 
-        fn new_exception(
-            &self,
-            _: String,
-            _: Range<Micros>,
-            _: Micros,
-        ) -> BoxFuture<'_, Result<Option<NewException>, Error>> {
+        fn new_exception(&self, _: String, _: Range<Micros>, _: Micros) -> Reply<'_, Option<NewException>> {
             let first = *self.first.lock();
             Box::pin(
                 async move { Ok((first > 0).then(|| NewException { id: first.to_string(), name: "E".to_owned() })) },

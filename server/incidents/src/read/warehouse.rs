@@ -20,6 +20,11 @@ pub struct NewException {
     pub name: String,
 }
 
+/// What a [`Warehouse`] will answer.
+pub type Reply<'r, T> = BoxFuture<'r, Result<T, Error>>;
+/// The whole result of a query.
+pub type Rows<'r> = Reply<'r, Vec<RecordBatch>>;
+
 /// A function that writes a query for the rows in a time range.
 pub type SqlForTime<'s> = &'s (dyn Fn(&Range<Micros>) -> String + Sync);
 
@@ -27,21 +32,16 @@ pub type SqlForTime<'s> = &'s (dyn Fn(&Range<Micros>) -> String + Sync);
 /// this reader may see.
 pub trait Warehouse: Sync {
     /// Runs an SQL query and returns the whole result.
-    fn query(&self, sql: String) -> BoxFuture<'_, Result<Vec<RecordBatch>, Error>>;
+    fn query(&self, sql: String) -> Rows<'_>;
 
     /// Runs a query for each of `times`. The query must group rows by a time bucket `at` whose length divides an hour,
     /// so that an implementation can cache the result hour by hour.
-    fn query_buckets<'q>(
-        &'q self,
-        times: &'q [Range<Micros>],
-        sql: SqlForTime<'q>,
-    ) -> BoxFuture<'q, Result<Vec<RecordBatch>, Error>> {
+    fn query_buckets<'q>(&'q self, times: &'q [Range<Micros>], sql: SqlForTime<'q>) -> Rows<'q> {
         self.query(union(times, sql))
     }
 
     /// Evaluates PromQL at each minute from `first` to `last`, which gives the columns `time`, `series` and `value`.
-    fn promql(&self, expression: String, first: Micros, last: Micros)
-    -> BoxFuture<'_, Result<Vec<RecordBatch>, Error>>;
+    fn promql(&self, expression: String, first: Micros, last: Micros) -> Rows<'_>;
 
     /// Returns the cache for results about recent spans. Only a reader who sees all rows gets that cache.
     fn cache(&self) -> Option<&Cache>;
@@ -58,12 +58,7 @@ pub trait Warehouse: Sync {
 
     /// Returns a service's most frequent new exception in `time`. Earlier occurrences are looked for from `start` on
     /// first, and only then in all that is stored.
-    fn new_exception(
-        &self,
-        service: String,
-        time: Range<Micros>,
-        start: Micros,
-    ) -> BoxFuture<'_, Result<Option<NewException>, Error>>;
+    fn new_exception(&self, service: String, time: Range<Micros>, start: Micros) -> Reply<'_, Option<NewException>>;
 }
 
 /// A row of a result. Asking for a missing column, or for a column with the wrong type, is an error.
