@@ -4,11 +4,10 @@
 //! Each query covers whole hours, in coarse buckets. The results are cached by [`Kept`], so most searches for incidents
 //! run none of these queries. The first search of an hour reads one more hour of each day.
 use super::figures::{self, Counted};
-use super::histograms::Names;
 use super::kept::Kept;
 use super::operations::{Chosen, SPANS_MIN};
 use super::warehouse::{Error, Warehouse, condition, rows, within};
-use super::{histograms, messages, queues, timers};
+use super::{messages, queues, timers};
 use crate::judge::days::{self, DAYS};
 use crate::judge::figures::Micros;
 use crate::judge::system::{Sent, Source, System};
@@ -20,7 +19,7 @@ use std::ops::Range;
 
 /// The length of a bucket. `days::SLACK`, by which the earlier times are widened, must be a multiple of this
 /// length.
-const BUCKET: Micros = 10 * MINUTE;
+pub(super) const BUCKET: Micros = 10 * MINUTE;
 /// One bucket is also read at each of these distances before the recent minutes. In a service without earlier days, the
 /// buckets reveal a slowdown that took hours to build up.
 const EARLIER_HOURS: [Micros; 4] = [HOUR, 3 * HOUR, 6 * HOUR, 12 * HOUR];
@@ -67,12 +66,6 @@ pub(super) async fn add(kept: &Kept<'_>, system: &mut System, chosen: &Chosen, j
         }
     }
     queues::add_earlier_waits(kept, system, &times[..DAYS.len()], jobs, BUCKET).await
-}
-
-/// Like [`add`], for the services whose requests come from Prometheus histograms.
-pub(super) async fn add_histograms(kept: &Kept<'_>, system: &mut System, names: &Names) -> Result<(), Error> {
-    let times = earlier_times(system);
-    histograms::add_earlier(kept, system, names, &times, BUCKET).await
 }
 
 /// Reads the request spans in `times`. Like the query for the recent minutes, this one is answered from tallies.

@@ -5,6 +5,7 @@
 //!
 //! A service's requests can also be counted from its spans, its access log or a timer. Only one of these is used, and
 //! is called the service's [`Source`]. The service's figures and their source are kept in a [`Sent`].
+use super::earlier::{BUCKET, earlier_times};
 use super::warehouse::{Error, Row, Warehouse, one_of, rows, select, within};
 use crate::conventions::{self, COUNTERS, HISTOGRAMS};
 use crate::judge::figures::{Bin, Figures, Micros, Minutes, during, last_row};
@@ -152,15 +153,9 @@ async fn fully_traced(kept: &dyn Warehouse, system: &System, names: &Names, end:
     Ok(complete)
 }
 
-/// Adds past requests, which show what is usual, to each job whose source is a histogram. `times` are the ranges to
-/// read, typically the same hours on earlier days. The requests are summed in time buckets of length `bucket`.
-pub(super) async fn add_earlier(
-    warehouse: &dyn Warehouse,
-    system: &mut System,
-    names: &Names,
-    times: &[Range<Micros>],
-    bucket: Micros,
-) -> Result<(), Error> {
+/// Adds the requests in the [`earlier_times`], which show what is usual, to each job whose source is a histogram.
+pub(super) async fn add_earlier(warehouse: &dyn Warehouse, system: &mut System, names: &Names) -> Result<(), Error> {
+    let times = earlier_times(system);
     let is_used = |job: &str| system.services.get(job).is_some_and(|sent| sent.charts.is_some());
     for (series, jobs) in group(names, is_used) {
         let days = Vec::from_iter(times.iter().map(|time| series.read(warehouse, &jobs, time.clone())));
@@ -169,7 +164,7 @@ pub(super) async fn add_earlier(
             for (operation, minutes) in day.requests {
                 let buckets = earlier.requests.entry(operation).or_default();
                 for (at, figures) in minutes {
-                    buckets.entry(at - at.rem_euclid(bucket)).or_default().add(&figures);
+                    buckets.entry(at - at.rem_euclid(BUCKET)).or_default().add(&figures);
                 }
             }
         }

@@ -5,7 +5,6 @@ use crate::judge::figures::{Figures, Micros};
 use crate::judge::series::WAIT_MIN;
 use crate::judge::system::{Operation, Operations, Sent, System};
 use crate::version::ENVIRONMENT_OF_SPAN;
-use metlog_model::time::MINUTE;
 use std::collections::HashMap;
 use std::ops::Range;
 
@@ -28,16 +27,6 @@ struct Passage {
     at: Micros,
 }
 
-/// Adds the waits in `time` to the services. `spans` is the number of producer and consumer spans in that time.
-pub(super) async fn add_waits(
-    warehouse: &dyn Warehouse,
-    system: &mut System,
-    time: &Range<Micros>,
-    spans: f64,
-) -> Result<(), Error> {
-    add(warehouse, system, std::slice::from_ref(time), spans, MINUTE, |sent| &mut sent.waits).await
-}
-
 /// Adds the waits on earlier days, which show whether a long recent wait is usual. The query is expensive, since no
 /// stored aggregate can answer it, so it runs only if a recent wait was long.
 pub(super) async fn add_earlier_waits(
@@ -51,11 +40,12 @@ pub(super) async fn add_earlier_waits(
     if !system.services.values().flat_map(|sent| sent.waits.values()).any(|minutes| minutes.values().any(is_long)) {
         return Ok(());
     }
-    add(warehouse, system, days, days.len() as f64 * spans, bucket, |sent| &mut sent.earlier.waits).await
+    add_waits(warehouse, system, days, days.len() as f64 * spans, bucket, |sent| &mut sent.earlier.waits).await
 }
 
-/// Reads the waits in `times`. `waits` picks the field of a service's figures ([`Sent`]) that they are added to.
-async fn add(
+/// Reads the waits in `times`, which have `spans` producer and consumer spans. `waits` picks the field of a service's
+/// figures ([`Sent`]) that they are added to.
+pub(super) async fn add_waits(
     warehouse: &dyn Warehouse,
     system: &mut System,
     times: &[Range<Micros>],

@@ -130,11 +130,11 @@ pub(crate) async fn read<'w>(
     system.observed = first_row(&system, &spans).min(end)..end;
     let jobs = requests.jobs + calls.jobs;
     if requests.jobs > 0.0 && calls.jobs > 0.0 {
-        queues::add_waits(warehouse, &mut system, &time, jobs).await?;
+        queues::add_waits(warehouse, &mut system, times, jobs, MINUTE, |sent| &mut sent.waits).await?;
     }
     earlier::add(&kept, &mut system, &requests, jobs).await?;
     if histogram_error.is_none() {
-        histogram_error = earlier::add_histograms(&kept, &mut system, &histograms).await.err();
+        histogram_error = histograms::add_earlier(&kept, &mut system, &histograms).await.err();
     }
     system.is_partial = warehouse.is_partial();
 
