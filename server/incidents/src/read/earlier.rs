@@ -6,11 +6,12 @@
 use super::figures::{self, Counted};
 use super::kept::Kept;
 use super::operations::{Chosen, SPANS_MIN};
+use super::system::only_if;
 use super::warehouse::{Error, Warehouse, condition, rows, within};
 use super::{messages, queues, timers};
 use crate::judge::days::{self, DAYS};
 use crate::judge::figures::Micros;
-use crate::judge::system::{Sent, Source, System};
+use crate::judge::system::{Source, System};
 use crate::requests::REQUESTS;
 use futures::try_join;
 use metlog_model::table::Table;
@@ -37,12 +38,13 @@ pub fn earlier_times(system: &System) -> Vec<Range<Micros>> {
 /// producers' and consumers' spans.
 pub(super) async fn add(kept: &Kept<'_>, system: &mut System, chosen: &Chosen, jobs: f64) -> Result<(), Error> {
     let times = earlier_times(system);
-    let has = |is_meant: fn(&Sent) -> bool| if system.services.values().any(is_meant) { &times[..] } else { &[] };
+    let has_accesses = system.services.values().any(|sent| sent.source == Source::AccessLog);
+    let has_only_messages = system.services.values().any(|sent| sent.requests.is_empty() && !sent.messages.is_empty());
     let (spans, timed, accesses, logged) = try_join!(
         requests(kept, &times, chosen),
         timers::read(kept, &times, BUCKET),
-        messages::accesses(kept, has(|sent| sent.source == Source::AccessLog), BUCKET),
-        messages::counts(kept, has(|sent| sent.requests.is_empty() && !sent.messages.is_empty()), BUCKET),
+        only_if(has_accesses, messages::accesses(kept, &times, BUCKET)),
+        only_if(has_only_messages, messages::counts(kept, &times, BUCKET)),
     )?;
     add_spans(system, spans);
     for (service, other) in timers::requests(kept, &system.services, &timed, Micros::MAX) {

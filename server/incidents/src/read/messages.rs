@@ -34,9 +34,6 @@ pub(super) async fn counts(
     times: &[Range<Micros>],
     bucket: Micros,
 ) -> Result<Vec<Counted>, Error> {
-    if times.is_empty() {
-        return Ok(Vec::new());
-    }
     let sql = sql(bucket)?;
     rows(&warehouse.query_buckets(times, &sql).await?, |row| Counted::from_row(row, &Chosen::default()))
 }
@@ -48,9 +45,6 @@ pub(super) async fn accesses(
     times: &[Range<Micros>],
     bucket: Micros,
 ) -> Result<Vec<Counted>, Error> {
-    if times.is_empty() {
-        return Ok(Vec::new());
-    }
     let has_failed = condition(Table::Messages, FAILED_ACCESSES)?;
     let is_access = condition(Table::Messages, ACCESSES)?;
     let sql = |time: &Range<Micros>| {

@@ -144,7 +144,7 @@ pub(crate) async fn read<'w>(
     Ok(Observed { system, traced, is_routine, histogram_error, deploys })
 }
 
-async fn only_if<T>(is_needed: bool, rows: impl Future<Output = Result<Vec<T>, Error>>) -> Result<Vec<T>, Error> {
+pub(super) async fn only_if<T, E>(is_needed: bool, rows: impl Future<Output = Result<Vec<T>, E>>) -> Result<Vec<T>, E> {
     if is_needed { rows.await } else { Ok(Vec::new()) }
 }
 
