@@ -34,12 +34,12 @@ pub const ENVIRONMENT_OF_SPAN: &str = "coalesce(resource_attributes['deployment.
 
 /// Returns the SQL for a message's version.
 pub fn of_message() -> String {
-    first_of(&FIELDS)
+    first_of("fields", &FIELDS)
 }
 
 /// Returns the SQL for a message's environment.
 pub fn environment_of_message() -> String {
-    first_of(&ENVIRONMENT_FIELDS)
+    first_of("fields", &ENVIRONMENT_FIELDS)
 }
 
 /// Returns the map column, and the keys in it that may name a row's environment, with the likeliest first.
@@ -57,7 +57,7 @@ fn environment_keys(table: Table) -> (&'static str, Vec<&'static str>) {
 /// Returns the SQL for the environment in which a request counts, for a row of `messages`, `spans` or `metrics`.
 pub fn environment_of(table: Table) -> String {
     let (map, keys) = environment_keys(table);
-    format!("coalesce({}'')", String::from_iter(keys.iter().map(|key| format!("{map}['{key}'], "))))
+    first_of(map, &keys)
 }
 
 /// Returns the filter for the rows whose [`environment_of`] is `name`: the first key that a row has decides.
@@ -72,8 +72,9 @@ pub fn in_environment(table: Table, name: &str) -> String {
     filter
 }
 
-fn first_of(fields: &[&str]) -> String {
-    format!("coalesce({}'')", fields.iter().map(|key| format!("fields['{key}'], ")).collect::<String>())
+/// Returns the SQL for the value of the first of `keys` that a map column has, or else for the empty string.
+pub fn first_of(map: &str, keys: &[&str]) -> String {
+    format!("coalesce({}'')", String::from_iter(keys.iter().map(|key| format!("{map}['{key}'], "))))
 }
 
 /// Returns SQL for a version without the `v` of `v1.2`. A container image's tag often has that prefix while the program

@@ -25,10 +25,6 @@ pub enum Source {
     Spans,
 }
 
-fn trace_of_message() -> String {
-    format!("coalesce({}'')", TRACE_KEYS.map(|key| format!("fields['{key}'], ")).concat())
-}
-
 /// Returns the SQL condition for a message in `period` whose trace has a failed request in the same service. A
 /// message's trace ID may have only 16 digits, and is padded to 32.
 pub(super) fn failed_request(period: &Range<Micros>) -> String {
@@ -36,7 +32,7 @@ pub(super) fn failed_request(period: &Range<Micros>) -> String {
         "concat(right(concat('0000000000000000', lower({})), 32), {OF_MESSAGE}) in ( \
            select concat(trace_id, service) from spans where {} \
            and status = 'error' and (kind in ('server', 'consumer') or parent_span_id = ''))",
-        trace_of_message(),
+        version::first_of("fields", &TRACE_KEYS),
         within(&(period.start - REQUEST_MAX..period.end + REQUEST_MAX))
     )
 }
@@ -56,7 +52,7 @@ pub(super) fn select(source: Source, condition: &str) -> String {
              {IS_ERROR} as is_error, payload, fields from messages \
              where severity <= 4 and {} and {condition}",
             version::of_message(),
-            trace_of_message(),
+            version::first_of("fields", &TRACE_KEYS),
             may_have_one_sql()
         ),
         Source::Spans => format!(
