@@ -8,6 +8,7 @@ pub mod bucket;
 pub mod calendar;
 pub mod chart;
 pub mod dashboard;
+mod distinct;
 pub mod exceptions;
 pub mod incidents;
 pub mod lists;

@@ -8,6 +8,7 @@
 //! | `10-:n` | the number -3 | `10-(-3)` |
 //! | `up{job=$job}` | the text `node` | `up{job="node"}` |
 use crate::calendar::Calendar;
+use crate::distinct::distinct;
 use crate::range::{Range, timestamp};
 use regex::Regex;
 use std::sync::LazyLock;
@@ -151,11 +152,11 @@ fn offset(text: &str, line: u64, column: u64) -> usize {
 
 /// Returns the names of the parameters in SQL, in order and without duplicates.
 pub fn names(sql: &str) -> Vec<&str> {
-    distinct(sql, found(sql))
+    distinct(found(sql).into_iter().map(|place| name_at(sql, place)))
 }
 
 pub(crate) fn promql_names(text: &str) -> Vec<&str> {
-    distinct(text, found_in_promql(text))
+    distinct(found_in_promql(text).into_iter().map(|place| name_at(text, place)))
 }
 
 /// Returns true if PromQL has `$name` only inside strings and without braces, as in `{name="mssql$sales"}`. An alert
@@ -168,16 +169,6 @@ pub fn may_be_text(promql: &str, name: &str) -> bool {
 
 /// A parameter's position: the offset of the colon or dollar sign, the end offset, and whether it is inside a string.
 pub(crate) type Place = (usize, usize, bool);
-
-fn distinct(text: &str, places: Vec<Place>) -> Vec<&str> {
-    let mut names: Vec<&str> = Vec::new();
-    for name in places.into_iter().map(|place| name_at(text, place)) {
-        if !names.contains(&name) {
-            names.push(name);
-        }
-    }
-    names
-}
 
 /// Returns a parameter's name. In Grafana, `${name:regex}` and `${name:pipe}` ask for several values to be joined into
 /// a regular expression. metlog always does that, so these suffixes are dropped.

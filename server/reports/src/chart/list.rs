@@ -3,6 +3,7 @@
 use super::events::{Events, Source};
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};
+use crate::distinct::distinct;
 use metlog_model::sql::identifier;
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
@@ -74,14 +75,9 @@ impl List {
     pub fn from_keys(keys: &Keys) -> Result<List, InvalidChart> {
         let chosen = keys.all("columns").join(",");
         let chosen = if chosen.is_empty() { List::USUAL_COLUMNS } else { &chosen };
-        let mut columns = vec![TIME.to_owned()];
-        for name in chosen.split(',').map(str::trim) {
-            // On a page, `details` shows some of a message's fields. The query has all of them instead.
-            let name = if name == "details" { "fields" } else { name };
-            if !name.is_empty() && columns.iter().all(|known| known != name) {
-                columns.push(name.to_owned());
-            }
-        }
+        let names = [TIME].into_iter().chain(chosen.split(',').map(str::trim)).filter(|name| !name.is_empty());
+        // On a page, `details` shows some of a message's fields. The query has all of them instead.
+        let columns = distinct(names.map(|name| if name == "details" { "fields" } else { name }).map(str::to_owned));
         let events = Events { source: Source::Logs, filter: keys.filter("filter", Table::Messages)? };
         Ok(List { events, columns, order: Order::from_text(keys.get("sort").unwrap_or_default()) })
     }

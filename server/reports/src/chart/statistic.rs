@@ -5,6 +5,7 @@
 //! percentiles could not be combined correctly.
 use super::keys::{InvalidChart, Keys};
 use super::measure::MEASURES;
+use crate::distinct::distinct;
 
 /// Maximum length of a percentile's number, in characters.
 const DIGITS_MAX: usize = 8;
@@ -90,12 +91,9 @@ impl Statistic {
         let names = if chosen.is_empty() { Statistic::suited(kind)[0].0 } else { &chosen };
         for name in names.split(',') {
             let unknown = || InvalidChart::new("stat", format!("`{name}` is no statistic, as rate, mean and p95 are"));
-            let statistic = Statistic::read(name).ok_or_else(unknown)?;
-            if !all.contains(&statistic) {
-                all.push(statistic);
-            }
+            all.push(Statistic::read(name).ok_or_else(unknown)?);
         }
-        Ok(all)
+        Ok(distinct(all))
     }
 
     /// Returns the rank of a percentile, from 0 to 100, or `None` for another statistic.

@@ -4,6 +4,7 @@
 //! has no owner, the owner has lost access, or the server has no users.
 use super::item::{Item, Origin};
 use super::{Error, Library};
+use crate::distinct::distinct;
 use metlog_engine::Permissions;
 use metlog_read::permissions::owner::{Owner, Owners};
 use std::collections::BTreeSet;
@@ -112,13 +113,7 @@ impl Library {
             true => owners.all(),
             false => by.groups().iter().map(|name| Owner::from_group(name)).collect(),
         };
-        let mut possible = Vec::from_iter(self.default_owner(before, by));
-        for owner in Owner::from_user(by).into_iter().chain(others) {
-            if !possible.contains(&owner) {
-                possible.push(owner);
-            }
-        }
-        possible
+        distinct(self.default_owner(before, by).into_iter().chain(Owner::from_user(by)).chain(others))
     }
 
     /// Returns the origin of the version that the user is about to save. `chosen` is an [`Owner::id`].

@@ -14,6 +14,7 @@
 use super::smtp::{Answers, Refusal, Server};
 use crate::alert::payload::{Mail, for_mail, news};
 use crate::alert::state::Group;
+use crate::distinct::distinct;
 use lettre::message::header::{HeaderName, HeaderValue};
 use lettre::message::{Mailbox, SinglePart};
 use lettre::{Address, Message};
@@ -135,12 +136,7 @@ impl Mailer {
             Some(progress) if progress.news == news => return progress,
             replaced => replaced.map(|progress| progress.message_id),
         };
-        let mut waiting: Vec<Address> = Vec::new();
-        for Mailbox { email, .. } in &self.to {
-            if !waiting.contains(email) {
-                waiting.push(email.clone());
-            }
-        }
+        let waiting = distinct(self.to.iter().map(|mailbox| mailbox.email.clone()));
         let recipients = Vec::from_iter(waiting.iter().map(Address::to_string));
         let digest = Sha256::digest(serde_json::json!([news, recipients, replaced_id]).to_string());
         let message_id = format!("<{}@{}>", hex::encode(&digest[..16]), self.from.email.domain());
