@@ -18,7 +18,7 @@ use metlog_model::time::MINUTE;
 use metlog_runtime::boxed;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The most files that one request writes to copy marks from names to IDs. Each file takes a listing of the store.
 const COPIES_MAX: usize = 10;
@@ -101,7 +101,7 @@ pub async fn add_marks(library: &Library, all: &mut [Exception]) -> Result<(), M
     let names = all.iter().flat_map(|it| {
         it.names.iter().chain(it.former_ids.keys()).chain([&it.id]).map(|key| name_of(&it.service, key))
     });
-    let items = library.select(Kind::Exception, &names.collect()).await?;
+    let items = library.current(Kind::Exception, Some(&BTreeSet::from_iter(names))).await?;
     let files: BTreeMap<String, Result<Saved, String>> =
         items.into_iter().map(|item| (item.name.clone(), read(item))).collect();
     let mut outcome = Ok(());

@@ -130,15 +130,11 @@ impl Library {
     /// Returns the current version of an item, or `None` if the item does not exist or was deleted.
     #[boxed]
     pub async fn get(&self, kind: Kind, name: &str) -> Result<Option<Item>, Error> {
-        Ok(self.select(kind, &[name.to_owned()].into()).await?.pop())
+        Ok(self.current(kind, Some(&BTreeSet::from([name.to_owned()]))).await?.pop())
     }
 
-    /// Returns the current versions of the items with these names, except for deleted items. No other item is read.
-    pub(crate) async fn select(&self, kind: Kind, names: &BTreeSet<String>) -> Result<Vec<Item>, Error> {
-        self.current(kind, Some(names)).await
-    }
-
-    async fn current(&self, kind: Kind, names: Option<&BTreeSet<String>>) -> Result<Vec<Item>, Error> {
+    /// Returns the current versions of the items that are not deleted. With `names`, no other item is read.
+    pub(crate) async fn current(&self, kind: Kind, names: Option<&BTreeSet<String>>) -> Result<Vec<Item>, Error> {
         let Some(versions) = &self.versions else { return Ok(Vec::new()) };
         let items = versions.current(kind, names).await?;
         Ok(items.into_iter().map(|item| self.with_present_loggers(item)).collect())

@@ -99,17 +99,8 @@ impl<'e> Examination<'e> {
         let (promql, recorded_until) = alerts.with_recording_rules(&promql, occasion.now);
         let mut arrivals = occasion.arrivals.for_query(&promql, user, latest);
         arrivals.doubt_results(&alerts.left_behind_by_results(&promql));
-        Examination {
-            alerts,
-            rule,
-            promql,
-            reach: Reach::from_rule(rule),
-            user,
-            occasion,
-            latest,
-            arrivals,
-            recorded_until,
-        }
+        let reach = Reach::from_rule(rule);
+        Examination { alerts, rule, promql, reach, user, occasion, latest, arrivals, recorded_until }
     }
 
     /// Evaluates the missed, present and early windows. `before` says how far the previous evaluation got.
@@ -155,7 +146,7 @@ impl<'e> Examination<'e> {
         // A rule with `for` (here `hold`) fires only after an unbroken series of breaches. An early window may show no
         // breach merely because its rows have not arrived, which would break the series. Such a rule skips the early
         // windows.
-        let looks_ahead = rule.hold == 0 && present.withstands_gaps && !reads_incidents(rule);
+        let looks_ahead = rule.hold == 0 && present.withstands_gaps && !incidents::is_read_by(&rule.sql);
         findings.push(present);
         let early = (0..EARLY_WINDOWS_MAX).rev().map(|back| self.latest.saturating_sub(window.saturating_mul(back)));
         let early: Vec<Micros> = early.filter(|early| looks_ahead && *early > end).collect();
@@ -233,14 +224,13 @@ impl<'e> Examination<'e> {
         let notes = rows.last().into_iter().flat_map(|batch| metlog_engine::notes(batch.schema_ref()));
         let notes = notes.map(str::to_owned).collect();
         let withstands_gaps = withstands_gaps || (self.reports_absence() && self.arrivals.are_silent(&lacking));
-        let was_missed = false;
         Ok(Finding {
             end,
             evaluation,
             certainty,
             lacking,
             withstands_gaps,
-            was_missed,
+            was_missed: false,
             gap,
             measure,
             column,
@@ -330,10 +320,6 @@ impl Alerts {
             Ok(batches.into_iter().map(unmarked).collect())
         }
     }
-}
-
-fn reads_incidents(rule: &Rule) -> bool {
-    parameter::names(&rule.sql).contains(&incidents::PARAMETER)
 }
 
 fn reads_exceptions(rule: &Rule) -> bool {
