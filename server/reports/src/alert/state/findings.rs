@@ -64,28 +64,16 @@ pub struct Finding {
 impl RuleState {
     /// Starts, continues and ends alerts, as far as the finding's certainty allows.
     pub(in crate::alert) fn record(&mut self, rule: &Rule, details: &Details, finding: Finding, now: Micros) {
-        let Finding {
-            end,
-            evaluation,
-            certainty,
-            lacking,
-            withstands_gaps,
-            was_missed,
-            gap,
-            measure,
-            notes,
-            incidents,
-            ..
-        } = finding;
+        let Finding { end, evaluation, certainty, lacking, was_missed, incidents, .. } = finding;
         self.title.clone_from(&rule.title);
         self.evaluated = Some(now);
         self.error = None;
-        self.notes = notes;
+        self.notes = finding.notes;
         self.value = evaluation.worst;
         let compared = rule.with_own_threshold().unwrap_or_else(|| rule.clone());
         let threshold = (compared.comparison != Comparison::Any).then(|| compared.condition());
-        let time_in_question = rule.time_in_question(measure, end);
-        let caveat = gap.map(|why| format!(" (partial result: {why})")).unwrap_or_default();
+        let time_in_question = rule.time_in_question(finding.measure, end);
+        let caveat = finding.gap.map(|why| format!(" (partial result: {why})")).unwrap_or_default();
         // The keys of the alerts that stay open. All other alerts are ended at the bottom of this function.
         let mut kept = BTreeSet::new();
         let receivers = Vec::from_iter(self.route.receivers().cloned());
@@ -96,7 +84,7 @@ impl RuleState {
             lacking.iter().any(|sender| sender.iter().all(|(name, it)| labels.get(name).is_none_or(|own| own == it)))
         };
         // PromQL repeats the last sample for minutes, which inside a hole must not count towards `for`.
-        let can_fire = withstands_gaps && !(was_missed && rule.hold > 0);
+        let can_fire = finding.withstands_gaps && !(was_missed && rule.hold > 0);
         breaches.retain(|labels, _| can_fire || !lacks_data(labels));
         let copies = breaches.iter().flat_map(|breach| receivers.iter().map(move |to| (breach, to.clone())));
         // `pages` is true for the rule that alerts on incidents. Its rows are labelled with the suspected cause, and

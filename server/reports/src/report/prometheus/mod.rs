@@ -105,25 +105,18 @@ impl RuleFile {
 
     /// Adds a rule to the last group.
     fn add_rule(&mut self, rule: &Node, group: Option<&Node>) -> Result<(), Problem> {
+        let place = self.groups.len() - 1;
         match (rule.get("alert"), rule.get("record")) {
             (Some(title), None) => {
                 let text = report(rule, group).map(|report| report.to_string());
                 self.bytes += text.as_ref().map_or_else(|problem| problem.message.len(), String::len);
-                self.alerts.push(TranslatedRule {
-                    title: title.text()?.to_owned(),
-                    severity: severity(rule, group).map(str::to_owned),
-                    text,
-                    group: self.groups.len() - 1,
-                });
+                let severity = severity(rule, group).map(str::to_owned);
+                self.alerts.push(TranslatedRule { title: title.text()?.to_owned(), severity, text, group: place });
             }
             (None, Some(metric)) => {
                 let rule = Recording::from_node(rule, group);
                 self.bytes += rule.iter().flat_map(|it| &it.labels).map(|(a, b)| a.len() + b.len()).sum::<usize>();
-                self.recordings.push(RecordingRule {
-                    metric: metric.text()?.to_owned(),
-                    rule,
-                    group: self.groups.len() - 1,
-                });
+                self.recordings.push(RecordingRule { metric: metric.text()?.to_owned(), rule, group: place });
             }
             _ => {
                 return Err(
