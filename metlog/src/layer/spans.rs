@@ -77,14 +77,6 @@ impl Visit for SpanVisitor<'_> {
         }
     }
 
-    fn record_i128(&mut self, field: &Field, value: i128) {
-        self.put(field, Value::Str(&value.to_string()));
-    }
-
-    fn record_u128(&mut self, field: &Field, value: u128) {
-        self.put(field, Value::Str(&value.to_string()));
-    }
-
     fn record_f64(&mut self, field: &Field, value: f64) {
         self.put(field, Value::Double(value));
     }
