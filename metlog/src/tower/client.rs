@@ -63,9 +63,7 @@ impl ClientLayer {
         if client_exists {
             headers::write(span.context(), request.headers_mut(), &self.formats);
         }
-        let mut exchange = Exchange::begin(span, client, None, method);
-        exchange.is_grpc = is_grpc;
-        exchange
+        Exchange::begin(span, client, None, method, is_grpc)
     }
 }
 

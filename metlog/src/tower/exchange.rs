@@ -95,7 +95,7 @@ pub(super) struct Exchange {
     pub method: &'static str,
     pub began: Instant,
     /// True if the request has gRPC's content type.
-    pub is_grpc: bool,
+    is_grpc: bool,
     /// The HTTP status; `None` until the response's head arrives or the service fails.
     status: Option<u16>,
     grpc_status: Option<u16>,
@@ -113,6 +113,7 @@ impl Exchange {
         client: ClientRef,
         metric_names: Option<std::sync::Arc<MetricNames>>,
         method: &'static str,
+        is_grpc: bool,
     ) -> Exchange {
         Exchange {
             span,
@@ -120,7 +121,7 @@ impl Exchange {
             metric_names,
             method,
             began: Instant::now(),
-            is_grpc: false,
+            is_grpc,
             status: None,
             grpc_status: None,
             is_grpc_response: false,

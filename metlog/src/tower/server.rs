@@ -97,9 +97,7 @@ impl Layer {
         if span.is_recording() {
             self.describe(&span, method_name, is_grpc, request);
         }
-        let mut exchange = Exchange::begin(span, client, Some(self.metric_names.clone()), method);
-        exchange.is_grpc = is_grpc;
-        exchange
+        Exchange::begin(span, client, Some(self.metric_names.clone()), method, is_grpc)
     }
 
     /// Sets the span's kind and attributes from the request, and names the span after its gRPC method or its route.
