@@ -84,18 +84,12 @@ fn parse(text: &str) -> Option<Target> {
     let (host, port) = text.rsplit_once(':')?;
     let port = port.parse().ok().filter(|&port| port != 0)?;
     let host = match host.strip_prefix('[') {
-        Some(rest) => {
-            let address = rest.strip_suffix(']')?;
-            if address.parse::<std::net::Ipv6Addr>().is_err() {
-                return None;
-            }
-            address
-        }
+        Some(rest) => rest.strip_suffix(']').filter(|address| address.parse::<std::net::Ipv6Addr>().is_ok())?,
+        // An IPv6 address needs brackets, because its last group could be mistaken for the port.
+        None if host.contains(':') => return None,
         None => host,
     };
-    // An IPv6 address needs brackets, because its last group could be mistaken for the port.
-    let is_bare_v6 = host.contains(':') && !text.starts_with('[');
-    let valid = !host.is_empty() && !is_bare_v6 && !host.contains(|c: char| c.is_whitespace() || "[]/".contains(c));
+    let valid = !host.is_empty() && !host.contains(|c: char| c.is_whitespace() || "[]/".contains(c));
     valid.then(|| Target::Udp { host: host.to_owned(), port })
 }
 
