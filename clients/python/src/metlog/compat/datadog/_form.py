@@ -79,11 +79,7 @@ class Form:
         text = f"_e{{{len(_wire.utf8(title))},{len(_wire.utf8(message))}}}:{title}|{message}"
         text += "".join(f"|{key}:{_one_line(value)}" for key, value in fields.items() if value)
         text += self._all_tags(tags)
-        if self.container:
-            text += f"|c:{self.container}"
-        if cardinality:
-            text += f"|card:{cardinality}"
-        return _lines.alone(text)
+        return self._ended(text, cardinality)
 
     def check(self, _prefix: str, name: str, more: "Tuple[Any, Dict[str, Any], Any, Optional[str], str]") -> bytes:
         """Formats a service check. Its message follows the tags."""
@@ -94,6 +90,10 @@ class Form:
         if message:
             escaped = message.replace("\n", "\\n").replace("m:", "m\\:")
             text += f"|m:{escaped}"
+        return self._ended(text, cardinality)
+
+    def _ended(self, text: str, cardinality: Optional[str]) -> bytes:
+        """Completes an event or a service check."""
         if self.container:
             text += f"|c:{self.container}"
         if cardinality:
