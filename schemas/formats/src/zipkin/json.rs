@@ -99,29 +99,23 @@ fn write(span: JsonSpan<'_>, entry: Entry, out: &mut Decoded, item: &[u8]) -> Re
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct JsonSpan<'a> {
+    // `borrow` ties `'a` to the input for the whole struct, so one field of each struct states it.
     #[serde(borrow)]
     trace_id: Text<'a>,
-    #[serde(borrow)]
     id: Text<'a>,
-    #[serde(borrow)]
     parent_id: Text<'a>,
-    #[serde(borrow)]
     name: Text<'a>,
-    #[serde(borrow)]
     kind: Text<'a>,
     #[serde(deserialize_with = "number")]
     timestamp: u64,
     #[serde(deserialize_with = "number")]
     duration: u64,
-    #[serde(borrow)]
     local_endpoint: Option<JsonEndpoint<'a>>,
-    #[serde(borrow)]
     remote_endpoint: Option<JsonEndpoint<'a>>,
-    #[serde(borrow, deserialize_with = "or_default")]
+    #[serde(deserialize_with = "or_default")]
     annotations: Vec<JsonAnnotation<'a>>,
-    #[serde(borrow, deserialize_with = "or_default")]
+    #[serde(deserialize_with = "or_default")]
     binary_annotations: Vec<JsonBinary<'a>>,
-    #[serde(borrow)]
     tags: Pairs<'a>,
     #[serde(deserialize_with = "or_default")]
     debug: bool,
@@ -135,9 +129,7 @@ struct JsonSpan<'a> {
 struct JsonEndpoint<'a> {
     #[serde(borrow)]
     service_name: Text<'a>,
-    #[serde(borrow)]
     ipv4: Text<'a>,
-    #[serde(borrow)]
     ipv6: Text<'a>,
     #[serde(deserialize_with = "number")]
     port: u64,
@@ -158,7 +150,6 @@ struct JsonAnnotation<'a> {
     timestamp: u64,
     #[serde(borrow)]
     value: Text<'a>,
-    #[serde(borrow)]
     endpoint: Option<JsonEndpoint<'a>>,
 }
 
@@ -178,9 +169,7 @@ impl<'a> JsonAnnotation<'a> {
 struct JsonBinary<'a> {
     #[serde(borrow)]
     key: Text<'a>,
-    #[serde(borrow)]
     value: Text<'a>,
-    #[serde(borrow)]
     endpoint: Option<JsonEndpoint<'a>>,
 }
 
