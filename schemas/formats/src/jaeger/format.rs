@@ -89,7 +89,7 @@ impl Format for Jaeger {
 }
 
 /// The Thrift method that a datagram calls: `emitBatch`, `emitZipkinBatch` or any other.
-enum Method {
+pub(super) enum Method {
     Batch,
     Zipkin,
     Unknown,
@@ -105,7 +105,7 @@ fn read_argument_header<'a, P: Protocol<'a>>(reader: &mut P, expected: FieldType
 }
 
 /// Reads a Thrift call's header, and leaves the input at the call's argument.
-fn read_call<'a, P: Protocol<'a>>(reader: &mut P) -> Result<Method, Error> {
+pub(super) fn read_call<'a, P: Protocol<'a>>(reader: &mut P) -> Result<Method, Error> {
     let Call { name, .. } = reader.call()?;
     let (method, argument_type) = match name {
         b"emitBatch" => (Method::Batch, FieldType::Struct),

@@ -8,6 +8,7 @@
 //! end of a struct, and keeps the previous id in `last_field_id` for the compact encoding.
 use super::batch::each_tag;
 use super::fields::{batch_field, call_field, process_field, stats_field, tag_field, tag_type};
+use super::format::{Method, read_call};
 use crate::thrift::write::{Writer, call, code};
 use crate::thrift::{FieldType, Protocol, Result};
 use crate::{Entry, InOrder};
@@ -82,14 +83,7 @@ pub(super) fn stub<'a, P: Protocol<'a>>(datagram: &'a [u8]) -> Option<Vec<u8>> {
 /// Reads the sender's fields from an `emitBatch` call; `None` for another call, or a process without `client-uuid`.
 fn read_batch_fields<'a, P: Protocol<'a>>(mut reader: P) -> Result<Option<BatchFields<'a>>> {
     let mut fields = BatchFields::default();
-    if reader.call()?.name != b"emitBatch" {
-        return Ok(None);
-    }
-    let mut last_argument_id = 0;
-    let argument = reader.field(&mut last_argument_id)?;
-    if argument != Some((call_field::ARGUMENT, FieldType::Struct)) {
-        return Ok(None);
-    }
+    let Method::Batch = read_call(&mut reader)? else { return Ok(None) };
     let mut last_field_id = 0;
     while let Some((id, kind)) = reader.field(&mut last_field_id)? {
         match (id, kind) {
