@@ -10,7 +10,7 @@
 use super::fields::{batch_field, log_field, process_field, reference_field, span_field, tag_field, tag_type};
 use super::tags::{self, DerivedColumns};
 use crate::cost::{ATTRIBUTE_BYTES, Scale};
-use crate::thrift::{Error, FieldType, Protocol, Result, struct_list};
+use crate::thrift::{FieldType, Protocol, Result, strict_struct_list, struct_list};
 use crate::{Decoded, Entry};
 use metlog_model::span::{Refusal, SpanRow, SpanRows, Value};
 
@@ -92,10 +92,8 @@ pub(super) fn decode<'a, P: Protocol<'a>>(mut reader: P, at: Entry, out: &mut De
         Ok(None) => return,
         Err(error) => return out.reject(at, error.reason(), 1, bytes),
     };
-    let len = match spans.list() {
-        Ok((FieldType::Struct, len)) => len,
-        Ok((_, 0)) => 0,
-        Ok(_) => return out.reject(at, Error::Malformed.reason(), 1, bytes),
+    let len = match strict_struct_list(&mut spans) {
+        Ok(len) => len,
         Err(error) => return out.reject(at, error.reason(), 1, bytes),
     };
     for index in 0..len {

@@ -14,7 +14,7 @@
 use super::milo;
 use crate::cost::{MESSAGE_BYTES, SPAN_BYTES, Scale};
 use crate::thrift::write::{Writer, code};
-use crate::thrift::{Binary, Error, FieldType, Protocol, Result as ThriftResult};
+use crate::thrift::{Binary, FieldType, Protocol, Result as ThriftResult, strict_struct_list};
 use crate::{Decoded, Entry, Format, Redacted, Redactor, zipkin};
 use metlog_model::rows::{MessageRows, Text};
 use metlog_model::span::unbase64;
@@ -65,10 +65,8 @@ fn read<'a>(reader: &mut Binary<'a>) -> ThriftResult<(&'a [u8], &'a [u8])> {
 fn each(list: &[u8]) -> impl Iterator<Item = ThriftResult<(&[u8], &[u8])>> {
     let mut reader = Binary::new(list);
     // A list with an invalid header yields that error as its only entry.
-    let (mut remaining, mut error) = match reader.list() {
-        Ok((FieldType::Struct, len)) => (len, None),
-        Ok((_, 0)) => (0, None),
-        Ok(_) => (1, Some(Error::Malformed)),
+    let (mut remaining, mut error) = match strict_struct_list(&mut reader) {
+        Ok(len) => (len, None),
         Err(error) => (1, Some(error)),
     };
     std::iter::from_fn(move || {

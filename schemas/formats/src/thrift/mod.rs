@@ -206,6 +206,12 @@ pub(crate) fn struct_list<'a>(reader: &mut impl Protocol<'a>) -> Result<usize> {
     Ok(0)
 }
 
+/// Begins a list of structs, and returns their number. A list of any other type is malformed, unless it is empty.
+pub(crate) fn strict_struct_list<'a>(reader: &mut impl Protocol<'a>) -> Result<usize> {
+    let (kind, len) = reader.list()?;
+    if kind == FieldType::Struct || len == 0 { Ok(len) } else { Err(Error::Malformed) }
+}
+
 /// Reads a value of [`FieldType::Bytes`] as text, replacing what is not UTF-8.
 pub(crate) fn text<'a>(reader: &mut impl Protocol<'a>) -> Result<Cow<'a, str>> {
     reader.bytes().map(String::from_utf8_lossy)

@@ -7,7 +7,7 @@
 //! input's place in the journal and its time of receipt, and `bytes` is the offending input.
 use super::span::Endpoint;
 use super::v1::{self, Annotation, BinaryAnnotation, V1Span};
-use crate::thrift::{Error, FieldType, Protocol, Result, struct_list, text};
+use crate::thrift::{FieldType, Protocol, Result, strict_struct_list, struct_list, text};
 use crate::{Decoded, Entry};
 use std::borrow::Cow;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -63,11 +63,8 @@ mod value_type {
 /// counted as refused, using the span count that the list claims.
 pub fn decode_list<'a, P: Protocol<'a>>(mut reader: P, entry: Entry, out: &mut Decoded) {
     let bytes = reader.rest();
-    let len = match reader.list() {
-        Ok((FieldType::Struct, len)) => len,
-        // The element type of an empty list does not matter.
-        Ok((_, 0)) => 0,
-        Ok(_) => return out.reject(entry, Error::Malformed.reason(), 1, bytes),
+    let len = match strict_struct_list(&mut reader) {
+        Ok(len) => len,
         Err(error) => return out.reject(entry, error.reason(), 1, bytes),
     };
     for index in 0..len {
