@@ -49,13 +49,9 @@ pub(super) fn parts<'a, P: Protocol<'a>>(reader: &mut P) -> Result<Parts<P>> {
 
 /// The number of spans that a batch claims to have.
 pub(super) fn count<'a, P: Protocol<'a>>(reader: &mut P) -> Result<u64> {
-    match parts(reader)?.spans {
-        Some(mut spans) => {
-            let (_, len) = spans.list()?;
-            Ok(len as u64)
-        }
-        None => Ok(0),
-    }
+    let Some(mut spans) = parts(reader)?.spans else { return Ok(0) };
+    let (_, len) = spans.list()?;
+    Ok(len as u64)
 }
 
 /// Weighs a batch, without its text. Its spans share the process, but each has a copy of the service's name, and of a

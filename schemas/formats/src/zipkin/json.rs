@@ -40,24 +40,19 @@ pub(super) fn decode(list: &[u8], entry: Entry, out: &mut Decoded) {
     // JSON may escape half of a surrogate pair, which a Rust string cannot hold. `repaired` is a copy in which such
     // escapes are replaced, or `None` if there are none.
     let repaired = replace_surrogates(list);
-    let items = match array_items(repaired.as_deref().unwrap_or(list)) {
-        Ok(items) => items,
-        Err(_) => return out.reject(entry, "zipkin_not_json", 1, list),
+    let Ok(items) = array_items(repaired.as_deref().unwrap_or(list)) else {
+        return out.reject(entry, "zipkin_not_json", 1, list);
     };
     for item in items {
-        match serde_json::from_slice::<JsonSpan<'_>>(item) {
-            Err(_) => out.reject(entry, "zipkin_not_a_span", 1, item),
-            Ok(span) => {
-                if let Err(reason) = write(span, entry, out, item) {
-                    out.reject(entry, reason, 1, item);
-                }
-            }
+        if let Err(reason) = write(item, entry, out) {
+            out.reject(entry, reason, 1, item);
         }
     }
 }
 
-/// Appends a span's rows, or returns the refusal reason for an invalid id. `item` is the span's JSON.
-fn write(span: JsonSpan<'_>, entry: Entry, out: &mut Decoded, item: &[u8]) -> Result<(), &'static str> {
+/// Appends a span's rows, or returns the refusal reason for an invalid span or id. `item` is the span's JSON.
+fn write(item: &[u8], entry: Entry, out: &mut Decoded) -> Result<(), &'static str> {
+    let span = serde_json::from_slice::<JsonSpan<'_>>(item).map_err(|_| "zipkin_not_a_span")?;
     // An id that is present must be hexadecimal of the right length. The `parent_id` of a root span is all zeros.
     let trace_id = id(&span.trace_id.0).ok_or("zipkin_bad_trace_id")?;
     let span_id = id(&span.id.0).ok_or("zipkin_bad_span_id")?;

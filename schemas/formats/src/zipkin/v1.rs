@@ -109,10 +109,7 @@ impl<'a> V1Span<'a> {
         let kind = side.kind;
         let begin = self.find_annotation(side.begin);
         let end = self.find_annotation(side.end);
-        let first = match (begin, end) {
-            (Some(annotation), _) | (None, Some(annotation)) => annotation,
-            (None, None) => return None,
-        };
+        let first = begin.or(end)?;
         let mut span = self.base_span(kind, first.endpoint.clone().unwrap_or_default());
         if let Some(begin) = begin {
             span.timestamp = begin.timestamp;
