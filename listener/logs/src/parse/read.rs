@@ -192,8 +192,12 @@ impl Parser {
         shown: &mut Shown,
     ) -> Option<Stated> {
         let format = if context.is_in_container { Format::Auto } else { self.format };
-        if let Some(stated) = self.read_pattern(format, &text.lines, table, container, context) {
-            return Some(stated);
+        if let Some(pattern) = self.pattern.take() {
+            let stated = self.read_pattern(&pattern, format, &text.lines, table, container, context);
+            self.pattern = Some(pattern);
+            if stated.is_some() {
+                return stated;
+            }
         }
         if let Some(table) = table
             && let Some(stated) = self.read_row(table, &text.lines, context)

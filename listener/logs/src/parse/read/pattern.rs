@@ -12,26 +12,13 @@ use crate::parse::{Context, Counts, Format, Parser, Stated, has_names, json, sev
 use metlog_model::wire::Severity;
 
 impl Parser {
-    /// Reads lines that the user's pattern matches, and returns their time and severity. Returns `None` if there is no
-    /// pattern or no match. If the lines are also a JSON object or a row of `table`, the groups are added to the fields
-    /// of that *structured* line, and take precedence over them.
-    pub(super) fn read_pattern(
-        &mut self,
-        format: Format,
-        lines: &str,
-        table: Option<&Table>,
-        container: Option<&str>,
-        context: Context<'_>,
-    ) -> Option<Stated> {
-        let pattern = self.pattern.take()?;
-        let stated = self.read_groups(&pattern, format, lines, table, container, context);
-        self.pattern = Some(pattern);
-        stated
-    }
-
+    /// Reads lines that the user's pattern matches, and returns their time and severity, or `None` if there is no
+    /// match. If the lines are also a JSON object or a row of `table`, the groups are added to the fields of that
+    /// *structured* line, and take precedence over them.
+    ///
     /// Matches the pattern, reads any structured line, chooses the payload, and then stores the other groups. The
     /// caller has taken `pattern` out of the parser, so that the parser can be borrowed mutably.
-    fn read_groups(
+    pub(super) fn read_pattern(
         &mut self,
         pattern: &regex::Regex,
         format: Format,
