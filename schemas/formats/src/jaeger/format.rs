@@ -95,15 +95,6 @@ pub(super) enum Method {
     Unknown,
 }
 
-/// Reads the field header of a call's only argument, which must have the `expected` type.
-fn read_argument_header<'a, P: Protocol<'a>>(reader: &mut P, expected: FieldType) -> Result<(), Error> {
-    let mut last_field_id = 0;
-    match reader.field(&mut last_field_id)? {
-        Some((call_field::ARGUMENT, kind)) if kind == expected => Ok(()),
-        _ => Err(Error::Malformed),
-    }
-}
-
 /// Reads a Thrift call's header, and leaves the input at the call's argument.
 pub(super) fn read_call<'a, P: Protocol<'a>>(reader: &mut P) -> Result<Method, Error> {
     let Call { name, .. } = reader.call()?;
@@ -112,8 +103,9 @@ pub(super) fn read_call<'a, P: Protocol<'a>>(reader: &mut P) -> Result<Method, E
         b"emitZipkinBatch" => (Method::Zipkin, FieldType::List),
         _ => return Ok(Method::Unknown),
     };
-    read_argument_header(reader, argument_type)?;
-    Ok(method)
+    let mut last_field_id = 0;
+    let argument = reader.field(&mut last_field_id)?;
+    if argument == Some((call_field::ARGUMENT, argument_type)) { Ok(method) } else { Err(Error::Malformed) }
 }
 
 fn count_thrift<'a, P: Protocol<'a>>(datagram: &'a [u8]) -> Result<u64, Error> {
