@@ -1,7 +1,6 @@
 //! Formats and rounds numbers as Python does. Graphite's own API server, graphite-web, is written in Python and puts
 //! numbers into the names of series, as in `scale(a.b,1e+06)`, and dashboards rely on these exact names.
-use regex::Regex;
-use std::sync::LazyLock;
+use regex::regex;
 
 /// Formats like Python's `%g`: six significant digits, without trailing zeros.
 pub fn general(value: f64) -> String {
@@ -13,14 +12,11 @@ fn significant(value: f64, digits: usize) -> String {
     if !value.is_finite() {
         return special(value);
     }
-    if value == 0.0 {
-        return if value.is_sign_negative() { "-0".to_owned() } else { "0".to_owned() };
-    }
     let scientific = format!("{value:.0$e}", digits - 1);
     let (mantissa, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
     let exponent: i32 = exponent.parse().unwrap_or_default();
     if !(-4..digits as i32).contains(&exponent) {
-        return format!("{}e{}", trimmed(mantissa), signed(exponent));
+        return with_padded_exponent(&format!("{}e{exponent}", trimmed(mantissa)));
     }
     let decimals = (digits as i32 - 1 - exponent).max(0) as usize;
     trimmed(&format!("{value:.decimals$}")).to_owned()
@@ -32,9 +28,7 @@ pub fn shortest(value: f64) -> String {
         return special(value);
     }
     if value != 0.0 && !(1e-4..1e16).contains(&value.abs()) {
-        let text = format!("{value:e}");
-        let (mantissa, exponent) = text.split_once('e').unwrap_or((&text, "0"));
-        return format!("{mantissa}e{}", signed(exponent.parse().unwrap_or_default()));
+        return with_padded_exponent(&format!("{value:e}"));
     }
     format!("{value:?}")
 }
@@ -47,11 +41,8 @@ pub fn fixed(value: f64, places: usize) -> String {
 /// Formats like Python's `format % value`. Returns `None` unless the format has exactly one placeholder, of type `d`,
 /// `i`, `s`, `f`, `e` or `g`.
 pub fn interpolated(format: &str, value: f64) -> Option<String> {
-    static PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| {
-        Regex::new(r"^((?:[^%]|%%)*)%([-+0]*)([0-9]{0,2})(?:\.([0-9]{1,2}))?([disfeg])((?:[^%]|%%)*)$")
-            .expect("the pattern is a valid constant")
-    });
-    let parts = PLACEHOLDER.captures(format)?;
+    let placeholder = regex!(r"^((?:[^%]|%%)*)%([-+0]*)([0-9]{0,2})(?:\.([0-9]{1,2}))?([disfeg])((?:[^%]|%%)*)$");
+    let parts = placeholder.captures(format)?;
     let flags = &parts[2];
     let width = parts[3].parse().unwrap_or(0_usize);
     let precision = parts.get(4).and_then(|digits| digits.as_str().parse().ok()).unwrap_or(6_usize);
@@ -59,11 +50,7 @@ pub fn interpolated(format: &str, value: f64) -> Option<String> {
         "d" | "i" => fixed(value.trunc() + 0.0, 0),
         "f" => fixed(value, precision),
         "g" => significant(value, precision.max(1)),
-        "e" if value.is_finite() => {
-            let text = format!("{value:.precision$e}");
-            let (mantissa, exponent) = text.split_once('e')?;
-            format!("{mantissa}e{}", signed(exponent.parse().ok()?))
-        }
+        "e" if value.is_finite() => with_padded_exponent(&format!("{value:.precision$e}")),
         _ => shortest(value),
     };
     if flags.contains('+') && !text.starts_with('-') {
@@ -79,19 +66,16 @@ pub fn interpolated(format: &str, value: f64) -> Option<String> {
     Some([parts[1].replace("%%", "%"), text, parts[6].replace("%%", "%")].concat())
 }
 
+/// Spells a value that is not finite: `nan`, `inf` or `-inf`.
 fn special(value: f64) -> String {
-    let word = if value.is_nan() {
-        "nan"
-    } else if value > 0.0 {
-        "inf"
-    } else {
-        "-inf"
-    };
-    word.to_owned()
+    value.to_string().to_lowercase()
 }
 
-fn signed(exponent: i32) -> String {
-    format!("{}{:02}", if exponent < 0 { '-' } else { '+' }, exponent.abs())
+/// Gives the exponent a sign and at least two digits, so that `1e6` becomes `1e+06`.
+fn with_padded_exponent(scientific: &str) -> String {
+    let (mantissa, exponent) = scientific.split_once('e').unwrap_or((scientific, "0"));
+    let exponent: i32 = exponent.parse().unwrap_or_default();
+    format!("{mantissa}e{exponent:+03}")
 }
 
 fn trimmed(text: &str) -> &str {
