@@ -234,15 +234,9 @@ impl<'d> Section<'d> {
 
     /// A nested table.
     pub fn section(&mut self, key: &'static str) -> Section<'d> {
-        let mut section = Section {
-            document: self.document,
-            path: self.path_of(key),
-            at: self.at.clone(),
-            table: None,
-            asked: Vec::new(),
-        };
+        let mut section = self.child(self.path_of(key), self.at.clone(), None);
         if let Some(value) = self.take(key) {
-            section.at = self.key_span(key).unwrap_or_else(|| value.span());
+            section.at = self.entry(key).map_or_else(|| value.span(), |(key_span, _)| key_span);
             section.table = value.get_ref().as_table();
             if section.table.is_none() {
                 let message = format!("must be a table: `[{}]`", section.path);
@@ -258,16 +252,8 @@ impl<'d> Section<'d> {
         let Some(value) = self.take(key) else { return Vec::new() };
         let array = value.get_ref().as_array();
         let mut sections = Vec::new();
-        if let Some(items) = array {
-            for (index, item) in items.iter().enumerate() {
-                sections.push(Section {
-                    document: self.document,
-                    path: format!("{path}[{index}]"),
-                    at: item.span(),
-                    table: item.get_ref().as_table(),
-                    asked: Vec::new(),
-                });
-            }
+        for (index, item) in array.iter().flat_map(|items| items.iter()).enumerate() {
+            sections.push(self.child(format!("{path}[{index}]"), item.span(), item.get_ref().as_table()));
         }
         if array.is_none() || sections.iter().any(|section| section.table.is_none()) {
             let message = format!("must be an array of tables: `[[{path}]]`");
@@ -305,14 +291,8 @@ impl<'d> Section<'d> {
 
     /// Records a problem at a user-defined key in a nested table.
     pub fn problem_in(&self, table: &str, key: &str, message: impl Into<String>) {
-        let inner = Section {
-            document: self.document,
-            path: self.path_of(table),
-            at: self.at.clone(),
-            table: self.entry(table).and_then(|(_, value)| value.get_ref().as_table()),
-            asked: Vec::new(),
-        };
-        inner.problem(key, message);
+        let inner = self.entry(table).and_then(|(_, value)| value.get_ref().as_table());
+        self.child(self.path_of(table), self.at.clone(), inner).problem(key, message);
     }
 
     /// Finishes the section: any key not requested is unknown.
@@ -343,8 +323,8 @@ impl<'d> Section<'d> {
         Some(value)
     }
 
-    fn key_span(&self, key: &str) -> Option<Range<usize>> {
-        self.entry(key).map(|(span, _)| span)
+    fn child(&self, path: String, at: Range<usize>, table: Option<&'d DeTable<'d>>) -> Section<'d> {
+        Section { document: self.document, path, at, table, asked: Vec::new() }
     }
 
     /// Looks up a key without requesting it. Returns the bytes of the file that the key takes, and the key's value.
