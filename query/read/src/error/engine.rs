@@ -24,12 +24,12 @@ impl From<Error> for DataFusionError {
 
 impl From<DataFusionError> for Error {
     fn from(error: DataFusionError) -> Error {
+        let error = crate::error::predicate::recover(root_of(&error)).unwrap_or(error);
         if let DataFusionError::External(inner) = root_of(&error)
             && let Some(error) = inner.downcast_ref::<Error>()
         {
             return error.clone();
         }
-        let error = crate::error::predicate::recover(root_of(&error)).unwrap_or(error);
         let span = error.diagnostic().and_then(|diagnostic| diagnostic.span);
         let position = span.map(|span| (span.start.line, span.start.column));
         if is_missing_object(&error) {
@@ -52,11 +52,6 @@ impl From<DataFusionError> for Error {
             && let Some(error) = inner.downcast_ref::<HotError>()
         {
             return Error::new(ErrorKind::Storage, error.to_string());
-        }
-        if let DataFusionError::External(inner) = root
-            && let Some(error) = inner.downcast_ref::<Error>()
-        {
-            return error.clone();
         }
         let (kind, message) = message::message(root);
         Error { kind, message, position }
