@@ -126,16 +126,12 @@ fn class(characters: &[char]) -> Option<(Element, usize)> {
     let mut ranges = Vec::new();
     let mut at = 0;
     while at < members.len() {
-        match members.get(at + 1..at + 3) {
-            Some(['-', last]) => {
-                ranges.push((members[at], *last));
-                at += 3;
-            }
-            _ => {
-                ranges.push((members[at], members[at]));
-                at += 1;
-            }
-        }
+        let (last, length) = match members.get(at + 1..at + 3) {
+            Some(['-', last]) => (*last, 3),
+            _ => (members[at], 1),
+        };
+        ranges.push((members[at], last));
+        at += length;
     }
     Some((Element::Class(ranges, is_not), end + 1))
 }
