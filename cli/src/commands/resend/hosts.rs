@@ -146,7 +146,7 @@ fn hostname_of(listener: &KnownListener) -> Option<&str> {
 /// The hosts whose rows are sent.
 pub struct Hosts {
     /// By host name, the time up to which the table has all of the host's windows.
-    complete_until: BTreeMap<String, i64>,
+    pub complete_until: BTreeMap<String, i64>,
     /// The listeners that may hold rows of the range which the table lacks, each with the time from which rows may be
     /// missing.
     withholding: Vec<(String, i64)>,
@@ -242,11 +242,6 @@ impl Hosts {
     /// The names of the selected hosts.
     pub fn names(&self) -> Vec<&str> {
         self.complete_until.keys().map(String::as_str).collect()
-    }
-
-    /// By host name, the time up to which the table has all of the host's windows.
-    pub fn complete_until(&self) -> BTreeMap<String, i64> {
-        self.complete_until.clone()
     }
 
     /// Fails if a host that was not chosen also feeds the aggregator, since the resent sums would lack that host's

@@ -153,7 +153,7 @@ async fn resend(
 
     let mut sending = Sending {
         resend,
-        windows: Windows::new(range.start, idle_after_micros, hosts.complete_until(), is_combined),
+        windows: Windows::new(range.start, idle_after_micros, hosts.complete_until.clone(), is_combined),
         start: range.start,
         old_timers: 0,
     };
