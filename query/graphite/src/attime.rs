@@ -189,37 +189,23 @@ pub fn parse_offset(offset: &str) -> Result<i64, TimeError> {
         let (count, behind) = digits(rest, "a number in the offset")?;
         let end = behind.find(|c: char| !c.is_alphabetic()).unwrap_or(behind.len());
         let unit = unit_of(&behind[..end])?;
-        let more = unit.seconds().checked_mul(count.into());
+        let more = (unit as i64).checked_mul(count.into());
         seconds = more.and_then(|more| seconds.checked_add(more)).ok_or(TimeError::OffsetTooLarge)?;
         rest = &behind[end..];
     }
     Ok(sign * seconds)
 }
 
-/// A unit of time.
+/// A unit of time, whose value is its length in seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unit {
-    Second,
-    Minute,
-    Hour,
-    Day,
-    Week,
-    Month,
-    Year,
-}
-
-impl Unit {
-    const fn seconds(self) -> i64 {
-        match self {
-            Unit::Second => 1,
-            Unit::Minute => 60,
-            Unit::Hour => 3_600,
-            Unit::Day => 86_400,
-            Unit::Week => 7 * 86_400,
-            Unit::Month => 30 * 86_400,
-            Unit::Year => 365 * 86_400,
-        }
-    }
+    Second = 1,
+    Minute = 60,
+    Hour = 3_600,
+    Day = 86_400,
+    Week = 7 * 86_400,
+    Month = 30 * 86_400,
+    Year = 365 * 86_400,
 }
 
 /// Returns the unit that a word starts with, so that `min` and `minutes` are the same.
