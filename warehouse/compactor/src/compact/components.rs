@@ -10,7 +10,6 @@ use super::export::Exporter;
 use super::integrity::heal::Healer;
 use super::integrity::indexed::IndexKeeper;
 use super::integrity::losses::Surveyor;
-use super::integrity::notes::NoteChecker;
 use super::integrity::unpartitioned::UnpartitionedKeeper;
 use super::moves::Mover;
 use super::work::JobRunner;
@@ -69,9 +68,5 @@ impl Compactor {
     pub(super) fn index_keeper(&mut self) -> IndexKeeper<'_> {
         let Compactor { context, freed, outlines, index_health, .. } = self;
         IndexKeeper { context, freed, outlines, index_health }
-    }
-
-    pub(super) fn note_checker(&mut self) -> NoteChecker<'_> {
-        NoteChecker { index: self.index_keeper() }
     }
 }

@@ -110,7 +110,7 @@ impl Compactor {
             return Ok(report);
         }
         if mode != Mode::DryRun {
-            Box::pin(self.note_checker().enter_notes(notes, mode != Mode::Background, &mut report)).await;
+            Box::pin(self.index_keeper().enter_notes(notes, mode != Mode::Background, &mut report)).await;
             let Compactor { context, freed, outlines, index_health, lease, .. } = self;
             let mut index = IndexKeeper { context, freed, outlines, index_health };
             index.complete(lease, &mut report).await;

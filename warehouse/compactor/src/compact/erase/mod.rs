@@ -118,7 +118,7 @@ impl Compactor {
         if !self.freed.is_empty() {
             self.unpartitioned().update(table, &Cover::default(), |_| ()).await?;
             let notes = read_notes(&self.context.storage).await?;
-            Box::pin(self.note_checker().enter_notes(notes, true, &mut report)).await;
+            Box::pin(self.index_keeper().enter_notes(notes, true, &mut report)).await;
         }
         let cutoffs = self.context.cutoffs(table, 0);
         self.exporter().export(table, &cutoffs, &mut report).await;

@@ -72,11 +72,7 @@ pub(in crate::compact) fn may_have_expired(context: &Context, manifest: &Manifes
 }
 
 /// Records in the manifests the objects that listeners have noted.
-pub(in crate::compact) struct NoteChecker<'a> {
-    pub(in crate::compact) index: IndexKeeper<'a>,
-}
-
-impl NoteChecker<'_> {
+impl IndexKeeper<'_> {
     /// Records the noted objects that are missing as losses, and deletes the notes that have been dealt with.
     ///
     /// A noted object may exist although no pass has listed it yet. Unless `thorough` is set, such a note is left for
@@ -89,21 +85,21 @@ impl NoteChecker<'_> {
         }
         // If this process has deleted objects to make room, leave no note for later. Another process might not know of
         // these deletions, and would record the noted objects as lost.
-        let thorough = thorough || !self.index.freed.is_empty();
+        let thorough = thorough || !self.freed.is_empty();
         let mut unfinished = BTreeSet::new();
         let of_spans = || notes.objects().filter(|path| layout::has_traces(path.table));
         // The traces of each noted object of spans must also be in the trace index. Record that in the catalog, so that
         // a missing index object is noticed.
-        if let Err(error) = Box::pin(self.index.survey(&of_spans().collect(), thorough)).await {
+        if let Err(error) = Box::pin(self.survey(&of_spans().collect(), thorough)).await {
             unfinished.extend(of_spans());
             if !matches!(error, Error::Conflict) {
-                report.errors.push((Table::Spans, Hour::of(self.index.context.now()).into(), error));
+                report.errors.push((Table::Spans, Hour::of(self.context.now()).into(), error));
             }
         }
         for ((table, day), paths) in days {
             let outcome = if day == Day::UNPARTITIONED {
                 let noted = paths.iter().copied().collect();
-                self.index.unpartitioned().update(table, &noted, |_| ()).await.map(|()| Vec::new())
+                self.unpartitioned().update(table, &noted, |_| ()).await.map(|()| Vec::new())
             } else {
                 self.enter_day(table, day, &paths, thorough).await
             };
@@ -118,7 +114,7 @@ impl NoteChecker<'_> {
             }
         }
         let finished = notes.0.iter().filter(|(_, objects)| objects.iter().all(|path| !unfinished.contains(path)));
-        if let Err(error) = self.index.context.storage.delete(finished.map(|(note, _)| note.clone()).collect()).await {
+        if let Err(error) = self.context.storage.delete(finished.map(|(note, _)| note.clone()).collect()).await {
             tracing::debug!("warehouse: cannot delete the notes in {}: {error}", stored::DIRECTORY);
         }
     }
@@ -131,14 +127,14 @@ impl NoteChecker<'_> {
         paths: &[&'p ObjectPath],
         thorough: bool,
     ) -> Result<Vec<&'p ObjectPath>> {
-        let storage = &self.index.context.storage.clone();
+        let storage = &self.context.storage.clone();
         let mut manifest = catalog::load(storage, Versions::list(storage, table).await?.newest(day)).await?;
         let hours: BTreeSet<Hour> = paths.iter().filter_map(|path| path.partition.hour()).collect();
         let known: BTreeMap<Hour, Cover> = hours.into_iter().map(|hour| (hour, manifest.hour(hour).known())).collect();
         let is_new = |(hour, path): &(Hour, &ObjectPath)| {
             !known[hour].contains(path)
-                && !may_have_expired(self.index.context, &manifest, table, *hour)
-                && !self.index.freed.contains(&storage.path(&path.key()))
+                && !may_have_expired(self.context, &manifest, table, *hour)
+                && !self.freed.contains(&storage.path(&path.key()))
         };
         let new = paths.iter().filter_map(|path| Some((path.partition.hour()?, *path))).filter(is_new);
         let look = |(hour, path): (Hour, &'p ObjectPath)| async move {
@@ -160,8 +156,8 @@ impl NoteChecker<'_> {
         }
         // A compactor commits before it deletes an object. So if a missing object was deleted on purpose since the
         // manifest was read, this commit fails, and no false loss is recorded.
-        self.index.context.commit(table, day, &mut manifest).await?;
-        self.index.outlines.remember(table, day, &manifest);
+        self.context.commit(table, day, &mut manifest).await?;
+        self.outlines.remember(table, day, &manifest);
         Ok(Vec::new())
     }
 }

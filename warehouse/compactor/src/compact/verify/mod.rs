@@ -193,7 +193,7 @@ impl Compactor {
             self.context.check_clock(Mode::Complete).await?;
             let mut report = Report::default();
             let notes = read_notes(&self.context.storage).await?;
-            Box::pin(self.note_checker().enter_notes(notes, true, &mut report)).await;
+            Box::pin(self.index_keeper().enter_notes(notes, true, &mut report)).await;
             warn_of(&report);
         }
         if scope.tables == Table::ALL {
