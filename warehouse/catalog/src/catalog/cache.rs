@@ -208,11 +208,8 @@ impl ManifestCache {
         let Some(states) = split.read(storage, &missing).await? else { return Ok(None) };
         let mut fetched = missing.iter().zip(states).map(|(part, state)| {
             let state = Arc::new(state);
-            self.parts.lock().insert(
-                part.checksum,
-                Arc::clone(&state),
-                part.plain_bytes + size_of::<HourState>() as u64,
-            );
+            let bytes = part.plain_bytes + size_of::<HourState>() as u64;
+            self.parts.lock().insert(part.checksum, Arc::clone(&state), bytes);
             state
         });
         Ok(cached.into_iter().map(|state| state.or_else(|| fetched.next()).map(SharedHour::Part)).collect())

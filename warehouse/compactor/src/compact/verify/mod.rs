@@ -418,12 +418,8 @@ impl Inspector<'_> {
         let problem = |key: &str, fix| Problem::new(key, Defect::Damaged, reason, hours.clone(), fix);
         let mut problems: Vec<Problem> = damaged.iter().map(|path| problem(storage.key(path), Fix::Pass)).collect();
         for (name, meta) in versions.splits(day) {
-            if self
-                .context
-                .get_unless_refused(&meta.location)
-                .await?
-                .is_some_and(|content| !catalog::is_split_whole(name, &content))
-            {
+            let content = self.context.get_unless_refused(&meta.location).await?;
+            if content.is_some_and(|content| !catalog::is_split_whole(name, &content)) {
                 problems.push(problem(storage.key(&meta.location), Fix::Delete));
             }
         }
