@@ -20,7 +20,7 @@ pub(crate) const BYTES_MAX_TO_SERVER: usize = 2 * LISTING_BYTES_MAX + 1_024;
 const _: () = assert!(ENTRY_BYTES_MAX <= LISTING_BYTES_MAX, "an entry of the object cache must fit into a frame");
 
 /// The type of a frame. Each variant's comment begins with the side that sends the frame.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::FromRepr)]
 #[repr(u8)]
 pub(crate) enum FrameKind {
     /// Server: [`super::messages::Setup`], sent once at the start.
@@ -67,30 +67,6 @@ pub(crate) enum FrameKind {
     DeliverListing = 30,
 }
 
-impl FrameKind {
-    const ALL: [FrameKind; 19] = [
-        FrameKind::Setup,
-        FrameKind::Query,
-        FrameKind::Reply,
-        FrameKind::Refusal,
-        FrameKind::Ready,
-        FrameKind::Take,
-        FrameKind::Rows,
-        FrameKind::Bytes,
-        FrameKind::Senders,
-        FrameKind::Begin,
-        FrameKind::Body,
-        FrameKind::Done,
-        FrameKind::Failed,
-        FrameKind::Progress,
-        FrameKind::CacheGet,
-        FrameKind::CachePut,
-        FrameKind::Peers,
-        FrameKind::AskListing,
-        FrameKind::DeliverListing,
-    ];
-}
-
 /// One message on the channel. A reply has the `id` of the request.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Frame {
@@ -132,9 +108,8 @@ impl Frame {
 /// Parses and validates the kind, id and length.
 fn parse(header: [u8; HEADER_BYTES], bytes_max: usize) -> io::Result<(FrameKind, u32, usize)> {
     let [code, a, b, c, d, length @ ..] = header;
-    let kind = FrameKind::ALL.into_iter().find(|kind| *kind as u8 == code);
     let length = u32::from_le_bytes(length) as usize;
-    match kind.filter(|_| length <= bytes_max) {
+    match FrameKind::from_repr(code).filter(|_| length <= bytes_max) {
         Some(kind) => Ok((kind, u32::from_le_bytes([a, b, c, d]), length)),
         None => Err(io::Error::new(io::ErrorKind::InvalidData, format!("a frame of kind {code} with {length} bytes"))),
     }
@@ -190,7 +165,7 @@ mod tests {
 
     #[test]
     fn a_frame_is_read_as_it_was_written() {
-        for kind in FrameKind::ALL {
+        for kind in (0..=u8::MAX).filter_map(FrameKind::from_repr) {
             let frame = Frame::new(kind, 7, b"payload".to_vec());
             let mut bytes = Vec::new();
             write(&mut bytes, &frame).unwrap();
