@@ -22,7 +22,8 @@ class Sender(threading.Thread):
 
     def __init__(self, clock, port, ahead=0, blocked=(), **labels):
         super().__init__(daemon=True)
-        self.now, self.port, self.labels = lambda: int(clock.now()) + ahead, port, labels
+        self.earliest = 0
+        self.now, self.port, self.labels = lambda: int(max(clock.now(), self.earliest)) + ahead, port, labels
         self.values = {"up": lambda _: 0, "errors_total": lambda at: at, "requests_total": lambda at: at}
         self.queues = dict.fromkeys(self.values, int(clock.now()) - 90)
         self.blocked, self.ended = set(blocked), threading.Event()
@@ -86,6 +87,14 @@ def restart(metlog, clock, seconds):
     metlog.stop()
     clock.set(clock.now() + seconds)
     metlog.start()
+
+
+def leap(clock, time, *living):
+    """Sets the clock once these senders have sent up to that time. They would otherwise look silent for a moment."""
+    for sender in living:
+        sender.earliest = time + 2
+    until("they have sent ahead", lambda: all(min(it.queues.values()) > time for it in living), 60)
+    clock.set(time)
 
 
 def alerts_of(metlog, title):
@@ -208,7 +217,7 @@ def test_results_without_a_silent_sender_resolve_nothing_when_it_returns(start, 
     (tmp_path / "rules/slow.yml").write_text(json.dumps({"groups": [recording]}))
     pager.expect("Busy a", "Busy b")
     cut_off.blocked = set(cut_off.values)
-    clock.set(clock.now() // 120 * 120 + 360)
+    leap(clock, clock.now() // 120 * 120 + 360, living)
     pager.expect("Busy a", "Busy b", SILENCE)
     until("the result lacks it", lambda: len(api(url_of(metlog), "query", query="r:busy")["result"]) == 1, 60)
     cut_off.blocked = set()
@@ -216,7 +225,7 @@ def test_results_without_a_silent_sender_resolve_nothing_when_it_returns(start, 
     wait_for_rounds(metlog, 13)
     living.values["errors_total"] = cut_off.values["errors_total"] = lambda _: 0
     assert pager.statuses("Busy b") == ["firing"]
-    clock.set(clock.now() + 240)
+    leap(clock, clock.now() + 240, living, cut_off)
     pager.expect()
 
 
@@ -252,14 +261,14 @@ def test_watchdog_returns_with_one_of_the_senders(start, pager, clock):
 
 def test_ended_targets_resolve_with_or_without_markers(start, pager, clock):
     metlog = start(DOWN)
-    metlog.sender(job="shop", instance="a", ahead=120)
+    living = metlog.sender(job="shop", instance="a", ahead=120)
     dropped, ended = metlog.sender(job="shop", instance="b"), metlog.sender(job="bank", instance="c")
     pager.expect("Down a", "Down b", "Down c")
     ended.end_target()
     pager.expect("Down a", "Down b")
     dropped.die()
     write(dropped.port, series("up", [(clock.now() - 7200 + at, 0) for at in range(60)], job="imported"))
-    clock.set(clock.now() + 305)
+    leap(clock, clock.now() + 305, living)
     pager.expect("Down a")
     assert not pager.statuses(SILENCE)
 
