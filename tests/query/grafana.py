@@ -135,4 +135,5 @@ def errors(rows, damaged):
     assert "no column `tiem`" in error_of("select time, tiem from messages")
     assert "rows" in error_of("select value from range(2000000)")
     # Grafana would show a partial result as if it were whole.
-    assert damaged.name in error_of("select max(payload || hostname) from messages")
+    error = error_of("select max(payload || hostname) from messages")
+    assert damaged.name in error, (damaged.name, error)
