@@ -149,9 +149,9 @@ impl ResponseWriter<'_> {
         }
         // Fail if rows are missing for a reason that the client was not told at the beginning. The opposite is fine: a
         // result may begin as partial and end complete, if the query started over and read everything the second time.
-        if self.gaps.reason().is_some_and(|reason| Some(reason) != self.partial) {
+        if let Some(reason) = self.gaps.reason().filter(|reason| Some(reason) != self.partial.as_ref()) {
             let message = "the store or a listener failed while the result was being sent: run the query again";
-            return Err(Error::new(ErrorKind::Storage, message));
+            return Err(Error::new(ErrorKind::Storage, format!("{message} ({reason})")));
         }
         self.flush().await
     }
