@@ -6,7 +6,7 @@ import adbc_driver_flightsql.dbapi as flight
 import adbc_driver_manager
 sys.path.insert(0, str(pathlib.Path(__file__).parent.parent))
 from attack import BEYOND_MIB, MEMORY_MIB, Sender, accounted, attacked, in_background, kept_up, main
-from metlog_process import free_port, until
+from metlog_process import ROOM_TO_SPILL, free_port, until
 
 QUERY_MIB, SECONDS_MAX, PER_SECOND, AT_ONCE = 256, 60, 2_000, 4
 SERIES, SPANS, MESSAGES = 2_000, 2_000, 3_000
@@ -125,7 +125,7 @@ def attack(binary):
     zipkin, flight = free_port(), free_port()
     limit = MEMORY_MIB + QUERY_MIB * 2 + BEYOND_MIB
     # A sort that spills gets its time anew, so only the limit on its disk ends `SORTED`.
-    limits = f'memory = "{QUERY_MIB}MiB"\ntime_max = "3s"\nspill_max = "32MiB"\n'
+    limits = f'memory = "{QUERY_MIB}MiB"\ntime_max = "3s"\nspill_max = "32MiB"\n{ROOM_TO_SPILL}'
     extra = f'flight = "127.0.0.1:{flight}"\n{limits}'
     with attacked(binary, extra=extra, limit_mib=limit, listener=f'zipkin = "127.0.0.1:{zipkin}"\n') as metlog:
         fill(metlog, zipkin)

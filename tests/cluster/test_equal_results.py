@@ -17,7 +17,7 @@ import pytest
 import random_sql
 import web_pages
 from http_stub import Stub
-from metlog_process import free_port, until
+from metlog_process import ROOM_TO_SPILL, free_port, until
 from query_cluster import PATIENT, UNCACHED, Cluster, comparable, over_hours
 from random_chains import Chains
 from random_forms import Forms
@@ -333,8 +333,8 @@ def test_a_large_group_and_a_large_join_are_shuffled_and_spill(binary, tmp_path)
         cluster.store(messages[100:])
         cluster.send(messages[:100])
         small = f'{PATIENT}{UNCACHED}memory = "16MiB"\n'
-        forced = cluster.add_server("forced", 0, small)
-        others = [cluster.add_server(name, query=small) for name in ("sharing", "usual")]
+        forced = cluster.add_server("forced", 0, small, sections=ROOM_TO_SPILL)
+        others = [cluster.add_server(name, query=small, sections=ROOM_TO_SPILL) for name in ("sharing", "usual")]
         cluster.wait_until_joined()
         assert "after a shuffle" in forced.placement(statements[0])
         for sql in statements:

@@ -18,11 +18,12 @@ import duckdb
 import pytest
 import random_sql
 import recipes
-from metlog_process import all_stored, free_port
+from metlog_process import ROOM_TO_SPILL, all_stored, free_port
 from random_chains import Chains
 from random_forms import Forms
 
 SEED = int(os.environ.get("METLOG_SQL_SEED", "1"))
+SPILLING = f'memory = "16MiB"\n{ROOM_TO_SPILL}'
 TIMES = (datetime.date, datetime.time)
 COLUMNS = {
     "timestamp": "timestamptz",
@@ -152,7 +153,7 @@ def test_chains_of_steps_agree_with_duckdb(load, generate, is_merged):
 
 
 def test_chains_that_spill_agree_with_duckdb(load, generate):
-    metlog, reference = load(random_sql.messages(SEED, 6_000, payload_bytes=4_000), settings='memory = "16MiB"\n')
+    metlog, reference = load(random_sql.messages(SEED, 6_000, payload_bytes=4_000), settings=SPILLING)
     check(metlog, reference, generate(5, Chains(SEED, is_large=True).query))
 
 
@@ -163,7 +164,7 @@ def test_any_and_an_earlier_range_need_not_hold_all_rows(load):
         f"select right(payload, 8) from messages where severity <> any {few} or pid % 5 > 0",
         f"select right(payload, 8), count(*) over ({earlier}) from messages",
     ]
-    check(*load(random_sql.messages(SEED, 6_000, payload_bytes=4_000), settings='memory = "16MiB"\n'), statements)
+    check(*load(random_sql.messages(SEED, 6_000, payload_bytes=4_000), settings=SPILLING), statements)
 
 
 def test_generated_queries_agree_with_duckdb(load, generate):
@@ -213,7 +214,7 @@ def test_a_step_used_twice_equals_two_copies(load, generate):
 
 
 def test_queries_that_spill_agree_with_duckdb(load, generate):
-    metlog, reference = load(random_sql.messages(SEED, 12_000, payload_bytes=2_000), settings='memory = "16MiB"\n')
+    metlog, reference = load(random_sql.messages(SEED, 12_000, payload_bytes=2_000), settings=SPILLING)
     queries = random_sql.Queries(SEED)
     statements = generate(6, lambda: queries.query(is_large=True))
     check(metlog, reference, statements)

@@ -11,7 +11,7 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from metlog_process import all_stored, free_port, until
+from metlog_process import ROOM_TO_SPILL, all_stored, free_port, until
 
 PATIENT = 'time_max = "10m"\n'
 TRACE = "abc".zfill(32)
@@ -62,7 +62,7 @@ def test_a_result_that_is_cut_short_says_why(start_metlog):
 
 def test_workers_spill_and_pages_show_long_lines(start_metlog, tmp_path):
     port = free_port()
-    limits = f'{PATIENT}memory = "32MiB"\nspill_directory = "{tmp_path}"\n[journal]\nbudget = "512MiB"\n'
+    limits = f'{PATIENT}memory = "32MiB"\nspill_directory = "{tmp_path}"\n{ROOM_TO_SPILL}'
     metlog = start_metlog(extra=limits, listener=f'http = "127.0.0.1:{port}"\n', roll="1h")
     for number in range(70):
         message = {"type": "dump", "payload": f"{number:02} " + "x" * 1_000_000}
@@ -98,7 +98,7 @@ def spilling_workers(metlog, directory):
 
 def test_a_query_gets_another_worker_if_its_own_is_killed_for_memory(start_metlog, tmp_path_factory):
     directory = tmp_path_factory.mktemp("spill")
-    metlog = start_metlog(extra=f'{PATIENT}memory = "32MiB"\nspill_directory = "{directory}"\n')
+    metlog = start_metlog(extra=f'{PATIENT}memory = "32MiB"\nspill_directory = "{directory}"\n{ROOM_TO_SPILL}')
 
     def kill_the_worker():
         workers = spilling_workers(metlog, directory)

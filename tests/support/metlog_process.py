@@ -1,6 +1,9 @@
 """One `metlog up` with its own folder and ports, for the system tests beside this file, and what they share."""
 import contextlib, gzip, http.server, json, os, pathlib, random, shutil, signal, socket, subprocess, sys, tempfile, threading, time, traceback, urllib.error, urllib.request
 
+# A query spills only while the journal's budget stays free on the disk. The default is more than some machines have.
+ROOM_TO_SPILL = '[journal]\nbudget = "512MiB"\n'
+
 
 def free_port(kind=socket.SOCK_STREAM):
     """A port that stays free until the caller binds it, and while its server restarts.
