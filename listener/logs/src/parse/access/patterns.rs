@@ -119,7 +119,7 @@ pub static PATTERNS: [Pattern; 8] = [
 /// All patterns at once. Most lines match none, and a single pass shows that.
 static ANY: LazyLock<RegexSet> =
     LazyLock::new(|| RegexSet::new(PATTERNS.iter().map(Pattern::expanded)).expect("the constant patterns are valid"));
-/// Each pattern with its groups, compiled when a line first matches it.
+/// Each pattern with its groups, compiled when it is first tried.
 static REGEXES: [OnceLock<Regex>; PATTERNS.len()] = [const { OnceLock::new() }; PATTERNS.len()];
 
 impl Pattern {
@@ -145,13 +145,16 @@ pub struct Groups([Option<CaptureLocations>; PATTERNS.len()]);
 
 /// Adds the groups of the first matching pattern to `fields`. Returns `None`, and adds nothing, if no pattern matches.
 pub fn read<'t>(text: &'t str, groups: &mut Groups, fields: &mut Fields) -> Option<Matched<'t>> {
-    // `matches` allocates, so it is asked only after `is_match`.
-    let at = ANY.is_match(text).then(|| ANY.matches(text).iter().next())??;
-    let pattern = &PATTERNS[at];
-    let regex = REGEXES[at].get_or_init(|| Regex::new(&pattern.expanded()).expect("a constant pattern is valid"));
-    let groups = groups.0[at].get_or_insert_with(|| regex.capture_locations());
-    regex.captures_read(groups, text)?;
-    let groups = &*groups;
+    if !ANY.is_match(text) {
+        return None;
+    }
+    // Each pattern is anchored, so the wrong ones fail early. `ANY.matches` would read the whole line again.
+    let (pattern, regex, groups) =
+        PATTERNS.iter().zip(&REGEXES).zip(&mut groups.0).find_map(|((pattern, regex), groups)| {
+            let regex = regex.get_or_init(|| Regex::new(&pattern.expanded()).expect("a constant pattern is valid"));
+            let groups = groups.get_or_insert_with(|| regex.capture_locations());
+            regex.captures_read(groups, text).map(|_| (pattern, regex, &*groups))
+        })?;
     let value = |name: &str| group_text(text, groups, regex.capture_names().position(|known| known == Some(name))?);
     for (at, name) in regex.capture_names().enumerate() {
         let Some(name) = name else { continue };
