@@ -350,17 +350,7 @@ impl Head {
                 ["- ", "|", "\t"].iter().any(|delimiter| rest.trim_start_matches(' ').starts_with(delimiter))
                     || rest.starts_with('[')
                     || (rest.starts_with(':') && !rest.starts_with(": "));
-            // A name such as `shop.Cart` or `cartWorker` is not a word of a sentence.
-            let is_qualified = || {
-                word.trim_end_matches('.')
-                    .bytes()
-                    .any(|byte| matches!(byte, b'.' | b'_' | b'/' | b'@' | b'=' | b'-' | b'#'))
-                    || word
-                        .as_bytes()
-                        .windows(2)
-                        .any(|pair| pair[0].is_ascii_lowercase() && pair[1].is_ascii_uppercase())
-            };
-            self.words += u8::from(!is_delimited && (self.is_like_go || !is_qualified()));
+            self.words += u8::from(!is_delimited && (self.is_like_go || !is_qualified(word)));
             if word.is_empty() || self.words > words_max {
                 return None;
             }
@@ -462,6 +452,12 @@ fn skip(text: &str, matches: impl Fn(u8) -> bool) -> &str {
 
 fn is_separator(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b']' | b':' | b'|' | b',' | b'-')
+}
+
+/// True for a name such as `shop.Cart` or `cartWorker`, which is not a word of a sentence.
+fn is_qualified(word: &str) -> bool {
+    word.trim_end_matches('.').bytes().any(|byte| matches!(byte, b'.' | b'_' | b'/' | b'@' | b'=' | b'-' | b'#'))
+        || word.as_bytes().windows(2).any(|pair| pair[0].is_ascii_lowercase() && pair[1].is_ascii_uppercase())
 }
 
 /// Whether the text begins with `shape`, in which `9` stands for any digit.

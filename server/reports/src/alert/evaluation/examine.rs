@@ -127,9 +127,10 @@ impl<'e> Examination<'e> {
         let mut present = self.read(end, true).await?;
         // Whoever watches for a heartbeat must learn that the rules see nothing any more. While that cannot be told,
         // the heartbeat stays as it is.
-        if is_heartbeat(&self.promql) && self.arrivals.stands_still() {
+        let is_heartbeat = is_heartbeat(&self.promql);
+        if is_heartbeat && self.arrivals.stands_still() {
             present = Finding { end: now, ..Finding::default() };
-        } else if is_heartbeat(&self.promql) && self.arrivals.may_stand_still() && !is_new {
+        } else if is_heartbeat && self.arrivals.may_stand_still() && !is_new {
             present = Finding { end: now, certainty: Certainty::Nothing, ..Finding::default() };
         }
         let gap = present.gap.clone();
