@@ -7,7 +7,6 @@ use parquet::file::statistics::Statistics;
 /// another program has rewritten the object with another unit.
 pub(crate) fn bounds(group: &RowGroupMetaData, column: &str) -> Option<(i64, i64)> {
     let chunk = group.columns().iter().find(|chunk| chunk.column_path().parts() == [column])?;
-    // Another tool may have rewritten the object with another unit.
     let is_in_micros = chunk.column_descr().converted_type() == ConvertedType::TIMESTAMP_MICROS;
     match chunk.statistics()? {
         Statistics::Int64(values) if is_in_micros => Some((*values.min_opt()?, *values.max_opt()?)),
