@@ -221,7 +221,7 @@ def test_queries_that_spill_agree_with_duckdb(load, generate):
 
     # Most of them have spilled, since they fail once they may not.
     metlog.stop()
-    metlog.config.write_text(metlog.config.read_text() + "spill_max = 0\n")
+    metlog.config.write_text(metlog.config.read_text().replace(SPILLING, f"spill_max = 0\n{SPILLING}"))
     metlog.start()
     failures = [found for sql in statements if (found := difference(metlog, reference, sql))]
     assert len(failures) >= len(statements) / 2 and all("query.memory" in failure for failure in failures), failures
