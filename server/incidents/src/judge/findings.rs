@@ -1,6 +1,7 @@
 //! A *finding* is a period in which one operation of a service, or all operations together, had one symptom. The period
 //! itself is an [`Episode`]. A finding adds the number of affected requests, and the baseline. A request is called
 //! *bad* if it failed or was slow, depending on the symptom.
+use super::days::SLACK;
 use super::deploys::Deploy;
 use super::figures::Micros;
 use super::harm::{Harm, LASTING};
@@ -123,6 +124,17 @@ impl Finding {
     /// Returns true if requests still come, but far fewer than usual.
     pub(crate) fn is_thinned(&self) -> bool {
         self.episode.symptom == Symptom::LessTraffic || self.trickle_max.is_some()
+    }
+
+    /// Returns true if this loss of traffic may have begun with `cause`, a slowdown or failure.
+    ///
+    /// With fewer requests, a slowdown takes longer to show, so either may seem to come first. Callers that wait may
+    /// also still send about half of their requests. Such a drop is dated whenever chance first takes some more, which
+    /// can be up to an hour later, since a drop is found by a comparison with the hour before it.
+    pub(super) fn may_begin_with(&self, cause: &Episode) -> bool {
+        let may_seem_late = self.episode.symptom == Symptom::LessTraffic && cause.symptom == Symptom::Slow;
+        let delays = -LASTING..=if may_seem_late { SLACK } else { LASTING };
+        [cause.since, cause.time().start].iter().any(|onset| delays.contains(&(self.episode.since - onset)))
     }
 
     pub(crate) fn first_minutes(&self) -> Range<Micros> {

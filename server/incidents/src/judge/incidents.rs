@@ -15,7 +15,7 @@ use super::figures::{Micros, last_row};
 use super::findings::{Finding, Measure};
 use super::harm::{CLEAR_OUTAGE, Harm, LASTING};
 use super::releases;
-use super::rules::{CALM, OUTAGE, Symptom};
+use super::rules::{CALM, Episode, OUTAGE, Symptom};
 use super::system::{Node, Sent, Source, System};
 use super::traffic::SILENCE_MIN;
 use std::cmp::Reverse;
@@ -64,12 +64,10 @@ impl Explained {
         let is_named = |names: &BTreeSet<String>| names.iter().any(|name| !name.is_empty());
         let is_elsewhere =
             is_named(environments) && is_named(&lost.environments) && environments.is_disjoint(&lost.environments);
-        // With fewer requests, a slowdown takes longer to show, so either may seem to come first.
-        let began_with = |onset: Micros| (lost.episode.since - onset).abs() <= LASTING;
         matches!(episode.symptom, Symptom::Slow | Symptom::Failing)
             && is_related
             && !is_elsewhere
-            && (began_with(episode.since) || episode.milder_since.is_some_and(began_with))
+            && lost.may_begin_with(episode)
             && episode.until.is_none_or(|until| lost.episode.until.unwrap_or(end) <= until + LASTING + CALM)
     }
 
@@ -341,8 +339,10 @@ pub(crate) fn join(system: &System, all: &[Explained]) -> Vec<Diagnosis> {
     // Callers that wait for a slow service send less, and so do those that give up on a failing one.
     for (loss, root) in losses {
         let thins = |it: &&Explained| it.thins(root, system.observed.end);
-        let found = groups.iter_mut().find_map(|group| Some((group.members.iter().find(thins)?.symptom(), group)));
-        let Some((symptom, group)) = found else {
+        let causes = groups.iter_mut().filter_map(|it| Some((it.members.iter().find(thins)?.finding.episode, it)));
+        // An older slowdown is the cause only if nothing began right with the loss.
+        let is_older = |cause: &Episode| cause.since < root.finding.episode.since - LASTING;
+        let Some((Episode { symptom, .. }, group)) = causes.min_by_key(|(cause, _)| is_older(cause)) else {
             add(&mut groups, root.node(system), loss);
             continue;
         };

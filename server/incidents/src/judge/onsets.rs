@@ -74,7 +74,8 @@ fn is_lone_silence(finding: &Finding, all: &[Finding]) -> bool {
         let apart = (other.episode.since - finding.episode.since).abs();
         let may_thin = other.episode.symptom == Symptom::Slow && finding.is_thinned();
         other.service != finding.service
-            && ((other.episode.symptom.is_outage() && apart <= CALM) || (may_thin && apart <= LASTING))
+            && ((other.episode.symptom.is_outage() && apart <= CALM)
+                || (may_thin && finding.may_begin_with(&other.episode)))
     };
     finding.episode.symptom.lacks_rows() && !all.iter().any(may_explain)
 }

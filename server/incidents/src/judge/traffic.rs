@@ -210,7 +210,7 @@ impl<'h> Habits<'h> {
 
     /// Returns how long a pause that begins at `since` can last without being a silence.
     pub(super) fn pause_max(&self, since: Micros) -> Micros {
-        let daily = self.days.each_ref().map(|day| Some(longest_pause(day.as_ref()?, &(since - SLACK..since + SLACK))));
+        let daily = self.days.each_ref().map(|day| Some(longest_break(day.as_ref()?, since - SLACK..since + SLACK)));
         let daily = typical(daily, false, |pause| *pause as f64).unwrap_or_default();
         let allowed =
             |pause: Micros| (pause as f64 * if self.is_scheduled { SCHEDULED_PAUSES } else { PAUSES }) as Micros;
@@ -256,4 +256,15 @@ impl<'h> Habits<'h> {
 fn longest_pause(rows: &[Rows], time: &Range<Micros>) -> Micros {
     let own = pauses(rows).filter(|pause| pause.start < time.end && time.start < pause.end);
     own.map(|pause| pause.end - pause.start).max().unwrap_or_default()
+}
+
+/// Returns the length of the longest pause that overlaps `time`, or 0 if chance explains it.
+///
+/// Thin traffic has pauses in which a few samples are missing. They are no habit, and a multiple of one would delay the
+/// news of a death. A silence must miss [`SAMPLES_MIN`] samples anyway, which is twice as many as such a pause.
+fn longest_break(rows: &[Rows], time: Range<Micros>) -> Micros {
+    let pause = longest_pause(rows, &time);
+    let samples: f64 = rows.iter().filter(|it| time.contains(&it.first)).map(|it| it.samples).sum();
+    let is_chance = FACTOR * samples * (pause as f64) < SAMPLES_MIN * (time.end - time.start - pause) as f64;
+    if is_chance { 0 } else { pause }
 }

@@ -249,6 +249,40 @@ fn the_chance_pauses_of_the_night_excuse_no_silence_in_the_morning() {
 }
 
 #[test]
+fn a_daily_pause_delays_a_page_only_if_chance_does_not_explain_it() {
+    let with_pause = |seconds: Micros| {
+        severities(WEDNESDAY, 7, |ago| {
+            let is_pause = 2 * (ago % DAY - 30 * MINUTE).abs() < seconds * SECOND;
+            WELL.filter(|_| ago > 5 * MINUTE && one_in(2, ago) && !is_pause)
+        })
+    };
+    assert_eq!(with_pause(80), [Some(Critical)], "seven requests are missing each day");
+    assert_eq!(with_pause(180), [], "seventeen are");
+}
+
+#[test]
+fn a_drop_belongs_to_a_slowdown_that_began_in_the_hour_before() {
+    let found = |slow_minutes: Micros, one_of: i64| {
+        judged(WEDNESDAY, 7, |ago| match ago {
+            _ if ago > slow_minutes * MINUTE => WELL,
+            _ => one_in(if ago > 20 * MINUTE { one_of } else { 4 }, ago).then_some((300.0, false)),
+        })
+    };
+    let [(_, sentence)] = &found(40, 2)[..] else { panic!("{:?}", found(40, 2)) };
+    assert!(sentence.starts_with("Since 11:20 UTC, api is slow and has less traffic."), "{sentence}");
+
+    let [(_, loss), (_, slowdown)] = &found(100, 1)[..] else { panic!("{:?}", found(100, 1)) };
+    assert!(slowdown.starts_with("Since 10:20 UTC, api is slow."), "{slowdown}");
+    assert!(loss.starts_with("Since 11:39 UTC, api has less traffic."), "{loss}");
+
+    let after_failures = judged(WEDNESDAY, 7, |ago| {
+        let has_failed = ago <= 40 * MINUTE && one_in(3, ago);
+        (ago > 20 * MINUTE || one_in(4, ago)).then_some((30.0, has_failed))
+    });
+    assert_eq!(after_failures.len(), 2, "nobody waits for a failure: {after_failures:?}");
+}
+
+#[test]
 fn a_gentle_slowdown_is_sent_before_it_is_tenfold_even_on_the_first_day() {
     for hours in [4, 8, 12] {
         let request = |ago: Micros| {
