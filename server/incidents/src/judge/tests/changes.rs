@@ -161,6 +161,28 @@ fn failing_calls_that_are_given_up_have_ended() {
 }
 
 #[test]
+fn older_trouble_with_calls_takes_a_drop_only_if_it_is_the_one_slowdown() {
+    let with = |fraud_ms: f64, fraud_fails: bool, stock_ms: f64| {
+        found(&traffic(100 * MINUTE, |recording, number, start| {
+            if start < 90 * MINUTE || number % 4 == 0 {
+                record(requests(recording, "/"), start, 30.0, false);
+            }
+            let troubles = [("fraud", 70, fraud_ms, fraud_fails), ("stock", 90, stock_ms, false)];
+            for (callee, minute, ms, fails) in troubles {
+                let (ms, has_failed) = if start >= minute * MINUTE { (ms, fails) } else { (10.0, false) };
+                let id = format!("{callee}{number}");
+                let role = recording.call(callee);
+                let service = "api".to_owned();
+                recording.add(vec![Span { id, service, role, start, ms, has_failed, ..Span::default() }]);
+            }
+        }))
+    };
+    assert_eq!(with(10.0, true, 10.0), ["{Failing} fraud", "{LessTraffic} api"]);
+    assert_eq!(with(200.0, false, 10.0), ["{Slow} fraud > api"]);
+    assert_eq!(with(200.0, false, 150.0), ["{Slow} fraud", "{Slow} stock > api"]);
+}
+
+#[test]
 fn a_quiet_services_rollback_is_named_only_if_it_helped() {
     // There are four requests a minute. The requests are bad for twelve minutes, and then pause for two minutes.
     let bad = 60 * MINUTE..72 * MINUTE;

@@ -274,12 +274,6 @@ fn a_drop_belongs_to_a_slowdown_that_began_in_the_hour_before() {
     let [(_, loss), (_, slowdown)] = &found(100, 1)[..] else { panic!("{:?}", found(100, 1)) };
     assert!(slowdown.starts_with("Since 10:20 UTC, api is slow."), "{slowdown}");
     assert!(loss.starts_with("Since 11:39 UTC, api has less traffic."), "{loss}");
-
-    let after_failures = judged(WEDNESDAY, 7, |ago| {
-        let has_failed = ago <= 40 * MINUTE && one_in(3, ago);
-        (ago > 20 * MINUTE || one_in(4, ago)).then_some((30.0, has_failed))
-    });
-    assert_eq!(after_failures.len(), 2, "nobody waits for a failure: {after_failures:?}");
 }
 
 #[test]
