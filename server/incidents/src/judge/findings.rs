@@ -132,8 +132,9 @@ impl Finding {
     /// also still send about half of their requests. Such a drop is dated whenever chance first takes some more, which
     /// can be up to an hour later, since a drop is found by a comparison with the hour before it.
     pub(super) fn may_begin_with(&self, cause: &Episode) -> bool {
-        let may_seem_late = self.episode.symptom == Symptom::LessTraffic && cause.symptom == Symptom::Slow;
-        let delays = -LASTING..=if may_seem_late { SLACK } else { LASTING };
+        let is_during_slowdown = cause.symptom == Symptom::Slow && cause.overlaps(&self.episode);
+        let delays =
+            -LASTING..=if is_during_slowdown && self.episode.symptom == Symptom::LessTraffic { SLACK } else { LASTING };
         [cause.since, cause.time().start].iter().any(|onset| delays.contains(&(self.episode.since - onset)))
     }
 

@@ -339,10 +339,11 @@ pub(crate) fn join(system: &System, all: &[Explained]) -> Vec<Diagnosis> {
     // Callers that wait for a slow service send less, and so do those that give up on a failing one.
     for (loss, root) in losses {
         let thins = |it: &&Explained| it.thins(root, system.observed.end);
-        let causes = groups.iter_mut().filter_map(|it| Some((it.members.iter().find(thins)?.finding.episode, it)));
-        // An older slowdown is the cause only if nothing began right with the loss.
-        let is_older = |cause: &Episode| cause.since < root.finding.episode.since - LASTING;
-        let Some((Episode { symptom, .. }, group)) = causes.min_by_key(|(cause, _)| is_older(cause)) else {
+        // An older slowdown is the cause only if nothing began nearer to the loss. Onsets within `LASTING` are alike.
+        let lead = |cause: &Episode| LASTING.max(root.finding.episode.since - cause.since);
+        let nearest = |group: &Group| group.members.iter().filter(thins).map(|it| it.finding.episode).min_by_key(lead);
+        let causes = groups.iter_mut().filter_map(|group| Some((nearest(group)?, group)));
+        let Some((Episode { symptom, .. }, group)) = causes.min_by_key(|(cause, _)| lead(cause)) else {
             add(&mut groups, root.node(system), loss);
             continue;
         };

@@ -71,11 +71,10 @@ pub(crate) fn choose(system: &System, findings: &[Finding]) -> Vec<Onset> {
 /// slowdown. Traces can explain these only by showing who called, so reading them would be of no use.
 fn is_lone_silence(finding: &Finding, all: &[Finding]) -> bool {
     let may_explain = |other: &Finding| {
-        let apart = (other.episode.since - finding.episode.since).abs();
-        let may_thin = other.episode.symptom == Symptom::Slow && finding.is_thinned();
-        other.service != finding.service
-            && ((other.episode.symptom.is_outage() && apart <= CALM)
-                || (may_thin && finding.may_begin_with(&other.episode)))
+        let Finding { service, episode, .. } = other;
+        let may_stop = episode.symptom.is_outage() && (episode.since - finding.episode.since).abs() <= CALM;
+        let may_thin = episode.symptom == Symptom::Slow && finding.is_thinned() && finding.may_begin_with(episode);
+        *service != finding.service && (may_stop || may_thin)
     };
     finding.episode.symptom.lacks_rows() && !all.iter().any(may_explain)
 }

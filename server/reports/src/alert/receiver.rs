@@ -1,8 +1,8 @@
 //! The receivers of notifications: webhooks, Alertmanagers, Slack, Teams, PagerDuty and mail. A receiver's address is a
 //! secret, and is kept out of errors and status pages.
 //!
-//! Alertmanager is Prometheus's service for routing alerts. PagerDuty is a service that *pages*, that is, calls whoever
-//! is on duty. An alert pages if it is newly firing with the severity `page` or `critical`.
+//! PagerDuty is a service that *pages*, that is, calls whoever is on duty. An alert pages if it is newly firing with
+//! the severity `page` or `critical`.
 mod mail;
 mod smtp;
 

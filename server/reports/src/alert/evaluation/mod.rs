@@ -279,7 +279,7 @@ impl Alerts {
                     "evaluated"
                 );
             }
-            Err(error) => tracing::info!(kind = ?error.kind, "cannot be evaluated; the rule's page has the error"),
+            Err(_) => tracing::info!("cannot be evaluated; the rule's page has the error"),
         }
     }
 

@@ -5,8 +5,8 @@
 //! empty installation, it also shows the examples in `first`.
 //!
 //! On the Pipeline page, `ledger` draws the counts of messages at each stage, and `rates` shows incoming data. `fleet`
-//! lists the *listeners*, the processes that receive data, and `servers` lists the servers that share queries. `places`
-//! shows the senders, the sinks, and the *journal*, which holds data on disk until the sinks have it.
+//! lists the listeners, and `servers` lists the servers that share queries. `places` shows the senders, the sinks and
+//! the journal.
 mod first;
 mod fleet;
 mod ledger;

@@ -12,8 +12,8 @@ use std::collections::BTreeSet;
 
 /// The labels that can name a series' host.
 ///
-/// `instance` is the address that was scraped. `scraped_by` names the *listener*, the metlog process that did the
-/// scraping, which is usually named after its host. `host_name` is sent by OpenTelemetry (OTLP) clients.
+/// `instance` is the address that was scraped. `scraped_by` names the listener that did the scraping, which is usually
+/// named after its host. `host_name` is sent by OpenTelemetry (OTLP) clients.
 const HOST_LABELS: [&str; 3] = ["instance", "scraped_by", "host_name"];
 /// The most hosts whose charts are shown.
 const HOSTS_MAX: usize = 20;
