@@ -1,7 +1,7 @@
 //! Two views of a trace, as in the Milo tracing system: the call table (each span with its self time, the time not
 //! spent in child spans), and the call graph (the trace's services and the calls between them).
 use super::map::draw;
-use super::waterfall::View;
+use super::waterfall::Plot;
 use super::{colour, format};
 use crate::part::bars::track;
 use crate::part::scroll::ScrollTable;
@@ -16,24 +16,24 @@ use std::collections::BTreeMap;
 /// The most calls that the table lists.
 const CALLS_MAX: usize = 1_000;
 
-pub(super) fn table(outline: &Outline, view: &View) -> Markup {
-    let longest = view.nanos;
+pub(super) fn table(outline: &Outline, plot: &Plot) -> Markup {
+    let longest = plot.nanos;
     html! {
         p.note { "Calls in start order, nested under their callers." }
         @let table = ScrollTable::new("Calls", "data").texts(["call", "service"])
             .numbers(["after", "duration", "self"]).texts(["status"]);
-        (table.show(html! { @for node in view.nodes.iter().take(CALLS_MAX) {
+        (table.show(html! { @for node in plot.nodes.iter().take(CALLS_MAX) {
             @let span = &outline.trace.spans[node.span];
             tr {
                 th scope="row" class={ "who d" (node.depth.min(24)) } { (visible(&span.name)) }
                 td { span class={ "service " (colour(&span.service)) } { (visible(&span.service)) } }
-                td.n { (format::nanos(span.start.saturating_sub(view.start))) }
+                td.n { (format::nanos(span.start.saturating_sub(plot.start))) }
                 td.n { (format::nanos(span.duration())) (track(span.duration() as f64 / longest as f64)) }
                 td.n { (format::nanos(node.self_nanos)) (track(node.self_nanos as f64 / longest as f64)) }
                 td { @if span.status.word() == "error" { span.badge.bad { "error" } } @else { (span.status.word()) } }
             }
         } }))
-        @if view.nodes.len() > CALLS_MAX { p.note { "The first " (grouped(CALLS_MAX as u64)) " of " (grouped(view.nodes.len() as u64)) " calls." } }
+        @if plot.nodes.len() > CALLS_MAX { p.note { "The first " (grouped(CALLS_MAX as u64)) " of " (grouped(plot.nodes.len() as u64)) " calls." } }
     }
 }
 

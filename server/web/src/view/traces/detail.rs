@@ -2,7 +2,7 @@
 //! span's messages.
 use super::format;
 use super::links::spans_linking_to;
-use super::waterfall::{ROWS, View};
+use super::waterfall::{Plot, ROWS};
 use crate::request::RequestContext;
 use crate::text::{block, cell, has_lines, headline, visible};
 use crate::view::messages::of_trace::Logs;
@@ -23,13 +23,13 @@ pub(super) fn show(
     outlined: &Span,
     span: &Span,
     node: &Node,
-    view: &View,
+    plot: &Plot,
     logs: &Logs,
 ) -> Markup {
-    let trace_start = view.start;
+    let trace_start = plot.start;
     // In a long trace, the parent can be on another page of the waterfall. The link must then load the page with the
     // parent, and not only jump to an anchor.
-    let is_windowed = view.is_stored && view.rows.len() > ROWS;
+    let is_windowed = plot.is_stored && plot.rows.len() > ROWS;
     let of_parent = is_windowed.then(|| request.here_with(&[("span", &span.parent_id.to_string()), ("at", "")]));
     let warnings: Vec<&String> = outlined.warnings.iter().chain(&span.warnings).collect();
     let id = span.span_id;

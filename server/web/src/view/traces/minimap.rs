@@ -3,7 +3,7 @@
 //! The waterfall shows only [`ROWS`] rows at a time, and can be zoomed in time. The minimap draws spans as thin lines,
 //! and marks the rows and the time that the waterfall shows.
 use super::colour;
-use super::waterfall::{ROWS, View, number};
+use super::waterfall::{Plot, ROWS, number};
 use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_engine::trace::find::Outline;
@@ -15,8 +15,8 @@ const HEIGHT: f64 = 72.0;
 /// The most clickable sections, each of which jumps to that part of the waterfall.
 const PARTS: usize = 20;
 
-pub(super) fn show(request: &RequestContext, outline: &Outline, view: &View) -> Markup {
-    let count = view.rows.len();
+pub(super) fn show(request: &RequestContext, outline: &Outline, plot: &Plot) -> Markup {
+    let count = plot.rows.len();
     if count < 4 {
         return html! {};
     }
@@ -25,12 +25,12 @@ pub(super) fn show(request: &RequestContext, outline: &Outline, view: &View) -> 
     let y = |row: usize| row as f64 / count as f64 * HEIGHT;
     let parts = if count > ROWS { PARTS.min(count / ROWS + 1) } else { 0 };
     html! {
-        svg.minimap viewBox=(format!("0 0 1000 {HEIGHT}")) preserveAspectRatio="none" role="group" aria-label="The whole trace" data-nanos=(view.nanos) {
+        svg.minimap viewBox=(format!("0 0 1000 {HEIGHT}")) preserveAspectRatio="none" role="group" aria-label="The whole trace" data-nanos=(plot.nanos) {
             @for line in 0..lines {
                 @let row = line * count / lines;
-                @let span = &outline.trace.spans[view.nodes[view.rows[row]].span];
-                @let from = view.x(span.start);
-                rect class={ "span-bar " (colour(&span.service)) } x=(number(from.min(998.0))) y=(number(line as f64 * step)) width=(number((view.x(span.end) - from).max(2.0))) height=(number((step * 0.8).max(0.4))) {}
+                @let span = &outline.trace.spans[plot.nodes[plot.rows[row]].span];
+                @let from = plot.x(span.start);
+                rect class={ "span-bar " (colour(&span.service)) } x=(number(from.min(998.0))) y=(number(line as f64 * step)) width=(number((plot.x(span.end) - from).max(2.0))) height=(number((step * 0.8).max(0.4))) {}
             }
             @for part in 0..parts {
                 @let first = part * count / parts;
@@ -38,12 +38,12 @@ pub(super) fn show(request: &RequestContext, outline: &Outline, view: &View) -> 
                     rect.jump x="0" y=(number(y(first))) width="1000" height=(number(HEIGHT / parts as f64)) { title { "From row " (first + 1) } }
                 }
             }
-            @if view.is_zoomed() {
-                @let from = view.x(view.start + view.zoom.0);
-                @let to = view.x(view.start + view.zoom.1);
+            @if plot.is_zoomed() {
+                @let from = plot.x(plot.start + plot.zoom.0);
+                @let to = plot.x(plot.start + plot.zoom.1);
                 rect.zoomed x=(number(from)) y="0" width=(number((to - from).max(2.0))) height=(HEIGHT) {}
             }
-            @if count > ROWS { rect.window x="0" y=(number(y(view.first))) width="1000" height=(number((ROWS as f64 / count as f64 * HEIGHT).max(2.0))) {} }
+            @if count > ROWS { rect.window x="0" y=(number(y(plot.first))) width="1000" height=(number((ROWS as f64 / count as f64 * HEIGHT).max(2.0))) {} }
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The page of one trace: a header, followed by the view that the URL selects (waterfall, flame graph, statistics,
 //! calls or call graph).
-use super::waterfall::View;
+use super::waterfall::Plot;
 use super::{calls, downloads, flame, format, minimap, statistics, tabs, traces, waterfall};
 use crate::cell::time;
 use crate::part::block;
@@ -40,7 +40,7 @@ pub(super) async fn show(Path(text): Path<String>, request: RequestContext) -> P
     };
     // Look up the trace before streaming starts, because the result determines the HTTP status.
     match partial::collect(load(&request, id)).await {
-        (Ok(Some((outline, view))), partial) => parts(&mut page, &request, Outline { partial, ..outline }, view).await,
+        (Ok(Some((outline, plot))), partial) => parts(&mut page, &request, Outline { partial, ..outline }, plot).await,
         (Ok(None), Some(reason)) => {
             page.status(StatusCode::SERVICE_UNAVAILABLE);
             page.now(html! { (block::partial(Some(&reason))) (block::empty("The trace was not found in what could be read.", "Try again later.")) });
@@ -59,7 +59,7 @@ pub(super) async fn show(Path(text): Path<String>, request: RequestContext) -> P
 
 /// Loads the trace's outline (its spans without attributes, events or links), and lays it out. Returns `None` if the
 /// trace is not found.
-async fn load(request: &RequestContext, id: TraceId) -> Result<Option<(Outline, View)>, ViewError> {
+async fn load(request: &RequestContext, id: TraceId) -> Result<Option<(Outline, Plot)>, ViewError> {
     let Some(mut outline) = traces(request)?.outline(id).await? else { return Ok(None) };
     let is_moved = request.get("skew") == Some("on");
     // Adjustments repair a trace for display: they separate spans that share an ID, drop duplicates, and find clock
@@ -68,29 +68,29 @@ async fn load(request: &RequestContext, id: TraceId) -> Result<Option<(Outline, 
     let adjustments =
         Adjustments { shared_ids: true, duplicates: true, clock_skew: Some(delta_max), ..Adjustments::NONE };
     outline.adjust(if request.get("raw") == Some("on") { Adjustments::NONE } else { adjustments });
-    let view = View::new(request, &outline);
-    Ok(Some((outline, view)))
+    let plot = Plot::new(request, &outline);
+    Ok(Some((outline, plot)))
 }
 
 /// Adds the header and the selected view to the page. `partial::collect` runs a future, and also returns the reason if
 /// its queries could not read all rows.
-async fn parts(page: &mut Page, request: &RequestContext, outline: Outline, view: View) {
+async fn parts(page: &mut Page, request: &RequestContext, outline: Outline, plot: Plot) {
     // Show the spans even if the trace's messages cannot be read.
     let (logs, of_logs) = partial::collect(Logs::read(request, &outline.trace)).await;
     let failed = html! { @if let Err(error) = &logs {
         p.banner.warn { "The messages of this trace could not be read: " (visible(&error.message)) }
     } };
     let logs = logs.unwrap_or_else(|_| Logs::none(&outline.trace));
-    page.now(head(request, &outline, &view, &logs));
+    page.now(head(request, &outline, &plot, &logs));
     let shown = async {
         match request.get("way").unwrap_or_default() {
-            "flame" => Ok(flame::show(request, &outline, &view)),
+            "flame" => Ok(flame::show(request, &outline, &plot)),
             "statistics" => statistics::show(request, &outline).await,
-            "calls" => Ok(calls::table(&outline, &view)),
+            "calls" => Ok(calls::table(&outline, &plot)),
             "graph" => Ok(calls::graph(request, &outline)),
-            _ => waterfall::show(request, &outline, &view, &logs)
+            _ => waterfall::show(request, &outline, &plot, &logs)
                 .await
-                .map(|rows| html! { (failed) (minimap::show(request, &outline, &view)) (rows) }),
+                .map(|rows| html! { (failed) (minimap::show(request, &outline, &plot)) (rows) }),
         }
     };
     let (shown, reason) = partial::collect(shown).await;
@@ -100,14 +100,14 @@ async fn parts(page: &mut Page, request: &RequestContext, outline: Outline, view
     page.now(html! { section.card.trace { (block::partial(reason.as_deref())) (shown) } });
 }
 
-fn head(request: &RequestContext, outline: &Outline, view: &View, logs: &Logs) -> Markup {
+fn head(request: &RequestContext, outline: &Outline, plot: &Plot, logs: &Logs) -> Markup {
     let trace = &outline.trace;
     let root = trace.root().map(|root| &trace.spans[root]);
     let services: std::collections::BTreeSet<&str> = trace.spans.iter().map(|span| span.service.as_str()).collect();
     let errors = trace.spans.iter().filter(|span| span.status == Status::Error).count();
-    let orphans = view.nodes.iter().filter(|node| node.is_orphan).count();
+    let orphans = plot.nodes.iter().filter(|node| node.is_orphan).count();
     let warned = trace.spans.iter().filter(|span| !span.warnings.is_empty()).count();
-    let depth = view.nodes.iter().map(|node| node.depth + 1).max().unwrap_or_default();
+    let depth = plot.nodes.iter().map(|node| node.depth + 1).max().unwrap_or_default();
     let is_moved = request.get("skew") == Some("on");
     let way = request.get("way").unwrap_or_default();
     let path = format!("/traces/{}/export", trace.id.short());

@@ -1,5 +1,5 @@
 //! Shows the traces in an uploaded OTLP or Jaeger file, without storing them.
-use super::waterfall::{self, ROWS, View};
+use super::waterfall::{self, Plot, ROWS};
 use super::{calls, colour, flame, format, tabs};
 use crate::part::block;
 use crate::query::ViewError;
@@ -60,22 +60,22 @@ fn one(request: &RequestContext, mut trace: Trace) -> Markup {
     let ids = trace.spans.iter().map(|span| span.span_id).collect();
     let total = trace.spans.len() as u64;
     let outline = Outline { trace, ids, total, partial: None };
-    let mut view = View::new(request, &outline);
-    view.is_stored = false;
+    let mut plot = Plot::new(request, &outline);
+    plot.is_stored = false;
     let title = outline.trace.root().map(|root| &outline.trace.spans[root]);
     html! {
         section.card.trace {
             p.title {
                 @if let Some(root) = title { strong { (visible(&root.service)) ": " (visible(&root.name)) } }
-                " " span.note.mono { (outline.trace.id.short()) } " " (format::nanos(view.nanos)) ", " (counted(total, "span"))
+                " " span.note.mono { (outline.trace.id.short()) } " " (format::nanos(plot.nanos)) ", " (counted(total, "span"))
             }
-            (waterfall::rows(request, &outline, &view, &outline.trace.spans, &Logs::none(&outline.trace)))
-            @if view.rows.len() > ROWS { p.note { "The waterfall shows the first " (ROWS) " spans." } }
-            (flame::show(request, &outline, &view))
+            (waterfall::rows(request, &outline, &plot, &outline.trace.spans, &Logs::none(&outline.trace)))
+            @if plot.rows.len() > ROWS { p.note { "The waterfall shows the first " (ROWS) " spans." } }
+            (flame::show(request, &outline, &plot))
             ul.notes { @for span in outline.trace.spans.iter().filter(|span| span.status.word() == "error").take(ROWS_MAX) {
                 li { span class={ "service " (colour(&span.service)) } { (visible(&span.service)) } " " (visible(&span.name)) " " (visible(&span.status_message)) }
             } }
-            (calls::table(&outline, &view))
+            (calls::table(&outline, &plot))
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Draws a trace as a waterfall, with a row and a bar for each span. The critical path (the chain of work that
 //! determines the trace's duration) is highlighted, and a span's details expand below its row.
 //!
-//! Only a *window* of consecutive rows is rendered at a time. The window's position, the zoom and the collapsed spans
+//! Only a page of consecutive rows is rendered at a time. The page's position, the zoom and the collapsed spans
 //! are kept in the URL.
 //!
 //! The layout comes from the trace's *outline*, which has the spans without their attributes, events and links. The
-//! *full* spans are read only for the rows in the window.
+//! *full* spans are read only for that page of rows.
 use super::{colour, detail, format, lines, traces};
 use crate::query::ViewError;
 use crate::request::RequestContext;
@@ -19,7 +19,7 @@ use metlog_engine::trace::{Span, SpanId, Status};
 use metlog_reports::number::grouped;
 use std::collections::{HashMap, HashSet};
 
-/// The number of rows in a window.
+/// The number of rows in a page.
 pub(super) const ROWS: usize = 200;
 
 /// Deeper rows are not indented further.
@@ -32,7 +32,7 @@ const QUARTERS: u128 = 4;
 const WIDTH: f64 = 1_000.0;
 
 /// The layout of a trace, and which rows and times the URL selects.
-pub(super) struct View {
+pub(super) struct Plot {
     /// The tree of spans, flattened in display order. Includes the spans below a collapsed one.
     pub(super) nodes: Vec<Node>,
     /// Indices into `nodes` of the rows that have no collapsed ancestor.
@@ -41,7 +41,7 @@ pub(super) struct View {
     pub(super) path: Vec<Section>,
     /// Spans whose descendants are hidden.
     closed: HashSet<SpanId>,
-    /// The index in `rows` of the window's first row.
+    /// The index in `rows` of the page's first row.
     pub(super) first: usize,
     /// The trace's start, in nanoseconds since 1970.
     pub(super) start: u64,
@@ -53,8 +53,8 @@ pub(super) struct View {
     pub(super) is_stored: bool,
 }
 
-impl View {
-    pub(super) fn new(request: &RequestContext, outline: &Outline) -> View {
+impl Plot {
+    pub(super) fn new(request: &RequestContext, outline: &Outline) -> Plot {
         let trace = &outline.trace;
         let nodes = tree::of(trace);
         let listed = request.get("closed").unwrap_or_default().split(',');
@@ -76,11 +76,11 @@ impl View {
         let of_span = request.get("span").and_then(SpanId::parse).and_then(row_of);
         let wanted = asked.unwrap_or_else(|| of_span.map_or(0, |row| row.saturating_sub(ROWS / 4)));
         let first = wanted.min(rows.len().saturating_sub(1));
-        View { nodes, rows, path: critical_path::of(trace), closed, first, start, nanos, zoom, is_stored: true }
+        Plot { nodes, rows, path: critical_path::of(trace), closed, first, start, nanos, zoom, is_stored: true }
     }
 
-    /// Returns the rows of the window, as indices into `nodes`.
-    fn window(&self) -> &[usize] {
+    /// Returns the rows of the page, as indices into `nodes`.
+    fn page(&self) -> &[usize] {
         &self.rows[self.first..(self.first + ROWS).min(self.rows.len())]
     }
 
@@ -109,53 +109,53 @@ fn zoomed(text: &str, nanos: u64) -> Option<(u64, u64)> {
     (from < to).then_some((from, to))
 }
 
-/// Reads the full spans of the window, and renders the waterfall.
+/// Reads the full spans of the page of rows, and renders the waterfall.
 ///
 /// # Errors
 /// If the spans cannot be read.
 pub(super) async fn show(
     request: &RequestContext,
     outline: &Outline,
-    view: &View,
+    plot: &Plot,
     logs: &Logs,
 ) -> Result<Markup, ViewError> {
-    let ids: Vec<SpanId> = view.window().iter().map(|node| outline.ids[view.nodes[*node].span]).collect();
+    let ids: Vec<SpanId> = plot.page().iter().map(|node| outline.ids[plot.nodes[*node].span]).collect();
     let details = outline.details(&traces(request)?, &ids).await?;
     Ok(html! {
-        (pages(request, view))
-        (ruler(request, view))
-        (rows(request, outline, view, &details, logs))
+        (pages(request, plot))
+        (ruler(request, plot))
+        (rows(request, outline, plot, &details, logs))
         @if logs.is_cut {
             p.banner.warn { "Only the " (grouped(logs.lines.len() as u64)) " most severe messages of this trace were read." }
         }
-        (pages(request, view))
+        (pages(request, plot))
         p.note { "Keys: j and k move between spans, Enter opens one, h and l collapse and expand. To zoom in, drag across the minimap or click a time above the bars. The line within a bar marks the critical path." }
     })
 }
 
-/// Renders the rows of the window. `details` has the full spans for these rows.
-pub(super) fn rows(request: &RequestContext, outline: &Outline, view: &View, details: &[Span], logs: &Logs) -> Markup {
+/// Renders the page of rows. `details` has the full spans for these rows.
+pub(super) fn rows(request: &RequestContext, outline: &Outline, plot: &Plot, details: &[Span], logs: &Logs) -> Markup {
     // A client and a server can report one call under the same span ID, so the key includes the service and the kind.
     let keyed = details.iter().map(|span| ((span.span_id, span.service.as_str(), span.kind.word()), span));
     let whole: HashMap<_, _> = keyed.collect();
     let mut sections: HashMap<usize, Vec<Section>> = HashMap::new();
-    for section in &view.path {
+    for section in &plot.path {
         sections.entry(section.span).or_default().push(*section);
     }
     let chosen = request.get("span").and_then(SpanId::parse);
-    let mut messages = lines::by_span(outline, logs, view.nodes.first().map_or(0, |root| root.span));
+    let mut messages = lines::by_span(outline, logs, plot.nodes.first().map_or(0, |root| root.span));
     html! {
         h2.sr { "Spans" }
         ol.waterfall {
-            @for node in view.window() {
-                @let place = view.nodes[*node].span;
+            @for node in plot.page() {
+                @let place = plot.nodes[*node].span;
                 @let span = &outline.trace.spans[place];
                 @let own = sections.get(&place).map(Vec::as_slice).unwrap_or_default();
                 @let full = whole.get(&(outline.ids[place], span.service.as_str(), span.kind.word())).copied();
                 @let failures = full.map(lines::failures).unwrap_or_default();
                 @let lines = failures.iter().chain(messages.remove(&place).unwrap_or_default()).collect();
                 @let is_open = chosen == Some(outline.ids[place]);
-                (row(request, outline, view, logs, Row { node: *node, path: own, full, lines, is_open }))
+                (row(request, outline, plot, logs, Row { node: *node, path: own, full, lines, is_open }))
             }
         }
     }
@@ -172,18 +172,18 @@ struct Row<'r> {
     is_open: bool,
 }
 
-fn row(request: &RequestContext, outline: &Outline, view: &View, logs: &Logs, row: Row<'_>) -> Markup {
+fn row(request: &RequestContext, outline: &Outline, plot: &Plot, logs: &Logs, row: Row<'_>) -> Markup {
     let Row { node, path, full, lines, is_open } = row;
-    let at = &view.nodes[node];
+    let at = &plot.nodes[node];
     let span = &outline.trace.spans[at.span];
-    let is_closed = view.closed.contains(&span.span_id);
+    let is_closed = plot.closed.contains(&span.span_id);
     let id = outline.ids[at.span].to_string();
     let title = format!("{}: {}, {}", span.service, span.name, format::nanos(span.duration()));
     let is_error = span.status == Status::Error;
     html! {
         li id={ "span-" (id) } class=(if is_error { "row error" } else { "row" }) {
-            @if at.children > 0 && view.is_stored {
-                a class={ "fold d" (at.depth.min(INDENTED_MAX)) } href=(folded(request, view, span.span_id)) data-fold=(if is_closed { "closed" } else { "open" }) {
+            @if at.children > 0 && plot.is_stored {
+                a class={ "fold d" (at.depth.min(INDENTED_MAX)) } href=(folded(request, plot, span.span_id)) data-fold=(if is_closed { "closed" } else { "open" }) {
                     span aria-hidden="true" { (if is_closed { "▸" } else { "▾" }) }
                     span.sr { (if is_closed { "Show" } else { "Hide" }) " children of " (visible_plain(&span.name)) }
                 }
@@ -199,30 +199,30 @@ fn row(request: &RequestContext, outline: &Outline, view: &View, logs: &Logs, ro
                         @if is_closed { " " span.note { "+" (grouped(at.descendants as u64)) } }
                     }
                     span.bar-cell {
-                        (bar(view, span, path, &lines))
+                        (bar(plot, span, path, &lines))
                         span.took { (format::nanos(span.duration())) }
                     }
                     span.sr { (visible_plain(&title)) }
                 }
                 @match full {
-                    Some(full) => (detail::show(request, span, full, at, view, logs)),
+                    Some(full) => (detail::show(request, span, full, at, plot, logs)),
                     None => p.note { "The details of this span are no longer available." },
                 }
             }
-            (lines::show(request, logs, lines, view.start, &format!("d{}", at.depth.min(INDENTED_MAX))))
+            (lines::show(request, logs, lines, plot.start, &format!("d{}", at.depth.min(INDENTED_MAX))))
         }
     }
 }
 
 /// Renders the time labels above the bars. They divide the visible time into quarters, and each is a link that zooms
 /// into the quarter that it starts.
-fn ruler(request: &RequestContext, view: &View) -> Markup {
-    let (from, to) = view.zoom;
+fn ruler(request: &RequestContext, plot: &Plot) -> Markup {
+    let (from, to) = plot.zoom;
     let at = |part: u64| from + (u128::from(to - from) * u128::from(part) / QUARTERS).min(u128::from(u64::MAX)) as u64;
     let into = |part: u64| request.here_with(&[("zoom", &format!("{}-{}", at(part), at(part + 1)))]);
     html! {
         div.ruler {
-            span { @if view.is_zoomed() { a.button href=(request.here_with(&[("zoom", "")])) { "Reset zoom" } } }
+            span { @if plot.is_zoomed() { a.button href=(request.here_with(&[("zoom", "")])) { "Reset zoom" } } }
             span.marks {
                 @for part in 0..QUARTERS as u64 {
                     @if at(part) < at(part + 1) {
@@ -237,9 +237,9 @@ fn ruler(request: &RequestContext, view: &View) -> Markup {
 
 /// Returns the start and width of a bar, clipped to the zoomed range and at least `least` wide. Returns `None` for a
 /// bar outside the range.
-fn clipped(view: &View, start: u64, end: u64, least: f64) -> Option<(f64, f64)> {
-    let from = view.x_zoomed(start);
-    let to = view.x_zoomed(end.max(start));
+fn clipped(plot: &Plot, start: u64, end: u64, least: f64) -> Option<(f64, f64)> {
+    let from = plot.x_zoomed(start);
+    let to = plot.x_zoomed(end.max(start));
     if to < 0.0 || from > WIDTH {
         return None;
     }
@@ -247,17 +247,17 @@ fn clipped(view: &View, start: u64, end: u64, least: f64) -> Option<(f64, f64)> 
     Some((from, (to.min(WIDTH) - from).max(least)))
 }
 
-fn bar(view: &View, span: &Span, path: &[Section], lines: &[&Line]) -> Markup {
+fn bar(plot: &Plot, span: &Span, path: &[Section], lines: &[&Line]) -> Markup {
     html! {
         svg class={ "bar-track " (colour(&span.service)) } viewBox="0 0 1000 16" preserveAspectRatio="none" aria-hidden="true" {
-            @if let Some((from, width)) = clipped(view, span.start, span.end, 2.0) {
+            @if let Some((from, width)) = clipped(plot, span.start, span.end, 2.0) {
                 rect.span-bar x=(number(from)) y="3" width=(number(width)) height="10" {}
             }
-            @for (from, width) in path.iter().filter_map(|section| clipped(view, section.start, section.end, 1.0)) {
+            @for (from, width) in path.iter().filter_map(|section| clipped(plot, section.start, section.end, 1.0)) {
                 rect.critical x=(number(from)) y="11" width=(number(width)) height="3" {}
             }
             @for line in lines {
-                @if let Some((from, width)) = clipped(view, line.at, line.at, 5.0) {
+                @if let Some((from, width)) = clipped(plot, line.at, line.at, 5.0) {
                     rect class={ "moment v" (line.severity) } x=(number(from)) y="0" width=(number(width)) height="16" {}
                 }
             }
@@ -266,26 +266,26 @@ fn bar(view: &View, span: &Span, path: &[Section], lines: &[&Line]) -> Markup {
 }
 
 /// Returns the current URL with a span's collapsed state toggled.
-fn folded(request: &RequestContext, view: &View, id: SpanId) -> String {
-    let mut closed: Vec<String> = view.closed.iter().filter(|other| **other != id).map(ToString::to_string).collect();
-    if !view.closed.contains(&id) {
+fn folded(request: &RequestContext, plot: &Plot, id: SpanId) -> String {
+    let mut closed: Vec<String> = plot.closed.iter().filter(|other| **other != id).map(ToString::to_string).collect();
+    if !plot.closed.contains(&id) {
         closed.push(id.to_string());
     }
     closed.sort();
-    request.here_with(&[("closed", &closed.join(",")), ("at", &view.first.to_string())])
+    request.here_with(&[("closed", &closed.join(",")), ("at", &plot.first.to_string())])
 }
 
-fn pages(request: &RequestContext, view: &View) -> Markup {
-    let count = view.rows.len();
+fn pages(request: &RequestContext, plot: &Plot) -> Markup {
+    let count = plot.rows.len();
     if count <= ROWS {
         return html! {};
     }
     let at = |first: usize| request.here_with(&[("at", &first.to_string()), ("span", "")]);
     html! {
         p.pages {
-            @if view.first > 0 { a.button rel="prev" href=(at(view.first.saturating_sub(ROWS))) { "Previous" } }
-            span.note { "Rows " (grouped(view.first as u64 + 1)) " to " (grouped((view.first + ROWS).min(count) as u64)) " of " (grouped(count as u64)) }
-            @if view.first + ROWS < count { a.button rel="next" href=(at(view.first + ROWS)) { "Next" } }
+            @if plot.first > 0 { a.button rel="prev" href=(at(plot.first.saturating_sub(ROWS))) { "Previous" } }
+            span.note { "Rows " (grouped(plot.first as u64 + 1)) " to " (grouped((plot.first + ROWS).min(count) as u64)) " of " (grouped(count as u64)) }
+            @if plot.first + ROWS < count { a.button rel="next" href=(at(plot.first + ROWS)) { "Next" } }
         }
     }
 }
@@ -309,7 +309,7 @@ mod tests {
 
     #[test]
     fn bars_end_where_the_zoom_does() {
-        let view = View {
+        let plot = Plot {
             nodes: Vec::new(),
             rows: Vec::new(),
             path: Vec::new(),
@@ -320,11 +320,11 @@ mod tests {
             zoom: (20, 40),
             is_stored: true,
         };
-        assert!(view.is_zoomed());
-        assert_eq!(clipped(&view, 1_000, 1_100, 2.0), Some((0.0, WIDTH)));
-        assert_eq!(clipped(&view, 1_030, 1_035, 2.0), Some((500.0, 250.0)));
-        assert_eq!(clipped(&view, 1_040, 1_040, 2.0), Some((WIDTH - 2.0, 2.0)));
-        assert_eq!(clipped(&view, 1_000, 1_019, 2.0), None);
-        assert_eq!(clipped(&view, 1_041, 1_100, 2.0), None);
+        assert!(plot.is_zoomed());
+        assert_eq!(clipped(&plot, 1_000, 1_100, 2.0), Some((0.0, WIDTH)));
+        assert_eq!(clipped(&plot, 1_030, 1_035, 2.0), Some((500.0, 250.0)));
+        assert_eq!(clipped(&plot, 1_040, 1_040, 2.0), Some((WIDTH - 2.0, 2.0)));
+        assert_eq!(clipped(&plot, 1_000, 1_019, 2.0), None);
+        assert_eq!(clipped(&plot, 1_041, 1_100, 2.0), None);
     }
 }
