@@ -26,7 +26,7 @@ jobs:
     runs-on: ubuntu-latest
     # The stages install Debian's packages, and those of the full tier create containers and network namespaces.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     timeout-minutes: 180
     env:

@@ -15,7 +15,7 @@ jobs:
           - {architecture: aarch64, runner: ubuntu-24.04-arm}
     runs-on: ${{ matrix.runner }}
     # The binaries need a glibc as new as this system's.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     # Compiling is slow, and a private repository's runner has only two cores.
     timeout-minutes: 360
     steps:

@@ -1,5 +1,5 @@
 # The demo's Rust service, which is the client's example metlog/examples/axum.rs.
-FROM docker.io/library/rust:1.95-bookworm AS build
+FROM docker.io/library/rust:1.100-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN cargo build --release --locked --package metlog --features tower --example axum

@@ -148,7 +148,7 @@ impl Checkpoints {
 
 /// Encodes a checkpoint as Base64 of a nonce followed by the compressed and encrypted checkpoint.
 fn encode(checkpoint: &Checkpoint, key: &LessSafeKey) -> Option<String> {
-    let mut bytes = zstd::encode_all(&*postcard::to_allocvec(checkpoint).ok()?, COMPRESSION_LEVEL).ok()?;
+    let mut bytes = zstd::encode_all(&*postcard::to_vec(checkpoint).ok()?, COMPRESSION_LEVEL).ok()?;
     let nonce: [u8; NONCE_LEN] = rand::random();
     key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut bytes).ok()?;
     Some(STANDARD.encode([&nonce[..], &bytes].concat()))

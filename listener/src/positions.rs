@@ -18,7 +18,7 @@ impl Positions {
     /// Encodes changes of positions for a journal record.
     pub fn encode(changes: &[Change]) -> Vec<u8> {
         // Serialising could only fail for a full buffer or a sequence of unknown length, and neither applies.
-        postcard::to_allocvec(changes).unwrap_or_default()
+        postcard::to_vec(changes).unwrap_or_default()
     }
 
     /// The inverse of [`Positions::encode`].

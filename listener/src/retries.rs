@@ -200,7 +200,7 @@ mod tests {
         let mut recent = RecentRequests::default();
         recent.insert(digest(1), None, 0, 0);
         recent.insert_secret(digest(2), 0, 0);
-        let saved: RecentRequests = postcard::from_bytes(&postcard::to_allocvec(&recent).unwrap()).unwrap();
+        let saved: RecentRequests = postcard::from_bytes(&postcard::to_vec(&recent).unwrap()).unwrap();
         let known = |recent: &RecentRequests| [1, 2].map(|nth| recent.find(digest(nth), None, 0).is_some());
         assert_eq!([known(&recent), known(&saved)], [[true, true], [true, false]]);
     }

@@ -87,7 +87,7 @@ fn a_window_has_the_same_rows_if_it_is_restored_after_each_line() {
     for line in lines {
         add(&mut uninterrupted, line);
         add(&mut restored, line);
-        let bytes = postcard::to_allocvec(&restored.state()).unwrap();
+        let bytes = postcard::to_vec(&restored.state()).unwrap();
         restored = new_windows(postcard::from_bytes(&bytes).unwrap(), 3 * SECOND);
     }
     assert_eq!(restored.close(10 * SECOND), uninterrupted.close(10 * SECOND));

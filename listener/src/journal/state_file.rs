@@ -150,7 +150,7 @@ fn deserialize<T: DeserializeOwned>(content: &[u8]) -> Option<T> {
 
 /// Appends a section whose content is `value` in postcard's encoding.
 fn push_serialized(bytes: &mut Vec<u8>, section: (&str, u32), value: &impl Serialize) -> io::Result<()> {
-    push_section(bytes, section, &postcard::to_allocvec(value).map_err(io::Error::other)?);
+    push_section(bytes, section, &postcard::to_vec(value).map_err(io::Error::other)?);
     Ok(())
 }
 

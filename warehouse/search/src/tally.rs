@@ -106,7 +106,7 @@ impl Tally {
             *latest = latest.wrapping_sub(*earliest);
             *earliest = earliest.wrapping_sub(std::mem::replace(&mut previous, *earliest));
         }
-        compress(&postcard::to_stdvec(&self).map_err(std::io::Error::other)?)
+        compress(&postcard::to_vec(&self).map_err(std::io::Error::other)?)
     }
 
     /// Decodes a stored tally. Returns `None` if the bytes are malformed, or the counts do not add up to `rows`.

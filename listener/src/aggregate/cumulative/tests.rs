@@ -310,7 +310,7 @@ fn increases_add_up_to_what_all_writers_recorded() {
         for (series, total) in baselines.into_iter().chain(reports) {
             // Now and then the totals are saved and restored.
             if rng.random_bool(0.05) {
-                totals = postcard::from_bytes(&postcard::to_allocvec(&totals).unwrap()).unwrap();
+                totals = postcard::from_bytes(&postcard::to_vec(&totals).unwrap()).unwrap();
             }
             let outcome = if is_second_revision {
                 totals.increase(id(&[series]), total, RECEIVED_AT, writers_max)

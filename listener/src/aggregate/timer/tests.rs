@@ -209,7 +209,7 @@ fn only_mixed_rates_take_more_memory() {
 #[test]
 fn a_state_without_weights_keeps_its_total() {
     // The saved fields of `Samples`: the pending sample 5, a run of two samples of 7, and the total weight.
-    let released = postcard::to_allocvec(&(vec![5.0_f64], vec![(7.0_f64, 2_u64)], 30.0_f64)).unwrap();
+    let released = postcard::to_vec(&(vec![5.0_f64], vec![(7.0_f64, 2_u64)], 30.0_f64)).unwrap();
     let timer = postcard::from_bytes::<Samples>(&released).unwrap().statistics(&[]).unwrap();
     assert_eq!((timer.count, timer.samples, timer.sum), (30.0, 3, 19.0));
 

@@ -1,6 +1,6 @@
 //! Hashes and verifies passwords with argon2id. Only a few checks run at once, so that logins cannot starve message
 //! intake.
-use argon2::password_hash::{PasswordHash, PasswordHasher, PasswordVerifier, SaltString};
+use argon2::{PasswordHash, PasswordHasher, PasswordVerifier};
 use argon2::{Algorithm, Argon2, Params, Version};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
@@ -31,9 +31,8 @@ static DUMMY_HASH: LazyLock<Option<String>> = LazyLock::new(|| hash("nobody's").
 /// # Errors
 /// If the argon2 library fails, which no password causes.
 pub fn hash(password: &str) -> Result<String, String> {
-    let salt = SaltString::encode_b64(&rand::random::<[u8; 16]>()).map_err(|error| error.to_string())?;
     let argon = Argon2::new(Algorithm::Argon2id, Version::V0x13, Params::default());
-    argon.hash_password(password.as_bytes(), &salt).map(|hash| hash.to_string()).map_err(|error| error.to_string())
+    argon.hash_password(password.as_bytes()).map(|hash| hash.to_string()).map_err(|error| error.to_string())
 }
 
 /// Validates a configured hash.
