@@ -2,13 +2,13 @@
 //!
 //! Throughput is in lines or messages, on one core.
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
+use metlog_formats::metlog_json::{Decoder, objects};
 use metlog_formats::prometheus::scrape::{self, Page, Syntax, Target};
+use metlog_formats::statsd::{self, Annotation, Lines, Reason, Sample, Value};
 use metlog_formats::{Arrival, Decoded, Entry, Scratch, syslog};
-use metlog_schemas::metlog_json::{Decoder, objects};
-use metlog_schemas::rows::MessageRows;
-use metlog_schemas::statsd::{self, Annotation, Lines, Reason, Sample, Value};
-use metlog_schemas::wire::limits::DATAGRAM_BYTES_DEFAULT;
-use metlog_schemas::wire::v1::{Datagram, Draft, Encoder};
+use metlog_model::rows::MessageRows;
+use metlog_model::wire::limits::DATAGRAM_BYTES_DEFAULT;
+use metlog_model::wire::v1::{Datagram, Draft, Encoder};
 use std::hint::black_box;
 
 /// Rows in a plausible listener batch.

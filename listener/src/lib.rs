@@ -95,9 +95,6 @@ pub use status::{Health, JournalRow, SinkRow, metric};
 pub use stop::Stopped;
 pub use undated::Undated;
 
-/// The version of `arrow` that this crate's API uses. The version follows DataFusion's, so use this re-export.
-pub use arrow;
-
 use delivery::{Reports, SinkStates};
 use gateway::Gateway;
 use inputs::Inputs;

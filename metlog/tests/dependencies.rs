@@ -17,7 +17,7 @@ const FORBIDDEN_PREFIXES: [&str; 12] = [
     "mio",
     "futures",
     "async",
-    "metlog-schemas",
+    "metlog-model",
 ];
 /// The most crates that the default features may bring into a build, including `metlog` and `metlog-wire`.
 const CRATES_MAX: usize = 24;

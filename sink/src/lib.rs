@@ -37,11 +37,6 @@ pub mod set_aside;
 
 pub use compat::store;
 
-/// The version of `arrow` that this crate's API uses. The version follows DataFusion's, so use this re-export.
-pub use arrow;
-/// The version of `object_store` that this crate's API uses. The version follows DataFusion's, so use this re-export.
-pub use object_store;
-
 use arrow::array::RecordBatch;
 use futures::future::BoxFuture;
 use metlog_model::table::{Table, TableMap};

@@ -16,6 +16,3 @@ pub mod record;
 pub mod relay;
 pub mod ship;
 pub mod stream;
-
-/// The version in this crate's signatures. It follows DataFusion's, so programs should use this path.
-pub use arrow;

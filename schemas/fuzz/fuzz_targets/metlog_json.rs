@@ -1,9 +1,9 @@
 //! Arbitrary bytes as a Metlog JSON datagram: split, decoded, and pushed as rows. The lexer is compared with `jiter`.
 #![no_main]
 use libfuzzer_sys::fuzz_target;
-use metlog_schemas::metlog_json::{Decoder, objects, statistic};
-use metlog_schemas::rows::MessageRows;
-use metlog_schemas::time::{TIMESTAMP_END, TIMESTAMP_MIN};
+use metlog_formats::metlog_json::{Decoder, objects, statistic};
+use metlog_model::rows::MessageRows;
+use metlog_model::time::{TIMESTAMP_END, TIMESTAMP_MIN};
 
 // These modules are private to their crate, so they are compiled again here.
 #[path = "../../formats/src/metlog_json/lexer.rs"]

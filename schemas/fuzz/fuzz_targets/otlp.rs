@@ -1,8 +1,8 @@
 //! Arbitrary bytes as an OTLP request in protobuf or JSON: each item is counted once, as accepted or refused.
 #![no_main]
 use libfuzzer_sys::fuzz_target;
-use metlog_schemas::format::otlp::{self, Signal, json};
-use metlog_schemas::format::{self, AcceptAll, Decoded, Entry, Scratch};
+use metlog_formats::otlp::{self, Signal, json};
+use metlog_formats::{AcceptAll, Decoded, Entry, Scratch};
 
 /// Decodes a protobuf request, and checks that the counts add up and that each accepted item is a row.
 fn check(signal: Signal, request: &[u8]) {
@@ -10,8 +10,8 @@ fn check(signal: Signal, request: &[u8]) {
     let mut out = Decoded::default();
     let at = Entry { index: 0, received_at: 7 };
     scratch.begin();
-    format::enter(signal.code(), request, at, &mut scratch, &mut AcceptAll, &mut out);
-    format::decode(signal.code(), request, at, &mut scratch, &mut out);
+    metlog_formats::enter(signal.code(), request, at, &mut scratch, &mut AcceptAll, &mut out);
+    metlog_formats::decode(signal.code(), request, at, &mut scratch, &mut out);
     let refused: u64 = out.counts.rejected.iter().map(|(_, count)| count).sum();
     assert_eq!(out.counts.received, out.counts.facts + refused);
     if let Ok(count) = otlp::count(signal, request) {
@@ -19,7 +19,7 @@ fn check(signal: Signal, request: &[u8]) {
     }
     assert_eq!(out.rows.len() as u64, out.counts.facts);
     out.rows.batches().expect("rows make batches");
-    let _ = format::describe(signal.code(), request);
+    let _ = metlog_formats::describe(signal.code(), request);
 }
 
 fuzz_target!(|bytes: &[u8]| {

@@ -2,8 +2,8 @@
 //! and the request that ends all its series must pass remote write's validation.
 #![no_main]
 use libfuzzer_sys::fuzz_target;
-use metlog_schemas::format::prometheus::scrape::{self, Error, Page, Report, Syntax, Target};
-use metlog_schemas::format::prometheus::{self, Prepared, Receiver, Version};
+use metlog_formats::prometheus::scrape::{self, Error, Page, Report, Syntax, Target};
+use metlog_formats::prometheus::{self, Prepared, Receiver, Version};
 
 /// The times of the scrape and of the target's removal, in ms.
 const SCRAPED_AT: i64 = 1;

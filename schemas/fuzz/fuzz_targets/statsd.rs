@@ -2,8 +2,8 @@
 //! event or service check must become one row.
 #![no_main]
 use libfuzzer_sys::fuzz_target;
-use metlog_schemas::rows::MessageRows;
-use metlog_schemas::statsd::{self, Annotation, Lines, MetricKind, Reason, Sample, Value};
+use metlog_formats::statsd::{self, Annotation, Lines, MetricKind, Reason, Sample, Value};
+use metlog_model::rows::MessageRows;
 
 /// Checks each sample's invariants.
 struct Check;

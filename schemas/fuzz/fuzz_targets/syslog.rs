@@ -2,8 +2,8 @@
 //! framer must always advance and hold back no more than one message.
 #![no_main]
 use libfuzzer_sys::fuzz_target;
-use metlog_schemas::format::syslog::{self, Flow, Frame, Framer, MESSAGE_BYTES_MAX};
-use metlog_schemas::format::{self, Arrival, Decoded, Entry, Scratch};
+use metlog_formats::syslog::{self, Flow, Frame, Framer, MESSAGE_BYTES_MAX};
+use metlog_formats::{Arrival, Decoded, Entry, Scratch};
 
 /// Room for a length prefix or a terminator, which the framer may hold back together with a message.
 const FRAMING_BYTES_MAX: usize = 16;
@@ -14,7 +14,7 @@ fn check(message: &[u8], out: &mut Decoded) {
     Arrival { time: 1_761_440_400_000_000, zone: "Europe/Berlin", host: "peer" }.write(message, &mut datagram);
     let at = Entry { index: 0, received_at: 7 };
     let rows_before = out.rows.len();
-    format::decode(syslog::CODE, &datagram, at, &mut Scratch::default(), out);
+    metlog_formats::decode(syslog::CODE, &datagram, at, &mut Scratch::default(), out);
     let is_empty = message.iter().all(|byte| b"\r\n\0".contains(byte));
     assert_eq!(out.rows.len() - rows_before, if is_empty { 0 } else { 1 });
 }
@@ -34,5 +34,5 @@ fuzz_target!(|bytes: &[u8]| {
     }
     assert!(rest.len() < MESSAGE_BYTES_MAX + FRAMING_BYTES_MAX);
     out.rows.batches().expect("rows make batches");
-    let _ = format::describe(syslog::CODE, bytes);
+    let _ = metlog_formats::describe(syslog::CODE, bytes);
 });

@@ -1,11 +1,11 @@
 //! Arbitrary bytes as a wire v1 datagram: parsed, validated, and pushed as message and span rows.
 #![no_main]
 use libfuzzer_sys::fuzz_target;
-use metlog_schemas::format::wire::{Wire, describe_span};
-use metlog_schemas::format::{Decoded, Entry, Format, Scratch, decode};
-use metlog_schemas::rows::MessageRows;
-use metlog_schemas::span::{SpanRows, otlp, read::Spans};
-use metlog_schemas::wire::v1::{Datagram, Frame};
+use metlog_formats::wire::{Wire, describe_span};
+use metlog_formats::{Decoded, Entry, Format, Scratch, decode};
+use metlog_model::rows::MessageRows;
+use metlog_model::span::{SpanRows, otlp, read::Spans};
+use metlog_model::wire::v1::{Datagram, Frame};
 
 const RECEIVED_AT: i64 = 1;
 

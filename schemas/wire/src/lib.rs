@@ -1,6 +1,6 @@
 //! What a client and a listener must agree on: the message and its datagram. Pure: no I/O, no clock.
 //!
-//! This crate is separate from `metlog-schemas`, so that an application that links the client does not compile Arrow.
+//! This crate is separate from `metlog-model`, so that an application that links the client does not compile Arrow.
 pub mod limits;
 pub mod message;
 #[doc(hidden)]

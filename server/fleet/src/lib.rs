@@ -52,6 +52,3 @@ pub use service::router;
 pub use tail::TailEvent;
 pub use token::Token;
 pub use trust::reachable_address;
-
-/// The version of Arrow in this crate's signatures. The version follows DataFusion's, so programs should use this path.
-pub use arrow;

@@ -36,10 +36,6 @@ pub use view::login::{LOGIN_POLICY, Notice, login_page};
 pub use view::page::Page;
 pub use watch::{Sample, Watch};
 
-/// The `arrow` crate that appears in this crate's signatures. The version follows DataFusion's, so programs should use
-/// this re-export.
-pub use arrow;
-
 use axum::Router;
 
 /// Returns all routes of the web UI, to merge into the server's router.

@@ -84,10 +84,10 @@ mod tests {
         assert_eq!(added_by("Cargo.lock").len(), SUBJECTS.len());
     }
 
-    /// `oldest-rust` only compiles, and the facades only re-export.
+    /// `oldest-rust` only compiles.
     #[test]
     fn all_product_code_calls_for_a_stage_that_runs_it() {
-        let elsewhere = "xtask benches tests schemas/src schemas/fuzz";
+        let elsewhere = "xtask benches tests schemas/fuzz";
         let mut files = crate::workspace::files().unwrap();
         files.retain(|file| file.iter().any(|part| part == "src") && !is_test(file) && !has_prefix(file, elsewhere));
         files.retain(|file| added_by(&file.to_string_lossy()).iter().all(|stage| *stage == "oldest-rust"));

@@ -6,21 +6,19 @@ use crate::workspace::cargo;
 use std::collections::BTreeSet;
 
 /// The allowed dependencies between our packages, without the prefix `metlog-`. An unlisted package is rejected.
-/// Only fuzz targets and benchmarks may import a facade, and no query crate imports `formats` or `compactor`.
+/// No query crate imports `formats` or `compactor`.
 const MAY_IMPORT: &[(&str, &str)] = &[
     ("wire", ""),
     ("model", "wire"),
     ("runtime", ""),
     ("document", ""),
     ("formats", "wire model runtime"),
-    ("schemas", "model runtime formats"),
     ("metlog", "wire"),
     ("store", "model runtime"),
     ("search", "model"),
     ("writer", "model store search"),
     ("catalog", "model runtime store search"),
     ("compactor", "model runtime store writer catalog"),
-    ("warehouse", "catalog compactor"),
     ("sink", "model runtime formats store writer"),
     ("logs", "model runtime formats"),
     ("shippers", "model formats logs"),
@@ -31,7 +29,6 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("graphite", "model runtime read engine"),
     ("traces", "model runtime read engine"),
     ("promql", "model runtime engine"),
-    ("query", "read engine graphite traces"),
     ("fleet", "model runtime store read"),
     ("cluster", "model runtime read engine fleet"),
     ("http", "model runtime store listener read fleet"),
@@ -42,12 +39,12 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("mesh", "metlog runtime"),
     ("daemon", "model runtime document formats metlog store compactor sink logs listener read fleet http mesh"),
     ("agent", "store listener http daemon"),
-    ("benches", "metlog model formats schemas sink listener"),
+    ("benches", "metlog model formats sink listener"),
     ("s3-tests", ""),
     ("xtask", ""),
     ("test-features", "metlog"),
     ("test-libraries", ""),
-    ("schemas-fuzz", "wire schemas"),
+    ("schemas-fuzz", "wire model formats"),
     ("listener-fuzz", "listener"),
 ];
 /// The composition root, which may import everything.
@@ -142,11 +139,11 @@ mod tests {
 
     #[test]
     fn reports_imports_against_the_layers_and_unknown_packages() {
-        let tree = "0metlog-sink v1 (/a)\n1metlog-model v1 (/b)\n1tokio v1\n1metlog-query v1 (/c)\n0other v1 (/d)\n";
+        let tree = "0metlog-sink v1 (/a)\n1metlog-model v1 (/b)\n1tokio v1\n1metlog-engine v1 (/c)\n0other v1 (/d)\n";
         let mut breaches = Vec::new();
         imports(tree, &mut breaches);
         assert_eq!(breaches.len(), 2);
-        assert_eq!(breaches[0], "metlog-sink must not import metlog-query");
+        assert_eq!(breaches[0], "metlog-sink must not import metlog-engine");
         assert!(breaches[1].starts_with("other: list"));
     }
 

@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn what_knows_of_a_table_or_a_format_is_found() {
         breaches("sink/src/a.rs", "match t {\n    Table::Messages => 1,\n    (Some(x), Table::Metrics) => 2,\n}", 2);
-        breaches("sink/src/a.rs", "use metlog_schemas::format::statsd::Statsd;", 1);
+        breaches("sink/src/a.rs", "use metlog_formats::statsd::Statsd;", 1);
         breaches("sink/src/a.rs", "let rows = toy::Rows::default();", 1);
         breaches("cli/src/a.rs", "match code {\n    metlog_json::RECORD_CODE => 1,\n}", 1);
     }

@@ -1,7 +1,7 @@
 //! Hashes and verifies passwords with argon2id. Only a few checks run at once, so that logins cannot starve message
 //! intake.
-use argon2::{PasswordHash, PasswordHasher, PasswordVerifier};
 use argon2::{Algorithm, Argon2, Params, Version};
+use argon2::{PasswordHash, PasswordHasher, PasswordVerifier};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::collections::HashSet;

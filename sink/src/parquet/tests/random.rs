@@ -15,7 +15,7 @@ use metlog_store::parquet::ORDER;
 use random_table::{Cell, Random, cell, definition, rows};
 use std::collections::BTreeMap;
 
-#[path = "../../../../schemas/tests/contract/random_table/mod.rs"]
+#[path = "../../../../schemas/formats/tests/contract/random_table/mod.rs"]
 #[allow(dead_code)]
 mod random_table;
 

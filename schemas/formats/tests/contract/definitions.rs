@@ -6,8 +6,8 @@
 use crate::random_table;
 
 use arrow::datatypes::{DataType, Field, TimeUnit};
-use metlog_schemas::ddl::{Dialect, table_statements};
-use metlog_schemas::table::{Column, ColumnEncoding, Definition, PARTITION_COLUMNS, Table, list_type, timestamp_type};
+use metlog_model::ddl::{Dialect, table_statements};
+use metlog_model::table::{Column, ColumnEncoding, Definition, PARTITION_COLUMNS, Table, list_type, timestamp_type};
 use proptest::prelude::*;
 use random_table::{Cell, Random, cell, definition, encodings_for, leaf_types, nested_type, plain_type, rows};
 

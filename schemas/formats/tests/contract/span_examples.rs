@@ -4,11 +4,11 @@
 //! `METLOG_WRITE_EXAMPLES=1 cargo test -p metlog-schemas --test contract span_examples` writes the files.
 use crate::wire_example::{self, edit_frame, offset_of};
 
-use metlog_schemas::format::wire::describe_span;
-use metlog_schemas::span::{SpanKind, Status};
-use metlog_schemas::wire::limits::DATAGRAM_BYTES_DEFAULT;
-use metlog_schemas::wire::span::Value;
-use metlog_schemas::wire::v1::{Datagram, Draft, Encoded, Encoder, Frame, Refusal, SpanDraft};
+use metlog_formats::wire::describe_span;
+use metlog_model::span::{SpanKind, Status};
+use metlog_model::wire::limits::DATAGRAM_BYTES_DEFAULT;
+use metlog_model::wire::span::Value;
+use metlog_model::wire::v1::{Datagram, Draft, Encoded, Encoder, Frame, Refusal, SpanDraft};
 use serde_json::json;
 
 // The values in the header of every example. The time is in µs since 1970.

@@ -1,6 +1,6 @@
 //! Helpers for generating the files `schemas/examples/wire.v1.*`. A `.hex` file has a datagram's bytes, and a `.json`
 //! file has the decoded contents.
-use metlog_schemas::wire::v1::{Datagram, Frame};
+use metlog_model::wire::v1::{Datagram, Frame};
 use serde_json::{Value, json};
 
 /// A datagram begins with three magic bytes, a version, flags, and the header's length as a `u16`.
@@ -60,7 +60,7 @@ pub fn described(bytes: &[u8], describe_other: impl Fn(Frame<'_>) -> Value) -> S
 /// Asserts that a file in `examples` has this content. If `METLOG_WRITE_EXAMPLES` is set, writes the file first.
 #[track_caller]
 pub fn is_written(name: &str, content: &str) {
-    let path = std::path::Path::new("examples").join(name);
+    let path = std::path::Path::new("../examples").join(name);
     if std::env::var_os("METLOG_WRITE_EXAMPLES").is_some() {
         std::fs::write(&path, content).unwrap();
     }

@@ -1,8 +1,8 @@
 //! Property tests of the statsd and Metlog JSON parsers: a statsd line gives back the sample that it was written from,
 //! a message's `fields` may have any shape, and no input causes a panic.
-use metlog_schemas::metlog_json::{Decoder, objects, statistic};
-use metlog_schemas::rows::MessageRows;
-use metlog_schemas::statsd::{self, Annotation, Lines, MetricKind, Reason, Sample, Value};
+use metlog_formats::metlog_json::{Decoder, objects, statistic};
+use metlog_formats::statsd::{self, Annotation, Lines, MetricKind, Reason, Sample, Value};
+use metlog_model::rows::MessageRows;
 use proptest::prelude::*;
 use serde_json::Value as Json;
 

@@ -9,18 +9,18 @@
 //!
 //! In the expected JSON of statsd, a gauge with a signed value has the key `delta`. If the gauge's line has sections
 //! that only DogStatsD knows, the key `dogstatsd` is added; by default, such a value sets the gauge.
-use metlog_schemas::format::wire::{describe_ping, describe_probe, describe_span};
-use metlog_schemas::format::{self, Decoded, Entry, Scratch, oslo_metrics};
-use metlog_schemas::metlog_json::{Decoder, objects};
-use metlog_schemas::rows::{MessageRows, Row};
-use metlog_schemas::statsd::{self, Annotation, Lines, MetricKind, Reason, Sample, Value};
-use metlog_schemas::wire::v1::{Datagram, Frame, Refusal};
+use metlog_formats::metlog_json::{Decoder, objects};
+use metlog_formats::statsd::{self, Annotation, Lines, MetricKind, Reason, Sample, Value};
+use metlog_formats::wire::{describe_ping, describe_probe, describe_span};
+use metlog_formats::{Decoded, Entry, Scratch, oslo_metrics};
+use metlog_model::rows::{MessageRows, Row};
+use metlog_model::wire::v1::{Datagram, Frame, Refusal};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 fn folder() -> PathBuf {
-    PathBuf::from("examples")
+    PathBuf::from("../examples")
 }
 
 fn read(name: &str) -> Vec<u8> {
@@ -102,7 +102,13 @@ fn bad_oslo_metrics_examples_are_refused() {
     for (case, name) in cases("oslo_metrics.", ".fail.json") {
         let mut scratch = Scratch::default();
         let mut out = Decoded::default();
-        format::decode(oslo_metrics::CODE, &read(&name), Entry { index: 0, received_at: 0 }, &mut scratch, &mut out);
+        metlog_formats::decode(
+            oslo_metrics::CODE,
+            &read(&name),
+            Entry { index: 0, received_at: 0 },
+            &mut scratch,
+            &mut out,
+        );
         assert!(out.samples.is_empty());
         assert_eq!(out.counts.rejected, [(reason_of(&case), 1)], "{name}");
     }

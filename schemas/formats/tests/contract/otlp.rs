@@ -6,12 +6,12 @@ use crate::any_trace;
 
 use any_trace::{flat, traces};
 use arrow::array::RecordBatch;
-use metlog_schemas::format::otlp::proto::{put_bytes, put_message};
-use metlog_schemas::format::otlp::{self, Signal, json};
-use metlog_schemas::format::{self, AcceptAll, Decoded, Entry, Scratch};
-use metlog_schemas::span::proto::{Resource, ResourceSpans, ScopeSpans, Span, TracesData};
-use metlog_schemas::span::read::Spans;
-use metlog_schemas::table::Table;
+use metlog_formats::otlp::proto::{put_bytes, put_message};
+use metlog_formats::otlp::{self, Signal, json};
+use metlog_formats::{AcceptAll, Decoded, Entry, Scratch};
+use metlog_model::span::proto::{Resource, ResourceSpans, ScopeSpans, Span, TracesData};
+use metlog_model::span::read::Spans;
+use metlog_model::table::Table;
 use proptest::prelude::*;
 use prost::Message;
 
@@ -27,8 +27,8 @@ pub fn decode(signal: Signal, request: &[u8]) -> Decoded {
     let mut out = Decoded::default();
     let entry = Entry { index: 0, received_at: 7 };
     scratch.begin();
-    format::enter(signal.code(), request, entry, &mut scratch, &mut AcceptAll, &mut out);
-    format::decode(signal.code(), request, entry, &mut scratch, &mut out);
+    metlog_formats::enter(signal.code(), request, entry, &mut scratch, &mut AcceptAll, &mut out);
+    metlog_formats::decode(signal.code(), request, entry, &mut scratch, &mut out);
     out.settle(&mut AcceptAll, entry);
     out
 }
@@ -41,9 +41,7 @@ fn rows(out: &mut Decoded, table: Table) -> Option<RecordBatch> {
 /// Converts the decoded rows of `spans` back to OTLP.
 fn stored_traces(out: &mut Decoded) -> TracesData {
     let batch = rows(out, Table::Spans);
-    batch.map_or_else(TracesData::default, |batch| {
-        metlog_schemas::span::otlp::traces(Spans::new(&batch).unwrap().iter())
-    })
+    batch.map_or_else(TracesData::default, |batch| metlog_model::span::otlp::traces(Spans::new(&batch).unwrap().iter()))
 }
 
 proptest! {
@@ -57,12 +55,12 @@ proptest! {
         let mut out = decode(Signal::Traces, &request);
         prop_assert_eq!((out.counts.facts, &out.counts.rejected), (spans, &vec![]));
         prop_assert_eq!(flat(&stored_traces(&mut out)), flat(&data));
-        let text = metlog_schemas::span::json::traces(&data).to_string();
+        let text = metlog_model::span::json::traces(&data).to_string();
         let rewritten = json::to_protobuf(Signal::Traces.request(), text.as_bytes()).unwrap();
         let mut out = decode(Signal::Traces, &rewritten);
-        let from_json = metlog_schemas::span::json::traces(&stored_traces(&mut out)).to_string();
+        let from_json = metlog_model::span::json::traces(&stored_traces(&mut out)).to_string();
         let mut out = decode(Signal::Traces, &request);
-        let from_protobuf = metlog_schemas::span::json::traces(&stored_traces(&mut out)).to_string();
+        let from_protobuf = metlog_model::span::json::traces(&stored_traces(&mut out)).to_string();
         prop_assert_eq!(from_json, from_protobuf);
     }
 
@@ -92,7 +90,7 @@ proptest! {
             let _ = otlp::count(signal, &bytes);
             let _ = json::to_protobuf(signal.request(), &bytes);
             decode(signal, &bytes);
-            let _ = format::describe(signal.code(), &bytes);
+            let _ = metlog_formats::describe(signal.code(), &bytes);
         }
     }
 }
@@ -209,7 +207,7 @@ fn a_log_record_becomes_a_message() {
         {}]}]}]}"#;
     let request = json::to_protobuf(Signal::Logs.request(), json).unwrap();
     assert_eq!(otlp::count(Signal::Logs, &request), Ok(3));
-    let messages = format::describe(Signal::Logs.code(), &request).unwrap();
+    let messages = metlog_formats::describe(Signal::Logs.code(), &request).unwrap();
     let expected = serde_json::json!({
         "timestamp": 1_544_712_660_300_000_i64, "type": "cart.failed", "logger": "shop", "severity": 3,
         "hostname": "web-1", "pid": 17, "tokens": [], "payload": "no stock", "env_version": "",
@@ -316,10 +314,10 @@ fn mask_secrets(pairs: &mut [(String, String)]) {
     }
 }
 
-impl format::Redactor for Rules {
-    fn message(&self, message: &mut metlog_schemas::wire::Message) -> Result<(), &'static str> {
+impl metlog_formats::Redactor for Rules {
+    fn message(&self, message: &mut metlog_model::wire::Message) -> Result<(), &'static str> {
         if message.logger == "gone" || message.r#type == "gone" {
-            return Err(format::DROPPED);
+            return Err(metlog_formats::DROPPED);
         }
         message.payload = message.payload.replace("hunter2", "***");
         message.fields.iter_mut().for_each(|(_, value)| *value = value.replace("hunter2", "***"));
@@ -372,7 +370,7 @@ fn privacy_rules_apply_to_every_attribute_and_name() {
     let json = format!(r#"{{"resourceSpans":[{resources}]}}"#);
     let request = json::to_protobuf(Signal::Traces.request(), json.as_bytes()).unwrap();
     assert!(contains_password(&request));
-    let redacted = format::redact(Signal::Traces.code(), &request, &Rules);
+    let redacted = metlog_formats::redact(Signal::Traces.code(), &request, &Rules);
     // The rules refuse the span named `gone`, and all three spans of the service `gone`.
     assert_eq!(redacted.rejected, [("privacy", 1), ("privacy", 3)]);
     let datagram = redacted.datagram.unwrap();
@@ -386,20 +384,20 @@ fn privacy_rules_apply_to_every_attribute_and_name() {
     assert_eq!(keys, ["secret", "kept", "text", "list"]);
     // Values that no rule covers keep their type.
     let kept = first.attributes[1].value.clone().unwrap().value;
-    assert_eq!(kept, Some(metlog_schemas::span::proto::any_value::Value::IntValue(5)));
+    assert_eq!(kept, Some(metlog_model::span::proto::any_value::Value::IntValue(5)));
 
     // The rules apply to log records too.
     let record = format!(r#"{{"timeUnixNano":"5000","body":{{"stringValue":"hunter2!"}},"attributes":{ATTRIBUTES}}}"#);
     let logs = format!(r#"{{"resourceLogs":[{{"scopeLogs":[{{"logRecords":[{record}]}}]}}]}}"#);
     let request = json::to_protobuf(Signal::Logs.request(), logs.as_bytes()).unwrap();
-    let datagram = format::redact(Signal::Logs.code(), &request, &Rules).datagram.unwrap();
-    let messages = format::describe(Signal::Logs.code(), &datagram).unwrap();
+    let datagram = metlog_formats::redact(Signal::Logs.code(), &request, &Rules).datagram.unwrap();
+    let messages = metlog_formats::describe(Signal::Logs.code(), &datagram).unwrap();
     assert_eq!((&messages[0]["payload"], &messages[0]["fields"]["secret"]), (&"***!".into(), &"***".into()));
     assert!(!contains_password(&datagram));
 
     // An unreadable request might hold a secret, and so is refused: one is not protobuf, and one has a truncated span.
     for unreadable in [&b"\xff"[..], b"\x0a\x04\x12\x02\x12\x09"] {
-        let redacted = format::redact(Signal::Traces.code(), unreadable, &Rules);
+        let redacted = metlog_formats::redact(Signal::Traces.code(), unreadable, &Rules);
         assert!(redacted.datagram.is_none() && redacted.rejected.len() == 1, "{redacted:?}");
     }
 }

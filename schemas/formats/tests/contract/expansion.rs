@@ -3,8 +3,8 @@
 //!
 //! A member that would grow too much is kept as one field of JSON text instead. Members beyond `FIELDS_MAX` are kept
 //! together, as the JSON text of the field `REST`.
-use metlog_schemas::metlog_json::{Decoder, EXPANSION_BYTES, FIELDS_MAX, REST};
-use metlog_schemas::rows::MessageRows;
+use metlog_formats::metlog_json::{Decoder, EXPANSION_BYTES, FIELDS_MAX, REST};
+use metlog_model::rows::MessageRows;
 use proptest::prelude::*;
 use serde_json::{Value as Json, json};
 

@@ -2,9 +2,9 @@
 //!
 //! `METLOG_WRITE_TABLES=1 cargo test -p metlog-schemas --test contract tables` regenerates the document's column lists.
 use arrow::datatypes::DataType;
-use metlog_schemas::table::{Column, PARTITION_COLUMNS, Table};
+use metlog_model::table::{Column, PARTITION_COLUMNS, Table};
 
-const DOCUMENT: &str = "tables.md";
+const DOCUMENT: &str = "../tables.md";
 
 /// A type's name in the document, following Spark and Hive.
 fn type_name(data_type: &DataType) -> String {

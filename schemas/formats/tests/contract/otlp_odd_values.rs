@@ -2,9 +2,9 @@
 //! pair or an integer beyond 64 bits, must be kept. An invalid value must reject only the items that it belongs to, and
 //! the rejected items must be counted.
 
-use metlog_schemas::format::otlp::{Signal, json};
-use metlog_schemas::format::{self, AcceptAll, Decoded, Entry, Redactor, Scratch, zipkin};
-use metlog_schemas::wire::Message;
+use metlog_formats::otlp::{Signal, json};
+use metlog_formats::{AcceptAll, Decoded, Entry, Redactor, Scratch, zipkin};
+use metlog_model::wire::Message;
 
 const SIGNALS: [Signal; 3] = [Signal::Traces, Signal::Logs, Signal::Metrics];
 
@@ -33,8 +33,8 @@ fn decode(code: u8, request: &[u8]) -> Outcome {
     let mut scratch = Scratch::default();
     let mut out = Decoded::default();
     let entry = Entry { index: 0, received_at: 7 };
-    format::enter(code, request, entry, &mut scratch, &mut AcceptAll, &mut out);
-    format::decode(code, request, entry, &mut scratch, &mut out);
+    metlog_formats::enter(code, request, entry, &mut scratch, &mut AcceptAll, &mut out);
+    metlog_formats::decode(code, request, entry, &mut scratch, &mut out);
     assert_eq!(out.rows.len() as u64, out.counts.facts);
     Outcome { accepted: out.counts.facts, rejected: out.counts.received - out.counts.facts }
 }
@@ -43,7 +43,7 @@ fn decode(code: u8, request: &[u8]) -> Outcome {
 fn outcome(code: u8, request: &[u8]) -> Outcome {
     let without_rules = decode(code, request);
     if code != zipkin::CODE {
-        let redacted = format::redact(code, request, &Permissive);
+        let redacted = metlog_formats::redact(code, request, &Permissive);
         let mut with_rules = decode(code, &redacted.datagram.unwrap());
         let rejected_by_redaction: u64 = redacted.rejected.iter().map(|(_, count)| count).sum();
         with_rules.rejected += rejected_by_redaction;
@@ -101,7 +101,7 @@ fn keeps_items_with_cut_characters_and_large_integers() {
             let request = transcode(signal, &[resource(signal, &odd, &odd, &item(&format!(",{odd}")))]).unwrap();
             assert_eq!(outcome(signal.code(), &request), Outcome { accepted: 3, rejected: 0 }, "{signal:?} {value}");
             let request = transcode(signal, &[resource_around(signal, &item(&format!(",{odd}")))]).unwrap();
-            let described = serde_json::to_string(&format::describe(signal.code(), &request).unwrap()).unwrap();
+            let described = serde_json::to_string(&metlog_formats::describe(signal.code(), &request).unwrap()).unwrap();
             assert!(described.contains(stored), "{signal:?} {value}: {described}");
         }
     }
@@ -162,5 +162,5 @@ fn zipkin_keeps_cut_characters_and_rejects_only_invalid_spans() {
     let list = format!("[{}]", odd.map(span).join(","));
     assert_eq!(zipkin::request::check_json(list.as_bytes()), Ok(()));
     assert_eq!(outcome(zipkin::CODE, list.as_bytes()), Outcome { accepted: 3, rejected: 1 });
-    assert!(format::describe(zipkin::CODE, list.as_bytes()).unwrap()[0].to_string().contains("great\u{fffd}"));
+    assert!(metlog_formats::describe(zipkin::CODE, list.as_bytes()).unwrap()[0].to_string().contains("great\u{fffd}"));
 }

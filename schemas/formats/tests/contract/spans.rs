@@ -7,12 +7,12 @@ use crate::any_trace;
 use any_trace::{flat, traces, write};
 use arrow::array::{Array, AsArray};
 use arrow::datatypes::{DataType, Int64Type};
-use metlog_schemas::span::proto::TracesData;
-use metlog_schemas::span::read::{Spans, Stored};
-use metlog_schemas::span::{
+use metlog_model::span::proto::TracesData;
+use metlog_model::span::read::{Spans, Stored};
+use metlog_model::span::{
     Refusal, SHARED_BYTES_MAX, SPAN_BYTES_MAX, SPAN_PARTS_MAX, SpanKind, SpanRow, SpanRows, Status, Value, otlp,
 };
-use metlog_schemas::table::Table;
+use metlog_model::table::Table;
 use proptest::prelude::*;
 
 /// The index of the string column `name` in the table `spans`.

@@ -2,10 +2,10 @@
 //! and becomes a row of `pings`. A single `Probe` becomes a row of `probes`.
 use arrow::array::{Array, AsArray};
 use arrow::datatypes::{Float64Type, Int64Type};
-use metlog_schemas::format::{self, Decoded, Entry, Scratch};
-use metlog_schemas::table::{RowBuilder, pings, probes};
-use metlog_schemas::wire::limits::{DATAGRAM_BYTES_DEFAULT, DATAGRAM_BYTES_MAX};
-use metlog_schemas::wire::v1::{Datagram, Encoder, Frame, Pair, Ping, Probe};
+use metlog_formats::{Decoded, Entry, Scratch};
+use metlog_model::table::{RowBuilder, pings, probes};
+use metlog_model::wire::limits::{DATAGRAM_BYTES_DEFAULT, DATAGRAM_BYTES_MAX};
+use metlog_model::wire::v1::{Datagram, Encoder, Frame, Pair, Ping, Probe};
 use proptest::prelude::*;
 
 const OPENED_AT: i64 = 1_700_000_000_000_000;
@@ -21,7 +21,7 @@ fn encoder(capacity: usize) -> Encoder {
 fn decode(bytes: &[u8]) -> Decoded {
     let mut scratch = Scratch::default();
     let mut out = Decoded::default();
-    format::decode(WIRE, bytes, Entry { index: 0, received_at: OPENED_AT }, &mut scratch, &mut out);
+    metlog_formats::decode(WIRE, bytes, Entry { index: 0, received_at: OPENED_AT }, &mut scratch, &mut out);
     out
 }
 

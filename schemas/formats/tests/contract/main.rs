@@ -1,4 +1,4 @@
-//! Tests the table definitions, the input formats and the example files through the public API of `metlog-schemas`.
+//! Tests the table definitions, the input formats and the example files.
 //! The tests are modules of one binary, because one binary links faster than a dozen.
 #![allow(clippy::unwrap_used)]
 

@@ -7,9 +7,9 @@
 //! `METLOG_WRITE_EXAMPLES=1 cargo test -p metlog-schemas --test contract ping_examples` writes the files.
 use crate::wire_example::{self, edit_frame, offset_of};
 
-use metlog_schemas::format::wire::{describe_ping, describe_probe};
-use metlog_schemas::wire::limits::DATAGRAM_BYTES_DEFAULT;
-use metlog_schemas::wire::v1::{Datagram, Draft, Encoder, Frame, Pair, Ping, Probe, Refusal};
+use metlog_formats::wire::{describe_ping, describe_probe};
+use metlog_model::wire::limits::DATAGRAM_BYTES_DEFAULT;
+use metlog_model::wire::v1::{Datagram, Draft, Encoder, Frame, Pair, Ping, Probe, Refusal};
 use serde_json::json;
 
 // The values in the header of every example. The time is in µs since 1970.

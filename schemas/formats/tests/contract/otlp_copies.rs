@@ -1,10 +1,10 @@
 //! Tests that the copies of an OTLP resource are part of a request's cost, and that nothing makes them without a limit.
 use crate::otlp::decode;
 use crate::otlp_odd_values::Permissive;
-use metlog_schemas::format::cost::{Terms, estimate};
-use metlog_schemas::format::otlp::{self, Signal, json};
-use metlog_schemas::format::{self, otlp_logs};
-use metlog_schemas::table::Table;
+use metlog_formats::cost::{Terms, estimate};
+use metlog_formats::otlp::{self, Signal, json};
+use metlog_formats::otlp_logs;
+use metlog_model::table::Table;
 use serde_json::{Value, json};
 
 const MEBIBYTE: usize = 1 << 20;
@@ -85,7 +85,10 @@ fn a_large_resource_of_points_is_held_once_and_charged_for_at_least_its_memory()
 fn a_request_is_not_described_with_a_gigabyte_of_copies() {
     for signal in [Signal::Logs, Signal::Metrics] {
         let request = request(signal, &[attribute("k", LARGE)], &[scope(signal, 1_000)]);
-        assert_eq!(format::describe(signal.code(), &request), Err("its 1000 items would take 1000 MiB".to_owned()));
+        assert_eq!(
+            metlog_formats::describe(signal.code(), &request),
+            Err("its 1000 items would take 1000 MiB".to_owned())
+        );
     }
 }
 
@@ -98,7 +101,7 @@ fn a_resource_is_not_copied_for_its_scopes() {
         let request = request(signal, &[attribute("service.name", 4 * MEBIBYTE)], &scopes);
         let out = decode(signal, &request);
         assert_eq!((out.counts.received, out.counts.facts), (3, 3), "{signal:?}");
-        let redacted = format::redact(signal.code(), &request, &Permissive);
+        let redacted = metlog_formats::redact(signal.code(), &request, &Permissive);
         assert_eq!(otlp::count(signal, &redacted.datagram.unwrap()), Ok(3), "{signal:?}");
         if signal == Signal::Logs {
             // The lines that a collector writes to a file are read in this way.
@@ -118,7 +121,7 @@ fn copies_of_a_service_name_for_privacy_rules_are_bounded() {
     // The rules see each record once, with the service's name and the type `log`.
     let name = attribute("service.name", MEBIBYTE - "log".len());
     let request = request(Signal::Logs, &[name], &[scope(Signal::Logs, 2_050)]);
-    let redacted = format::redact(Signal::Logs.code(), &request, &Permissive);
+    let redacted = metlog_formats::redact(Signal::Logs.code(), &request, &Permissive);
     assert_eq!(otlp::count(Signal::Logs, &redacted.datagram.unwrap()), Ok(2_048));
     assert_eq!(redacted.rejected, [("resource_too_large", 1); 2]);
 }

@@ -5,14 +5,14 @@
 use crate::any_trace;
 
 use any_trace::{flat, traces};
-use metlog_schemas::format::{self, DROPPED, Decoded, Entry, Redactor, Scratch};
-use metlog_schemas::span::proto::{AnyValue, KeyValue, TracesData, any_value};
-use metlog_schemas::span::read::{Attributes, Spans};
-use metlog_schemas::span::{SpanRows, otlp, redact};
-use metlog_schemas::wire::Message;
-use metlog_schemas::wire::limits::DATAGRAM_BYTES_DEFAULT;
-use metlog_schemas::wire::span::Value;
-use metlog_schemas::wire::v1::{Encoded, Encoder, SpanDraft};
+use metlog_formats::{DROPPED, Decoded, Entry, Redactor, Scratch};
+use metlog_model::span::proto::{AnyValue, KeyValue, TracesData, any_value};
+use metlog_model::span::read::{Attributes, Spans};
+use metlog_model::span::{SpanRows, otlp, redact};
+use metlog_model::wire::Message;
+use metlog_model::wire::limits::DATAGRAM_BYTES_DEFAULT;
+use metlog_model::wire::span::Value;
+use metlog_model::wire::v1::{Encoded, Encoder, SpanDraft};
 use proptest::prelude::*;
 use prost::Message as _;
 
@@ -95,7 +95,7 @@ fn datagram(service: &str) -> Vec<u8> {
 fn rows(datagram: &[u8]) -> Spans {
     let mut scratch = Scratch::default();
     let mut out = Decoded::default();
-    format::decode(WIRE, datagram, Entry { index: 0, received_at: 7 }, &mut scratch, &mut out);
+    metlog_formats::decode(WIRE, datagram, Entry { index: 0, received_at: 7 }, &mut scratch, &mut out);
     assert_eq!(out.counts.rejected, []);
     Spans::new(&out.rows.of::<SpanRows>().finish().unwrap()).unwrap()
 }
@@ -107,8 +107,8 @@ fn texts(attributes: Attributes<'_>) -> Vec<String> {
 
 #[test]
 fn a_redacted_wire_span_has_no_personal_data() {
-    assert_eq!(format::count(WIRE, &datagram("shop")), 1);
-    let redacted = format::redact(WIRE, &datagram("shop"), &Rules);
+    assert_eq!(metlog_formats::count(WIRE, &datagram("shop")), 1);
+    let redacted = metlog_formats::redact(WIRE, &datagram("shop"), &Rules);
     let kept = redacted.datagram.unwrap();
     assert_eq!(redacted.rejected, []);
     assert!(![SECRET, NUMBER].iter().any(|text| String::from_utf8_lossy(&kept).contains(text)));
@@ -123,11 +123,11 @@ fn a_redacted_wire_span_has_no_personal_data() {
     assert_eq!((event.name, texts(event.attributes)), ("(number)", vec!["(masked)".to_owned(), "true".to_owned()]));
     assert_eq!(texts(span.links().next().unwrap().attributes), ["(masked)", "true"]);
     // If a rule drops the span, an empty datagram remains, so that the datagram's sequence number is not lost.
-    let dropped = format::redact(WIRE, &datagram("secret"), &Rules);
+    let dropped = metlog_formats::redact(WIRE, &datagram("secret"), &Rules);
     assert_eq!(dropped.rejected, [(DROPPED, 1)]);
     assert_eq!(rows(&dropped.datagram.unwrap()).len(), 0);
     // A description lists the header and then the span, and gives each attribute as `[key, type, value]`.
-    let described = format::describe(WIRE, &datagram("shop")).unwrap();
+    let described = metlog_formats::describe(WIRE, &datagram("shop")).unwrap();
     let kept_attribute = &described[1]["attributes"][3];
     assert_eq!(kept_attribute[2], "7");
 }

@@ -1,11 +1,11 @@
 //! Helpers for property tests of spans: `traces` generates random OTLP traces, `write` turns traces into rows of
 //! `spans`, and `flat` gives traces a form in which they can be compared.
 #![allow(dead_code)]
-use metlog_schemas::span::proto::{
+use metlog_model::span::proto::{
     AnyValue, ArrayValue, Event, InstrumentationScope, KeyValue, KeyValueList, Link, Resource, ResourceSpans,
     ScopeSpans, Span, Status, TracesData, any_value::Value as Any,
 };
-use metlog_schemas::span::{Refusal, Set, SpanRow, SpanRows, Value, presence};
+use metlog_model::span::{Refusal, Set, SpanRow, SpanRows, Value, presence};
 use proptest::prelude::*;
 use prost::Message;
 

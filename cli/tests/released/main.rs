@@ -1,3 +1,0 @@
-//! Programs written against a release still compile. These tests pass by compiling.
-mod paths;
-mod signatures;
