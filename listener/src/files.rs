@@ -49,7 +49,6 @@ const NOTICES_MAX: usize = 100;
 /// The state of `[[listener.files]]`: what users see at `/api/files`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct FilesStatus {
     /// Each file, with the amount that is not in the journal yet.
     pub files: Vec<Lag>,
@@ -76,7 +75,6 @@ pub struct FilesStatus {
 
 /// The outcome of reading files once.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct FilesFinished {
     /// A summary of each file.
     pub summaries: Vec<Summary>,

@@ -77,11 +77,9 @@ pub use intake::scrape::{as_regex as scrape_regex, check_files as check_scrape_f
 pub use intake::server::{SERVERS, Server};
 pub use intake::submit::{Submit, Submitted};
 pub use intake::tls::{Renewal, Tls};
-#[doc(hidden)]
 pub use journal::cold::decode_compact_segment;
 pub use journal::cold::decode_segment;
 pub use journal::dump::decode;
-#[doc(hidden)]
 pub use kubernetes::node as kubernetes_node;
 pub use live::{Live, LiveEvent, LiveRows};
 pub use metlog_model::hot::{ColdSegment, HotRows};
@@ -211,13 +209,11 @@ impl Listener {
     }
 
     /// [`Listener::ledger`] as it is reported to users and peers, with the dates of its losses.
-    #[doc(hidden)]
     pub fn dated_ledger(&self) -> ledger::Ledger {
         self.inner.losses.dated_ledger()
     }
 
     /// Says which metrics fill which limit, if valid values found no room within the last day.
-    #[doc(hidden)]
     pub fn lack_of_room(&self) -> Option<String> {
         self.inner.losses.lack_of_room()
     }
@@ -247,7 +243,6 @@ impl Listener {
 
     /// The rows that are not in the store, in batches that may be [compact](metlog_model::streams). Blocks for a few ms
     /// at most.
-    #[doc(hidden)]
     pub fn compact_hot(&self) -> HotRows {
         self.inner.pipeline.compact_hot()
     }

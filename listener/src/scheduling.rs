@@ -11,7 +11,6 @@ const BULK_NICENESS: i32 = 10;
 const BULK_SLICE_NANOS: u64 = 100_000_000;
 
 /// Gives intake priority over the calling thread, and over the threads that the calling thread starts later.
-#[doc(hidden)]
 pub fn yield_to_intake() {
     Urgency::Bulk.apply();
 }

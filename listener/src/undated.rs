@@ -11,7 +11,6 @@ const SENDERS_MAX: usize = 100;
 /// The lines of one file or sender that got the time of reading, since the listener started.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Undated {
     /// A path, or a protocol and an address.
     pub source: String,

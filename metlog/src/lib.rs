@@ -141,8 +141,6 @@ pub use global::{
 #[cfg(feature = "tracing")]
 pub use layer::{LAYER_TYPE_DEFAULT, Layer};
 pub use message::{MessageBuilder, Value};
-#[doc(hidden)]
-pub use metlog_wire::span::SpanKind as Kind;
 pub use metlog_wire::span::{SpanKind, Status, Value as SpanValue};
 pub use metlog_wire::v1::{Pair, Ping, Probe};
 pub use metlog_wire::{Message, Severity};

@@ -23,7 +23,6 @@ use tokio::task::JoinSet;
 const ONLY_SPANS: &str = "accepts spans but does not serve queries: configure [access] first";
 
 /// One of the server's own routes, which a sub-path would hide.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct HiddenRoute(pub String);
 
@@ -63,7 +62,6 @@ impl Server {
     }
 
     /// Sets the tags that the paths of Graphite's API leave out.
-    #[doc(hidden)]
     pub fn with_omitted_tags(self, omitted_tags: OmittedTags) -> Server {
         Server { omitted_tags, ..self }
     }
@@ -77,7 +75,6 @@ impl Server {
     ///
     /// # Errors
     /// A route that lies below the sub-path. A request for it could not be told from one that has the sub-path.
-    #[doc(hidden)]
     pub fn serve_under(&mut self, sub_path: SubPath) -> Result<(), HiddenRoute> {
         let api: Value = serde_json::from_str(openapi_document()).unwrap_or_default();
         let of_api = api["paths"].as_object().into_iter().flat_map(|paths| paths.keys().map(String::as_str));

@@ -81,10 +81,6 @@ pub struct Memory {
     batches: Arc<Mutex<Batches>>,
 }
 
-// Programs may use a `Memory` inside `catch_unwind`, which a `parking_lot` lock would otherwise prevent.
-impl std::panic::RefUnwindSafe for Memory {}
-impl std::panic::UnwindSafe for Memory {}
-
 impl Memory {
     /// The stored batches, sorted by listener and segment.
     pub fn batches(&self) -> Vec<Batch> {

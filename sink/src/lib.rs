@@ -145,7 +145,6 @@ pub enum Role {
 }
 
 /// The kind of destination that a sink has, which decides what the sink needs besides a segment's rows.
-#[doc(hidden)]
 #[derive(Debug)]
 pub enum Destination<'s> {
     /// The sink takes segments in the journal's encoding, instead of batches.
@@ -165,7 +164,6 @@ pub trait Sink: Send {
     /// The sink's name in the configuration, in metrics and in receipts.
     fn name(&self) -> &'static str;
     /// True if the sink accepts [compact](metlog_model::streams) batches, whose rows share their common fields.
-    #[doc(hidden)]
     fn takes_compact_rows(&self) -> bool {
         false
     }
@@ -194,17 +192,14 @@ pub trait Sink: Send {
         Ok(None)
     }
     /// Returns `Some` for the forward sink, which takes segments in the journal's encoding instead of batches.
-    #[doc(hidden)]
     fn as_forward(&mut self) -> Option<&mut forward::Forward> {
         None
     }
     /// How the sink must be given segments.
-    #[doc(hidden)]
     fn destination(&mut self) -> Destination<'_> {
         self.as_forward().map_or(Destination::Other, Destination::Gateways)
     }
     /// Returns `Some` for a store that can also take the batches of other listeners, as a gateway's store does.
-    #[doc(hidden)]
     fn relay(&self) -> Option<parquet::Relay> {
         None
     }

@@ -161,7 +161,6 @@ impl Bulk {
 
     /// Creates a collector that writes the fields which records share only once per datagram, in the format of
     /// [`metlog_formats::streams`].
-    #[doc(hidden)]
     pub fn with_streams(hostname: &str) -> Bulk {
         Bulk { has_streams: true, ..Bulk::new(hostname) }
     }
@@ -214,7 +213,6 @@ impl Bulk {
     }
 
     /// The approximate memory of everything added, in which consecutive messages share their stream.
-    #[doc(hidden)]
     pub fn held_bytes(&self) -> usize {
         self.bytes - self.saved_bytes
     }

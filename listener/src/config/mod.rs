@@ -88,7 +88,6 @@ impl Config {
 
 /// Optional settings: see [`Listener::start_with`](crate::Listener::start_with).
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Options {
     /// The log files to follow.
     pub files: Vec<metlog_logs::files::Input>,
@@ -155,7 +154,6 @@ impl Options {
 
 /// The settings for following systemd's journal.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct JournaldConfig {
     /// The directory of the journal files; `None` for this host's own journal.
     pub directory: Option<PathBuf>,
@@ -167,7 +165,6 @@ pub struct JournaldConfig {
 
 /// How to reach the Kubernetes API.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct KubernetesConfig {
     /// The node whose pods are watched.
     pub node: String,

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 /// Pages of metrics that are scraped with the same settings.
 #[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
 pub struct ScrapeJob {
     /// The URL of each page, and the labels of its series. No two targets of a listener may have the same labels.
     pub targets: Vec<(Url, Target)>,

@@ -14,7 +14,6 @@ impl crate::Listener {
     /// Returns a function that journals samples, and ends once they are on disk. After an error, some may be stored.
     ///
     /// The limit on active series does not apply, so that results never take the room of a sender's series.
-    #[doc(hidden)]
     pub fn derived_samples(&self) -> impl Fn(Vec<OwnSample>) -> BoxFuture<'static, Result<(), String>> + use<> {
         let submit = self.inner.submit.clone();
         move |samples| {

@@ -253,7 +253,6 @@ impl Builder {
     }
 
     /// Begins a record of datagrams whose rows all get these fields.
-    #[doc(hidden)]
     pub fn begin_with(&mut self, code: u8, constants: &[(String, String)]) {
         if constants.is_empty() {
             return self.begin(code);

@@ -26,9 +26,6 @@ pub struct Reserve {
     tried_at: Mutex<Option<Instant>>,
 }
 
-// Programs may use a `Reserve` inside `catch_unwind`, which a `parking_lot` lock would otherwise prevent.
-impl std::panic::RefUnwindSafe for Reserve {}
-
 /// True if the disk is full or the user's quota is used up.
 fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)

@@ -127,20 +127,17 @@ fn is_same(one: &Target, other: &Target) -> bool {
 
 impl Rule {
     /// Limits the rule to the rows of a service, and to those of the logger with the same name.
-    #[doc(hidden)]
     #[must_use]
     pub fn for_service(self, service: &str) -> Rule {
         Rule { logger: Some(format!("{SERVICE_MARK}{service}")), ..self }
     }
 
     /// The name of the logger or service that the rule is limited to.
-    #[doc(hidden)]
     pub fn owner(&self) -> Option<&str> {
         self.logger.as_deref().map(|name| name.strip_prefix(SERVICE_MARK).unwrap_or(name))
     }
 
     /// Whether the rule comes from [`Rule::for_service`].
-    #[doc(hidden)]
     pub fn is_for_service(&self) -> bool {
         self.logger.as_ref().is_some_and(|name| name.starts_with(SERVICE_MARK))
     }

@@ -16,7 +16,6 @@ mod spans;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
 pub use headers::blind_to_syslog_text;
 pub(crate) use rewriter::{Buffers, Rewriter, Rewritten};
 
@@ -37,7 +36,6 @@ pub type Fields = Vec<(String, String)>;
 
 /// The rules and constant fields of a listener.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Settings {
     /// The rules, in order. Each rule sees a row as the earlier rules have left it.
     pub rules: Vec<Rule>,
@@ -49,7 +47,6 @@ pub struct Settings {
 
 /// A filter, and the actions for the messages or spans that it selects. The actions run in the order of these fields.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Rule {
     /// The name under which the rows that this rule drops are counted.
     pub name: String,
@@ -58,7 +55,6 @@ pub struct Rule {
     /// True if the selected rows are dropped and counted as filtered. No other action is then applied.
     pub drops: bool,
     /// True if the rule also drops a message of syslog or journald that only a level or a field in its text selects.
-    #[doc(hidden)]
     pub sees_syslog_text: bool,
     /// A pattern whose named groups become fields. In a message, a group `severity` that holds a valid severity sets
     /// the severity instead.
@@ -138,7 +134,6 @@ pub struct Rules {
 
 /// The result of trying the rules on one message.
 #[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
 pub struct Trial {
     /// The names of the rules that selected the message.
     pub selected_by: Vec<String>,

@@ -34,9 +34,6 @@ pub struct Sampling {
     pub(super) adaptive: Option<Mutex<Adaptive>>,
 }
 
-// Programs may use a `Sampling` inside `catch_unwind`, which a `parking_lot` lock would otherwise prevent.
-impl std::panic::RefUnwindSafe for Sampling {}
-
 impl Sampling {
     /// Reads the strategies file and the state saved in the data folder.
     ///

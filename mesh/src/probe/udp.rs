@@ -110,9 +110,6 @@ pub struct Prober {
     identity: u64,
 }
 
-// Programs may use a `Prober` inside `catch_unwind`, which a `parking_lot` lock would otherwise prevent.
-impl std::panic::RefUnwindSafe for Prober {}
-
 impl Prober {
     /// Binds this many sockets, on ports starting at `first_port`, or on free ports if that is 0.
     ///

@@ -202,7 +202,6 @@ impl Filter {
     }
 
     /// Like [`Filter::select`], but with other rules for services than this process's.
-    #[doc(hidden)]
     pub fn select_with(&self, batch: &RecordBatch, services: &service::Rules) -> Result<BooleanArray, ArrowError> {
         match &self.wanted {
             None => Ok(vec![true; batch.num_rows()].into()),

@@ -138,7 +138,6 @@ impl Rules {
     }
 
     /// [`of_messages`], by these rules.
-    #[doc(hidden)]
     pub fn of_messages<'a>(
         &'a self,
         loggers: &'a StringArray,
@@ -148,7 +147,6 @@ impl Rules {
     }
 
     /// [`of_all_series`], by these rules.
-    #[doc(hidden)]
     pub fn of_all_series(&self, names: &StringArray, tags: &ArrayRef) -> Result<ListArray, ArrowError> {
         let mut lists = ListBuilder::new(StringBuilder::new()).with_field(Field::new("element", DataType::Utf8, true));
         let mut services = Vec::new();

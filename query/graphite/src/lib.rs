@@ -107,7 +107,6 @@ pub fn router(pool: Arc<Pool>, config: Config) -> Router {
 }
 
 /// Like [`router`], with paths that leave out some tags. These should equal the Graphite sink's.
-#[doc(hidden)]
 pub fn router_omitting(pool: Arc<Pool>, config: Config, omitted_tags: OmittedTags) -> Router {
     let idle_after_seconds = config.idle_after.as_secs() as i64;
     let state = Graphite { pool, names: Arc::new(Names::new(config.naming, omitted_tags)), idle_after_seconds };

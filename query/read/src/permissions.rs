@@ -85,14 +85,12 @@ impl Permissions {
     }
 
     /// The same user as a member of these groups.
-    #[doc(hidden)]
     #[must_use]
     pub fn in_groups(self, groups: BTreeSet<String>) -> Permissions {
         Permissions { groups, ..self }
     }
 
     /// The groups that the permissions come from.
-    #[doc(hidden)]
     pub fn groups(&self) -> &BTreeSet<String> {
         &self.groups
     }
@@ -112,14 +110,12 @@ impl Permissions {
     }
 
     /// The same user, asking through a server that has these rules for services.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_services(self, services: Option<Arc<Rules>>) -> Permissions {
         Permissions { services, ..self }
     }
 
     /// The rules for services by which this user's permissions and filters apply.
-    #[doc(hidden)]
     pub fn services(&self) -> &Rules {
         self.services.as_deref().unwrap_or(service::rules())
     }

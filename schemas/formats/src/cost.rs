@@ -31,7 +31,6 @@ const FORMER_COPIES_BYTES_MAX: usize = 256 << 20;
 
 /// The memory that decoding some datagrams takes, in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Cost {
     /// The number of messages, spans or data points. Complete only if the cost exceeds the limit that was given.
     pub items: usize,

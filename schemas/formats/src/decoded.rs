@@ -295,7 +295,6 @@ impl Decoded {
     }
 
     /// Adds `samples` to the open window, for a record whose timers were sent as the statsd type `types`.
-    #[doc(hidden)]
     pub fn settle_typed(&mut self, types: TimerTypes, state: &mut impl InOrder, entry: Entry) {
         let mut samples = std::mem::take(&mut self.samples);
         for sample in samples.drain(..) {

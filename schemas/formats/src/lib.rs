@@ -17,11 +17,9 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod arrival;
-#[doc(hidden)]
 pub mod cost;
 mod decoded;
 mod describe;
-#[doc(hidden)]
 pub mod edit;
 mod fate;
 mod grammar;
@@ -33,13 +31,11 @@ pub mod otlp_logs;
 pub mod otlp_metrics;
 pub mod otlp_traces;
 pub mod prometheus;
-#[cfg(feature = "samples")]
 pub mod remote_write;
 mod sample;
 pub mod scribe;
 pub mod spans;
 pub mod statsd;
-#[doc(hidden)]
 pub mod streams;
 pub mod syslog;
 pub mod thrift;
@@ -130,7 +126,6 @@ pub trait Format {
 
     /// Adds the memory that decoding the datagram takes. A format must replace this method if a few bytes of a large
     /// input can become a row, or if its rows repeat a part of the input.
-    #[doc(hidden)]
     fn weigh(datagram: &[u8], scale: &mut cost::Scale<'_>) {
         scale.cost.own += datagram.len();
         if scale.is_exact {
@@ -344,7 +339,7 @@ formats! {
     oslo_metrics: OsloMetrics,
     syslog: Syslog,
     streams: Streams,
-    #[cfg(feature = "samples")] remote_write: RemoteWrite,
+    remote_write: RemoteWrite,
     #[cfg(feature = "toy")] toy: ToyLines,
 }
 
@@ -362,7 +357,6 @@ pub struct Options {
 /// written with, because its messages were counted, and perhaps acknowledged, under those rules.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 #[serde(from = "u32", into = "u32")]
-#[non_exhaustive]
 pub enum Revision {
     /// Each value of a statsd line is decoded separately, names are ASCII, and `|T` is ignored. A cumulative series has
     /// a single total, regardless of its start time and scope, and a summary is not treated as cumulative.
@@ -377,7 +371,6 @@ pub enum Revision {
     Fourth,
     /// The current rules, as each format's documentation describes them.
     #[default]
-    #[doc(hidden)]
     Fifth,
 }
 

@@ -14,14 +14,11 @@ use std::sync::Arc;
 
 /// The directory in the warehouse where each listener stores its announcement. The directory is beside the tables,
 /// where other query engines do not look.
-#[doc(hidden)]
 pub const ANNOUNCEMENTS: &str = "listeners";
 /// How late a row may arrive at a listener, in µs, without the listener having to store a new announcement.
-#[doc(hidden)]
 pub const LATENESS_MICROS: i64 = 5 * 60 * SECOND;
 
 /// The key of a listener's announcement.
-#[doc(hidden)]
 pub fn announcement_key(listener: &str) -> String {
     format!("{ANNOUNCEMENTS}/{listener}.json")
 }
@@ -134,7 +131,6 @@ impl ListenerRow {
 /// What a server has done for distributed queries since it started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ServerWork {
     /// The attempts at the server's own queries that it has spread over several servers.
     pub coordinated: u64,
@@ -149,7 +145,6 @@ pub struct ServerWork {
 /// One server that takes part in distributed queries.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ServerRow {
     /// The server's configured name, which need not be unique.
     pub name: String,
@@ -174,7 +169,6 @@ impl ServerRow {
 /// The servers that take part in distributed queries.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ServersStatus {
     /// The servers, sorted by name and address.
     pub servers: Vec<ServerRow>,

@@ -17,11 +17,9 @@ pub mod duration;
 pub mod fleet;
 pub mod hot;
 pub mod key_numbers;
-#[doc(hidden)]
 pub mod losses;
 pub mod merge_status;
 pub mod object_path;
-#[doc(hidden)]
 pub mod omitted_tags;
 mod packed;
 pub mod privacy;

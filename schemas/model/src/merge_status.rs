@@ -15,7 +15,6 @@ const SILENCE_SECONDS_MAX: i64 = 30 * 60;
 /// The latest report of a warehouse's compactors.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct MergeStatus {
     /// The tables that have more to merge than fits in one round, by name.
     pub backlogs: BTreeMap<String, Backlog>,
@@ -30,7 +29,6 @@ pub struct MergeStatus {
 /// The originals of a table that wait to be merged. Sizes are in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Backlog {
     /// When the backlog was measured, in µs since 1970 UTC.
     pub updated_at: i64,

@@ -10,20 +10,16 @@ use crate::time::Hour;
 pub const LISTENER_BYTES_MAX: usize = 64;
 
 /// The name that stands in place of a listener's name in the keys of merged objects.
-#[doc(hidden)]
 pub const MERGED: &str = "metlog.merged";
 
 /// The names that stand in place of a listener's name in the keys of guards. One name sorts first and the other last,
 /// so a listing that runs during a replacement sees at least one guard.
-#[doc(hidden)]
 pub const GUARDS: [&str; 2] = ["0.metlog.guard", "zzzz.metlog.guard"];
 
 /// The suffix of a [`recovered_name`].
-#[doc(hidden)]
 pub const RECOVERED: &str = ".recovered";
 
 /// The directory in which merged objects wait until they replace their inputs.
-#[doc(hidden)]
 pub const COPIES: &str = "merged";
 
 /// Hive's name for the partition of rows whose value is null.
@@ -97,7 +93,6 @@ pub fn is_listener_name(name: &str) -> bool {
 
 /// The listener name in the keys of objects with recovered rows. Such rows could not be stored at first and were set
 /// aside, so the usual keys of their journal segment are not available to them.
-#[doc(hidden)]
 pub fn recovered_name(listener: &str) -> String {
     format!("{}{RECOVERED}", &listener[..listener.floor_char_boundary(LISTENER_BYTES_MAX - RECOVERED.len())])
 }

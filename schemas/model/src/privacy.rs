@@ -26,7 +26,6 @@ pub trait Redactor {
     fn covers_tag(&self, key: &str) -> bool;
 
     /// Is told of a series' label that stays as it is, because [`Redactor::covers_tag`] is false for its key.
-    #[doc(hidden)]
     fn note_label(&self, _key: &str, _value: &str) {}
 
     /// True if the rules treat each field independently. That holds if [`Redactor::message`] selects messages only by
@@ -48,13 +47,11 @@ const STORED_TYPE_MARK: &str = "\0";
 
 /// Adds the type that the row will have, to a message that stands for a span or an OTLP log record. The message's own
 /// type may differ from it: that of an OTLP span is its name.
-#[doc(hidden)]
 pub fn with_stored_type(message: Message, r#type: &str) -> Message {
     Message { env_version: [STORED_TYPE_MARK, r#type].concat(), ..message }
 }
 
 /// The type that [`with_stored_type`] has added.
-#[doc(hidden)]
 pub fn stored_type(message: &Message) -> Option<&str> {
     message.env_version.strip_prefix(STORED_TYPE_MARK)
 }
@@ -72,7 +69,6 @@ pub struct Redacted {
 
 impl Redacted {
     /// The result for a datagram that is refused as a whole.
-    #[doc(hidden)]
     pub fn refused(reason: &'static str) -> Redacted {
         Redacted { rejected: vec![(reason, 1)], ..Redacted::default() }
     }

@@ -97,7 +97,6 @@ impl MessageRows {
     }
 
     /// Starts a journal record, whose messages will keep their order when sorted by `timestamp, received_at`.
-    #[doc(hidden)]
     pub fn keep_order_of_record(&mut self) {
         self.order = Some(Order { previous: i64::MIN, delay_micros: 0 });
         self.streams.forget_unused();
@@ -105,13 +104,11 @@ impl MessageRows {
 
     /// Sets fields that are added to all later rows. A row's own field takes precedence over a constant with the same
     /// key. Call this before [`MessageRows::stream`].
-    #[doc(hidden)]
     pub fn set_constants(&mut self, fields: &[(String, String)]) {
         self.streams.set_constants(fields);
     }
 
     /// Finds or creates the [stream](crate::streams) with these fields, for [`Row::share`].
-    #[doc(hidden)]
     pub fn stream<'f>(&mut self, fields: impl Iterator<Item = (&'f str, &'f str)> + Clone) -> StreamId {
         self.streams.find_or_add(fields)
     }
@@ -153,7 +150,6 @@ impl MessageRows {
     }
 
     /// Starts a row with a message from a wire datagram.
-    #[doc(hidden)]
     #[inline(always)]
     pub fn begin_view(&mut self, view: &MessageView<'_>) -> Row<'_> {
         let mut row = self.begin();
@@ -232,7 +228,6 @@ pub struct Row<'r> {
     next_suffix: usize,
     /// The positions, counted from the row's first field, of the fields that came from a JSON message's `fields`
     /// object. A JSON message's unknown top-level keys become fields too, but lie outside this range.
-    #[doc(hidden)]
     pub own_fields: std::ops::Range<usize>,
     stream: Option<StreamId>,
 }
@@ -266,7 +261,6 @@ impl Row<'_> {
     }
 
     /// Gives the row a stream. The stream's fields come after the row's own.
-    #[doc(hidden)]
     #[inline]
     pub fn share(&mut self, stream: StreamId) {
         self.stream = Some(stream);
@@ -329,7 +323,6 @@ impl Row<'_> {
     }
 
     /// Keeps only the first `count` fields.
-    #[doc(hidden)]
     pub fn truncate_fields(&mut self, count: usize) {
         let first = self.fields().start;
         self.keys.truncate(&mut self.rows.keys, first, count);
@@ -337,13 +330,11 @@ impl Row<'_> {
     }
 
     /// Key and value bytes so far, for enforcing limits; only the difference between two calls is meaningful.
-    #[doc(hidden)]
     pub fn field_bytes(&self) -> usize {
         self.rows.keys.bytes.len() + self.rows.values.bytes.len()
     }
 
     /// The number of fields in the row so far.
-    #[doc(hidden)]
     pub fn field_count(&self) -> usize {
         self.fields().len()
     }

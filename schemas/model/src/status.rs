@@ -82,7 +82,6 @@ pub const FILTERED: &str = "filtered:";
 const RUN: &str = "recent_loss:";
 
 /// The losses of one [kind](crate::losses::Kind) since the last whole day without any.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Run {
@@ -93,7 +92,6 @@ pub struct Run {
 }
 
 /// Adds the run of the kind with this name to a ledger.
-#[doc(hidden)]
 pub fn set_run(ledger: &mut Ledger, name: &str, run: Run) {
     ledger.rejected_by_reason.insert(format!("{RUN}count:{name}"), run.count);
     ledger.rejected_by_reason.insert(format!("{RUN}last_at:{name}"), run.last_at.max(0).cast_unsigned());
@@ -219,7 +217,6 @@ impl Ledger {
     }
 
     /// The same as `rejected`.
-    #[doc(hidden)]
     pub fn rejected_sum(&self) -> u64 {
         self.rejected
     }

@@ -26,7 +26,6 @@ const NAMES_MAX: usize = 3;
 /// The settings of a listener that decide where its metrics end up.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Profile {
     /// The host name in the listener's rows of `metrics`.
     pub hostname: String,
@@ -79,7 +78,6 @@ impl Profile {
 
 /// A listener's state with its profile.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct KnownListener {
     /// The listener's row in the fleet's status.
     pub row: ListenerRow,
@@ -90,7 +88,6 @@ pub struct KnownListener {
 /// Which listeners overwrite each other's points, because they use the same paths (series names) in one carbon.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Overwriting {
     /// A sentence for each such listener.
     pub problems: Vec<String>,

@@ -124,7 +124,6 @@ impl Ports {
     }
 
     /// Makes the HTTP addresses work under a sub-path of a proxy's site.
-    #[doc(hidden)]
     pub fn serve_under(&mut self, sub_path: SubPath) {
         self.sub_path = Some(sub_path);
     }

@@ -4,8 +4,6 @@
 //! `describe` turns the result into the [`Incident`] that pages, alerts and the API share. One such run is called a
 //! *judgement*. Between judgements, the caller keeps a [`Memory`], which records what was usual before each long
 //! incident.
-//!
-//! This crate is internal: its API may change in any release.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 mod describe;
 mod judge;

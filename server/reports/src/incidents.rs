@@ -221,7 +221,6 @@ impl Reader<'_> {
 
 impl Prepared {
     /// Says what the table `:incidents` lacks, if the query uses it with too long a range.
-    #[doc(hidden)]
     pub fn incidents_left_out(&self, now: Micros) -> Option<String> {
         metlog_incidents::left_out(&(self.range.start..self.range.end), now).filter(|_| is_read_by(&self.filled.sql))
     }

@@ -1,7 +1,5 @@
 //! The logic of reports, without their web pages: what users save, the parameters and time range of a report, the
 //! queries of charts, and alerts.
-//!
-//! This crate is internal: its API may change in any release, except where `metlog_web` re-exports it.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 pub mod alert;
 pub mod bucket;

@@ -131,7 +131,6 @@ impl Range {
     }
 
     /// True for a range that begins with a word such as `yesterday`.
-    #[doc(hidden)]
     pub fn is_named(&self) -> bool {
         named(&self.from).is_some()
     }

@@ -1,13 +1,11 @@
 //! Keeps the released paths of items that were renamed or moved to `metlog_reports`. Items are listed one by one, so
 //! that everything else stays internal.
 
-#[doc(hidden)]
 pub use crate::{query::ViewError as Fault, request::RequestContext as Visit};
 pub use metlog_reports::range::{Micros, Range, Zone};
 pub use metlog_reports::saved::Library;
 
 /// The former path of [`crate::request`].
-#[doc(hidden)]
 pub mod visit {
     pub use crate::request::{RequestContext as Visit, address, pairs, segment};
 }

@@ -292,7 +292,6 @@ impl RequestContext {
     }
 
     /// The former name of [`RequestContext::query`].
-    #[doc(hidden)]
     pub async fn ask(&self, sql: &str) -> Result<ResultSet, ViewError> {
         self.query(sql).await
     }

@@ -67,10 +67,6 @@ pub struct Watch {
     merging: OnceLock<Receiver<MergeStatus>>,
 }
 
-// Programs might use a `Watch` inside `catch_unwind`, which a `parking_lot` lock would otherwise prevent.
-impl std::panic::RefUnwindSafe for Watch {}
-impl std::panic::UnwindSafe for Watch {}
-
 impl Watch {
     /// Starts sampling a listener, until the last reference to the result is dropped. Must be called in a Tokio
     /// runtime.

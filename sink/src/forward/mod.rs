@@ -10,10 +10,8 @@
 //! ID to that name. `Owner` holds the name and the ID. The sink also sends reports on the host's status, which a
 //! gateway writes to the warehouse as the host's announcement to other listeners.
 mod gateways;
-#[doc(hidden)]
 pub mod protocol;
 
-#[doc(hidden)]
 pub use gateways::{Checked, Refused, Token};
 
 use crate::parquet::owner::{REMOTE_TIMEOUT, Registry};
@@ -44,7 +42,6 @@ const NOT_SETTLED: &str = "the listener's name is not settled";
 
 /// The gateways to which segments are sent, and how.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct Config {
     /// The URLs of the gateways' `listener.http`. All must have the same warehouse.
     pub gateways: Vec<String>,
@@ -136,14 +133,12 @@ impl Forward {
     }
 
     /// The data directory whose segments this sink sends.
-    #[doc(hidden)]
     pub fn owner(&self) -> Option<&Owner> {
         self.owner.as_ref()
     }
 
     /// Asks a gateway to keep a checkpoint: how far the host had read its logs at the end of a stored segment. Only a
     /// restore needs the checkpoint, so a failure is just logged.
-    #[doc(hidden)]
     #[boxed]
     pub async fn save_checkpoint(&mut self, checkpoint: String) {
         if !self.saves_checkpoints || checkpoint.len() > checkpoint::BYTES_MAX {
@@ -162,7 +157,6 @@ impl Forward {
     ///
     /// # Errors
     /// If no gateway sends them.
-    #[doc(hidden)]
     #[boxed]
     pub async fn checkpoints(&self) -> Result<Vec<String>, SinkError> {
         let Some(owner) = &self.owner else { return Ok(Vec::new()) };
@@ -175,7 +169,6 @@ impl Forward {
     ///
     /// # Errors
     /// If the name is not settled, or the data directory cannot be written.
-    #[doc(hidden)]
     #[boxed]
     pub async fn rename<'s>(&'s mut self, last_segment: u64) -> Result<&'s str, SinkError> {
         let owner = self.owner.as_mut().ok_or_else(|| SinkError::retry(NOT_SETTLED))?;
@@ -189,7 +182,6 @@ impl Forward {
     }
 
     /// Checks every gateway, and returns each URL with its result.
-    #[doc(hidden)]
     #[boxed]
     pub async fn check_each(&self) -> Vec<(String, Checked)> {
         self.gateways.check_each().await
@@ -200,7 +192,6 @@ impl Forward {
     ///
     /// # Errors
     /// If no gateway has confirmed the segment. Part of the segment may be stored, and sending it again is safe.
-    #[doc(hidden)]
     #[boxed]
     pub async fn send(&mut self, segment: Bytes, messages: u64) -> Result<(), Refused> {
         let unsent = |message: String| Refused { kinds: vec![Kind::Other], message };
@@ -216,7 +207,6 @@ impl Forward {
     }
 
     /// The reporter that keeps the fleet informed about this host, or `None` if reports are turned off.
-    #[doc(hidden)]
     pub fn reporter(&self) -> Option<Reporter> {
         let interval = self.report_interval?;
         Some(Reporter {
@@ -258,7 +248,6 @@ impl Sink for Forward {
 }
 
 /// Sends a host's status reports to its gateways, which announce the host to the fleet.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Reporter {
     gateways: Gateways,
@@ -284,7 +273,6 @@ impl Reporter {
 }
 
 /// An empty in-memory store, which stands in for the warehouse in a process that has none.
-#[doc(hidden)]
 pub fn empty_store() -> metlog_store::Store {
     let objects = std::sync::Arc::new(object_store::memory::InMemory::new());
     metlog_store::Store { objects, prefix: object_store::path::Path::default(), folder: None }

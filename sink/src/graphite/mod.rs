@@ -118,7 +118,6 @@ impl Graphite {
     }
 
     /// Sets the tags that paths leave out.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_omitted_tags(self, omitted_tags: OmittedTags) -> Graphite {
         Graphite { omitted_tags, ..self }

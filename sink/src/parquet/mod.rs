@@ -32,15 +32,11 @@ mod tests;
 mod traces;
 
 pub use crate::compat::parquet::*;
-#[doc(hidden)]
 pub use admit::{History, Origin, Unstored};
 pub use metlog_store::parquet::Config;
 pub use owner::Owner;
-#[doc(hidden)]
 pub use owner::{ClaimError, Stored};
-#[doc(hidden)]
 pub use register::Fingerprint;
-#[doc(hidden)]
 pub use relay::{Host, Presence, Relay};
 
 use crate::{Batch, Destination, Receipt, Role, Sink, SinkError, in_background};
@@ -117,7 +113,6 @@ impl Parquet {
     ///
     /// # Errors
     /// [`Unstored`].
-    #[doc(hidden)]
     #[boxed]
     pub async fn store(&mut self, batch: &Batch, origin: &Origin) -> Result<Receipt, Unstored> {
         if has_rows(batch) {
@@ -143,7 +138,6 @@ impl Parquet {
     }
 
     /// The data directory whose segments this sink stores.
-    #[doc(hidden)]
     pub fn owner(&self) -> Option<&Owner> {
         self.owner.as_ref()
     }
@@ -152,7 +146,6 @@ impl Parquet {
     ///
     /// # Errors
     /// If the store fails.
-    #[doc(hidden)]
     #[boxed]
     pub async fn checkpoints(&self) -> Result<Vec<String>, SinkError> {
         let Some(owner) = &self.owner else { return Ok(Vec::new()) };
@@ -172,7 +165,6 @@ impl Parquet {
     ///
     /// # Errors
     /// If the store fails.
-    #[doc(hidden)]
     #[boxed]
     pub async fn report_missing(&mut self) -> Result<(), SinkError> {
         if !self.has_reported_missing
@@ -188,7 +180,6 @@ impl Parquet {
     ///
     /// # Errors
     /// If the store fails.
-    #[doc(hidden)]
     #[boxed]
     pub async fn is_used(&self, segment: u64) -> Result<bool, SinkError> {
         let Some(owner) = &self.owner else { return Ok(false) };
@@ -201,7 +192,6 @@ impl Parquet {
     ///
     /// # Errors
     /// If there is no owner, or its data directory cannot be written.
-    #[doc(hidden)]
     #[boxed]
     pub async fn rename<'s>(&'s mut self, last_segment: u64) -> Result<&'s str, SinkError> {
         let owner = self.owner.as_mut().ok_or_else(|| SinkError::retry(Unstored::Reused))?;
@@ -211,7 +201,6 @@ impl Parquet {
     }
 
     /// Whether the warehouse is a local directory, where requests cost nothing.
-    #[doc(hidden)]
     pub fn is_local(&self) -> bool {
         self.writer.store().folder.is_some()
     }
@@ -373,7 +362,6 @@ fn encode(
 ///
 /// # Errors
 /// If the rows cannot be encoded.
-#[doc(hidden)]
 pub fn encode_only(batch: &Batch, config: &Config) -> Result<usize, SinkError> {
     let mut bytes = 0;
     for rows in objects::rows_of(batch).map_err(SinkError::set_aside)? {

@@ -18,8 +18,6 @@
 //!
 //! In the types of the `toml` crate, a `DeTable` is a parsed table, a `DeValue` is a parsed value, and `Spanned` adds a
 //! *span*, which is the range of bytes in the file.
-//!
-//! This crate is internal: its API may change in any release.
 pub mod value;
 pub mod yaml;
 

@@ -72,9 +72,6 @@ struct Inner {
     reserving: Mutex<()>,
 }
 
-// Programs may use a `Budget` inside `catch_unwind`, which a `parking_lot` lock would otherwise prevent.
-impl std::panic::RefUnwindSafe for Inner {}
-
 /// The budget. Clones share the same state.
 #[derive(Debug, Clone)]
 pub struct Budget(Arc<Inner>);

@@ -1,8 +1,6 @@
 //! Run-time utilities that metlog's processes share: the memory budget (`budget`), retry delays (`backoff`), safe
 //! replacement of files (`atomic_file`), errors with their causes (`error`), the processes' own metrics as text
 //! (`exposition`), the HTTP API's description (`openapi`), and the log of an outage (`outage`).
-//!
-//! This crate is internal: its API may change in any release, except where a published crate re-exports it.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 #[cfg(unix)]

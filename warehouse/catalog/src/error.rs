@@ -4,7 +4,6 @@ use metlog_model::table::Table;
 
 /// Why an operation on the warehouse failed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// A request to the store failed.
     #[error(transparent)]

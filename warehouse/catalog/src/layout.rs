@@ -42,7 +42,6 @@ pub struct Day(pub i64);
 
 impl Day {
     /// Stands for the unknown partition in the catalog. Earlier releases ignore the manifests of this day.
-    #[doc(hidden)]
     pub const UNPARTITIONED: Day = Day(-1);
 
     /// The day's 24 hours, in order.

@@ -4,7 +4,6 @@ use std::fmt;
 
 /// What is wrong with an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Defect {
     /// The object is gone, although metlog did not delete it.
     Missing,
@@ -18,7 +17,6 @@ pub enum Defect {
 
 /// An object whose defect may make a query miss or repeat rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Loss {
     /// The object's path in the table.
     pub path: ObjectPath,

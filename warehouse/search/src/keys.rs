@@ -57,7 +57,6 @@ impl Keys {
 
     /// Returns a key maker for the map entries with this name. `under(name).item(value)` equals `entry(name, value)`,
     /// but the name is hashed only once for any number of values.
-    #[doc(hidden)]
     pub fn under(&self, name: &str) -> Keys {
         Keys::with_seed(self.item(name.split_once('#').map_or(name, |(name, _)| name)))
     }
@@ -68,7 +67,6 @@ impl Keys {
     }
 
     /// Calls `add` with the keys of only the IDs in a text, and replaces `shape` with the text's [shape](crate::shape).
-    #[doc(hidden)]
     #[inline]
     pub fn ids(&mut self, text: &str, shape: &mut Vec<u8>, mut add: impl FnMut(u64)) {
         let mut scanner = std::mem::take(&mut self.scanner);

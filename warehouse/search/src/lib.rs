@@ -36,7 +36,6 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 mod column;
 pub mod dimensions;
-#[doc(hidden)]
 pub mod embedded;
 pub mod fields;
 pub mod hybrid;
@@ -50,9 +49,7 @@ pub mod tally;
 mod tests;
 
 pub use column::Column;
-#[doc(hidden)]
 pub use numbers::parse as parse_number;
-#[doc(hidden)]
 pub use postings::Postings;
 
 use serde::{Deserialize, Serialize};
@@ -67,7 +64,6 @@ pub const TEXT: &str = "payload";
 /// The rows per block in an index that is stored in a separate file. A block is the unit that a search can skip.
 pub const BLOCK_ROWS: usize = 1_024;
 /// The fewest rows that get an index. Scanning fewer rows is as fast as reading an index.
-#[doc(hidden)]
 pub const ROWS_MIN: usize = 2_048;
 
 /// What an index holds, and where.
@@ -171,14 +167,12 @@ impl Section {
     }
 
     /// The number of rows per block.
-    #[doc(hidden)]
     pub fn block_rows(&self) -> usize {
         if self.is_embedded() { embedded::BLOCK_ROWS } else { BLOCK_ROWS }
     }
 
     /// True if the section is stored inside its object. Such a section has keys only for the IDs in a text, not for the
     /// whole text.
-    #[doc(hidden)]
     pub fn is_embedded(&self) -> bool {
         self.start.is_some()
     }
@@ -213,7 +207,6 @@ impl Section {
 
     /// If a field is stored once for each stream instead of each row, returns the byte range of the column with each
     /// row's stream. [`Section::decode_by_stream`] needs both columns.
-    #[doc(hidden)]
     pub fn streams(&self, name: &str, key: &str) -> Option<Range<u64>> {
         find(&self.columns, name, Some(key)).filter(|column| column.is_by_stream)?;
         Some(self.placed(self.map(name)?.streams.as_ref()?))
@@ -259,7 +252,6 @@ impl Section {
 
     /// Decodes a column that has a code for each stream, and expands it to a code for each row. `streams` is the
     /// decoded column at [`Section::streams`].
-    #[doc(hidden)]
     pub fn decode_by_stream(&self, bytes: &[u8], start: u64, mut streams: Column) -> Option<Column> {
         let Column { values, codes } = Column::decode(self.verified(bytes, start)?, streams.values.len())?;
         streams.codes.iter_mut().for_each(|code| *code = codes[*code as usize]);

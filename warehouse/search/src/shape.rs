@@ -175,7 +175,6 @@ pub fn preserves(literal: &str) -> bool {
 
 /// Returns fragments of a search's literal: if a text contains the literal, the text's shape contains each fragment.
 /// For example, `user 17 from 10.0.0.1` gives `"user "` and `" from "`.
-#[doc(hidden)]
 pub fn fragments(literal: &str) -> impl Iterator<Item = &str> {
     let is_hex = |letter: char| letter.is_ascii_hexdigit();
     let between_numbers = literal.split(|letter: char| letter.is_ascii_digit());

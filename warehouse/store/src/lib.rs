@@ -1,8 +1,6 @@
 //! The object store, and the conventions that the writers and readers of a *warehouse* share: the directory or bucket
 //! with the stored tables.
 //!
-//! This crate is internal: its API may change in any release, except where `metlog_sink` re-exports it.
-//!
 //! | module | purpose |
 //! |---|---|
 //! | `open` | opens the store of a URL |

@@ -1,8 +1,6 @@
 //! Writes the Parquet objects of a warehouse, for the sink, which stores new rows, and the compactor, which merges
 //! them.
 //!
-//! This crate is internal: its API may change in any release.
-//!
 //! [`order`] sorts rows without moving them, `group` writes one row group, `encode` encodes string columns, and `index`
 //! builds a row group's section of the search index. [`Writer`] assembles an object from new and copied row groups.
 //!

@@ -45,7 +45,6 @@ struct Content {
 
 /// Why files must be read again from the start.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Outdated {
     /// A file that was read is no longer in the set.
     #[error("{0} is no longer among the files")]

@@ -9,7 +9,6 @@ use std::sync::LazyLock;
 
 /// Identifies a container by the names in the path of its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ContainerName<'n> {
     /// The pod's namespace.
     pub namespace: &'n str,
@@ -23,7 +22,6 @@ pub struct ContainerName<'n> {
 
 /// The fields and settings that Kubernetes supplies for a container's log.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Container {
     /// The fields to add to each of the container's messages.
     pub fields: Fields,

@@ -16,7 +16,6 @@ const MARGIN_BYTES: u64 = 256 << 10;
 
 /// Which of the messages that exist before the first scan are read. Messages written later are always read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Start {
     /// All existing messages.
     #[default]

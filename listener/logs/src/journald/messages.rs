@@ -20,7 +20,6 @@ const FRAMES: [&str; 4] = ["\nTraceback (most recent call last)", "\n\tat ", "\n
 
 /// Which entries become messages; by default all.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Selection {
     /// If not empty, only the entries of these units are selected. The suffix `.service` may be left out.
     pub units: Vec<Pattern>,

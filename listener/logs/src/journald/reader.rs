@@ -43,7 +43,6 @@ const FORGET_AFTER: Duration = Duration::from_secs(3_600);
 
 /// A file with entries to read.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Unread {
     /// The open file. Its path may have changed by now.
     pub file: File,
@@ -143,7 +142,6 @@ impl Journal {
     }
 
     /// Sets whether messages get a [mark](crate::parse::marked_priority) for rules.
-    #[doc(hidden)]
     pub fn mark_headers(&mut self, is_on: bool) {
         self.messages.calls.marks_headers = is_on;
     }

@@ -6,7 +6,6 @@ use crate::record::Fields;
 /// The user's names for the parts of a structured line: keys of JSON or logfmt, with dots for nested keys, or names in
 /// a table's header. A line that lacks a named key is read by the usual keys, and counted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Keys {
     /// The key of the time.
     pub time: Option<String>,

@@ -42,14 +42,12 @@ pub use options::{Format, Multiline, Options, UnknownFormat, UnknownMultiline};
 pub(crate) use plan::{Plan, Progress};
 pub(crate) use read::mark_header;
 pub use read::unpacked;
-#[doc(hidden)]
 pub use read::{SyslogParser, marked_priority};
 pub use severity::{Scale, UnknownScale};
 pub use shared::{SIMILAR_FIELD, SIMILAR_SEPARATOR};
 pub(crate) use survey::Planner;
 pub(crate) use time::{Calendar, Days};
 pub use time::{Time, TimeReader, UnknownZone, Zone, since_1970};
-#[doc(hidden)]
 pub use trace::guessed_parts;
 
 use crate::docker;

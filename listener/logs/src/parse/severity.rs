@@ -154,7 +154,6 @@ pub fn from_priority(text: &str) -> Option<Severity> {
 /// A scale of numeric levels, named after the library that defines it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Scale {
     /// From 0 for emergencies to 7 for debugging.
     Syslog,

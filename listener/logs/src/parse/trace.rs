@@ -279,7 +279,6 @@ impl Trace {
 }
 
 /// For each run of lines that a joiner would only have guessed to belong to this message, the text from that run on.
-#[doc(hidden)]
 pub fn guessed_parts(message: &str) -> Vec<&str> {
     let Some((first_line, mut rest)) = message.split_once('\n') else { return Vec::new() };
     let times = TimeReader::new(None, Zone::default());

@@ -16,7 +16,6 @@ mod single;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
 pub use labels::StreamLabels;
 
 use crate::lines::LINE_BYTES_MAX;
@@ -113,7 +112,6 @@ impl Relay {
 
     /// Parses a line that has both its own `labels` and those of its `stream`. `time` is the shipper's timestamp, in µs
     /// since 1970 UTC. If two labels fit one column equally well, the line's label wins.
-    #[doc(hidden)]
     pub fn line_of_stream<'l>(
         &mut self,
         line: &str,

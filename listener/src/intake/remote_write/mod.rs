@@ -82,10 +82,6 @@ async fn write(
     mut request: Request,
 ) -> Result<(u64, Response), Failure> {
     config.allow_any(request.headers(), wall_seconds())?;
-    if metlog_formats::name(CODE).is_none() {
-        let why = "this program was built without the feature `samples` of metlog-schemas";
-        return Ok((0, refusal(StatusCode::NOT_FOUND, why)));
-    }
     let version = version(request.headers()).ok_or(Failure::Unsupported(CONTENT_TYPES))?;
     // Snappy is the protocol's default. zstd is accepted too, because vmagent prefers it.
     let encoding = request.headers_mut().entry(header::CONTENT_ENCODING).or_insert(HeaderValue::from_static("snappy"));

@@ -176,7 +176,6 @@ impl crate::Listener {
     }
 
     /// Replaces the problems of the files from which the targets come. They are logged, and shown in the status.
-    #[doc(hidden)]
     pub fn set_target_file_problems(&self, problems: Vec<String>) {
         self.inner.problems.set((Level::Warning, "target files"), problems);
     }

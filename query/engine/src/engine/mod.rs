@@ -251,7 +251,6 @@ impl Engine {
     }
 
     /// Returns a number that only queries of one [`crate::Round`] have in common, and `None` outside a round.
-    #[doc(hidden)]
     pub fn round_number(&self) -> Option<u64> {
         self.basis_number
     }

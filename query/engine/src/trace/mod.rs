@@ -12,7 +12,6 @@ mod model;
 pub mod otlp;
 pub mod tree;
 
-#[doc(hidden)]
 pub use ids::from_base64;
 pub use ids::{SpanId, TraceId};
 pub use model::{Attribute, Event, Link, Resource, Scope, Span, SpanKind, Status, Trace, Value, value_of};

@@ -104,7 +104,6 @@ impl Default for PoolConfig {
 
 /// What a pool knows about the store, besides how to open the store.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct StoreOptions {
     /// The directory of the warehouse, if that is on a local disk; see [`crate::Engine::with_directory`].
     pub directory: Option<PathBuf>,

@@ -54,10 +54,6 @@ impl SharedBasis {
     }
 }
 
-/// The snapshot is set only once, so a panic cannot leave a basis half changed. This keeps [`super::Query`] unwind
-/// safe.
-impl std::panic::RefUnwindSafe for SharedBasis {}
-
 impl fmt::Debug for SharedBasis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("SharedBasis").field(&self.number).finish()

@@ -58,7 +58,6 @@ pub fn write_out_among(table: Table, typed: &str, known: &[String]) -> String {
 
 /// Like [`write_out`], for a search that a file holds. A comparison in the filter language keeps its meaning there, so
 /// the `*` of `fields.route=/api/*` is no wildcard.
-#[doc(hidden)]
 pub fn write_out_saved(table: Table, typed: &str) -> String {
     translate(table, typed, |comparison| {
         let is_plain = !comparison.is_respelled

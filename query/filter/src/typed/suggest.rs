@@ -19,7 +19,6 @@ const COLOURS: &str = r"(\x1b\[[0-9;:]*[mK])*";
 
 /// Why a filter probably does not mean what was intended.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Hint {
     /// The explanation for the user, in one or two sentences.
     pub message: &'static str,
@@ -29,7 +28,6 @@ pub struct Hint {
 
 /// A looser filter to try when the original found nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Alternative {
     /// How this filter differs from the original.
     pub difference: Difference,

@@ -34,7 +34,6 @@ pub struct Selection {
 
 impl Selection {
     /// Adds a pushdown. Peers that support pushdowns apply it before the filters.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_pushdown(mut self, pushdown: &Pushdown) -> Selection {
         self.filters.extend(serde_json::to_string(pushdown).ok().map(|json| format!("{PUSHDOWN_PREFIX}{json}")));

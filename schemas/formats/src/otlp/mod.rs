@@ -15,7 +15,6 @@ pub mod messages;
 pub(crate) mod nested;
 pub mod proto;
 mod redact;
-#[doc(hidden)]
 pub mod slices;
 pub mod value;
 

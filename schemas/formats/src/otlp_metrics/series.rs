@@ -277,7 +277,6 @@ impl Series {
 impl SeriesId<'_> {
     /// True if the series may be another program's total, which goes on when its reporter restarts with a new start
     /// time. That holds for a receiver of the Collector, and for a sender that is no SDK and names a fixed instance.
-    #[doc(hidden)]
     pub fn may_be_relayed(&self) -> bool {
         let is_receiver = |scope: &str| scope.starts_with("otelcol/") || scope.contains("/receiver/");
         let names_instance = self.tag("service.instance.id").is_some();

@@ -12,11 +12,9 @@
 //!   unchanged, `Receiver::remember` is then given the encoded bytes of its labels.
 //! - When a request of version 1.0 has the same bytes again, `Receiver::admit_again` recognises the bytes, and the
 //!   series is copied without parsing its labels.
-// Without the feature `samples`, nothing decodes the requests that this module writes.
-#![cfg_attr(not(feature = "samples"), allow(dead_code))]
 pub(super) mod messages;
 pub mod scrape;
-#[cfg(all(test, feature = "samples"))]
+#[cfg(test)]
 mod tests;
 
 use super::Counts;
@@ -47,7 +45,6 @@ pub(super) const OUT_OF_RANGE: &str = "timestamp_out_of_range";
 
 /// The protobuf message of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Version {
     /// `prometheus.WriteRequest`
     First,
@@ -57,7 +54,6 @@ pub enum Version {
 
 /// Why a request is refused as a whole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Invalid {
     /// The request is not the protobuf message that its sender declared.
     Malformed,
@@ -110,7 +106,6 @@ pub trait Receiver {
 
 /// The parts of a request to journal, and the counts of the rejected parts.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Prepared {
     /// A request of the format [`CODE`] with the samples; empty if there are none.
     pub samples: Vec<u8>,
@@ -145,7 +140,6 @@ pub fn prepare(version: Version, request: &[u8], receiver: &mut impl Receiver) -
 }
 
 /// Like [`prepare`], but gives up as soon as the rows exceed `bytes_max`, if that is less than [`ROW_BYTES_MAX`].
-#[doc(hidden)]
 pub fn prepare_within(
     version: Version,
     request: &[u8],
@@ -186,11 +180,9 @@ pub fn prepare_within(
 }
 
 /// A sample that this process has made: valid labels, a time in ms, and a value or `None` for a staleness marker.
-#[doc(hidden)]
 pub type OwnSample = (BTreeMap<String, String>, i64, Option<f64>);
 
 /// Writes samples as a request of the format [`CODE`].
-#[doc(hidden)]
 pub fn encode(samples: &[OwnSample]) -> Vec<u8> {
     let mut request = Vec::new();
     for (labels, milliseconds, value) in samples {

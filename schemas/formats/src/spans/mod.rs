@@ -98,7 +98,6 @@ pub(crate) fn edit(datagram: &[u8], judge: Judge<'_>) -> Redacted {
 ///
 /// # Errors
 /// If the datagram is not a list, or `visit` fails.
-#[doc(hidden)]
 pub fn each_slice(
     datagram: &[u8],
     constant_bytes: usize,

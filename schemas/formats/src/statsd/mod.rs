@@ -115,7 +115,6 @@ pub trait Lines {
     /// Receives a rejected line.
     fn bad(&mut self, line: &[u8], reason: Reason);
     /// Receives a line whose name was cut at a colon, after the line's values.
-    #[doc(hidden)]
     fn colon_in_name(&mut self, line: &[u8]) {
         self.bad(line, Reason::BadValue);
     }

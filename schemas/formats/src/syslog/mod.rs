@@ -98,7 +98,6 @@ fn message(datagram: &[u8]) -> Result<Message, &'static str> {
 }
 
 /// The text of a message from a socket, without a length before it or a line end after it.
-#[doc(hidden)]
 pub fn text_of(message: &[u8]) -> Cow<'_, str> {
     let bytes = frames::without_length(message);
     let end = bytes.iter().rposition(|byte| !b"\n\r\0".contains(byte)).map_or(0, |last| last + 1);

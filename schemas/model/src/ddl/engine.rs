@@ -2,7 +2,6 @@
 
 /// A query engine that statements can be generated for. Unlike [`Dialect`], this enum may get more variants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Engine {
     /// Hive before version 4, and anything else that reads Parquet with Hive's library.
     Hive,

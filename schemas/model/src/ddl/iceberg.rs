@@ -10,7 +10,6 @@ pub const ICEBERG_CURRENT_METADATA: &str = "v0.metadata.json";
 
 /// Why there are no statements for the Iceberg export.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum IcebergError {
     /// The engine has no SQL for an existing Iceberg table.
     #[error("{} cannot declare an existing Iceberg table; use hive4, spark, trino or duckdb", .0.name())]

@@ -22,7 +22,6 @@ use std::collections::HashMap;
 // Programs may use `together` and `Left`, so both stay available as aliases. `together` is hidden from the
 // documentation because the function that it re-exports is.
 pub use redact_fields as together;
-#[doc(hidden)]
 pub type Left = RedactedValues;
 
 /// The message type under which rules see a span.
@@ -47,7 +46,6 @@ type RedactedValues = HashMap<(String, String), Option<String>>;
 ///
 /// # Errors
 /// Why the whole message must be refused.
-#[doc(hidden)]
 pub fn redact_fields(
     rules: &dyn Redactor,
     mut message: Message,
@@ -68,7 +66,6 @@ pub fn redact_fields(
 ///
 /// # Errors
 /// The first error of `redact`.
-#[doc(hidden)]
 pub fn redact_trace_state(
     state: &str,
     mut redact: impl FnMut(&str) -> Result<String, &'static str>,

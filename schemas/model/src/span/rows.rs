@@ -298,20 +298,17 @@ impl SpanRows {
 
 impl SpanRows {
     /// Resets the count of copied resource and scope bytes, which is limited per journal record.
-    #[doc(hidden)]
     pub fn reset_shared_bytes(&mut self) {
         self.shared_bytes = 0;
     }
 
     /// Lifts the limit on copied resource and scope bytes, for a caller that has made sure that the rows fit in memory.
-    #[doc(hidden)]
     pub fn set_charged(&mut self, is_charged: bool) {
         self.is_charged = is_charged;
     }
 
     /// Sets attributes that are added to all later resources. A resource's own attribute takes precedence over a
     /// constant with the same key.
-    #[doc(hidden)]
     pub fn set_constants(&mut self, attributes: &[(String, String)]) {
         attributes.clone_into(&mut self.constants);
     }

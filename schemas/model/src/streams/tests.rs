@@ -185,7 +185,6 @@ fn rows_index_the_streams_of_their_batch() {
 
 /// A compact batch with one sample for each of `series_count` series, whose labels take 1,000 bytes each. All batches
 /// from one builder share a dictionary of the series' texts.
-#[cfg(feature = "samples")]
 fn scrape(rows: &mut crate::table::samples::Rows, series_count: usize) -> RecordBatch {
     let labels = "x".repeat(1_000);
     let timestamp = 1;
@@ -197,7 +196,6 @@ fn scrape(rows: &mut crate::table::samples::Rows, series_count: usize) -> Record
     rows.finish_compact().unwrap()
 }
 
-#[cfg(feature = "samples")]
 #[test]
 fn a_shared_dictionary_counts_once_and_for_no_more_than_copies_would() {
     let mut rows = crate::table::samples::Rows::default();

@@ -32,7 +32,6 @@ pub trait RowBuilder: Any + Send + Debug {
     fn finish(&mut self) -> Result<RecordBatch, ArrowError>;
 
     /// Drains the rows into one batch, which may be compact.
-    #[doc(hidden)]
     fn finish_compact(&mut self) -> Result<RecordBatch, ArrowError> {
         self.finish()
     }
@@ -116,7 +115,6 @@ impl Builders {
     }
 
     /// Drains the rows into batches, which may be compact; `None` for a table without rows.
-    #[doc(hidden)]
     pub fn compact_batches(&mut self) -> Result<TableMap<Option<RecordBatch>>, ArrowError> {
         self.drain(|builder| builder.finish_compact())
     }

@@ -48,7 +48,6 @@ impl TableMap<Vec<RecordBatch>> {
     ///
     /// # Errors
     /// If [`expand`] fails for a batch.
-    #[doc(hidden)]
     pub fn expand(&mut self) -> Result<(), ArrowError> {
         for batch in self.0.iter_mut().flatten() {
             *batch = expand(batch)?;

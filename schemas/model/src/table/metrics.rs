@@ -25,7 +25,6 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 /// Points share the tags of a resource that has more text than this. A smaller resource is simply copied to each row.
-#[doc(hidden)]
 pub const COPIED_RESOURCE_BYTES_MAX: usize = 1_024;
 
 /// See [`super::Table::definition`].
@@ -165,7 +164,6 @@ pub struct Row<'a> {
 
 /// Returns the sorted `tags`, plus each of the `constants` whose key the tags lack. Constants are tags that the
 /// listener is configured to add to every row. The result is sorted too.
-#[doc(hidden)]
 pub fn with_constants<'t>(tags: &'t [(String, String)], constants: &[(String, String)]) -> Cow<'t, [(String, String)]> {
     let mut merged = Cow::Borrowed(tags);
     for (key, value) in constants {
@@ -268,7 +266,6 @@ impl MetricRows {
 
     /// Sets tags that are added to all later rows, except rows from a window. A row's own tag takes precedence over a
     /// constant with the same key.
-    #[doc(hidden)]
     pub fn set_constants(&mut self, tags: &[(String, String)]) {
         tags.clone_into(&mut self.constants);
     }
@@ -280,7 +277,6 @@ impl MetricRows {
 
     /// Appends a row that did not come from a window, with the sender's quantiles as pairs of a rank from 0 to 1 and a
     /// value. If the row came from OTLP, `point` holds the details that the row's columns lack.
-    #[doc(hidden)]
     pub fn push_point(&mut self, row: &Row<'_>, quantiles: &[(f64, f64)], point: Option<SentPoint<'_>>) {
         let at_rank = |wanted: f64| quantiles.iter().find(|(rank, _)| *rank == wanted).map(|(_, value)| *value);
         self.timestamp.push(row.time);

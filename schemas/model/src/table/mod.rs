@@ -12,9 +12,7 @@ pub mod messages;
 pub mod metrics;
 pub mod pings;
 pub mod probes;
-#[cfg(feature = "samples")]
 pub mod sample_metadata;
-#[cfg(feature = "samples")]
 pub mod samples;
 pub mod spans;
 #[cfg(feature = "toy")]
@@ -77,8 +75,8 @@ tables! {
     spans: Spans,
     pings: Pings,
     probes: Probes,
-    #[cfg(feature = "samples")] samples: Samples,
-    #[cfg(feature = "samples")] sample_metadata: SampleMetadata,
+    samples: Samples,
+    sample_metadata: SampleMetadata,
     #[cfg(feature = "toy")] toy: Toy,
 }
 

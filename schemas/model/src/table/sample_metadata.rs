@@ -31,7 +31,6 @@ pub struct Rows {
 
 impl Rows {
     /// Appends a row. `texts` holds the columns `name`, `type`, `help` and `unit`.
-    #[doc(hidden)]
     pub fn push(&mut self, timestamp: i64, texts: [&str; 4]) {
         self.timestamp.push(timestamp);
         for (column, text) in self.texts.iter_mut().zip(texts) {

@@ -93,7 +93,6 @@ impl Rows {
     }
 
     /// Appends a row of a series that has no key. `texts` holds the same columns as for [`Rows::add_series`], in UTF-8.
-    #[doc(hidden)]
     pub fn push(&mut self, timestamp: i64, texts: [&[u8]; 4], value: Option<f64>) {
         let texts = texts.map(String::from_utf8_lossy);
         let series = self.add_series(b"", texts.each_ref().map(|text| &**text));

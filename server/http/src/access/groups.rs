@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The groups that have access.
 #[derive(Debug, Clone, Default, PartialEq)]
-#[non_exhaustive]
 pub struct Groups {
     /// The header that lists a user's groups, in lower case.
     pub header: String,

@@ -199,7 +199,6 @@ impl Peer {
     }
 
     /// Like [`Peer::calls_from`], for the calls in one `environment` if that is given.
-    #[doc(hidden)]
     pub fn calls_in(&self, caller: &str, environment: Option<&str>) -> Option<Figures> {
         let own =
             self.calls.get(caller)?.iter().filter(|(it, _)| environment.is_none_or(|name| it.environment == name));
@@ -217,7 +216,6 @@ pub struct System {
     /// The start of the requested time range. The baseline uses the same time of day on earlier days.
     pub judged_from: Micros,
     /// The end of the requested time range, if that goes on after `observed`.
-    #[doc(hidden)]
     pub asked_until: Micros,
     /// True if rows may be missing, so that nothing can be called silent.
     pub is_partial: bool,

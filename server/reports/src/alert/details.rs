@@ -100,7 +100,6 @@ impl Details {
     }
 
     /// Returns a note for each template that cannot work for any alert.
-    #[doc(hidden)]
     pub fn template_notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
         self.describe(BTreeMap::new(), &mut notes);

@@ -40,7 +40,6 @@ async fn latest(store: &Store) -> Option<Erasure> {
 
 impl Alerts {
     /// Keeps the history clear of the rows that are erased from this warehouse. Needs a Tokio runtime.
-    #[doc(hidden)]
     pub fn follow_erasures(self: &Arc<Alerts>, store: Store) {
         let alerts = Arc::downgrade(self);
         tokio::spawn(async move {

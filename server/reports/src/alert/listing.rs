@@ -54,7 +54,6 @@ fn alert(rule: &str, tracked: &Tracked) -> Value {
 
 impl Alerts {
     /// Returns the groups with the rules that this user may see.
-    #[doc(hidden)]
     pub fn prometheus_groups(&self, user: &Permissions) -> Vec<Value> {
         let details = self.details.lock().clone();
         let mut alerting = BTreeMap::new();

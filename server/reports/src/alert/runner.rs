@@ -81,7 +81,6 @@ pub struct Seen {
 
 impl Seen {
     /// Summarises a rule's state, with the alerts that `is_listed` accepts.
-    #[doc(hidden)]
     pub fn from_state(rule: &str, known: &RuleState, is_listed: fn(&Tracked) -> bool) -> Seen {
         Seen {
             rule: rule.to_owned(),
@@ -207,7 +206,6 @@ impl Alerts {
     }
 
     /// Like [`Alerts::start_with_receivers`], with labels for all alerts, and a place for the results of recording rules.
-    #[doc(hidden)]
     pub fn start_with_labels(
         config: Config,
         pool: Arc<Pool>,
@@ -240,7 +238,6 @@ impl Alerts {
     }
 
     /// Replaces the labels for all alerts.
-    #[doc(hidden)]
     pub fn set_labels(&self, labels: Labels) {
         *self.labels.lock() = labels;
     }
@@ -295,13 +292,11 @@ impl Alerts {
     }
 
     /// Returns the owner of a saved rule in words, such as `group shop`.
-    #[doc(hidden)]
     pub fn owner_of(&self, rule: &str) -> Option<String> {
         Some(self.saved_rules.origin(rule)?.owner?.to_string())
     }
 
     /// Returns true for a rule that was saved in the web UI, and so can be edited there.
-    #[doc(hidden)]
     pub fn is_saved(&self, rule: &str) -> bool {
         self.saved_rules.contains(rule)
     }

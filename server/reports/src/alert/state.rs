@@ -139,7 +139,6 @@ pub struct Context {
     pub threshold: Option<String>,
     /// The unit of the value and the threshold, or the empty string.
     #[serde(default, skip_serializing_if = "String::is_empty")]
-    #[doc(hidden)]
     pub unit: String,
     /// The time range that the alert's link opens.
     pub range: [Micros; 2],
@@ -266,7 +265,6 @@ pub struct RuleState {
     pub value: Option<f64>,
     /// The unit of the value and the threshold, or the empty string.
     #[serde(skip_serializing_if = "String::is_empty")]
-    #[doc(hidden)]
     pub unit: String,
     /// The rule's alerts, keyed by their serialised labels, title, severity and receiver.
     pub alerts: BTreeMap<String, Tracked>,

@@ -50,7 +50,6 @@ pub struct Origin {
     pub author: Option<String>,
     /// `None` if the item was saved by an earlier release, or on a server without users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[doc(hidden)]
     pub owner: Option<Owner>,
     /// The item's loggers; `None` means all. The file has those of the time of saving. In an [`Item`] from the library,
     /// they are the owner's present ones, if an owner has access.

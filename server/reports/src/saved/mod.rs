@@ -59,7 +59,6 @@ pub enum Error {
     OtherLoggers,
     /// The user may not choose this owner, or there is no such owner.
     #[error("The owner must be you or one of your groups. An administrator can choose any that has access.")]
-    #[doc(hidden)]
     OtherOwner,
     /// Someone else changed the item in the meantime. Holds the current version.
     #[error("Someone else changed it while you were editing.")]
@@ -219,7 +218,6 @@ impl Library {
     }
 
     /// Like [`Library::create`], with an origin from [`Library::next_origin`].
-    #[doc(hidden)]
     #[boxed]
     pub async fn create_from(
         &self,
@@ -255,7 +253,6 @@ impl Library {
     }
 
     /// Like [`Library::change`]. `owner` is the ID of the item's next owner, if the user has chosen one.
-    #[doc(hidden)]
     #[boxed]
     pub async fn change_with_owner(
         &self,

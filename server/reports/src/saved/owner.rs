@@ -12,7 +12,6 @@ use std::sync::Arc;
 
 impl Library {
     /// Gives the library the users and groups of its server. Without them, no item gets an owner.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_owners(self, owners: Arc<dyn Owners>) -> Library {
         Library { owners: Some(owners), ..self }
@@ -61,7 +60,6 @@ impl Library {
     }
 
     /// Returns the loggers that an item's rule reads, or would read if it ran. `None` means all.
-    #[doc(hidden)]
     pub fn loggers_of_rule(&self, origin: &Origin) -> Option<BTreeSet<String>> {
         match self.permissions_of_rule(origin, |name| self.owners()?.of_author(name)) {
             Ok(permissions) => permissions.loggers().cloned(),
@@ -70,14 +68,12 @@ impl Library {
     }
 
     /// True if the server has users, but none of them owns the item, so that its loggers follow nobody's.
-    #[doc(hidden)]
     pub fn lacks_owner(&self, origin: &Origin) -> bool {
         self.owners().is_some() && self.owners_permissions(origin).is_none()
     }
 
     /// Returns the loggers that an item's rule lacks, of those that the user may read. For a user who may read all,
     /// these are the loggers of the teams that can see the rule.
-    #[doc(hidden)]
     pub fn lacking_loggers(&self, origin: &Origin, user: &Permissions) -> BTreeSet<String> {
         let Some((owners, read)) = self.owners().zip(self.loggers_of_rule(origin)) else { return BTreeSet::new() };
         let mut teams = vec![user.clone()];
@@ -92,7 +88,6 @@ impl Library {
     ///
     /// An item that lacks an owner goes to the user only if that cannot take it away from a team: the user has exactly
     /// its loggers, or has saved it before and is restricted to one team.
-    #[doc(hidden)]
     pub fn default_owner(&self, before: Option<&Origin>, by: &Permissions) -> Option<Owner> {
         let own = self.owners().and(Owner::from_user(by));
         let Some(before) = before else { return own };
@@ -106,7 +101,6 @@ impl Library {
 
     /// Returns the owners that the user may give an item, with the default one first if there is one. An administrator
     /// may choose anybody, and others themselves or one of their groups.
-    #[doc(hidden)]
     pub fn possible_owners(&self, before: Option<&Origin>, by: &Permissions) -> Vec<Owner> {
         let Some(owners) = self.owners() else { return Vec::new() };
         let others = match by.is_admin() {
@@ -120,7 +114,6 @@ impl Library {
     ///
     /// # Errors
     /// If the user may not choose that owner.
-    #[doc(hidden)]
     pub fn next_origin(
         &self,
         before: Option<&Origin>,

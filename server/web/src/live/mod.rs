@@ -30,7 +30,6 @@ pub trait Live: Send + Sync {
     }
 
     /// Says which metrics fill which limit, if valid values found no room within the last day.
-    #[doc(hidden)]
     fn lack_of_room(&self) -> Option<String> {
         None
     }

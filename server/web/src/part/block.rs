@@ -79,7 +79,6 @@ pub fn error(error: &ViewError) -> Markup {
     }
 }
 
-#[doc(hidden)]
 pub use self::error as fault;
 
 /// The classes that identify a [`partial`] banner.

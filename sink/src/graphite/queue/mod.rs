@@ -73,9 +73,6 @@ pub struct Queue {
     pub(super) failed_at: AtomicI64,
 }
 
-// Programs may use the Graphite sink inside `catch_unwind`, which a `parking_lot` lock would otherwise prevent.
-impl std::panic::RefUnwindSafe for Queue {}
-
 impl Queue {
     /// Opens the queue in `directory`, with any parcels that an earlier process left. The parcels may take `bytes_max`
     /// of disk space.

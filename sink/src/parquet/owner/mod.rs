@@ -197,7 +197,6 @@ impl Owner {
     }
 
     /// Whether a segment in the directory's journal was begun under a former name.
-    #[doc(hidden)]
     pub fn history(&self, segment: u64) -> History {
         // Use the name under which the segment began, because every twin with a copy of the segment knows that name.
         let former = self.record.former.iter().find(|former| segment <= former.last_segment);
@@ -205,7 +204,6 @@ impl Owner {
     }
 
     /// True if this process has found the directory to be restored, reverted or cloned.
-    #[doc(hidden)]
     pub fn is_restored(&self) -> bool {
         self.abandoned_name().is_some()
     }

@@ -106,9 +106,6 @@ impl Default for ManifestCache {
     }
 }
 
-// The locks guard only caches, which stay usable after a panic.
-impl std::panic::RefUnwindSafe for ManifestCache {}
-
 impl ManifestCache {
     /// Returns a whole manifest. `listed` has its version number and file, and `None` gives an empty manifest.
     pub async fn load(&self, storage: &Storage, listed: Option<(u64, &ObjectMeta)>) -> Result<Arc<Manifest>> {

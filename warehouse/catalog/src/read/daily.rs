@@ -39,7 +39,6 @@ struct Daily {
 
 /// A daily object that is read in place of some of its parts.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Substitute {
     /// The daily object. The partition in its path is the hour of its first part.
     pub object: Object,

@@ -63,9 +63,6 @@ pub struct Catalog {
     epochs: Mutex<TableMap<u64>>,
 }
 
-// Programs may use a `Catalog` inside `catch_unwind`, which a `parking_lot` lock would otherwise prevent.
-impl std::panic::RefUnwindSafe for Catalog {}
-
 impl Catalog {
     /// Creates the catalog of the warehouse at `prefix` in its store. For a local warehouse, also pass the `directory`,
     /// whose modification times let readers notice at once even a change that has no marker.

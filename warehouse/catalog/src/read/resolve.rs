@@ -77,7 +77,6 @@ impl From<&Listed> for Object {
 
 /// The objects that a query must read, and the losses.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct FoundObjects {
     /// The objects to read, sorted by path.
     pub objects: Vec<Object>,

@@ -42,7 +42,6 @@ const ALIVE_MICROS_MAX: i64 = 3 * HOUR;
 
 /// Where a compactor runs, which decides how it shares the work with other compactors.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Role {
     /// On an application's host. Such a compactor merges only while no server does, or if the host has settings for
     /// deleting data and the server's settings differ.

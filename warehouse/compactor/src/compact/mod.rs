@@ -178,7 +178,6 @@ impl Compactor {
     }
 
     /// Sets how a message's service is found, for its retention. By default, the service is the logger.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_services(mut self, services_of: settings::ServicesOf) -> Compactor {
         self.context.services_of = services_of;

@@ -42,7 +42,6 @@ pub fn write(text: &str, pattern: &mut String) {
 ///
 /// That is the case if a 0 is left unmasked. For example, the true pattern keeps the word `S3Exception`, but the shape
 /// has only `S0Exception`.
-#[doc(hidden)]
 pub fn needs_text(pattern_of_shape: &str) -> bool {
     pattern_of_shape.contains('0')
 }

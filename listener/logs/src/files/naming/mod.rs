@@ -16,7 +16,6 @@ use std::path::{Path, PathBuf};
 
 /// What a log is: the result of [`Naming::identify`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Identity {
     /// The path of the log. This is the file's own path, unless the file is the target of a configured link, or a
     /// rotation of the live log beside it.

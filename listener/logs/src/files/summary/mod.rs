@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 
 /// Statistics about the part of a file that this process has read.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Summary {
     /// Where the file is, or was last seen.
     pub path: PathBuf,
@@ -30,7 +29,6 @@ pub struct Summary {
 /// The plan of one log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct LogPlan {
     /// The log's path.
     pub path: String,

@@ -50,7 +50,6 @@ pub struct FileTable {
 
 /// What the scans of a [`FileTable`] have found.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Findings {
     /// A summary of each file, as far as any scan has read it.
     pub summaries: Vec<Summary>,

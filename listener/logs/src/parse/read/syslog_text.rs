@@ -24,7 +24,6 @@ pub fn mark_header(fields: &mut Fields, priority: u8) {
 }
 
 /// The priority of the message's header, if the field with this key is a mark.
-#[doc(hidden)]
 #[inline]
 pub fn marked_priority(key: &str) -> Option<Severity> {
     Severity::find(key.strip_prefix(MARK)?)
@@ -44,7 +43,6 @@ impl Parser {
 }
 
 /// Parses syslog messages that arrive one by one. Their text stays whole as the payload.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct SyslogParser {
     parser: Parser,

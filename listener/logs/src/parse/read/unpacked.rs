@@ -22,7 +22,6 @@ const WITHIN_ITEM: &str = "[].";
 
 /// Describes a line of JSON with a list, each item of which has become a message.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct List<'l> {
     /// The logger that the whole line would have.
     pub logger: &'l str,

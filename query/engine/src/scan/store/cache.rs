@@ -41,11 +41,6 @@ pub struct ObjectCache {
     disk: Option<Arc<Disk>>,
 }
 
-// The `parking_lot` lock lacks these traits, and without them programs could not use an `ObjectCache` inside
-// `catch_unwind`.
-impl std::panic::RefUnwindSafe for ObjectCache {}
-impl std::panic::UnwindSafe for ObjectCache {}
-
 impl ObjectCache {
     /// Creates a cache that keeps the most recently used `bytes_max` bytes in memory, and charges the memory to
     /// `budget`.

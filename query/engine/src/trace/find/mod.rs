@@ -21,10 +21,8 @@ pub use outline::{OUTLINE_MAX, Outline};
 pub use over_time::{Bucket, OverTime};
 pub use red::{Point, Red, RedQuery, Series, span_weight};
 pub use search::{Order, Search};
-#[doc(hidden)]
 pub use services::shown_service;
 pub use services::{Dependency, Operation};
-#[doc(hidden)]
 pub use sql::{literal, within};
 pub use summary::{ServiceCount, Summary};
 
@@ -51,7 +49,6 @@ pub trait SpanSource: Send + Sync {
 
     /// Runs a scan with these permissions. By default the scan is run as SQL, but an implementation may skip the query
     /// planner to save time.
-    #[doc(hidden)]
     fn scan(&self, scan: SpanScan, permissions: Permissions) -> BoxFuture<'_, Result<Batches, Error>> {
         self.rows(scan.sql(), permissions)
     }
@@ -70,7 +67,6 @@ pub trait SpanSource: Send + Sync {
 }
 
 /// A simple read of `spans`: the `union all` of the spans that meet each condition, unordered and up to a limit.
-#[doc(hidden)]
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct SpanScan {
     /// The columns to return, or `None` for all.
@@ -123,7 +119,6 @@ impl Traces {
     }
 
     /// Runs `read` with partial reads allowed. The result is marked as partial if any read was partial.
-    #[doc(hidden)]
     pub async fn allow_partial<T, F: Future<Output = Result<T, Error>>>(
         self,
         read: impl FnOnce(Traces) -> F,
@@ -160,7 +155,6 @@ impl Traces {
 }
 
 /// Reads the columns of a query result by name.
-#[doc(hidden)]
 pub struct Columns<'b>(pub &'b RecordBatch);
 
 impl Columns<'_> {
@@ -195,7 +189,6 @@ impl Columns<'_> {
 }
 
 /// Returns the text in a row, or an empty text for a null.
-#[doc(hidden)]
 pub fn text(column: &StringArray, row: usize) -> &str {
     if column.is_valid(row) { column.value(row) } else { "" }
 }

@@ -52,7 +52,6 @@ impl Traces {
     }
 
     /// Returns the sorted names of all services, including [`NO_SERVICE`] if some span has no service.
-    #[doc(hidden)]
     #[boxed]
     pub async fn shown_services(&self) -> Result<Vec<String>, Error> {
         let names = self.distinct_services().await?;

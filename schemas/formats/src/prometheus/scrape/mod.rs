@@ -7,7 +7,7 @@
 //! Here a series is identified by `labels`, the protobuf encoding of its sorted labels. The `Receiver` decides which
 //! series to accept, and limits their number. `Prepared` holds the request and the counts of rejected samples.
 mod page;
-#[cfg(all(test, feature = "samples"))]
+#[cfg(test)]
 mod tests;
 mod text;
 
@@ -23,7 +23,6 @@ pub const REPEATED_SERIES: &str = "repeated_series";
 
 /// The format of a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Syntax {
     /// Prometheus's text format.
     Text,
@@ -33,7 +32,6 @@ pub enum Syntax {
 
 /// The labels that a scrape target adds to the samples of its page.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Target {
     /// The target's labels: `job`, `instance` and any others except `__name__`.
     pub labels: BTreeMap<String, String>,
@@ -44,7 +42,6 @@ pub struct Target {
 
 /// Why a page is refused as a whole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Error {
     /// A line is invalid.
     Line {

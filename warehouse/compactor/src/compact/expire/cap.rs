@@ -28,7 +28,6 @@ use std::ops::Range;
 
 /// What the size cap did in a pass, or would do in a dry run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct CapOutcome {
     /// The rows of all hours before this one were deleted. `None` if the cap deleted nothing.
     pub deleted_before: Option<Hour>,
@@ -38,7 +37,6 @@ pub struct CapOutcome {
 
 /// A reason why deleting old hours cannot bring the warehouse below the size cap.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum CapObstacle {
     /// The current hour alone exceeds the cap.
     CurrentHour,
