@@ -13,7 +13,7 @@ import requests
 from metlog_process import Receiver, free_port, until
 from web_pages import card, links, resource, rows, send_otlp, text
 
-FIXTURES = Path(__file__).parents[2] / "query/filter/src/exception/fixtures"
+FIXTURES = Path(__file__).parents[2] / "schemas/filter/src/exception/fixtures"
 USERS = {"root": 'role = "admin"', "ann": 'role = "editor"\nloggers = ["shop"]', "jo": 'loggers = ["shop"]'}
 ACCESS = "".join(
     f'[[access.tokens]]\nname = "{name}"\nsha256 = "{hashlib.sha256(name.encode()).hexdigest()}"\n{rest}\n'

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { HOSTILE } from "../server.mjs";
 
-const JAVA = readFileSync(new URL("../../../query/filter/src/exception/fixtures/java.txt", import.meta.url), "utf8");
+const JAVA = readFileSync(new URL("../../../schemas/filter/src/exception/fixtures/java.txt", import.meta.url), "utf8");
 const STACKS = JAVA.split(/\n=== .*\n/).slice(1);
 const follow = (page, control) => Promise.all([page.waitForEvent("load"), control.click()]);
 

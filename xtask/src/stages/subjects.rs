@@ -9,10 +9,10 @@ use std::path::Path;
 #[rustfmt::skip]
 const SUBJECTS: &[(&str, &str, &str)] = &[
     ("page", "", "tests/page server/web server/reports server/incidents server/src cli/src/commands/up"),
-    ("views", "tests/page", "server/web server/reports server/incidents query/filter query/engine query/promql query/read"),
+    ("views", "tests/page", "server/web server/reports server/incidents schemas/filter query/engine query/promql query/read"),
     ("clients", "clients/js clients/python", "metlog schemas/examples schemas/wire listener/src/senders"),
     ("oldest-rust", "", "metlog schemas/wire"),
-    ("logs", "tests/logs tests/rules tests/tracing", "listener schemas/formats query/filter server/http cli/src cli/daemon"),
+    ("logs", "tests/logs tests/rules tests/tracing", "listener schemas/formats schemas/filter server/http cli/src cli/daemon"),
     ("fleet", "tests/fleet tests/reload", "server/fleet server/http server/reports server/src query/read listener/src sink cli/src cli/daemon cli/agent"),
     ("warehouse", "tests/warehouse tests/stores", "warehouse sink listener/src query/engine cli/src cli/daemon"),
     ("queries", "tests/query tests/graphite", "query warehouse server/reports server/incidents server/http server/src sink/src/graphite cli/src cli/daemon"),
