@@ -1,7 +1,6 @@
 //! Tells a query which objects of the warehouse to read, and defines where objects and their search indexes lie.
 //!
-//! `read` chooses a query's objects, and `catalog` is the protocol between readers and the compactor. This crate is
-//! internal: its API may change in any release, except where `metlog_warehouse` re-exports it.
+//! `read` chooses a query's objects, and `catalog` is the protocol between readers and the compactor.
 //!
 //! A listing alone does not tell which objects to read, because the same rows can be in an *original* and in a *merged*
 //! object. An original is an object as it was stored by a listener. So each day of a table has a *manifest*, which
