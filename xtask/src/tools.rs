@@ -37,7 +37,7 @@ pub const JAVA: Tool = Tool::System("javac", "default-jdk-headless");
 /// Debian's is too old for current modules.
 const GO: Tool = Tool::Conda("go", &["go-nocgo=1.26.3"]);
 /// Installs Python packages in a fraction of pip's time, and stores each once for all environments.
-const UV: &str = "uv==0.12.21";
+const UV: &str = "uv==0.14.1";
 pub const CHROMIUM: Tool = Tool::System("chromium", "chromium");
 pub const ZOOKEEPER: Tool = Tool::System("/usr/share/java/zookeeper.jar", "zookeeper");
 pub const IP: Tool = Tool::System("ip", "iproute2");
