@@ -34,8 +34,9 @@ pub const PYTHON: Tool = Tool::System("python3", "python3");
 pub const NODE: Tool = Tool::System("node", "nodejs");
 pub const NPM: Tool = Tool::System("npm", "npm");
 pub const JAVA: Tool = Tool::System("javac", "default-jdk-headless");
-/// Debian's is too old for current modules.
-const GO: Tool = Tool::Conda("go", &["go-nocgo=1.26.3"]);
+const GO: Tool = Tool::System("go", "golang-go");
+/// The latest releases of graphite-web and carbon use parts of the standard library that Python 3.12 removed.
+const GRAPHITE_PYTHON: Tool = Tool::Conda("graphite-python", &["python=3.11"]);
 /// Installs Python packages in a fraction of pip's time, and stores each once for all environments.
 const UV: &str = "uv==0.14.1";
 pub const CHROMIUM: Tool = Tool::System("chromium", "chromium");
@@ -98,9 +99,13 @@ impl Tool {
         match self {
             Tool::System(..) => install_system_packages([&self]),
             Tool::Python(name) => {
-                virtual_environment(&path, &root().join(format!("tests/environments/python/{name}.txt")))
+                let requirements = root().join(format!("tests/environments/python/{name}.txt"));
+                virtual_environment(&path, &interpreter(name)?, &requirements)
             }
-            Tool::PythonClient => virtual_environment(&path, &root().join("clients/python/requirements-test.txt")),
+            Tool::PythonClient => {
+                let requirements = root().join("clients/python/requirements-test.txt");
+                virtual_environment(&path, &interpreter("client")?, &requirements)
+            }
             Tool::PythonSource(name, version) => once(&path, version, || {
                 Tool::PythonClient.install()?;
                 // With `--no-binary :all:`, pip would also build the package's build tools from their sources.
@@ -163,11 +168,20 @@ fn go_programs(directory: &Path, source: &Path) -> TaskResult {
     })
 }
 
+/// The Python of an environment, as uv's `--python` takes it: the version in `.python-version`, or a program.
+fn interpreter(environment: &str) -> Result<String, String> {
+    if environment == "graphite" {
+        GRAPHITE_PYTHON.install()?;
+        return Ok(GRAPHITE_PYTHON.path().join("bin/python3").display().to_string());
+    }
+    Ok(read(".python-version")?.trim().to_owned())
+}
+
 /// Creates a Python environment with the packages of a requirements file.
-fn virtual_environment(directory: &Path, requirements: &Path) -> TaskResult {
+fn virtual_environment(directory: &Path, interpreter: &str, requirements: &Path) -> TaskResult {
     PYTHON.install()?;
-    once(directory, &read(requirements)?, || {
-        run(uv()?.args(["venv", "--no-project", "--python", "python3"]).arg(directory))?;
+    once(directory, &format!("{interpreter}\n{}", read(requirements)?), || {
+        run(uv()?.args(["venv", "--no-project", "--python", interpreter]).arg(directory))?;
         let mut install = uv()?;
         install.args(["pip", "install", "--python"]).arg(directory).arg("--requirements").arg(requirements);
         // Optimising the extensions that come as source would take longer than their tests run.

@@ -1,6 +1,6 @@
 module otlp
 
-go 1.26
+go 1.27
 
 require (
 	go.opentelemetry.io/otel v1.44.0

@@ -1,6 +1,6 @@
 module shippers
 
-go 1.26
+go 1.27
 
 require github.com/elastic/go-elasticsearch/v9 v9.6.0
 

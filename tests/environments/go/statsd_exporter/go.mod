@@ -1,6 +1,6 @@
 module statsd_exporter
 
-go 1.26
+go 1.27
 
 tool github.com/prometheus/statsd_exporter
 
