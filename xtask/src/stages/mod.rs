@@ -42,7 +42,7 @@ pub struct Stage {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Tier {
-    /// Deterministic, and needs no root. A stage with a [subject](subjects) runs only after a change to that subject.
+    /// Deterministic, and needs no root. Most run only after a change that [calls for them](subjects).
     Ci,
     /// Needs root, a quiet machine, another build or minutes of waiting.
     Full,

@@ -6,7 +6,7 @@ use crate::tools::Tool::{self, Jars, Node, Python, System};
 use crate::tools::{self, CHROMIUM};
 use std::path::Path;
 
-/// A stage that runs pytest on the test directories of its [subject](subjects). The stage `pytest` runs the rest.
+/// A stage that runs pytest on its [test directories](subjects::test_paths). The stage `pytest` runs the rest.
 pub struct Area {
     pub stage: &'static str,
     pub needs: &'static [Tool],

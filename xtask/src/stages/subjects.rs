@@ -1,62 +1,75 @@
-//! The one map from paths to stages: the tests that a stage of CI runs, and the code whose change calls for the stage.
+//! The one map from changed files to the stages of CI that they call for.
 //!
-//! Most stages test the whole binary, so a subject is a judgement of where a fault would show, and no proof. A stage
-//! without a subject always runs, and the full tier runs all stages.
+//! Most stages test the whole binary, so a file calls for every stage, unless it is a test or part of a *leaf*: code or
+//! text on which only a few stages depend. A new crate therefore needs no entry here. The full tier runs all stages.
 use crate::tidy::is_test;
 use std::path::Path;
 
-/// A stage, the paths of its own tests, and the paths of the code that it checks. Each path is a prefix.
+/// The stages that run only after a change, and the paths of their own tests. Each path is a prefix.
 #[rustfmt::skip]
-const SUBJECTS: &[(&str, &str, &str)] = &[
-    ("page", "", "tests/page server/web server/reports server/incidents server/src cli/src/commands/up"),
-    ("views", "tests/page", "server/web server/reports server/incidents schemas/filter query/engine query/promql query/read"),
-    ("clients", "clients/js clients/python", "metlog schemas/examples schemas/wire listener/src/senders"),
-    ("oldest-rust", "", "metlog schemas/wire"),
-    ("logs", "tests/logs tests/rules tests/tracing", "listener schemas/formats schemas/filter server/http cli/src cli/daemon"),
-    ("fleet", "tests/fleet tests/reload", "server/fleet server/http server/reports server/src query/read listener/src sink cli/src cli/daemon cli/agent"),
-    ("warehouse", "tests/warehouse tests/stores", "warehouse sink listener/src query/engine cli/src cli/daemon"),
-    ("queries", "tests/query tests/graphite", "query warehouse server/reports server/incidents server/http server/src sink/src/graphite cli/src cli/daemon"),
-    ("metrics", "tests/metrics tests/prometheus", "query/promql query/engine listener/src schemas/formats warehouse server/reports cli/src cli/daemon"),
-    ("cluster", "tests/cluster", "server/cluster server/fleet query/engine cli/src/startup"),
-    ("manual", "tests/manual", "README.md docs/start docs/guides docs/reference/deploying.md docker cli server/http"),
-    ("openapi", "tests/query/openapi.py", "query server/http server/src server/fleet listener/src"),
-    ("engines", "tests/query/engines.py", "warehouse sink/src/parquet cli/src/commands/ddl"),
-    ("mesh", "tests/mesh mesh/src/discovery/tests", "mesh metlog cli/src/commands/mesh server/web/reports"),
-    ("kafka", "tests/pipeline/kafka_sink.py sink/tests/peers", "sink listener/src/delivery cli/daemon/src/config/sinks"),
-    ("graphite", "", "tests/graphite query/graphite"),
-    ("chart", "", "tests/deploy docker/helm cli/daemon/src/config"),
-    ("tracers", "", "tests/tracing schemas/formats listener/src/intake listener/src/sampling query/traces"),
-    ("flight", "", "tests/query query/engine server/http server/src"),
-    ("iceberg", "tests/engines", "warehouse server/http"),
-    ("otlp", "", "tests/tracing metlog schemas/formats listener/src/intake query/traces query/engine"),
-    ("s3", "sink/s3-tests cli/tests/binary/s3.rs", "sink warehouse cli/daemon"),
-    ("notebook", "tests/query/notebook.py", "query/engine clients/python/src docs/reference/querying.md"),
+const TESTS: &[(&str, &str)] = &[
+    ("page", "tests/page"),
+    ("views", "tests/page"),
+    ("clients", "clients/js/test clients/python/tests"),
+    ("oldest-rust", "tests/environments/rust"),
+    ("logs", "tests/logs tests/rules tests/tracing"),
+    ("fleet", "tests/fleet tests/reload"),
+    ("warehouse", "tests/warehouse tests/stores"),
+    ("queries", "tests/query tests/graphite"),
+    ("metrics", "tests/metrics tests/prometheus"),
+    ("cluster", "tests/cluster"),
+    ("manual", "tests/manual tests/page/browser.mjs tests/graphite/graphite_web.py"),
+    ("openapi", "tests/query/openapi.py"),
+    ("engines", "tests/query/engines.py"),
+    ("mesh", "tests/mesh mesh/src/discovery/tests"),
+    ("kafka", "tests/pipeline/kafka_sink.py sink/tests/peers"),
+    ("graphite", "tests/graphite/graphite_"),
+    ("chart", "tests/deploy"),
+    ("tracers", "tests/tracing/trace"),
+    ("flight", "tests/query/flight.py tests/query/grafana.py tests/query/Jdbc.java"),
+    ("iceberg", "tests/engines"),
+    ("otlp", "tests/tracing/otlp_senders tests/tracing/trace"),
+    ("s3", "sink/s3-tests cli/tests/binary/s3.rs"),
+    ("notebook", "tests/query/notebook.py"),
 ];
-/// The code that every stage builds on.
-const FOUNDATIONS: &str = "Cargo. rust-toolchain.toml schemas/model support/ xtask/src/stages \
-                           tests/support tests/environments tests/conftest.py tests/pytest.ini";
+
+/// The paths of each leaf, and the stages that depend on it, besides those that always run.
+#[rustfmt::skip]
+const LEAVES: &[(&str, &str)] = &[
+    ("mesh/", "mesh page fleet kafka"),
+    ("docker/helm/", "chart manual"),
+    // These stages run examples from the manual.
+    ("docs/ README.md", "manual notebook views logs queries metrics flight iceberg otlp tracers"),
+    ("CHANGELOG.md CONTRIBUTING.md SECURITY.md tests/README.md", ""),
+    (".github/ benches/ clients/java/ tests/attacks/ tests/releases/ xtask/lint/ xtask/src/tidy/", ""),
+];
 
 /// The paths of a stage's own tests.
 pub fn test_paths(stage: &str) -> impl Iterator<Item = &'static str> {
-    SUBJECTS.iter().filter(move |(name, ..)| *name == stage).flat_map(|(_, tests, _)| tests.split_whitespace())
+    TESTS.iter().filter(move |(name, _)| *name == stage).flat_map(|(_, tests)| tests.split_whitespace())
 }
 
 /// Whether the stage runs whatever has changed.
 pub fn always_runs(stage: &str) -> bool {
-    SUBJECTS.iter().all(|(name, ..)| *name != stage)
+    test_paths(stage).next().is_none()
 }
 
 /// Whether a change to these files calls for the stage.
 pub fn is_called_for(stage: &str, files: &[impl AsRef<Path>]) -> bool {
-    let Some((_, tests, code)) = SUBJECTS.iter().find(|(name, ..)| *name == stage) else { return true };
-    files.iter().map(AsRef::as_ref).any(|file| {
-        let is_checked = has_prefix(file, code) || has_prefix(file, FOUNDATIONS);
-        has_prefix(file, tests) || (is_checked && !has_only_test_cases(file))
-    })
+    always_runs(stage) || files.iter().any(|file| calls_for(file.as_ref(), stage))
 }
 
-/// Rust's tests and pytest's files count as no stage's code, so they call only for the stages that run them. A stage
-/// whose scripts lie among pytest's files therefore lists that directory as code.
+fn calls_for(file: &Path, stage: &str) -> bool {
+    let mut testing = TESTS.iter().filter(|(_, tests)| has_prefix(file, tests)).peekable();
+    if testing.peek().is_some() || has_only_test_cases(file) {
+        return testing.any(|(name, _)| *name == stage);
+    }
+
+    let leaf = LEAVES.iter().find(|(paths, _)| has_prefix(file, paths));
+    leaf.is_none_or(|(_, stages)| stages.split_whitespace().any(|name| name == stage))
+}
+
+/// Nothing imports Rust's tests and pytest's files, whereas any stage may import a helper such as `tests/support`.
 fn has_only_test_cases(file: &Path) -> bool {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     is_test(file) && (name.ends_with(".rs") || name.starts_with("test_"))
@@ -69,29 +82,42 @@ fn has_prefix(file: &Path, prefixes: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stages::STAGES;
+    use crate::stages::{STAGES, Tier};
 
     fn added_by(file: &str) -> Vec<&'static str> {
-        SUBJECTS.iter().map(|(stage, ..)| *stage).filter(|stage| is_called_for(stage, &[file])).collect()
+        TESTS.iter().map(|(stage, _)| *stage).filter(|stage| is_called_for(stage, &[file])).collect()
+    }
+
+    fn calls_for_all(file: &str) -> bool {
+        STAGES.iter().all(|stage| is_called_for(stage.name, &[file]))
     }
 
     #[test]
-    fn code_calls_for_the_stages_that_check_it() {
-        assert_eq!(added_by("server/web/src/view/mod.rs"), ["page", "views"]);
-        assert_eq!(added_by("server/incidents/src/lib.rs"), ["page", "views", "queries"]);
-        assert!(added_by("cli/daemon/src/config/alert.rs").contains(&"queries"));
-        assert!(added_by("docker/helm/metlog/values.yaml").contains(&"chart"));
-        assert_eq!(added_by("Cargo.lock").len(), SUBJECTS.len());
-    }
-
-    /// `oldest-rust` only compiles.
-    #[test]
-    fn all_product_code_calls_for_a_stage_that_runs_it() {
-        let elsewhere = "xtask benches tests schemas/fuzz";
+    fn product_code_outside_the_mesh_calls_for_every_stage() {
+        let elsewhere = "mesh/ clients/java/ xtask/ benches/ sink/s3-tests/";
         let mut files = crate::workspace::files().unwrap();
         files.retain(|file| file.iter().any(|part| part == "src") && !is_test(file) && !has_prefix(file, elsewhere));
-        files.retain(|file| added_by(&file.to_string_lossy()).iter().all(|stage| *stage == "oldest-rust"));
+        assert!(files.iter().any(|file| file.starts_with("server/web")));
+
+        files.retain(|file| !calls_for_all(&file.to_string_lossy()));
         assert!(files.is_empty(), "{files:?}");
+    }
+
+    #[test]
+    fn unknown_paths_and_shared_files_call_for_every_stage() {
+        let unknown = ["server/future/src/lib.rs", "future/Cargo.toml", "meshes/src/lib.rs"];
+        let shared = ["Cargo.lock", ".python-version", "server/web/assets/page.js", "tests/support/clock.py"];
+        for file in unknown.into_iter().chain(shared) {
+            assert!(calls_for_all(file), "{file}");
+        }
+    }
+
+    #[test]
+    fn a_leaf_calls_for_the_stages_that_depend_on_it() {
+        assert_eq!(added_by("mesh/src/lib.rs"), ["page", "fleet", "mesh", "kafka"]);
+        assert_eq!(added_by("docker/helm/metlog/values.yaml"), ["manual", "chart"]);
+        assert_eq!(added_by("CHANGELOG.md"), [""; 0]);
+        assert!(is_called_for("cluster", &["mesh/src/lib.rs", "sink/src/lib.rs"]));
     }
 
     #[test]
@@ -112,11 +138,13 @@ mod tests {
     }
 
     #[test]
-    fn subjects_name_existing_stages_and_paths() {
+    fn the_map_names_existing_stages_and_paths() {
         let files = crate::workspace::files().unwrap();
-        for (stage, tests, code) in SUBJECTS {
-            assert!(STAGES.iter().any(|known| known.name == *stage), "{stage}");
-            for prefix in [*tests, *code, FOUNDATIONS].into_iter().flat_map(str::split_whitespace) {
+        for (stages, paths) in TESTS.iter().copied().chain(LEAVES.iter().map(|(paths, stages)| (*stages, *paths))) {
+            for stage in stages.split_whitespace() {
+                assert!(STAGES.iter().any(|known| known.name == stage && known.tier == Tier::Ci), "{stage}");
+            }
+            for prefix in paths.split_whitespace() {
                 assert!(files.iter().any(|file| has_prefix(file, prefix)), "{prefix}");
             }
         }
