@@ -53,7 +53,7 @@ x-host: &host
 
 x-login: &login
   <<: *demo
-  image: docker.io/library/python:3.13-slim
+  image: docker.io/library/python:3.15-slim
   command: [python3, /app/login.py]
   volumes: [./demo/login.py:/app/login.py:ro, ../clients/python/src/metlog:/app/metlog:ro]
 
@@ -160,7 +160,7 @@ services:
   shop:
     <<: *demo
     profiles: [traces, grafana]
-    image: docker.io/library/python:3.13-slim
+    image: docker.io/library/python:3.15-slim
     command: [python3, /app/shop.py]
     environment: {<<: *client, METLOG_LOGGER: shop, METLOG_STATSD_PREFIX: shop, CART_URL: "http://cart:8080"}
     volumes: [./demo/shop.py:/app/shop.py:ro, ../clients/python/src/metlog:/app/metlog:ro]
@@ -168,7 +168,7 @@ services:
   cart:
     <<: *demo
     profiles: [traces, grafana]
-    image: docker.io/library/node:22-slim
+    image: docker.io/library/node:26-slim
     command: [node, /app/cart.mjs]
     environment: {<<: *client, METLOG_LOGGER: cart, METLOG_STATSD_PREFIX: cart, USERS_URL: "http://users:8080"}
     volumes: [./demo/cart.mjs:/app/cart.mjs:ro, ../clients/js:/app/node_modules/metlog:ro]

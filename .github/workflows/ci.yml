@@ -42,14 +42,25 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-node@v4
         with:
-          node-version: 20
+          node-version: 26
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.27"
+          cache: false
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
       - uses: actions/cache@v4
         with:
           path: /cache/metlog
-          key: metlog-${{ inputs.stages }}-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml', 'tests/environments/**') }}
+          key: metlog-${{ inputs.stages }}-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml', '.python-version', 'tests/environments/**') }}
           restore-keys: metlog-${{ inputs.stages }}-
       - if: inputs.artifact
         uses: actions/download-artifact@v4

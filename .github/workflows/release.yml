@@ -23,7 +23,10 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-node@v4
         with:
-          node-version: 20
+          node-version: 26
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - name: Check the tag before compiling
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       # The profiles of docker/Dockerfile. Link-time optimisation of metlog needs 11 GB, which such a runner lacks.

@@ -2,7 +2,7 @@
 import { OTLPTraceExporter as JsonExporter } from "@opentelemetry/exporter-trace-otlp-http";
 import { OTLPTraceExporter as ProtobufExporter } from "@opentelemetry/exporter-trace-otlp-proto";
 import { ZipkinExporter } from "@opentelemetry/exporter-zipkin";
-import { BasicTracerProvider } from "@opentelemetry/sdk-trace-base";
+import { TracerProvider } from "@opentelemetry/sdk-trace";
 
 async function report() {
   const { otlp, zipkin, label } = Object.fromEntries(new URLSearchParams(location.search));
@@ -14,7 +14,7 @@ async function report() {
     zipkin: new ZipkinExporter({ url: `${zipkin}/api/v2/spans`, headers: { "x-team": "web" } }),
   };
   const outcomes = Object.entries(exporters).map(async ([name, exporter]) => {
-    const span = new BasicTracerProvider().getTracer("page").startSpan(`${label} ${name}`);
+    const span = new TracerProvider().getTracer("page").startSpan(`${label} ${name}`);
     span.end();
     const { code } = await new Promise((resolve) => exporter.export([span], resolve));
     return [name, code === 0];

@@ -5,7 +5,7 @@ import path from "node:path";
 
 const [modules, kind, url] = process.argv.slice(2);
 const require = createRequire(path.join(path.resolve(modules), "here.js"));
-const { BasicTracerProvider, BatchSpanProcessor } = require("@opentelemetry/sdk-trace-node");
+const { TracerProvider, BatchSpanProcessor } = require("@opentelemetry/sdk-trace");
 const { resourceFromAttributes } = require("@opentelemetry/resources");
 const { SpanKind, SpanStatusCode, trace, context } = require("@opentelemetry/api");
 const { OTLPTraceExporter } = require(`@opentelemetry/exporter-trace-otlp-${kind}`);
@@ -26,8 +26,8 @@ const checked = {
   shutdown: () => exporter.shutdown(),
   forceFlush: () => exporter.forceFlush?.(),
 };
-const processor = new BatchSpanProcessor(checked, { maxExportBatchSize: 64, maxQueueSize: 10000, scheduledDelayMillis: 50 });
-const provider = new BasicTracerProvider({ resource: resourceFromAttributes({ "service.name": `node-${kind}` }), spanProcessors: [processor] });
+const processor = new BatchSpanProcessor({ exporter: checked, maxExportBatchSize: 64, maxQueueSize: 10000, scheduledDelayMillis: 50 });
+const provider = new TracerProvider({ resource: resourceFromAttributes({ "service.name": `node-${kind}` }), spanProcessors: [processor] });
 const tracer = provider.getTracer("senders", "1.0");
 for (let nth = 0; nth < 100; nth++) {
   const parent = tracer.startSpan(`GET /${nth}`, { kind: SpanKind.SERVER });

@@ -105,7 +105,7 @@ class Warehouse:
                 return duckdb.connect().sql(TOTALS.replace("messages", source)).fetchall()[0]
             pids = pyarrow.parquet.read_table(self.keys("messages"), filesystem=self.files, columns=["pid"])["pid"]
             return len(pids), pyarrow.compute.sum(pids).as_py()
-        except (duckdb.Error, pyarrow.ArrowInvalid, OSError):
+        except duckdb.Error, pyarrow.ArrowInvalid, OSError:
             return None
 
 

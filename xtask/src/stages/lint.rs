@@ -99,7 +99,7 @@ fn javascript(scripts: &[PathBuf]) -> TaskResult {
     }
     let mut tsc = NODE.command("tsc");
     tsc.args(["--noEmit", "--strict", "--allowJs", "--checkJs", "--pretty", "false", "--module", "nodenext"]);
-    tsc.args(["--target", "es2022", "--types", "node", "--typeRoots"]).arg(NODE.path().join("@types"));
+    tsc.args(["--target", "esnext", "--types", "node", "--typeRoots"]).arg(NODE.path().join("@types"));
     let (is_clean, report) = output_of_any_status(tsc.args(&source))?;
     if !is_clean && !report.contains("error TS") {
         return Err(format!("tsc failed:\n{report}"));
