@@ -45,6 +45,10 @@ jobs:
           node-version: 26
       - uses: actions/setup-python@v6
         with:
+          python-version-file: clients/python/.python-version
+      # The last one becomes `python3`.
+      - uses: actions/setup-python@v6
+        with:
           python-version-file: .python-version
       - uses: actions/setup-go@v6
         with:
@@ -60,7 +64,7 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: /cache/metlog
-          key: metlog-${{ inputs.stages }}-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml', '.python-version', 'tests/environments/**') }}
+          key: metlog-${{ inputs.stages }}-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml', '**/.python-version', 'tests/environments/**') }}
           restore-keys: metlog-${{ inputs.stages }}-
       - if: inputs.artifact
         uses: actions/download-artifact@v4

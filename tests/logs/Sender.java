@@ -2,10 +2,10 @@
 import co.elastic.clients.elasticsearch.ElasticsearchClient;
 import co.elastic.clients.elasticsearch._helpers.bulk.BulkIngester;
 import co.elastic.clients.json.jackson.JacksonJsonpMapper;
-import co.elastic.clients.transport.rest_client.RestClientTransport;
+import co.elastic.clients.transport.rest5_client.Rest5ClientTransport;
+import co.elastic.clients.transport.rest5_client.low_level.Rest5Client;
+import java.net.URI;
 import java.util.Map;
-import org.apache.http.HttpHost;
-import org.elasticsearch.client.RestClient;
 
 public class Sender {
     static final int COUNT = 10_000;
@@ -15,8 +15,8 @@ public class Sender {
     }
 
     public static void main(String[] arguments) throws Exception {
-        try (var rest = RestClient.builder(HttpHost.create(arguments[0])).setPathPrefix("/elasticsearch").build()) {
-            var client = new ElasticsearchClient(new RestClientTransport(rest, new JacksonJsonpMapper()));
+        try (var rest = Rest5Client.builder(URI.create(arguments[0])).setPathPrefix("/elasticsearch").build()) {
+            var client = new ElasticsearchClient(new Rest5ClientTransport(rest, new JacksonJsonpMapper()));
             assert client.ping().value();
             assert client.info().version().number().startsWith("8.");
             assert !client.cluster().health().timedOut();

@@ -103,8 +103,9 @@ impl Tool {
                 virtual_environment(&path, &interpreter(name)?, &requirements)
             }
             Tool::PythonClient => {
-                let requirements = root().join("clients/python/requirements-test.txt");
-                virtual_environment(&path, &interpreter("client")?, &requirements)
+                // uWSGI links to libpython, which our Python 3.15 lacks, so these tests have a version of their own.
+                let version = read("clients/python/.python-version")?;
+                virtual_environment(&path, version.trim(), &root().join("clients/python/requirements-test.txt"))
             }
             Tool::PythonSource(name, version) => once(&path, version, || {
                 Tool::PythonClient.install()?;

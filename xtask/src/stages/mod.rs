@@ -254,7 +254,7 @@ fn s3() -> TaskResult {
 }
 
 fn flight(context: &Context) -> TaskResult {
-    let driver = Jars("jdbc").path().join("flight-sql-jdbc-driver-18.3.0.jar");
+    let driver = Jars("jdbc").path().join("flight-sql-jdbc-driver-19.0.0.jar");
     run(context.script(NOTEBOOK, "tests/query/flight.py").arg(driver))
 }
 
