@@ -334,6 +334,9 @@ def test_osprofilers_requests_are_kept_with_a_key_only():
     context = read(headers({"base_id": base, "parent_id": parent}, "SECRET_KEY"))
     assert context.trace_id == uuid.UUID(base).int and context.span_id == _utils.shorten_id(parent)
     assert context.is_sampled and context.is_debug
+    info, _ = _utils.signed_pack({"base_id": base, "parent_id": parent}, None)
+    earlier = {"X-Trace-Info": info.decode(), "X-Trace-HMAC": _utils.generate_hmac(info, "SECRET_KEY", "sha1")}
+    assert read(propagation.getter(earlier)).trace_id == context.trace_id
     assert read(headers({"base_id": base, "parent_id": parent}, "other")) is None
     assert openstack.signed([""])(headers({"base_id": base, "parent_id": parent}, "")) is None
     for bad in ({"base_id": "x", "parent_id": parent}, {"base_id": base}, [], {"base_id": None, "parent_id": 3}):

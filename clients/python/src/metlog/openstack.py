@@ -107,8 +107,10 @@ def signed(keys: Iterable[str]) -> "Callable[[Get], Optional[Context]]":
         if len(info) != 1 or len(signature) != 1 or len(info[0]) > _HEADER_BYTES_MAX or not secrets:
             return None
         packed, given = info[0].encode("latin-1", "replace"), signature[0].strip().encode("latin-1", "replace")
+        # osprofiler signs with SHA-256 since 4.5, and with SHA-1 before.
         # Try every key, so that timing reveals nothing.
-        fits = [hmac.compare_digest(hmac.new(key, packed, hashlib.sha1).hexdigest().encode(), given) for key in secrets]
+        signatures = [hmac.new(key, packed, digest) for key in secrets for digest in (hashlib.sha256, hashlib.sha1)]
+        fits = [hmac.compare_digest(expected.hexdigest().encode(), given) for expected in signatures]
         return _unpacked(packed) if any(fits) else None
 
     return read

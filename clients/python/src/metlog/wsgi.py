@@ -161,7 +161,7 @@ class _Body:
         return _Chunks(self, self.request.call(self._iterate))
 
     def _iterate(self) -> Iterator[bytes]:
-        return iter(self._body)
+        return cast("Iterator[bytes]", iter(self._body))
 
     def __next__(self) -> bytes:
         if self._chunks is None:

@@ -90,9 +90,10 @@ def urllib_library(options: Options) -> List[Undo]:
             carrying = copy.copy(req)
             carried: "dict[str, str]" = {}
             with _Request(req.get_method(), req.full_url, carried, options) as traced:
-                # urllib capitalises the names of headers, and an unredirected one wins over another of its name.
+                # urllib capitalises the names of headers, and Python's version decides which of its two sets wins.
                 named = {name.capitalize(): value for name, value in carried.items()}
                 carrying.unredirected_hdrs = {**req.unredirected_hdrs, **named}
+                carrying.headers = {name: value for name, value in req.headers.items() if name not in named}
                 response = original(self, http_class, carrying, **kwargs)
                 traced.status = response.status
             return response
