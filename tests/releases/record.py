@@ -11,6 +11,7 @@ import record_charts
 import record_erasure
 import record_fleet
 import record_graphite
+import record_owners
 import record_senders
 import record_shop
 import record_stored
@@ -19,8 +20,8 @@ import record_teams
 # Of a server's directory, these are kept. Its configuration and its log have ports and paths of the recording.
 SERVER_PARTS = ["data", "warehouse"]
 BATCHES = [f"batches/{name}" for name in record_graphite.OUTCOMES]
-SERVERS = ["site", "feeder", "shop", "charts", "erased", "teams", *BATCHES]
-OTHERS = ["bucket", "erased/backup", "interrupted", "opened", "teams/reports", "recorded.json"]
+SERVERS = ["site", "feeder", "shop", "charts", "erased", "teams", "owners", *BATCHES]
+OTHERS = ["bucket", "erased/backup", "interrupted", "opened", "teams/reports", "owners/reports", "recorded.json"]
 KEPT = [*(f"{name}/{part}" for name in SERVERS for part in SERVER_PARTS), *OTHERS]
 
 
@@ -46,6 +47,7 @@ def main(checkout, programs, archive):
             "batches": record_graphite.batches(programs / "metlog", directory / "batches"),
             "saved": record_charts.charts(programs / "metlog", directory / "charts"),
             "teams": record_teams.teams(programs / "metlog", directory / "teams"),
+            "owners": record_owners.owners(programs / "metlog", directory / "owners"),
             "erased": record_erasure.warehouse(programs / "metlog", directory / "erased"),
             "interrupted": record_erasure.interrupted(
                 programs / "metlog", directory / "eraser", directory / "interrupted"

@@ -13,6 +13,8 @@ import grpc
 from metlog_process import Metlog, free_port
 
 ARCHIVES = sorted((Path(__file__).parents[1] / "releases/fixtures").glob("*.tar.xz"))
+# Those of 0.1.1 and later. The earlier ones are named by their commits.
+NUMBERED_ARCHIVES = [path for path in ARCHIVES if "." in path.name.removesuffix(".tar.xz")]
 # 2025-03-04T00:00:00Z. The stored history begins here.
 MIDNIGHT = 1_741_046_400
 NO_COMPACTOR = '[warehouse]\ncompactor = "none"\n'
