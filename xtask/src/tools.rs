@@ -35,8 +35,9 @@ pub const NODE: Tool = Tool::System("node", "nodejs");
 pub const NPM: Tool = Tool::System("npm", "npm");
 pub const JAVA: Tool = Tool::System("javac", "default-jdk-headless");
 const GO: Tool = Tool::System("go", "golang-go");
-/// The latest releases of graphite-web and carbon use parts of the standard library that Python 3.12 removed.
-const GRAPHITE_PYTHON: Tool = Tool::Conda("graphite-python", &["python=3.11"]);
+/// The last releases of graphite-web, carbon and Jaeger's clients do not run on a current Python.
+const OLD_ENVIRONMENTS: [&str; 2] = ["graphite", "tracers"];
+const OLD_PYTHON: Tool = Tool::Conda("old-python", &["python=3.11"]);
 /// Installs Python packages in a fraction of pip's time, and stores each once for all environments.
 const UV: &str = "uv==0.14.1";
 pub const CHROMIUM: Tool = Tool::System("chromium", "chromium");
@@ -171,9 +172,9 @@ fn go_programs(directory: &Path, source: &Path) -> TaskResult {
 
 /// The Python of an environment, as uv's `--python` takes it: the version in `.python-version`, or a program.
 fn interpreter(environment: &str) -> Result<String, String> {
-    if environment == "graphite" {
-        GRAPHITE_PYTHON.install()?;
-        return Ok(GRAPHITE_PYTHON.path().join("bin/python3").display().to_string());
+    if OLD_ENVIRONMENTS.contains(&environment) {
+        OLD_PYTHON.install()?;
+        return Ok(OLD_PYTHON.path().join("bin/python3").display().to_string());
     }
     Ok(read(".python-version")?.trim().to_owned())
 }

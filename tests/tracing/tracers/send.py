@@ -3,7 +3,7 @@
     send.py CLIENT PORT [PORT]
 
 Runs in the environment of old tracing clients: see `tests/environments`."""
-import asyncio, json, logging, os, pathlib, sys
+import json, logging, os, pathlib, sys
 sys.path.insert(0, str(pathlib.Path(__file__).parent.parent))
 from metlog_process import until
 
@@ -20,8 +20,6 @@ def sent(trace, span, parent, service, name, kind, **tags):
 def jaeger_client():
     """PyPI jaeger-client 4.8: compact over UDP, strategies from the remote sampler."""
     from jaeger_client import Config
-    # `close` makes a future of this thread's event loop, which Python does not create by itself.
-    asyncio.set_event_loop(asyncio.new_event_loop())
     config = Config(config={"sampling_refresh_interval": 1, "reporter_batch_size": 7,
                             "local_agent": {"reporting_host": "127.0.0.1", "reporting_port": PORT, "sampling_port": int(sys.argv[3])}},
                     service_name="py-jaeger", validate=True)
