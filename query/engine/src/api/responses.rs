@@ -1,7 +1,7 @@
 //! Response handling that all APIs share. A large buffered body counts against the server's memory budget for results
 //! until it is sent. If a streamed body fails, the error is sent as its last line.
+use crate::ResultBudget;
 use crate::error::{Error, ErrorKind};
-use crate::memory::results::ResultBudget;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{Request, State};
 use axum::http::{HeaderValue, StatusCode, header};

@@ -40,7 +40,8 @@ pub struct ResultBudget {
 }
 
 impl ResultBudget {
-    pub(crate) fn within(whole: Budget) -> ResultBudget {
+    /// Returns the share of `whole`, the server's budget, that results may take.
+    pub fn within(whole: Budget) -> ResultBudget {
         ResultBudget { part: Budget::new(whole.bytes_max() / BUDGET_FRACTION), whole, turn: Arc::default() }
     }
 
@@ -59,7 +60,7 @@ impl ResultBudget {
     /// The response is refused only if results have used up their share. It is charged to the server's whole budget
     /// even if that is full, for example because running queries have reserved it. Waiting for room there would be
     /// useless, since the response takes its memory in the meantime anyway.
-    pub(crate) fn admit(&self, bytes: u64) -> Result<ResultMemory, Error> {
+    pub fn admit(&self, bytes: u64) -> Result<ResultMemory, Error> {
         let part = self.part.reserve(Use::Queries, bytes).ok_or_else(|| self.refusal(bytes))?;
         let whole = self.whole.charge(Use::Queries, bytes);
         Ok(ResultMemory { budget: self.clone(), needed: bytes, whole, part, turn: None })

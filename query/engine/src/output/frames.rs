@@ -13,7 +13,7 @@ use std::io::Write;
 use std::sync::Arc;
 
 /// Returns `{"schema": [{"name", "type", "nullable"}, …]}`, with Arrow's names for the types.
-pub(crate) fn schema_line(schema: &Schema) -> Value {
+pub fn schema_line(schema: &Schema) -> Value {
     let column = |field: &FieldRef| json!({"name": field.name(), "type": field.data_type().to_string(), "nullable": field.is_nullable()});
     json!({"schema": schema.fields().iter().map(column).collect::<Vec<_>>()})
 }
@@ -22,7 +22,7 @@ pub(crate) fn schema_line(schema: &Schema) -> Value {
 ///
 /// # Errors
 /// If a column has a type that JSON cannot represent.
-pub(crate) fn rows_line(batch: &RecordBatch) -> Result<Vec<u8>, ArrowError> {
+pub fn rows_line(batch: &RecordBatch) -> Result<Vec<u8>, ArrowError> {
     let options = EncoderOptions::default().with_explicit_nulls(true).with_encoder_factory(Arc::new(Exact));
     let schema = batch.schema();
     let columns = schema.fields().iter().zip(batch.columns());

@@ -6,7 +6,7 @@
 //! Parquet row group. So results of any length can be streamed.
 mod batches;
 pub(crate) mod buffer;
-pub(crate) mod frames;
+pub mod frames;
 mod nested;
 mod parquet;
 mod partial;
@@ -17,8 +17,8 @@ mod text;
 
 pub use batches::Batches;
 pub(crate) use metlog_store::size::{batch_bytes, slice_bytes};
-pub(crate) use nested::json_text;
-pub use partial::{MaybePartial, is_partial_allowed};
+pub use nested::json_text;
+pub use partial::{MaybePartial, PARTIAL, is_partial_allowed, mark_partial};
 pub use text::harmless;
 
 use arrow::array::RecordBatch;

@@ -48,7 +48,7 @@ pub(super) fn flat(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
 }
 
 /// Encodes each cell of a nested column as JSON text.
-pub(crate) fn json_text(field: &Arc<Field>, column: &ArrayRef) -> Result<ArrayRef, ArrowError> {
+pub fn json_text(field: &Arc<Field>, column: &ArrayRef) -> Result<ArrayRef, ArrowError> {
     let options = EncoderOptions::default().with_explicit_nulls(true);
     let mut encoder = make_encoder(field, column.as_ref(), &options)?;
     let mut texts = StringBuilder::new();

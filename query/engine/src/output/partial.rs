@@ -1,7 +1,10 @@
 //! Wraps a result that may be *partial*: it may lack rows, because some of the stored data was unreadable. A caller
 //! cannot get the value without deciding what to do in that case.
+use super::harmless;
 use crate::error::{Error, ErrorKind};
 use arrow::array::RecordBatch;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+use axum::response::{IntoResponse, Response};
 use std::cell::OnceCell;
 
 /// The key under which a schema's metadata holds the reason why a result is partial.
@@ -99,5 +102,23 @@ impl MaybePartial<RecordBatch> {
     pub fn from_marked(mut rows: RecordBatch) -> MaybePartial<RecordBatch> {
         let reason = rows.schema_metadata_mut().remove(REASON);
         MaybePartial { value: rows, reason }
+    }
+}
+
+/// The header with a human-readable reason why a result is partial.
+pub const PARTIAL: HeaderName = HeaderName::from_static("metlog-partial");
+
+/// Adds the header that says why the response is partial, and forbids caching the response.
+pub fn mark_partial(headers: &mut HeaderMap, reason: &str) {
+    let reason = HeaderValue::from_str(&harmless(reason).replace(|c: char| !c.is_ascii(), "?"));
+    headers.insert(PARTIAL, reason.unwrap_or(HeaderValue::from_static("the store could not be read")));
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+}
+
+impl<T: IntoResponse> IntoResponse for MaybePartial<T> {
+    fn into_response(self) -> Response {
+        let mut headers = HeaderMap::new();
+        let body = self.report(|reason| mark_partial(&mut headers, reason));
+        (headers, body).into_response()
     }
 }

@@ -47,9 +47,9 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::OnceCell;
 
 /// The catalog's name in `information_schema`.
-pub(crate) const CATALOG: &str = "metlog";
+pub const CATALOG: &str = "metlog";
 /// The schema's name in `information_schema`.
-pub(crate) const SCHEMA: &str = "public";
+pub const SCHEMA: &str = "public";
 /// The name of the table for looking up series names, as the API that imitates the metrics server Graphite does.
 ///
 /// The table is like `metrics`, but is cheaper to read because it guarantees only one row per series and hour.

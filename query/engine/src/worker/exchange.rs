@@ -43,18 +43,20 @@ const CHUNKS_MAX: usize = 2;
 const STALL_TIME: Duration = Duration::from_secs(1);
 
 /// A query's streaming result.
-pub(crate) struct Reply {
-    pub(crate) begin: Begin,
-    pub(crate) chunks: mpsc::Receiver<Vec<u8>>,
+pub struct Reply {
+    /// What is known of the result when it begins.
+    pub begin: Begin,
+    /// The result's bytes, in the query's format.
+    pub chunks: mpsc::Receiver<Vec<u8>>,
     /// True once the last chunk has been queued.
-    pub(crate) is_complete: Arc<AtomicBool>,
+    pub is_complete: Arc<AtomicBool>,
     /// Why the result was cut off, if known. Set by the time `chunks` ends.
     failure: Arc<OnceLock<Error>>,
 }
 
 impl Reply {
     /// Returns why the result ended before being complete.
-    pub(crate) fn failure(&self) -> Error {
+    pub fn failure(&self) -> Error {
         self.failure.get().cloned().unwrap_or_else(|| Error::new(ErrorKind::Internal, "the result is truncated"))
     }
 }

@@ -85,15 +85,15 @@ pub struct Query {
     /// The name of the result format.
     format: String,
     /// True if a partial result is not acceptable.
-    pub(crate) is_strict: bool,
+    pub is_strict: bool,
     /// True if the result must be complete before its first byte is sent.
     pub(crate) is_whole: bool,
     /// True if the first rows are sent immediately, and progress is reported while the query runs.
     pub(crate) is_live: bool,
     /// True if only the columns are needed: the query is planned but not run.
-    pub(crate) is_only_planned: bool,
+    pub is_only_planned: bool,
     /// True if the query comes from a client for the InfluxDB database, and is to be planned as such clients expect.
-    pub(crate) is_for_influxdb: bool,
+    pub is_for_influxdb: bool,
     /// True if the plan should spill to disk from the start. Set for the second attempt, after a worker has died for
     /// lack of memory.
     pub(crate) prefers_spilling: bool,
@@ -116,13 +116,14 @@ pub struct Query {
     #[serde(rename = "view_number")]
     pub(crate) basis_number: Option<u64>,
     /// The user's permissions.
-    pub(crate) permissions: Permissions,
+    pub permissions: Permissions,
     /// The time left until the query's deadline, set when the query is sent to a worker.
     pub(crate) time: Duration,
 }
 
 impl Query {
-    pub(crate) fn new(sql: String, permissions: Permissions, format: Format, is_strict: bool, is_whole: bool) -> Query {
+    /// Creates a query for [`super::Pool::submit`], whose result is written in `format`.
+    pub fn new(sql: String, permissions: Permissions, format: Format, is_strict: bool, is_whole: bool) -> Query {
         let format = format.name().to_owned();
         Query {
             sql,
@@ -222,11 +223,11 @@ pub(crate) struct BytesOf {
 
 /// Announces that a result begins.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Begin {
+pub struct Begin {
     /// Total size in bytes, if known.
-    pub(crate) length: Option<u64>,
+    pub length: Option<u64>,
     /// Why the result is partial, or `None` if everything could be read so far.
-    pub(crate) partial: Option<String>,
+    pub partial: Option<String>,
 }
 
 /// Announces that a result is complete.

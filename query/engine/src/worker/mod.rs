@@ -32,8 +32,8 @@ mod text;
 
 pub use batches::Streamed;
 pub use evaluator::{DEFAULT_EVALUATOR, Evaluator, Task};
-pub(crate) use exchange::Reply;
-pub use messages::Query;
+pub use exchange::Reply;
+pub use messages::{Begin, Query};
 pub use pool::{Launch, Pool, PoolConfig, StoreOptions, memory_within};
 pub use round::Round;
 pub use run::{Opened, run_worker, run_worker_with};

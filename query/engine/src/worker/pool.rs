@@ -248,7 +248,7 @@ impl Pool {
     ///
     /// # Errors
     /// Any error that occurs before the result begins.
-    pub(crate) async fn submit(self: &Arc<Pool>, query: Query) -> Result<Reply, Error> {
+    pub async fn submit(self: &Arc<Pool>, query: Query) -> Result<Reply, Error> {
         self.submit_watched(query, watch::Sender::default()).await
     }
 

@@ -3,7 +3,7 @@
 //! Database drivers look up codes without checking that the server has sent them, so every code of the protocol gets a
 //! value. Flags are booleans, sets are 32-bit masks, and lengths are 64-bit numbers in which 0 means no limit.
 use super::broken;
-use crate::worker::Pool;
+use crate::Pool;
 use arrow_flight::sql::SqlInfo;
 use arrow_flight::sql::metadata::{SqlInfoData, SqlInfoDataBuilder};
 use std::collections::BTreeMap;
@@ -134,7 +134,7 @@ pub(super) fn data(pool: &Pool) -> Result<&'static SqlInfoData, Status> {
     if let Some(data) = DATA.get() {
         return Ok(data);
     }
-    let timeout = i32::try_from(pool.config.query.time_max.as_millis()).unwrap_or(i32::MAX);
+    let timeout = i32::try_from(pool.config().query.time_max.as_millis()).unwrap_or(i32::MAX);
     let data = build(timeout).map_err(broken)?;
     Ok(DATA.get_or_init(|| data))
 }
@@ -150,7 +150,7 @@ fn build(timeout_milliseconds: i32) -> arrow_flight::error::Result<SqlInfoData> 
     builder.append(SqlInfo::FlightSqlServerSubstraitMaxVersion, "");
     builder.append(SqlInfo::FlightSqlServerStatementTimeout, timeout_milliseconds);
     builder.append(SqlInfo::SqlExtraNameCharacters, "");
-    builder.append(SqlInfo::SqlMaxStatementLength, crate::plan::prepare::SQL_BYTES_MAX as i64);
+    builder.append(SqlInfo::SqlMaxStatementLength, crate::SQL_BYTES_MAX as i64);
     builder.append(SqlInfo::SqlMaxUsernameLength, 0_i64);
     // 0 means no transactions. This is the only enum that the JDBC driver reads as 64 bits.
     builder.append(SqlInfo::SqlDefaultTransactionIsolation, 0_i64);

@@ -1,9 +1,9 @@
 //! Answers Flight SQL's catalogue listings: schemas, tables with columns, and keys (of which there are none).
 use super::{Flight, status};
+use crate::Query;
 use crate::output::MaybePartial;
 use crate::permissions::Permissions;
-use crate::scan::snapshot::{CATALOG, SCHEMA};
-use crate::worker::Query;
+use crate::{CATALOG, SCHEMA};
 use arrow::array::{AsArray, RecordBatch};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use arrow_flight::sql::{CommandGetDbSchemas, CommandGetTables};

@@ -17,11 +17,11 @@ mod lists;
 mod running;
 mod types;
 
+use crate::Pool;
+use crate::Query;
+use crate::Scanned;
 use crate::error::{Error, ErrorKind};
 use crate::permissions::Permissions;
-use crate::plan::statistics::Scanned;
-use crate::worker::Pool;
-use crate::worker::Query;
 use arrow::array::RecordBatch;
 use arrow::datatypes::{Schema, SchemaRef};
 use arrow::ipc::writer::IpcWriteOptions;
@@ -52,7 +52,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 /// The largest message that a client may send. The limit leaves room for the longest query, plus the protocol's
 /// messages that wrap it.
-const MESSAGE_BYTES_MAX: usize = 4 * crate::plan::prepare::SQL_BYTES_MAX;
+const MESSAGE_BYTES_MAX: usize = 4 * crate::SQL_BYTES_MAX;
 
 /// Starts a session with these permissions and returns the bearer token for later calls.
 pub type BeginSession = Arc<dyn Fn(&Permissions) -> String + Send + Sync>;
@@ -307,7 +307,7 @@ impl FlightSqlService for Flight {
     async fn do_get_catalogs(&self, query: CommandGetCatalogs, request: Request<Ticket>) -> DoGet<Self> {
         permissions(&request)?;
         let mut builder = query.into_builder();
-        builder.append(crate::scan::snapshot::CATALOG);
+        builder.append(crate::CATALOG);
         whole(builder.build().map_err(Status::from)?)
     }
 

@@ -8,12 +8,12 @@
 //!   neither was cut off. `done` has the same counts as `progress`. Its `partial` is null, or the reason why rows may
 //!   be missing.
 use super::negotiate::FRAMES_TYPE;
+use crate::Pool;
+use crate::Scanned;
 use crate::error::{Error, ErrorKind};
 use crate::output::frames::{rows_line, schema_line};
 use crate::permissions::Permissions;
-use crate::plan::statistics::Scanned;
-use crate::worker::Pool;
-use crate::worker::{Query, Streamed};
+use crate::{Query, Streamed};
 use arrow::array::RecordBatch;
 use axum::body::{Body, Bytes};
 use axum::http::header;

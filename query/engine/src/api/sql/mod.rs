@@ -7,11 +7,11 @@
 mod frames;
 mod negotiate;
 
+use crate::Pool;
 use crate::error::{Error, ErrorKind};
-use crate::output::Format;
+use crate::output::{Format, mark_partial};
 use crate::permissions::Permissions;
-use crate::worker::Pool;
-use crate::worker::{Query, Reply};
+use crate::{Query, Reply};
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::rejection::{BytesRejection, QueryRejection};
@@ -27,9 +27,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// Maximum body size: the longest query with every byte escaped.
-const BODY_BYTES_MAX: usize = 8 * crate::plan::prepare::SQL_BYTES_MAX;
-
-pub use super::partial::PARTIAL;
+const BODY_BYTES_MAX: usize = 8 * crate::SQL_BYTES_MAX;
 
 /// The `/api/sql` route.
 pub fn router(pool: Arc<Pool>) -> Router {
@@ -151,7 +149,7 @@ fn response(reply: Reply, format: Format) -> Response {
     let headers = response.headers_mut();
     headers.extend(length.map(|length| (header::CONTENT_LENGTH, HeaderValue::from(length))));
     if let Some(reason) = partial {
-        super::partial::mark(headers, &reason);
+        mark_partial(headers, &reason);
     }
     response
 }

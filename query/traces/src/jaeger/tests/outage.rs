@@ -5,7 +5,7 @@ use crate::trace::find::SpanSource;
 use crate::{Batches, Error};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use metlog_engine::api::partial::PARTIAL;
+use metlog_engine::output::PARTIAL;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 const REASON: &str = "the store is down";
