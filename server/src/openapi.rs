@@ -1,6 +1,6 @@
 //! Assembles a server's OpenAPI document from a listener's paths and the paths for alerts, SQL, Prometheus, Graphite,
 //! Jaeger and Zipkin.
-use metlog_engine::api::sql;
+use metlog_api::sql;
 use metlog_runtime::openapi::Description;
 use metlog_traces::{jaeger, zipkin};
 use serde_json::{Value, json};

@@ -5,7 +5,7 @@ use axum::extract::Request;
 use axum::http::{StatusCode, header};
 use axum::middleware::{Next, from_fn};
 use axum::response::{Html, IntoResponse, Response};
-use metlog_engine::api::partial::allow_on_request;
+use metlog_api::partial::allow_on_request;
 use metlog_engine::{Permissions, Pool};
 use metlog_fleet::Fleet;
 use metlog_http::access::{LoginForm, protect};
@@ -156,7 +156,7 @@ impl Server {
         let flight = pool.map(|pool| {
             let access = Arc::clone(self.ports.access());
             let start_session = Arc::new(move |permissions: &Permissions| access.start_session(permissions.clone()).0);
-            let routes = metlog_engine::api::flight::flight_router(pool, start_session);
+            let routes = metlog_api::flight::flight_router(pool, start_session);
             self.gate.guard(routes.layer(from_fn(allow_on_request)))
         });
         self.ports.serve(&routes, flight.as_ref())

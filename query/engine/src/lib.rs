@@ -2,16 +2,15 @@
 //!
 //! An [`Engine`] plans a query against one snapshot: the rows that a running listener still holds ([`Hot`]), those of
 //! its [`peers`], and the warehouse's objects. A [`Pool`] runs engines in separate processes ([`run_worker`]), which
-//! [`api`] exposes over HTTP. [`output`] serialises results.
+//! `metlog-api` exposes over HTTP. [`output`] serialises results.
 //!
-//! Each module imports only from modules that come later in this list: `api`, `worker`, `engine`, `plan`, `scan`,
+//! Each module imports only from modules that come later in this list: `worker`, `engine`, `plan`, `scan`,
 //! `functions`, `trace`, `memory`, `output`, `walk`. Permissions, filters and errors are in `metlog-read`.
 //!
 //! **Invariants.** Queries are read-only. The engine opens no object store but the given one, and never a file,
 //! environment variable or URL that a query names. Each query is bounded in time, memory and disk space.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-pub mod api;
 mod engine;
 mod functions;
 mod memory;

@@ -13,7 +13,7 @@ use arrow::array::{ArrayRef, AsArray, BinaryArray, RecordBatch};
 use axum::extract::State;
 use axum::response::Response;
 use futures::{StreamExt, TryStreamExt, stream};
-use metlog_engine::api::responses::explained;
+use metlog_api::responses::explained;
 use metlog_engine::output::{MaybePartial, is_partial_allowed};
 use metlog_engine::{Engine, Query, Scanned, Task};
 use metlog_model::carbon::Naming;

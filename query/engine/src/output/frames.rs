@@ -1,5 +1,5 @@
 //! Encodes a result's schema and rows as JSON lines, with each row as an array. These lines belong to the `frames`
-//! format of `/api/sql`, which `api/sql/frames.rs` describes.
+//! format of `/api/sql`, which `query/api/src/sql/frames.rs` describes.
 //!
 //! 64-bit integers and decimals are written as strings, since many JSON readers parse every number as a double, which
 //! has only 53 bits of precision. Floats that JSON cannot represent, such as infinity, are strings too.

@@ -9,7 +9,6 @@ mod fake_store;
 mod filters;
 mod fixtures;
 mod functions;
-mod http;
 mod limits;
 mod memory;
 mod optimizer;
@@ -20,9 +19,7 @@ mod scan;
 mod services;
 mod sketches;
 mod steps;
-mod streamed;
 mod windows;
-mod workers;
 
 use crate::{ColdSegment, Config, Decoder, Engine, Error, Hot, HotRows};
 use arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray};

@@ -19,7 +19,7 @@ use axum::response::Response;
 use axum::routing::{MethodRouter, post};
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
-use metlog_engine::api::partial::grpc_response;
+use metlog_api::partial::grpc_response;
 use metlog_model::span::proto::TracesData;
 use prost::Message;
 use tonic::codec::CompressionEncoding::Gzip;

@@ -2,7 +2,7 @@
 //! cannot.
 mod groups;
 mod joins;
-mod responses;
+mod results;
 
 use super::*;
 use crate::{ErrorKind, Spill};

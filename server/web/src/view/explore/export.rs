@@ -10,7 +10,7 @@ use arrow::error::ArrowError;
 use axum::body::Bytes;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use metlog_engine::api::responses::explained;
+use metlog_api::responses::explained;
 use metlog_engine::output::{Format, Writer};
 use metlog_engine::{Error, ErrorKind, OutputBuffer, Query, Streamed};
 use metlog_reports::chart::{Description, Keys};

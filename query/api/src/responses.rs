@@ -1,13 +1,13 @@
 //! Response handling that all APIs share. A large buffered body counts against the server's memory budget for results
 //! until it is sent. If a streamed body fails, the error is sent as its last line.
-use crate::ResultBudget;
-use crate::error::{Error, ErrorKind};
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures::{Stream, StreamExt, stream};
+use metlog_engine::ResultBudget;
+use metlog_read::error::{Error, ErrorKind};
 use std::io;
 use std::time::Duration;
 use tokio::sync::oneshot;

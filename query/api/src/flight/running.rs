@@ -3,12 +3,12 @@
 //! A cancel request carries the `FlightInfo` that the client got for the query. That contains the ticket, and so the
 //! query's handle, which is its SQL text.
 use super::{Flight, broken};
-use crate::permissions::Permissions;
 use arrow_flight::flight_service_server::FlightService;
 use arrow_flight::sql::{Any, Command};
 use arrow_flight::{Action, CancelFlightInfoRequest, CancelFlightInfoResult, CancelStatus, FlightInfo};
 use bytes::Bytes;
 use futures::stream;
+use metlog_read::permissions::Permissions;
 use parking_lot::Mutex;
 use prost::Message;
 use std::collections::HashMap;

@@ -3,9 +3,9 @@
 //! Database drivers look up codes without checking that the server has sent them, so every code of the protocol gets a
 //! value. Flags are booleans, sets are 32-bit masks, and lengths are 64-bit numbers in which 0 means no limit.
 use super::broken;
-use crate::Pool;
 use arrow_flight::sql::SqlInfo;
 use arrow_flight::sql::metadata::{SqlInfoData, SqlInfoDataBuilder};
+use metlog_engine::Pool;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use tonic::Status;
@@ -150,7 +150,7 @@ fn build(timeout_milliseconds: i32) -> arrow_flight::error::Result<SqlInfoData> 
     builder.append(SqlInfo::FlightSqlServerSubstraitMaxVersion, "");
     builder.append(SqlInfo::FlightSqlServerStatementTimeout, timeout_milliseconds);
     builder.append(SqlInfo::SqlExtraNameCharacters, "");
-    builder.append(SqlInfo::SqlMaxStatementLength, crate::SQL_BYTES_MAX as i64);
+    builder.append(SqlInfo::SqlMaxStatementLength, metlog_engine::SQL_BYTES_MAX as i64);
     builder.append(SqlInfo::SqlMaxUsernameLength, 0_i64);
     // 0 means no transactions. This is the only enum that the JDBC driver reads as 64 bits.
     builder.append(SqlInfo::SqlDefaultTransactionIsolation, 0_i64);

@@ -1,8 +1,8 @@
 //! Chooses the result format from the `format` URL parameter or the `Accept` header.
 use super::ApiError;
-use crate::error::{Error, ErrorKind};
-use crate::output::Format;
 use axum::http::{HeaderMap, StatusCode, header};
+use metlog_engine::output::Format;
+use metlog_read::error::{Error, ErrorKind};
 
 /// The media type of [`Form::Frames`].
 pub(super) const FRAMES_TYPE: &str = "application/vnd.metlog.frames+ndjson";

@@ -7,11 +7,6 @@
 mod frames;
 mod negotiate;
 
-use crate::Pool;
-use crate::error::{Error, ErrorKind};
-use crate::output::{Format, mark_partial};
-use crate::permissions::Permissions;
-use crate::{Query, Reply};
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::rejection::{BytesRejection, QueryRejection};
@@ -20,6 +15,11 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, Version, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use futures::stream;
+use metlog_engine::Pool;
+use metlog_engine::output::{Format, mark_partial};
+use metlog_engine::{Query, Reply};
+use metlog_read::error::{Error, ErrorKind};
+use metlog_read::permissions::Permissions;
 use metlog_runtime::openapi::Description;
 use negotiate::{Form, negotiate};
 use serde::Deserialize;
@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// Maximum body size: the longest query with every byte escaped.
-const BODY_BYTES_MAX: usize = 8 * crate::SQL_BYTES_MAX;
+const BODY_BYTES_MAX: usize = 8 * metlog_engine::SQL_BYTES_MAX;
 
 /// The `/api/sql` route.
 pub fn router(pool: Arc<Pool>) -> Router {

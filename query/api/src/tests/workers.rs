@@ -2,12 +2,12 @@
 //! point.
 use super::fake_store::{Behavior, FakeStore};
 use super::*;
-use crate::{ErrorKind, Launch, Opened, Pool, PoolConfig, Query, run_worker};
 use arrow::array::AsArray;
 use arrow::datatypes::Int64Type;
 use axum::body::{Body, BodyDataStream};
 use axum::http::{Request, StatusCode};
 use futures::StreamExt;
+use metlog_engine::{ErrorKind, Launch, Opened, Pool, PoolConfig, Query, run_worker};
 use object_store::local::LocalFileSystem;
 use serde_json::json;
 use std::time::Duration;
@@ -62,7 +62,7 @@ impl Server {
     fn start(config: PoolConfig, folder: TempDir, hot: Option<Arc<FakeHot>>, is_stuck: bool) -> Server {
         let pool = Pool::new(config, launch(&folder, is_stuck), hot.map(|hot| hot as Arc<dyn Hot>));
         let router =
-            crate::api::sql::router(Arc::clone(&pool)).layer(axum::Extension(crate::Permissions::everything()));
+            crate::sql::router(Arc::clone(&pool)).layer(axum::Extension(metlog_engine::Permissions::everything()));
         Server { router, pool, _folder: folder }
     }
 
@@ -115,32 +115,35 @@ async fn results_come_as_rows_too() {
     let server = Server::empty(PoolConfig::default());
     let rows = server
         .pool
-        .query(Query::batches("select value as n from range(100000)", &crate::Permissions::everything()))
+        .query(Query::batches("select value as n from range(100000)", &metlog_engine::Permissions::everything()))
         .await
-        .and_then(crate::output::MaybePartial::complete)
+        .and_then(metlog_engine::output::MaybePartial::complete)
         .unwrap();
     assert_eq!((rows.rows(), rows.partial.is_none()), (100_000, true));
     let numbers = rows.batches.iter().flat_map(|batch| batch.column(0).as_primitive::<Int64Type>().values().to_vec());
     assert!(numbers.eq(0..100_000), "in order");
     let none = server
         .pool
-        .query(Query::batches("select type from messages", &crate::Permissions::everything()))
+        .query(Query::batches("select type from messages", &metlog_engine::Permissions::everything()))
         .await
-        .and_then(crate::output::MaybePartial::complete)
+        .and_then(metlog_engine::output::MaybePartial::complete)
         .unwrap();
     assert_eq!((none.rows(), none.schema.field(0).name().as_str()), (0, "type"));
     let error = server
         .pool
-        .query(Query::batches("select typ from messages", &crate::Permissions::everything()))
+        .query(Query::batches("select typ from messages", &metlog_engine::Permissions::everything()))
         .await
-        .and_then(crate::output::MaybePartial::complete)
+        .and_then(metlog_engine::output::MaybePartial::complete)
         .unwrap_err();
     assert_eq!(error.kind, ErrorKind::Sql);
     let error = server
         .pool
-        .query(Query::batches("select arrow_cast('x', 'Int8') from range(9)", &crate::Permissions::everything()))
+        .query(Query::batches(
+            "select arrow_cast('x', 'Int8') from range(9)",
+            &metlog_engine::Permissions::everything(),
+        ))
         .await
-        .and_then(crate::output::MaybePartial::complete)
+        .and_then(metlog_engine::output::MaybePartial::complete)
         .unwrap_err();
     assert_eq!(error.kind, ErrorKind::Sql, "{}", error.message);
 }
@@ -329,12 +332,12 @@ async fn workers_share_the_object_cache() {
     let folder = tempfile::tempdir().unwrap();
     let own = key(Table::Messages, HOUR, "a", 1);
     put(&LocalFileSystem::new_with_prefix(&folder).unwrap(), &own, &messages(HOUR, &["x", "y"])).await;
-    let cache = Arc::new(crate::ObjectCache::in_memory(1 << 20, Default::default()));
+    let cache = Arc::new(metlog_engine::ObjectCache::in_memory(1 << 20, Default::default()));
     for _ in 0..2 {
-        let options = crate::StoreOptions { cache: Some(Arc::clone(&cache)), ..Default::default() };
+        let options = metlog_engine::StoreOptions { cache: Some(Arc::clone(&cache)), ..Default::default() };
         let pool = Pool::with_options(PoolConfig::default(), launch(&folder, false), None, options);
         let router =
-            crate::api::sql::router(Arc::clone(&pool)).layer(axum::Extension(crate::Permissions::everything()));
+            crate::sql::router(Arc::clone(&pool)).layer(axum::Extension(metlog_engine::Permissions::everything()));
         let server = Server { router, pool, _folder: tempfile::tempdir().unwrap() };
         server.check("select max(payload) as p from messages", json!([{"p": "y"}])).await;
         let file = std::fs::File::options().write(true).open(folder.path().join(&own)).unwrap();

@@ -8,17 +8,17 @@
 //!   neither was cut off. `done` has the same counts as `progress`. Its `partial` is null, or the reason why rows may
 //!   be missing.
 use super::negotiate::FRAMES_TYPE;
-use crate::Pool;
-use crate::Scanned;
-use crate::error::{Error, ErrorKind};
-use crate::output::frames::{rows_line, schema_line};
-use crate::permissions::Permissions;
-use crate::{Query, Streamed};
 use arrow::array::RecordBatch;
 use axum::body::{Body, Bytes};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures::stream;
+use metlog_engine::Pool;
+use metlog_engine::Scanned;
+use metlog_engine::output::frames::{rows_line, schema_line};
+use metlog_engine::{Query, Streamed};
+use metlog_read::error::{Error, ErrorKind};
+use metlog_read::permissions::Permissions;
 use serde_json::{Value, json};
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -17,11 +17,6 @@ mod lists;
 mod running;
 mod types;
 
-use crate::Pool;
-use crate::Query;
-use crate::Scanned;
-use crate::error::{Error, ErrorKind};
-use crate::permissions::Permissions;
 use arrow::array::RecordBatch;
 use arrow::datatypes::{Schema, SchemaRef};
 use arrow::ipc::writer::IpcWriteOptions;
@@ -43,6 +38,11 @@ use arrow_flight::{
 };
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, Stream, StreamExt, TryStreamExt};
+use metlog_engine::Pool;
+use metlog_engine::Query;
+use metlog_engine::Scanned;
+use metlog_read::error::{Error, ErrorKind};
+use metlog_read::permissions::Permissions;
 use prost::Message;
 use running::Running;
 use std::pin::Pin;
@@ -52,7 +52,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 /// The largest message that a client may send. The limit leaves room for the longest query, plus the protocol's
 /// messages that wrap it.
-const MESSAGE_BYTES_MAX: usize = 4 * crate::SQL_BYTES_MAX;
+const MESSAGE_BYTES_MAX: usize = 4 * metlog_engine::SQL_BYTES_MAX;
 
 /// Starts a session with these permissions and returns the bearer token for later calls.
 pub type BeginSession = Arc<dyn Fn(&Permissions) -> String + Send + Sync>;
@@ -307,7 +307,7 @@ impl FlightSqlService for Flight {
     async fn do_get_catalogs(&self, query: CommandGetCatalogs, request: Request<Ticket>) -> DoGet<Self> {
         permissions(&request)?;
         let mut builder = query.into_builder();
-        builder.append(crate::CATALOG);
+        builder.append(metlog_engine::CATALOG);
         whole(builder.build().map_err(Status::from)?)
     }
 

@@ -1,9 +1,9 @@
 //! Tests the HTTP API: request bodies, the choice of format by `Accept`, and status codes.
 use super::workers::{Server, question};
 use super::*;
-use crate::PoolConfig;
 use axum::body::Body;
 use axum::http::{Request, StatusCode, header};
+use metlog_engine::PoolConfig;
 use object_store::local::LocalFileSystem;
 use serde_json::json;
 use tower::ServiceExt;
@@ -99,8 +99,8 @@ async fn the_heavier_form_is_chosen() {
 
 #[tokio::test]
 async fn mistakes_are_told_in_json() {
-    let long = question(&format!("select '{}'", "x".repeat(crate::SQL_BYTES_MAX)));
-    let longer = "x".repeat(10 * crate::SQL_BYTES_MAX);
+    let long = question(&format!("select '{}'", "x".repeat(metlog_engine::SQL_BYTES_MAX)));
+    let longer = "x".repeat(10 * metlog_engine::SQL_BYTES_MAX);
     for (accept, body, status, kind, line) in [
         (None, question("select\n  * fro messages"), 400, "sql", json!(2)),
         (Some("text/csv"), question("select nothing from messages"), 400, "sql", json!(1)),

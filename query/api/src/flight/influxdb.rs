@@ -5,13 +5,13 @@
 //! other types empty. Grafana also overlooks an error after the last batch, and never shows that a result is partial.
 //! These clients therefore get only types that Grafana reads correctly, and only complete results.
 use super::{Flight, status};
-use crate::Query;
-use crate::output::{Batches, MaybePartial, json_text};
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, StringArray};
 use arrow::compute::{CastOptions, cast_with_options};
 use arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef, TimeUnit};
 use arrow::error::ArrowError;
 use arrow::util::display::{ArrayFormatter, FormatOptions};
+use metlog_engine::Query;
+use metlog_engine::output::{Batches, MaybePartial, json_text};
 use std::sync::Arc;
 use tonic::{Request, Status};
 

@@ -1,12 +1,12 @@
 //! Answers Flight SQL's catalogue listings: schemas, tables with columns, and keys (of which there are none).
 use super::{Flight, status};
-use crate::Query;
-use crate::output::MaybePartial;
-use crate::permissions::Permissions;
-use crate::{CATALOG, SCHEMA};
 use arrow::array::{AsArray, RecordBatch};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use arrow_flight::sql::{CommandGetDbSchemas, CommandGetTables};
+use metlog_engine::Query;
+use metlog_engine::output::MaybePartial;
+use metlog_engine::{CATALOG, SCHEMA};
+use metlog_read::permissions::Permissions;
 use std::sync::Arc;
 use tonic::Status;
 

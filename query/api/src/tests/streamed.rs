@@ -1,7 +1,7 @@
 //! Tests streamed results, with which interfaces show the first rows immediately and report scan progress.
 use super::workers::Server;
 use super::*;
-use crate::{ErrorKind, Permissions, PoolConfig, Query, Scanned};
+use metlog_engine::{ErrorKind, Permissions, PoolConfig, Query, Scanned};
 use object_store::local::LocalFileSystem;
 use tokio::sync::watch;
 
@@ -18,7 +18,7 @@ async fn the_first_rows_come_before_the_last_and_an_error_comes_behind_them() {
         .pool
         .query_stream(asked, watch::Sender::default())
         .await
-        .and_then(crate::output::MaybePartial::complete)
+        .and_then(metlog_engine::output::MaybePartial::complete)
         .unwrap();
     assert_eq!(streamed.schema.field(0).name(), "n");
     let first = streamed.next().await.unwrap().unwrap();
@@ -34,7 +34,7 @@ async fn the_first_rows_come_before_the_last_and_an_error_comes_behind_them() {
         .pool
         .query_stream(Query::streamed("selec 1", &Permissions::everything()), watch::Sender::default())
         .await
-        .and_then(crate::output::MaybePartial::complete);
+        .and_then(metlog_engine::output::MaybePartial::complete);
     assert_eq!(wrong.err().map(|error| error.kind), Some(ErrorKind::Sql));
 }
 
@@ -53,8 +53,12 @@ async fn what_was_read_and_pruned_is_said_to_those_who_see_all() {
     {
         let (told, progress) = watch::channel(Scanned::default());
         let asked = Query::streamed("select payload from messages", &permissions);
-        let mut streamed =
-            server.pool.query_stream(asked, told).await.and_then(crate::output::MaybePartial::complete).unwrap();
+        let mut streamed = server
+            .pool
+            .query_stream(asked, told)
+            .await
+            .and_then(metlog_engine::output::MaybePartial::complete)
+            .unwrap();
         while streamed.next().await.unwrap().is_some() {}
         let scanned = *progress.borrow();
         assert_eq!((scanned.objects, scanned.rows), expected, "{scanned:?}");

@@ -7,11 +7,11 @@
 //! - Its users lose nothing by overlooking the mark, as with endpoints that only list names.
 //!
 //! Every other endpoint fails with 503 instead, unless the request allows partial results.
-use crate::output::{MaybePartial, PARTIAL, mark_partial};
 use axum::extract::Request;
 use axum::http::HeaderMap;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use metlog_engine::output::{MaybePartial, PARTIAL, mark_partial};
 use tonic::metadata::MetadataMap;
 
 /// Builds a gRPC response. If the message is partial, the reason goes into the response's metadata.
