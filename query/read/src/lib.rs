@@ -4,6 +4,7 @@
 //! **Invariant.** Nothing here runs a query. Only DataFusion's error type is used, behind the feature `datafusion`.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod columns;
 pub mod error;
 pub mod filter;
 pub mod headers;
@@ -12,6 +13,7 @@ pub mod peers;
 pub mod permissions;
 pub mod receiver;
 mod request;
+pub mod sampling;
 mod text;
 
 pub use error::{Error, ErrorKind};

@@ -1,6 +1,7 @@
 //! Gives a request handler the traces that its caller is allowed to see.
 use crate::permissions::Permissions;
-use crate::trace::find::{SpanSource, Traces};
+use crate::trace::SpanSource;
+use crate::trace::find::Traces;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::response::Response;

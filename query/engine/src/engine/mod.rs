@@ -37,7 +37,7 @@ use crate::scan::snapshot::{CATALOG, SCHEMA};
 use crate::scan::store::cache::RangeCache;
 use crate::scan::store::shared_listings::ListingServer;
 use crate::scan::store::{Gaps, SharedStore, Stage};
-use crate::trace::find::{SpanScan, SpanSource};
+use crate::trace::{SpanScan, SpanSource};
 use crate::walk::{Pass, PhysicalPass, WalkPlan};
 use as_of::AsOf;
 use datafusion::error::DataFusionError;

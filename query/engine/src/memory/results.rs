@@ -116,7 +116,7 @@ impl ResultMemory {
 
     /// Waits until no other result is growing in several steps. Call this before the first step. Otherwise two such
     /// results could each take half of the memory, and then wait for the other's half.
-    pub(crate) async fn take_turn(&mut self) -> Result<(), Error> {
+    pub async fn take_turn(&mut self) -> Result<(), Error> {
         if self.turn.is_none() {
             let turn = timeout(TURN_WAIT_MAX, Arc::clone(&self.budget.turn).lock_owned()).await;
             self.turn = Some(turn.map_err(|_| self.budget.refusal(self.needed))?);
@@ -125,7 +125,7 @@ impl ResultMemory {
     }
 
     /// Lets the next result grow. This result keeps its memory, but must ask for no more.
-    pub(crate) fn end_turn(&mut self) {
+    pub fn end_turn(&mut self) {
         self.turn = None;
     }
 

@@ -16,7 +16,8 @@ mod table;
 mod text;
 
 pub use batches::Batches;
-pub(crate) use metlog_store::size::{batch_bytes, slice_bytes};
+pub use metlog_store::size::batch_bytes;
+pub(crate) use metlog_store::size::slice_bytes;
 pub use nested::json_text;
 pub use partial::{MaybePartial, PARTIAL, is_partial_allowed, mark_partial};
 pub use text::harmless;

@@ -6,7 +6,7 @@
 use crate::scan::objects::ObjectScan;
 use crate::scan::snapshot::Sources;
 use crate::scan::time_range::Times;
-use crate::trace::find::SpanScan;
+use crate::trace::SpanScan;
 use crate::walk::Walk;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::{DFSchema, plan_datafusion_err};

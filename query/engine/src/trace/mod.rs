@@ -8,13 +8,17 @@ pub mod critical_path;
 pub mod find;
 pub mod halves;
 mod ids;
+mod known_calls;
 mod model;
 pub mod otlp;
+mod source;
 pub mod tree;
 
 pub use ids::from_base64;
 pub use ids::{SpanId, TraceId};
+pub use known_calls::{Dependency, KnownCalls, SpanSet};
 pub use model::{Attribute, Event, Link, Resource, Scope, Span, SpanKind, Status, Trace, Value, value_of};
+pub use source::{SpanScan, SpanSource};
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -86,15 +86,16 @@ pub fn self_nanos<'a>(span: &Span, children: impl Iterator<Item = &'a Span>) -> 
 }
 
 /// The parent-child relationships of a trace's spans, as indices into the spans.
-pub(super) struct Children {
+pub struct Children {
     /// Spans with no parent in the trace, by start time.
-    pub(super) roots: Vec<usize>,
+    pub roots: Vec<usize>,
     /// Each span's children, by start time.
-    pub(super) of_span: Vec<Vec<usize>>,
+    pub of_span: Vec<Vec<usize>>,
 }
 
 impl Children {
-    pub(super) fn from_spans(spans: &[Span]) -> Children {
+    /// Finds each span's children.
+    pub fn from_spans(spans: &[Span]) -> Children {
         let mut places: HashMap<SpanId, usize> = HashMap::with_capacity(spans.len());
         for (at, span) in spans.iter().enumerate() {
             places.entry(span.span_id).or_insert(at);

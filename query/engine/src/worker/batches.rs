@@ -10,7 +10,7 @@ use crate::memory::results::ResultMemory;
 use crate::output::{Batches, MaybePartial};
 use crate::permissions::Permissions;
 use crate::plan::statistics::Scanned;
-use crate::trace::find::{KnownCalls, SpanScan, SpanSource};
+use crate::trace::{KnownCalls, SpanScan, SpanSource};
 use arrow::array::RecordBatch;
 use arrow::buffer::Buffer;
 use arrow::datatypes::SchemaRef;

@@ -14,7 +14,7 @@ use crate::plan::distribution::Terms;
 use crate::plan::statistics::Scanned;
 use crate::scan::hot::HotReply;
 use crate::service::{self, Rules};
-use crate::trace::find::SpanScan;
+use crate::trace::SpanScan;
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
 use arrow::ipc::reader::StreamReader;

@@ -23,7 +23,7 @@ use crate::scan::hot::Hot;
 use crate::scan::peers::Peers;
 use crate::scan::store::cache::ObjectCache;
 use crate::scan::store::shared_listings::SharedListings;
-use crate::trace::find::KnownCalls;
+use crate::trace::KnownCalls;
 use futures::future::BoxFuture;
 use metlog_model::fleet::ServersStatus;
 use metlog_runtime::budget::{Budget, Reservation, Use};

@@ -183,7 +183,7 @@ async fn get_dependencies(
         return Err(Status::invalid_argument("start_time and end_time are required"));
     };
     let (found, _) = traces.dependencies(from.nanos(), until.nanos()).await.map_err(|error| failed(&error))?;
-    let dependency = |of: crate::trace::find::Dependency| Dependency {
+    let dependency = |of: crate::trace::Dependency| Dependency {
         parent: shown_service(&of.parent).to_owned(),
         child: shown_service(&of.child).to_owned(),
         call_count: of.calls,

@@ -3,7 +3,7 @@
 mod json;
 mod read;
 
-use crate::trace::find::SpanSource;
+use crate::trace::SpanSource;
 use axum::Router;
 use axum::routing::get;
 use metlog_engine::Pool;

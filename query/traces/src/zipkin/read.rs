@@ -5,11 +5,12 @@ use crate::jaeger::envelope::status_of;
 use crate::jaeger::parameters::{Parameters, now};
 use crate::lazy::Mapped;
 use crate::trace::TraceId;
-use crate::trace::find::{Columns, Search, Traces, literal, text, within};
+use crate::trace::find::{Search, Traces, literal, within};
 use crate::visible::Visible;
 use axum::extract::Path;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use metlog_read::columns::{Columns, text};
 use metlog_read::conventions::{Callee, callee_sql};
 use serde::Serialize;
 use serde_json::json;
@@ -239,7 +240,7 @@ pub(super) async fn dependencies(Visible(traces): Visible, parameters: Parameter
     let from = end.saturating_sub(lookback).saturating_mul(1_000_000);
     let until = end.saturating_mul(1_000_000);
     let (found, _) = traces.dependencies(from, until).await?;
-    let link = |of: &crate::trace::find::Dependency| {
+    let link = |of: &crate::trace::Dependency| {
         let mut link =
             json!({"parent": of.parent.to_lowercase(), "child": of.child.to_lowercase(), "callCount": of.calls});
         if of.errors > 0 {

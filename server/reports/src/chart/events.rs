@@ -4,12 +4,12 @@
 use super::keys::{InvalidChart, Keys};
 use crate::calendar::{interval, stride};
 use crate::range::Range;
-use metlog_engine::trace::find::span_weight;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_model::time::SECOND;
 use metlog_model::wire::Severity;
 use metlog_read::filter::{Filter, term};
+use metlog_read::sampling::span_weight;
 use metlog_read::{as_typed, extract};
 use regex::{Captures, Regex};
 use std::sync::LazyLock;

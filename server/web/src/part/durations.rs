@@ -3,7 +3,7 @@
 //!
 //! Percentiles come from the SQL function `binned_quantile`, as in charts. Each is a duration that occurred, and is at
 //! most 0.4 % too low.
-use metlog_engine::trace::find::span_weight;
+use metlog_read::sampling::span_weight;
 
 /// The column name and the fraction of each percentile.
 pub(crate) const PERCENTILES: [(&str, f64); 3] = [("p50", 0.5), ("p95", 0.95), ("p99", 0.99)];

@@ -18,10 +18,10 @@
 //! *shared span*. The server's caller is then that client, and not the span that the server names as its parent. Server
 //! spans are therefore kept apart from other children, and are counted last, once it is known which IDs are shared.
 use super::State;
-use crate::trace::find::text;
 use arrow::array::{Array, ArrayRef, AsArray, StringArray};
 use datafusion::common::{Result, exec_datafusion_err};
 use hashbrown::DefaultHashBuilder;
+use metlog_read::columns::text;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::BuildHasher;
 use std::sync::LazyLock;

@@ -1,13 +1,12 @@
 //! Tests that searching hot rows in the listener gives the same results as SQL, and that only matches leave the
 //! listener.
-use super::{FakeCold, FakeHot, HOUR, ask, engine};
+use super::{FakeCold, FakeHot, HOUR, ask, engine, with_tag};
 use crate::HotRows;
 use crate::peers::{Selection, Selector};
 use crate::permissions::Permissions;
 use crate::scan::hot::{Place, Request, keys};
 use crate::scan::predicate::{self, Predicate};
 use crate::tests::random_cases;
-use crate::trace::find::Search;
 use crate::trace::tests::{rows::batch, span};
 use crate::trace::{Attribute, Event, Span};
 use crate::walk::Walk;
@@ -303,8 +302,7 @@ async fn only_the_spans_with_a_tag_are_selected() {
     let spans = batch(&Vec::from_iter((1..=40).map(of))).slice(1, 38);
     let times = spans["timestamp"].as_primitive::<TimestampMicrosecondType>();
     for (id, expected) in [(2, &[2][..]), (3, &[3]), (5, &[]), (39, &[39]), (40, &[])] {
-        let tags = vec![("user".to_owned(), format!("user-{id}"))];
-        let condition = Search { tags, until: 1 << 40, ..Search::default() }.condition();
+        let condition = with_tag("user", &format!("user-{id}"), 1 << 40);
         let pushdown = pushdown_of(&format!("select * from spans where {condition}")).await;
         let selected = metlog_read::hot::CompiledPushdown::new(&pushdown).select(&spans);
         assert_eq!(Vec::from_iter(selected.set_indices().map(|row| times.value(row))), expected);

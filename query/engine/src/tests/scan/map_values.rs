@@ -1,6 +1,5 @@
 //! Tests that exactly the row groups without a wanted map value are skipped, for each encoding of the pages.
 use super::*;
-use crate::trace::find::Search;
 use crate::trace::tests::{rows::batch, span};
 use crate::trace::{Attribute, Event, Span};
 use parquet::basic::Compression;
@@ -23,9 +22,7 @@ async fn only_row_groups_with_the_value_are_decoded() {
         ..span(n + 1, 0, start + n, start + n)
     };
     let rows = batch(&(0..400).map(of).collect::<Vec<_>>());
-    let tag = |key: &str, value: &str| {
-        Search { tags: vec![(key.into(), value.into())], until: start * 2, ..Search::default() }.condition()
-    };
+    let tag = |key: &str, value: &str| with_tag(key, value, start * 2);
     let four_groups = || {
         WriterProperties::builder()
             .set_max_row_group_row_count(Some(100))

@@ -2,10 +2,10 @@
 //! stored.
 use super::*;
 use crate::Permissions;
-use crate::trace::find::Traces;
 use crate::trace::tests::{rows::batch, span};
-use crate::trace::{Span, SpanKind, Status, TraceId};
+use crate::trace::{Span, SpanKind, SpanSource, Status, TraceId};
 use metlog_model::trace_summary;
+use metlog_read::columns::Columns;
 use proptest::prelude::*;
 use serde_json::json;
 
@@ -100,12 +100,14 @@ fn a_stored_summary_stands_in_for_its_object() {
         let spans = [1, 2, 3].map(|id| span(id, id - 1, START + id * MINUTE, START + id * MINUTE));
         let store = Arc::new(InMemory::new());
         store_spans(&store, ("a", 1), &spans[..2], &spans).await;
-        let engine = Arc::new(engine(&store, None));
+        let engine = engine(&store, None);
+        let sql = "select c['calls'] as calls from (select unnest(summary_calls(trace_id, shape, span_ids)) as c \
+                   from trace_summaries where timestamp between '2026-03-04T05:01:00Z' and '2026-03-04T05:02:00Z')";
         let reader = |service: &str| Permissions::reader("r", Some(vec![service.into()]));
         for (permissions, expected) in [(Permissions::everything(), 2), (reader("shop"), 1), (reader("bank"), 0)] {
-            let (found, _) =
-                Traces::complete(engine.clone(), permissions).dependencies(START, START + 9 * MINUTE).await.unwrap();
-            assert_eq!(found.iter().map(|edge| edge.calls).sum::<u64>(), expected);
+            let found = engine.rows(sql.to_owned(), permissions).await.unwrap();
+            let calls = found.batches.iter().flat_map(|batch| Columns(batch).numbers("calls").unwrap());
+            assert_eq!(calls.sum::<i64>(), expected);
         }
         check(ask(&engine, "select count(*) as n from trace_summaries").await, json!([{"n": 1}]));
         store.delete(&key(Table::Spans, HOUR, "a", 1).into()).await.unwrap();

@@ -6,6 +6,7 @@
 use super::fake_store::FakeStore;
 use super::merged::{compact, keys, store_segment};
 use super::*;
+use crate::trace::{SpanScan, SpanSource};
 use metlog_catalog::catalog::Shard;
 use metlog_model::span::{self, SpanRows};
 use metlog_model::trace_index::{self, IndexPath};
@@ -140,12 +141,12 @@ async fn a_second_lookup_lists_nothing_until_another_segment_is_stored() {
 #[tokio::test]
 async fn a_restricted_reader_uses_the_index_too() {
     let store = FakeStore::new(filled(9).await);
-    let engine = Arc::new(store.engine(Config::default(), None));
+    let engine = store.engine(Config::default(), None);
     for (service, expected) in [("shop", 3), ("bank", 0)] {
         let permissions = crate::Permissions::reader("r", Some(vec![service.into()]));
-        let traces = crate::trace::find::Traces::complete(engine.clone(), permissions);
-        let found = traces.load(&[crate::trace::TraceId(u128::from_be_bytes(TRACE))]).await.unwrap();
-        assert_eq!((found.len(), store.requests().0), (expected, LISTED_BY_A_LOOKUP.map(str::to_owned).into()));
+        let conditions = vec![format!("trace_id = '{}'", id(TRACE))];
+        let found = engine.scan(SpanScan { columns: None, conditions, limit: 100 }, permissions).await.unwrap();
+        assert_eq!((found.rows(), store.requests().0), (expected, LISTED_BY_A_LOOKUP.map(str::to_owned).into()));
     }
 }
 

@@ -8,8 +8,8 @@
 //! then wait for the other half. So a load that needs several reads first takes a lock, with `take_turn`, and only one
 //! such load runs at a time.
 use super::{Columns, SPANS_A_PAGE, SPANS_MAX, SpanScan, Traces, sql, text};
+use crate::ResultMemory;
 use crate::error::{Error, ErrorKind};
-use crate::memory::results::ResultMemory;
 use crate::output::{Batches, batch_bytes};
 use crate::trace::adjust::Adjustments;
 use crate::trace::{Attribute, Event, Link, Resource, Scope, Span, SpanId, Trace, TraceId, Value, halves, otlp};

@@ -2,17 +2,12 @@
 //! directly from spans.
 use super::{Columns, Traces, sql, text};
 use crate::error::{Error, ErrorKind};
+use metlog_read::sampling::span_weight;
 use metlog_runtime::boxed;
 use std::collections::BTreeMap;
 
 /// Maximum number of points per series.
 const POINTS_MAX: u64 = 20_000;
-
-/// Returns a SQL expression for how many spans a row counts as. This is 1, or if `is_scaled`, the inverse of the
-/// sampling probability: a span that was kept with a probability of 0.1 counts as ten.
-pub const fn span_weight(is_scaled: bool) -> &'static str {
-    if is_scaled { "coalesce(1.0 / nullif(sampling_probability, 0.0), 1.0)" } else { "1.0" }
-}
 
 /// Selects the spans, time range and grouping for RED metrics.
 #[derive(Debug, Clone)]

@@ -13,7 +13,7 @@
 //! 3. Otherwise a SQL query ranks all traces. If memory is short, the query runs in several *passes*, each over some of
 //!    the traces.
 use super::load::IN_HALVES;
-use super::{Columns, Found, SpanScan, Traces, sql, tags, text};
+use super::{Columns, Found, SpanScan, Traces, sql, tag_condition, tags, text};
 use crate::error::Error;
 use crate::filter::Filter;
 use crate::output::Batches;
@@ -153,7 +153,7 @@ impl Search {
         conditions.extend(self.operation.iter().map(|name| format!("name = {}", sql::literal(name))));
         conditions.extend(self.duration_min.map(|nanos| format!("duration_nanos >= {nanos}")));
         conditions.extend(self.duration_max.map(|nanos| format!("duration_nanos <= {nanos}")));
-        conditions.extend(self.tags.iter().map(|(key, value)| tags::condition(key, value)));
+        conditions.extend(self.tags.iter().map(|(key, value)| tag_condition::condition(key, value)));
         conditions.extend(self.filter.iter().filter(|f| !f.is_all()).map(|filter| format!("({})", filter.to_sql())));
         conditions.extend(self.more.iter().cloned());
         conditions

@@ -1,7 +1,7 @@
 //! Lists services, their operations, and the calls between services, all computed from spans on demand.
-use super::known_calls::SpanSet;
 use super::{Columns, Traces, sql, text};
 use crate::error::Error;
+use crate::trace::{Dependency, SpanSet};
 use metlog_runtime::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,19 +24,6 @@ pub struct Operation {
     pub name: String,
     /// The span kind, as in the `kind` column.
     pub kind: String,
-}
-
-/// How often one service called another.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Dependency {
-    /// The name of the calling service.
-    pub parent: String,
-    /// The name of the called service.
-    pub child: String,
-    /// The number of calls in the time range.
-    pub calls: u64,
-    /// How many of the calls were errors.
-    pub errors: u64,
 }
 
 impl Traces {

@@ -2,7 +2,7 @@
 //!
 //! Keys may be in camel case or snake case, numbers may be quoted, and enums may be numbers or names. Unknown keys are
 //! ignored, as the specification requires.
-use crate::trace::ids::from_base64;
+use crate::trace::from_base64;
 use crate::trace::{Attribute, Event, Link, Resource, Scope, Span, SpanId, SpanKind, Status, TraceId, Value};
 use serde_json::{Map, Value as Json};
 use std::sync::Arc;

@@ -14,7 +14,7 @@ pub(crate) fn trace(spans: Vec<Span>) -> Trace {
 }
 
 /// Runs SQL and returns the rows as JSON.
-async fn ask(rows: &Arc<dyn find::SpanSource>, sql: &str) -> serde_json::Value {
+async fn ask(rows: &Arc<dyn SpanSource>, sql: &str) -> serde_json::Value {
     let found = rows.rows(sql.to_owned(), crate::Permissions::everything()).await.unwrap();
     let format = crate::output::Format::Json;
     let mut writer = crate::output::Writer::new(format, &found.schema, Vec::new()).unwrap();

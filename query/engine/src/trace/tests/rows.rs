@@ -1,9 +1,10 @@
 //! Test helpers that store spans as table rows, as a listener would have written them.
-use crate::trace::find::SpanSource;
 use crate::trace::*;
 use crate::{Config, Engine};
 use arrow::array::RecordBatch;
 use metlog_model::object_path::ObjectPath;
+use metlog_model::span::proto::any_value::Value as OneOf;
+use metlog_model::span::proto::{AnyValue, ArrayValue, KeyValue, KeyValueList};
 use metlog_model::span::{SpanRows, Value as Written};
 use metlog_model::table::{Table, TableRows};
 use metlog_model::time::{HOUR, Hour};
@@ -43,11 +44,20 @@ fn with<'a>(value: &'a Value, nested: &'a mut Vec<u8>) -> Written<'a> {
     }
 }
 
-fn otlp_value(value: &Value) -> metlog_model::span::proto::AnyValue {
-    let span = Span { attributes: vec![Attribute::new("v", value.clone())], ..Span::default() };
-    let mut data = crate::trace::otlp::write([&span]);
-    let span = data.resource_spans.remove(0).scope_spans.remove(0).spans.remove(0);
-    span.attributes.into_iter().next().unwrap().value.unwrap()
+fn otlp_value(value: &Value) -> AnyValue {
+    let entry =
+        |it: &Attribute| KeyValue { key: it.key.clone(), value: Some(otlp_value(&it.value)), ..KeyValue::default() };
+    let value = match value {
+        Value::Empty => None,
+        Value::Text(text) => Some(OneOf::StringValue(text.clone())),
+        Value::Bool(value) => Some(OneOf::BoolValue(*value)),
+        Value::Int(value) => Some(OneOf::IntValue(*value)),
+        Value::Double(value) => Some(OneOf::DoubleValue(*value)),
+        Value::Bytes(bytes) => Some(OneOf::BytesValue(bytes.clone())),
+        Value::List(items) => Some(OneOf::ArrayValue(ArrayValue { values: items.iter().map(otlp_value).collect() })),
+        Value::Map(entries) => Some(OneOf::KvlistValue(KeyValueList { values: entries.iter().map(entry).collect() })),
+    };
+    AnyValue { value }
 }
 
 /// Converts spans to rows of the table `spans`.

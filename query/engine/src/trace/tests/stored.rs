@@ -2,7 +2,8 @@
 use super::rows::engine;
 use super::*;
 use crate::output::Batches;
-use crate::trace::find::{KnownCalls, SPANS_A_PAGE, Search, SpanSource, Traces};
+use crate::trace::find::{SPANS_A_PAGE, Search, Traces};
+use crate::trace::{KnownCalls, SpanSource};
 use crate::{Error, Permissions};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;

@@ -1,7 +1,7 @@
 //! Tests that no endpoint of Jaeger or Zipkin presents a partial read as complete.
 use super::super::grpc_messages::GetTraceRequest;
 use super::*;
-use crate::trace::find::SpanSource;
+use crate::trace::SpanSource;
 use crate::{Batches, Error};
 use futures::FutureExt;
 use futures::future::BoxFuture;

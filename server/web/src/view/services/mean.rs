@@ -1,8 +1,8 @@
 //! Computes the mean duration of a service's requests in the time range.
 use super::service::{ACCESSES, REQUESTS, Service, Source, filter};
 use crate::query::ViewError;
-use metlog_engine::trace::find::span_weight;
 use metlog_model::table::Table;
+use metlog_read::sampling::span_weight;
 use metlog_reports::window;
 
 /// Returns the mean in ms, or `None` if no request has a duration.

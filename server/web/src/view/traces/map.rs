@@ -16,7 +16,7 @@ use crate::text::{visible, visible_plain};
 use crate::view::page::Page;
 use futures::join;
 use maud::{Markup, html};
-use metlog_engine::trace::find::Dependency;
+use metlog_engine::trace::Dependency;
 use metlog_incidents::figures::Figures;
 use metlog_reports::number::{counted, grouped};
 use std::collections::{BTreeMap, HashMap};

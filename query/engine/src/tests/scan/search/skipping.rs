@@ -1,7 +1,6 @@
 //! Tests that searches skip the rows that indexes, bounds and pages rule out.
 use super::*;
 use crate::Scanned;
-use crate::trace::find::Search;
 use crate::trace::tests::{rows::batch, span};
 use crate::trace::{Attribute, Event, Span};
 use metlog_model::window::{Metric, MetricData};
@@ -214,8 +213,7 @@ async fn traces_are_looked_up_in_the_index_of_their_object() {
 async fn assert_tags_use_the_index(store: &Arc<FakeStore>, start: u64) {
     let engine = store.engine(Config::default(), None);
     let tagged = async |key: &str, value: &str| {
-        let search = Search { tags: vec![(key.into(), value.into())], until: start * 2, ..Search::default() };
-        scan(&engine, &format!("select span_id from spans where {}", search.condition())).await
+        scan(&engine, &format!("select span_id from spans where {}", with_tag(key, value, start * 2))).await
     };
     for (key, value, count) in [("user", "u7", 1), ("k", "e2100", 1), ("service.name", "shop", 2_200)] {
         assert_eq!(tagged(key, value).await.0, count, "{key}={value}");

@@ -2,7 +2,7 @@
 use crate::query::ViewError;
 use crate::view::services::service::Service;
 use crate::view::traces::traces;
-use metlog_engine::trace::find::Dependency;
+use metlog_engine::trace::Dependency;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_reports::range::Range;
