@@ -1,11 +1,18 @@
-//! Jaeger's and Zipkin's query APIs, over the engine's traces.
+//! Finds traces ([`find`]), corrects them for faults such as clock skew ([`adjust`]), and serves them through Jaeger's
+//! and Zipkin's query APIs.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod adjust;
+pub mod find;
+pub mod halves;
 pub mod jaeger;
 mod lazy;
+pub mod otlp;
 #[cfg(test)]
 #[path = "../../engine/src/trace/tests/rows.rs"]
 mod rows;
+#[cfg(test)]
+mod tests;
 mod visible;
 pub mod zipkin;
 

@@ -1,7 +1,7 @@
 //! Gives a request handler the traces that its caller is allowed to see.
+use crate::find::Traces;
 use crate::permissions::Permissions;
 use crate::trace::SpanSource;
-use crate::trace::find::Traces;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::response::Response;

@@ -1,16 +1,10 @@
-//! Traces and spans as Rust values, between the rows of `spans` and the interfaces that show traces.
+//! Traces and spans as Rust values, and the interface through which `metlog-traces` reads spans.
 //!
-//! A trace is assembled from spans, corrected on request for faults such as clock skew ([`adjust`]), and viewed as a
-//! tree ([`tree`]) or by its critical path ([`critical_path`]). Only `find` queries rows. Everything else here is pure
-//! computation.
-pub mod adjust;
+//! A trace is assembled from spans, and viewed as a tree ([`tree`]) or by its critical path ([`critical_path`]).
 pub mod critical_path;
-pub mod find;
-pub mod halves;
 mod ids;
 mod known_calls;
 mod model;
-pub mod otlp;
 mod source;
 pub mod tree;
 

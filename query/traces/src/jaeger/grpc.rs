@@ -7,10 +7,10 @@ use super::grpc_messages::{
 };
 use super::parameters::{LIMIT, LIMIT_MAX, trace_id};
 use super::texts::TRACE_NOT_FOUND;
+use crate::adjust::Adjustments;
 use crate::error::{Error, ErrorKind};
+use crate::find::{Found, Search, Summary, Traces, shown_service};
 use crate::output::MaybePartial;
-use crate::trace::adjust::Adjustments;
-use crate::trace::find::{Found, Search, Summary, Traces, shown_service};
 use crate::visible::{Source, Visible};
 use axum::Router;
 use axum::body::Body;

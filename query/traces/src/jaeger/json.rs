@@ -1,6 +1,6 @@
 //! Writes traces in the JSON of Jaeger's v1 API, which the Jaeger UI and Grafana read. The format cannot represent
 //! scope and link attributes, the counts of dropped items, or nanoseconds, so these are omitted.
-use crate::trace::find::shown_service;
+use crate::find::shown_service;
 use crate::trace::{Attribute, Event, Link, Resource, Span, Status, Trace, Value, value_of};
 use serde::Serialize;
 use std::collections::{BTreeMap, HashMap};

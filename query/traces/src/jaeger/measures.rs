@@ -3,9 +3,9 @@
 use super::envelope::{ApiError, Envelope, written};
 use super::parameters::{Parameters, now};
 use super::texts;
+use crate::find::{Point, RedQuery, Series, Traces};
 use crate::permissions::Permissions;
 use crate::trace::SpanKind;
-use crate::trace::find::{Point, RedQuery, Series, Traces};
 use crate::visible::Visible;
 use axum::response::Response;
 use chrono::{DateTime, SecondsFormat, Utc};
@@ -139,7 +139,7 @@ async fn measured(
 }
 
 fn metric(series: Series, step: u64, measure: &Measure) -> Metric {
-    let service = Label { name: "service_name", value: crate::trace::find::shown_service(&series.service).to_owned() };
+    let service = Label { name: "service_name", value: crate::find::shown_service(&series.service).to_owned() };
     let operation = series.operation.map(|value| Label { name: "operation", value });
     let points = series.points.iter().filter_map(|point| {
         let double_value = (measure.value)(point, step)?;

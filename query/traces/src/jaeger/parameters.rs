@@ -1,10 +1,10 @@
 //! Parses a request's parameters in the same way as the v1 API of Jaeger.
 use super::envelope::ApiError;
 use super::texts;
+use crate::adjust::Adjustments;
 use crate::filter::Filter;
+use crate::find::{Order, Search};
 use crate::trace::TraceId;
-use crate::trace::adjust::Adjustments;
-use crate::trace::find::{Order, Search};
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use metlog_model::table::Table;

@@ -1,7 +1,7 @@
 //! Serves `/api/deep-dependencies`: the paths that requests take into and out of a service, based on its latest traces.
 use super::envelope::{ApiError, written};
 use super::parameters::{Parameters, now};
-use crate::trace::find::Search;
+use crate::find::Search;
 use crate::trace::{Trace, tree};
 use crate::visible::Visible;
 use axum::response::Response;

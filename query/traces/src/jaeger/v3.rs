@@ -6,10 +6,10 @@
 use super::envelope::{as_error, status_of, written};
 use super::parameters::{LIMIT, LIMIT_MAX, Parameters, trace_id};
 use super::texts;
+use crate::adjust::Adjustments;
 use crate::error::Error;
+use crate::find::{Found, Order, Search, Traces, shown_service};
 use crate::lazy::otlp_json;
-use crate::trace::adjust::Adjustments;
-use crate::trace::find::{Found, Order, Search, Traces, shown_service};
 use crate::visible::Visible;
 use axum::extract::Path;
 use axum::http::StatusCode;
@@ -78,7 +78,7 @@ pub(super) async fn operations(Visible(traces): Visible, parameters: Parameters)
     let kind = get(&parameters, "spanKind");
     let read = |traces: Traces| async move { traces.operations(name, kind).await };
     let found = traces.allow_partial(read).await?;
-    let operation = |of: crate::trace::find::Operation| {
+    let operation = |of: crate::find::Operation| {
         let kind = if of.kind.is_empty() { "internal".to_owned() } else { of.kind };
         json!({"name": of.name, "spanKind": kind})
     };
@@ -119,7 +119,7 @@ pub(super) async fn summaries(Visible(traces): Visible, parameters: Parameters) 
     let search = wanted(&parameters)?;
     let (ids, _) = traces.search(&search).await?;
     let summaries = traces.summaries(&ids, true).await?;
-    let summary = |summary: crate::trace::find::Summary| {
+    let summary = |summary: crate::find::Summary| {
         let services = summary.services.iter();
         let services = services
             .map(|of| json!({"name": shown_service(&of.name), "spanCount": of.spans, "errorSpanCount": of.errors}))

@@ -1,11 +1,11 @@
 //! The handlers for the read API of Zipkin: names, trace search, lookup by id, dependencies and autocompletion.
 use super::json;
 use crate::error::Error;
+use crate::find::{Search, Traces, literal, within};
 use crate::jaeger::envelope::status_of;
 use crate::jaeger::parameters::{Parameters, now};
 use crate::lazy::Mapped;
 use crate::trace::TraceId;
-use crate::trace::find::{Search, Traces, literal, within};
 use crate::visible::Visible;
 use axum::extract::Path;
 use axum::http::{HeaderValue, StatusCode, header};

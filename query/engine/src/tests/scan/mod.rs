@@ -15,7 +15,7 @@ mod search;
 mod series;
 mod stages;
 mod store_outage;
-#[path = "../../trace/find/tag_condition.rs"]
+#[path = "../../../../traces/src/find/tag_condition.rs"]
 mod tag_condition;
 mod trace_summaries;
 mod traces;

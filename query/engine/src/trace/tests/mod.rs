@@ -1,30 +1,13 @@
 //! Tests of ids and values, and helpers that build synthetic traces for the other trace tests.
-mod adjusted;
-mod otlp;
 pub(crate) mod rows;
 mod shapes;
-mod stored;
+mod sql;
 
 use super::*;
 pub(crate) use rows::span;
-use std::sync::Arc;
 
 pub(crate) fn trace(spans: Vec<Span>) -> Trace {
     Trace { id: TraceId(1), spans }
-}
-
-/// Runs SQL and returns the rows as JSON.
-async fn ask(rows: &Arc<dyn SpanSource>, sql: &str) -> serde_json::Value {
-    let found = rows.rows(sql.to_owned(), crate::Permissions::everything()).await.unwrap();
-    let format = crate::output::Format::Json;
-    let mut writer = crate::output::Writer::new(format, &found.schema, Vec::new()).unwrap();
-    found.batches.iter().try_for_each(|batch| writer.write(batch)).unwrap();
-    serde_json::from_slice(&writer.finish().unwrap()).unwrap()
-}
-
-fn on_host(host: &str, span: Span) -> Span {
-    let attributes = vec![Attribute::text("host.name", host)];
-    Span { resource: Arc::new(Resource { attributes, ..Resource::default() }), ..span }
 }
 
 #[test]

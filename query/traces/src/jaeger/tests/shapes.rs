@@ -204,7 +204,7 @@ async fn rate_errors_and_durations_are_measured() {
 async fn otlp_comes_back_equal() {
     let server = Server::over(&[rich()]).await;
     let (_, body) = server.get("/api/v3/traces/1").await;
-    let sent = metlog_model::span::json::traces(&crate::trace::otlp::write([&rich()]));
+    let sent = metlog_model::span::json::traces(&crate::otlp::write([&rich()]));
     assert_eq!(body["result"], sent);
     let (_, summaries) = server
         .get("/api/v3/trace-summaries?query.startTimeMin=2026-03-04T00:00:00Z&query.startTimeMax=2026-03-05T00:00:00Z")
@@ -226,7 +226,7 @@ async fn uploads_archives_and_ways() {
         Span { start: now - 1_000_000_000, end: now, ..span }
     };
     let server = Server::over(&[recent(1, 0, "front"), recent(2, 1, "shop"), recent(3, 2, "bank")]).await;
-    let body = metlog_model::span::json::traces(&crate::trace::otlp::write([&rich()])).to_string();
+    let body = metlog_model::span::json::traces(&crate::otlp::write([&rich()])).to_string();
     let request = |path: &str, body: String| Request::post(path).body(Body::from(body)).unwrap();
     let (status, _, text) = server.send(request("/api/transform", body)).await;
     let transformed: Json = serde_json::from_str(&text).unwrap();

@@ -9,9 +9,10 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
 use metlog_engine::trace::Dependency;
-use metlog_engine::trace::find::Outline;
-use metlog_engine::trace::{Value, halves, tree, value_of};
+use metlog_engine::trace::{Value, tree, value_of};
 use metlog_reports::number::grouped;
+use metlog_traces::find::Outline;
+use metlog_traces::halves;
 use std::collections::BTreeMap;
 
 /// The most calls that the table lists.

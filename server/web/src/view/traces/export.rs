@@ -8,7 +8,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use metlog_engine::output::{Format, Writer};
 use metlog_engine::trace::TraceId;
-use metlog_engine::trace::adjust::Adjustments;
+use metlog_traces::adjust::Adjustments;
 use metlog_traces::jaeger::trace_json;
 use metlog_traces::otlp_json;
 

@@ -13,10 +13,10 @@ use super::{colour, format};
 use crate::request::RequestContext;
 use crate::text::visible_plain;
 use maud::{Markup, html};
-use metlog_engine::trace::find::Outline;
 use metlog_engine::trace::tree::Node;
 use metlog_engine::trace::{Span, SpanId};
 use metlog_reports::number::grouped;
+use metlog_traces::find::Outline;
 use std::collections::HashMap;
 
 /// Boxes narrower than this, in thousandths of the width, are left out.

@@ -5,9 +5,9 @@ use crate::request::RequestContext;
 use crate::text::{self, headline};
 use crate::view::messages::of_trace::{Line, Logs};
 use maud::{Markup, html};
-use metlog_engine::trace::find::Outline;
 use metlog_engine::trace::{Span, Status, value_of};
 use metlog_model::wire::Severity;
+use metlog_traces::find::Outline;
 use std::collections::HashMap;
 
 /// The most lines under one span. If there are more, the most severe are kept.

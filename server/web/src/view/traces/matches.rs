@@ -11,12 +11,12 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use maud::{Markup, html};
 use metlog_engine::trace::TraceId;
-use metlog_engine::trace::find::{Bucket, Order, OverTime, Search};
 use metlog_model::time::SECOND;
 use metlog_reports::chart::all_of;
 use metlog_reports::number::length;
 use metlog_reports::parameter::bucket_seconds;
 use metlog_reports::range::Micros;
+use metlog_traces::find::{Bucket, Order, OverTime, Search};
 use std::sync::Arc;
 
 #[derive(Clone)]

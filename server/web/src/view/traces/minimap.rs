@@ -6,7 +6,7 @@ use super::colour;
 use super::waterfall::{Plot, ROWS, number};
 use crate::request::RequestContext;
 use maud::{Markup, html};
-use metlog_engine::trace::find::Outline;
+use metlog_traces::find::Outline;
 
 /// The most lines that are drawn. In a longer trace, evenly spaced rows are picked.
 const LINES_MAX: usize = 240;

@@ -25,9 +25,9 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::view::route::Route;
 use maud::{Markup, html};
-use metlog_engine::trace::find::{Traces, shown_service};
 use metlog_read::filter::term;
 use metlog_reports::chart::all_of;
+use metlog_traces::find::{Traces, shown_service};
 use std::sync::Arc;
 
 pub(crate) fn routes() -> Vec<Route> {

@@ -13,10 +13,10 @@ use crate::view::page::Page;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use maud::{Markup, html};
-use metlog_engine::trace::adjust::{Adjustments, SKEW_MAX};
-use metlog_engine::trace::find::Outline;
 use metlog_engine::trace::{Status, TraceId};
 use metlog_reports::number::{counted, grouped};
+use metlog_traces::adjust::{Adjustments, SKEW_MAX};
+use metlog_traces::find::Outline;
 
 /// The views of a trace, each with the value of the URL parameter `way` and a label.
 const WAYS: [(&str, &str); 5] = [

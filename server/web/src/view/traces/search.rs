@@ -14,12 +14,12 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
 use maud::{Markup, html};
-use metlog_engine::trace::find::{Order, Search, Summary};
 use metlog_engine::trace::{Span, Status, Value};
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
 use metlog_reports::chart::{Description, Keys, all_of};
 use metlog_reports::number::grouped;
+use metlog_traces::find::{Order, Search, Summary};
 
 /// The number of results on a page, unless the URL gives another.
 const LIMIT: usize = 50;

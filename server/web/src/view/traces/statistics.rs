@@ -8,9 +8,9 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
-use metlog_engine::trace::find::Outline;
 use metlog_engine::trace::tree;
 use metlog_reports::number::grouped;
+use metlog_traces::find::Outline;
 use std::collections::HashMap;
 
 /// The most groups that are listed. The groups with the most self time come first.

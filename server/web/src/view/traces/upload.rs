@@ -10,10 +10,11 @@ use crate::view::page::Page;
 use axum::body::Bytes;
 use axum::http::StatusCode;
 use maud::{Markup, html};
-use metlog_engine::trace::find::Outline;
-use metlog_engine::trace::{Trace, otlp};
+use metlog_engine::trace::Trace;
 use metlog_reports::number::counted;
+use metlog_traces::find::Outline;
 use metlog_traces::jaeger::read_traces;
+use metlog_traces::otlp;
 
 /// The size of the largest file that is accepted.
 pub(super) const BODY_BYTES_MAX: usize = 64 << 20;

@@ -13,10 +13,10 @@ use crate::text::{visible, visible_plain};
 use crate::view::messages::of_trace::{Line, Logs};
 use maud::{Markup, html};
 use metlog_engine::trace::critical_path::{self, Section};
-use metlog_engine::trace::find::Outline;
 use metlog_engine::trace::tree::{self, Node};
 use metlog_engine::trace::{Span, SpanId, Status};
 use metlog_reports::number::grouped;
+use metlog_traces::find::Outline;
 use std::collections::{HashMap, HashSet};
 
 /// The number of rows in a page.

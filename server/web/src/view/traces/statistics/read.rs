@@ -2,7 +2,7 @@
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use metlog_engine::trace::SpanId;
-use metlog_engine::trace::find::Outline;
+use metlog_traces::find::Outline;
 use std::collections::HashMap;
 
 /// Returns each span's value of an attribute, taken from the span or else from the span's resource.

@@ -6,7 +6,7 @@
 //! | half | 7 | web | client | 0 to 20 |
 //! | half | 7 | db | server | 2,001 to 2,019, by another clock |
 //! | joined | 7 | db | server | 0 to 20 |
-use super::{Attribute, Span, SpanId, SpanKind, Status, Trace, value_of};
+use crate::trace::{Attribute, Span, SpanId, SpanKind, Status, Trace, value_of};
 use std::cmp::Ordering;
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;

@@ -14,7 +14,7 @@ mod skew;
 #[cfg(test)]
 pub(crate) use skew::go_duration;
 
-use super::Trace;
+use crate::trace::Trace;
 use std::time::Duration;
 
 /// Which adjustments are made.

@@ -2,9 +2,9 @@
 //! lets a trace with a hundred thousand spans be laid out immediately. A span is loaded in full when the user views it.
 use super::load::join_halves;
 use super::{Columns, Found, Traces, sql, text};
+use crate::adjust::Adjustments;
 use crate::error::Error;
 use crate::output::batch_bytes;
-use crate::trace::adjust::Adjustments;
 use crate::trace::{Attribute, Resource, Span, SpanId, SpanKind, Status, Trace, TraceId};
 use hashbrown::HashMap;
 use metlog_runtime::boxed;

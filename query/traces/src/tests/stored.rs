@@ -1,13 +1,12 @@
-//! Tests that load, search and summarise traces in a store, and that query a trace's tree in SQL.
-use super::rows::engine;
+//! Tests that load, search and summarise traces in a store.
 use super::*;
+use crate::find::{SPANS_A_PAGE, Search, Traces};
 use crate::output::Batches;
-use crate::trace::find::{SPANS_A_PAGE, Search, Traces};
+use crate::rows::engine;
 use crate::trace::{KnownCalls, SpanSource};
 use crate::{Error, Permissions};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use serde_json::json;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// 2026-03-04T05:00:00Z in nanoseconds.
@@ -36,7 +35,7 @@ async fn a_trace_of_many_pages_is_whole() {
 async fn spans_are_found_in_order() {
     let spans: Vec<Span> = (1..=50).map(|n| at(n, 0, n * 10, n * 10 + (n * 7) % 50)).collect();
     let traces = Traces::complete(engine(&spans).await, Permissions::everything());
-    let order = crate::trace::find::Order::Longest;
+    let order = crate::find::Order::Longest;
     let search = Search { from: T, until: T + 1_000_000, order, limit: 5, offset: 5, ..Search::default() };
     let found = traces.found_spans(&search).await.unwrap().plain();
     let takes: Vec<u64> = found.iter().map(Span::duration).collect();
@@ -56,18 +55,6 @@ async fn a_large_page_has_each_span_once_though_ids_repeat() {
         let found = traces.found_spans(&search).await.unwrap().plain();
         assert!(found.iter().map(|span| span.start - T).eq((0..1_600).rev()), "{} spans", found.len());
     }
-}
-
-#[tokio::test]
-async fn the_tree_of_a_trace_is_there_in_sql() {
-    let rows = engine(&[at(1, 0, 0, 100), at(2, 1, 10, 40), at(3, 1, 50, 90), at(4, 3, 60, 70)]).await;
-    let sql = "select t['span_id'] as id, t['position'] as position, t['depth'] as depth, t['self_nanos'] as own, \
-               t['critical_nanos'] as critical from \
-               (select unnest(trace_tree(span_id, parent_span_id, start_unix_nanos, duration_nanos)) as t \
-               from spans group by trace_id) order by position";
-    let row = |id: u64, position: u64, depth: u64, own: u64, critical: u64| json!({"id": format!("{id:016x}"), "position": position, "depth": depth, "own": own, "critical": critical});
-    let expected = json!([row(1, 0, 0, 30, 30), row(2, 1, 1, 30, 30), row(3, 2, 1, 30, 30), row(4, 3, 2, 10, 10)]);
-    assert_eq!(ask(&rows, sql).await, expected);
 }
 
 #[tokio::test]
@@ -212,7 +199,7 @@ async fn rates_are_scaled_by_the_sampling_probability() {
 
 #[tokio::test]
 async fn a_search_for_tags_ranks_traces_as_a_query_does() {
-    use crate::trace::find::Order;
+    use crate::find::Order;
     const MINUTE: u64 = 60_000_000_000;
     let of = |n: u64| Span {
         trace_id: TraceId(u128::from(n % 97) + 1),

@@ -8,11 +8,12 @@
 //! then wait for the other half. So a load that needs several reads first takes a lock, with `take_turn`, and only one
 //! such load runs at a time.
 use super::{Columns, SPANS_A_PAGE, SPANS_MAX, SpanScan, Traces, sql, text};
-use crate::ResultMemory;
+use crate::adjust::Adjustments;
 use crate::error::{Error, ErrorKind};
 use crate::output::{Batches, batch_bytes};
-use crate::trace::adjust::Adjustments;
-use crate::trace::{Attribute, Event, Link, Resource, Scope, Span, SpanId, Trace, TraceId, Value, halves, otlp};
+use crate::trace::{Attribute, Event, Link, Resource, Scope, Span, SpanId, Trace, TraceId, Value};
+use crate::{halves, otlp};
+use metlog_engine::ResultMemory;
 use metlog_model::span::proto::{AnyValue, TracesData};
 use metlog_model::span::read::{self, Attributes, Spans, Stored};
 use metlog_runtime::boxed;

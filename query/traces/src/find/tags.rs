@@ -6,7 +6,7 @@ use super::sql::{self, literal};
 use super::tag_condition::condition;
 use super::{Search, SpanScan, Traces};
 use crate::error::Error;
-use crate::trace::halves::CLIENT;
+use crate::halves::CLIENT;
 
 /// How far apart the halves of a span may start, in nanoseconds.
 const HALVES_NANOS: u64 = 3_600 * 1_000_000_000;

@@ -42,7 +42,7 @@ pub(super) fn of_traces(ids: &[TraceId]) -> String {
 /// A joined span takes the client's times, if the client has any. A half with neither a kind nor a duration is ignored,
 /// because its only time is when it was received.
 ///
-/// `times` in `trace/halves.rs` has the same rule for the spans of a loaded trace. Change both together.
+/// `times` in `halves.rs` has the same rule for the spans of a loaded trace. Change both together.
 pub(super) fn joined_summaries(condition: &str) -> String {
     let is_half = format!("source = '{IN_HALVES}'");
     let time = |extreme: &str, column: &str| {

@@ -1,5 +1,5 @@
 //! Tests that OTLP JSON survives a round trip through the span model, and that invalid bodies are rejected.
-use super::super::otlp;
+use crate::otlp;
 use metlog_model::span::{json as written, proto};
 use serde_json::{Value as Json, json};
 

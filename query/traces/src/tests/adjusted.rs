@@ -1,6 +1,6 @@
 //! Tests the adjustments: the changes that they make, their warnings, and switching them off.
-use super::super::adjust::Adjustments;
 use super::*;
+use crate::adjust::Adjustments;
 use std::time::Duration;
 
 fn adjusted(adjustments: Adjustments, spans: Vec<Span>) -> Vec<Span> {
@@ -146,6 +146,6 @@ fn durations_are_written_as_go_does() {
         (90_500_000_000, "1m30.5s"),
         (3_600_000_000_000, "1h0m0s"),
     ] {
-        assert_eq!(super::super::adjust::go_duration(nanos), text);
+        assert_eq!(crate::adjust::go_duration(nanos), text);
     }
 }

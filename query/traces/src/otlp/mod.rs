@@ -4,7 +4,7 @@ mod read;
 
 pub use read::read;
 
-use super::{Attribute, Event, Link, Resource, Scope, Span, Status, Value};
+use crate::trace::{Attribute, Event, Link, Resource, Scope, Span, Status, Value};
 use metlog_model::span::proto;
 use proto::any_value::Value as OneOf;
 use proto::{AnyValue, ArrayValue, KeyValue, KeyValueList, ResourceSpans, ScopeSpans, TracesData};
