@@ -45,8 +45,7 @@ fn with<'a>(value: &'a Value, nested: &'a mut Vec<u8>) -> Written<'a> {
 }
 
 fn otlp_value(value: &Value) -> AnyValue {
-    let entry =
-        |it: &Attribute| KeyValue { key: it.key.clone(), value: Some(otlp_value(&it.value)), ..KeyValue::default() };
+    let entry = |it: &Attribute| KeyValue { key: it.key.clone(), value: Some(otlp_value(&it.value)) };
     let value = match value {
         Value::Empty => None,
         Value::Text(text) => Some(OneOf::StringValue(text.clone())),
