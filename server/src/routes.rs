@@ -41,7 +41,7 @@ pub fn router(
     }
     if let Some(pool) = &site.pool {
         let queries = metlog_traces::router(Arc::clone(pool))
-            .merge(metlog_graphite::router_omitting(Arc::clone(pool), graphite, omitted_tags))
+            .merge(metlog_graphite::router(Arc::clone(pool), graphite, omitted_tags))
             .merge(crate::incidents::routes(Arc::clone(pool), site.alerts.clone()))
             .merge(metlog_promql::router(Arc::clone(pool)))
             .merge(crate::prometheus_rules::routes(site.alerts.clone()));

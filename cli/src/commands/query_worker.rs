@@ -8,9 +8,7 @@ use crate::startup::server::{engine_config, pool_config, spill};
 use crate::startup::sinks::open_url;
 use metlog_cluster::Relay;
 use metlog_daemon::startup::reload::Reloader;
-use metlog_engine::{
-    DEFAULT_EVALUATOR, Evaluator, Hot, Launch, ObjectCache, Opened, Pool, StoreOptions, run_worker_with,
-};
+use metlog_engine::{DEFAULT_EVALUATOR, Evaluator, Hot, Launch, ObjectCache, Opened, Pool, StoreOptions, run_worker};
 use metlog_fleet::Fleet;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -135,7 +133,7 @@ pub fn run() -> ExitCode {
     let evaluators: [(&str, Evaluator); 2] =
         [(DEFAULT_EVALUATOR, metlog_promql::evaluate), (metlog_graphite::EVALUATOR, metlog_graphite::evaluate)];
     let decoder = Arc::new(metlog_listener::decode_compact_segment);
-    match run_worker_with(open, decoder, &evaluators, Some(metlog_cluster::join), allocator::release) {
+    match run_worker(open, decoder, &evaluators, Some(metlog_cluster::join), allocator::release) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("query-worker: {error}");

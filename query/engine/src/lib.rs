@@ -46,5 +46,5 @@ pub use scan::series::SeriesScan;
 pub use scan::snapshot::{CATALOG, SCHEMA, SERIES};
 pub use scan::store::cache::ObjectCache;
 pub use scan::text_condition::{TextCondition, Values};
-pub use worker::{Begin, DEFAULT_EVALUATOR, Evaluator, Reply, Round, Task, run_worker_with};
+pub use worker::{Begin, DEFAULT_EVALUATOR, Evaluator, Reply, Round, Task};
 pub use worker::{Launch, Opened, Pool, PoolConfig, Query, StoreOptions, Streamed, memory_within, run_worker};

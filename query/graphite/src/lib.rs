@@ -101,13 +101,9 @@ fn asked<T: 'static>(answer: impl Handler<T, Graphite>) -> MethodRouter<Graphite
 pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
 
 /// Returns Graphite's API routes. A route also accepts a trailing slash, unless it ends in a parameter or a file name.
-/// The pool's workers must run [`evaluate()`].
-pub fn router(pool: Arc<Pool>, config: Config) -> Router {
-    router_omitting(pool, config, OmittedTags::default())
-}
-
-/// Like [`router`], with paths that leave out some tags. These should equal the Graphite sink's.
-pub fn router_omitting(pool: Arc<Pool>, config: Config, omitted_tags: OmittedTags) -> Router {
+/// The pool's workers must run [`evaluate()`]. Paths leave out the `omitted_tags`, which should equal the Graphite
+/// sink's.
+pub fn router(pool: Arc<Pool>, config: Config, omitted_tags: OmittedTags) -> Router {
     let idle_after_seconds = config.idle_after.as_secs() as i64;
     let state = Graphite { pool, names: Arc::new(Names::new(config.naming, omitted_tags)), idle_after_seconds };
     let routes = [

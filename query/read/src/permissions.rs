@@ -155,14 +155,6 @@ impl Permissions {
         self.loggers.as_ref().is_none_or(|loggers| loggers.contains(logger))
     }
 
-    /// True if the series with this name and these tags is visible, because one of its [services](service) is.
-    #[deprecated = "queries apply the permissions themselves"]
-    pub fn sees_series<'a>(&self, name: &str, tags: impl IntoIterator<Item = (&'a str, &'a str)>) -> bool {
-        let Some(loggers) = &self.loggers else { return true };
-        let tags: Vec<(&str, &str)> = tags.into_iter().collect();
-        self.services().of_series(name, tags).any(|service| loggers.contains(service))
-    }
-
     /// True if the table is visible at all.
     pub fn sees_table(&self, table: Table) -> bool {
         !self.is_restricted() || table.definition().owner.is_some()

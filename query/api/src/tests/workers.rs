@@ -31,7 +31,7 @@ fn worker() {
         let store = if store["is_stuck"] == true { stuck as Arc<dyn ObjectStore> } else { Arc::new(local) };
         Ok(Opened { store, prefix: Path::default() })
     };
-    run_worker(open, decoder()).unwrap();
+    run_worker(open, decoder(), &[], None, || ()).unwrap();
 }
 
 pub(super) fn question(sql: &str) -> String {

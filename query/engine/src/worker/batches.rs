@@ -144,24 +144,6 @@ impl Pool {
         let partial = streamed.partial.clone();
         Ok(MaybePartial::new(streamed, partial))
     }
-
-    /// Like [`Pool::query`], but only [`Batches::partial`] says that rows are missing.
-    ///
-    /// # Errors
-    /// Any error of the query, or [`ErrorKind::Limit`] if the result exceeds [`BYTES_MAX`].
-    #[deprecated(note = "use `Pool::query`, with which a partial result cannot be overlooked")]
-    pub async fn batches(self: &Arc<Pool>, query: Query) -> Result<Batches, Error> {
-        Ok(self.query(query).await?.report(|_| ()))
-    }
-
-    /// Like [`Pool::query_stream`], but only [`Streamed::partial`] says that rows are missing.
-    ///
-    /// # Errors
-    /// Any error of the query that occurs before the result begins.
-    #[deprecated(note = "use `Pool::query_stream`, with which a partial result cannot be overlooked")]
-    pub async fn stream(self: &Arc<Pool>, query: Query, progress: watch::Sender<Scanned>) -> Result<Streamed, Error> {
-        Ok(self.query_stream(query, progress).await?.report(|_| ()))
-    }
 }
 
 fn unreadable(error: &ArrowError) -> Error {

@@ -36,4 +36,4 @@ pub use exchange::Reply;
 pub use messages::{Begin, Query};
 pub use pool::{Launch, Pool, PoolConfig, StoreOptions, memory_within};
 pub use round::Round;
-pub use run::{Opened, run_worker, run_worker_with};
+pub use run::{Opened, run_worker};

@@ -52,21 +52,13 @@ pub struct Opened {
 /// store from the description in [`super::Launch`], and `decoder` turns the server's local files of received data into
 /// rows. Call this first, before any other threads exist.
 ///
-/// # Errors
-/// If the process was not started by a server, or cannot be confined.
-pub fn run_worker(open: impl FnOnce(&Value) -> Result<Opened, String>, decoder: Decoder) -> io::Result<()> {
-    run_worker_with(open, decoder, &[], None, || ())
-}
-
-/// Runs this process as a worker like [`run_worker`], with further options:
-///
 /// - `evaluators` run queries that are not SQL, and are chosen by name.
 /// - `join_cluster` is called if the server distributes queries.
 /// - `release_memory` is called once after start-up, and whenever the worker has been idle for a while.
 ///
 /// # Errors
 /// If the process was not started by a server, or cannot be confined.
-pub fn run_worker_with(
+pub fn run_worker(
     open: impl FnOnce(&Value) -> Result<Opened, String>,
     decoder: Decoder,
     evaluators: &[(&str, Evaluator)],

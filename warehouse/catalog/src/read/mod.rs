@@ -12,7 +12,6 @@
 //! No step depends on timing: a slow reader can get an error, but not a wrong result.
 //!
 //! A query must not read from the store the hot rows that it has fetched from listeners.
-mod compat;
 mod daily;
 mod locate;
 mod resolve;

@@ -1,5 +1,4 @@
-//! Tests that daily objects stay consistent with their parts through late rows, replacement, erasure, expiry, loss, and
-//! commits by other releases.
+//! Tests that daily objects stay consistent with their parts through late rows, replacement, erasure, expiry and loss.
 use super::*;
 use crate::Retention;
 use metlog_catalog::substitute_daily;
@@ -182,31 +181,4 @@ async fn lost_daily_object_is_not_used_and_is_built_again() {
         warehouse.compact(Mode::Complete, &Settings::default()).await;
         assert_eq!(warehouse.reads().await, (1, 1));
     }
-}
-
-#[tokio::test]
-async fn earlier_release_can_share_a_warehouse_with_daily_objects() {
-    let warehouse = Warehouse::remote();
-    warehouse.fill_day().await;
-    warehouse.compact(Mode::Complete, &replacing()).await;
-    // An earlier release deletes a file as garbage only after committing the version in the file's name. That rule is
-    // fixed, so a daily object is named for a version that is never reached.
-    let key = warehouse.daily_keys().await.remove(0);
-    let (directory, name) = key.rsplit_once('/').unwrap();
-    let id: u64 = name.strip_prefix("metlog.merged-").unwrap().split_once('.').unwrap().0.parse().unwrap();
-    assert!(directory.starts_with("merged/messages/dt=") && id >> 32 == u64::from(u32::MAX), "{key}");
-
-    let commit = |manifest: &mut serde_json::Value| {
-        manifest.as_object_mut().unwrap().remove("daily").unwrap();
-        for hour in manifest["hours"].as_array_mut().unwrap() {
-            // An earlier release would look for the copies of a sealed hour, so an hour with replacements must not have
-            // `is_sealed`.
-            let has_replacements = hour.as_object_mut().unwrap().remove("sealed_replacements").is_some();
-            assert!(!has_replacements || hour.get("is_sealed").is_none(), "{hour}");
-        }
-    };
-    warehouse.edit_manifest(commit).await;
-    assert_eq!(warehouse.reads().await, (0, 9));
-    warehouse.compact(Mode::Complete, &replacing()).await;
-    assert_eq!(warehouse.reads().await, (1, 1));
 }

@@ -12,7 +12,6 @@ mod losses;
 mod mending;
 mod merging;
 mod moving;
-mod older_releases;
 mod quirks;
 mod removal;
 mod replacing;

@@ -46,8 +46,6 @@ async fn next_pass_notices_what_a_lifecycle_rule_has_deleted() {
                 true => fleet.storage().put(&key, Bytes::from_static(b"PAR1")).await.unwrap(),
                 false => fleet.warehouse.delete(&key).await,
             }
-            let view = fleet.view(&fleet.warehouse.catalog).await;
-            assert_eq!(view.changed_hours(&hours, u64::MAX).await.unwrap(), hours[..lost]);
             compactor.run(Mode::Background).await.unwrap();
             assert_eq!(compactor.losses().count(), lost);
             let totals = fleet.view(&fleet.warehouse.catalog).await.totals(fleet.day()).await.unwrap();
