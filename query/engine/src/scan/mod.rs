@@ -43,10 +43,7 @@
 //!    correct.
 //! 3. If the operator implies that a row contains some value or substring, return that from `terms` in
 //!    `predicate/terms.rs`, so that indexes are searched.
-//! 4. If metlog's filter language, a text syntax for conditions, can express the operator, add a translation to
-//!    `predicate/filter_text.rs`, for peers that do not support pushdowns. Such peers run older releases, so use only
-//!    the syntax of these releases.
-//! 5. If the operator searches long texts, add a case to `Input::of_text` in `objects/search/condition.rs`. On labels
+//! 4. If the operator searches long texts, add a case to `Input::of_text` in `objects/search/condition.rs`. On labels
 //!    and on map entries, any operator is tested on dictionaries already.
 mod cached;
 pub(crate) mod counts;

@@ -1,6 +1,5 @@
 //! What a scan requests from a peer, and how the peer applies that request to its rows.
 use super::SENDERS;
-use crate::filter::Filter;
 use crate::hot::CompiledPushdown;
 use crate::hot::pushdown::Pushdown;
 use crate::permissions::Permissions;
@@ -12,10 +11,7 @@ use metlog_model::streams::expand;
 use metlog_model::table::Table;
 use serde::{Deserialize, Serialize};
 
-/// The prefix of an entry in [`Selection::filters`] that is not a filter, but a [`Pushdown`] in JSON.
-///
-/// A pushdown is a newer form of a query's conditions, which also lists the wanted fields. No valid filter begins with
-/// `and`, so a peer that is too old to know pushdowns fails to parse the entry, and ignores it.
+/// What precedes the JSON of a [`Pushdown`] in [`Selection::filters`]. Peers of 0.1.1 send and expect it.
 const PUSHDOWN_PREFIX: &str = "and ";
 
 /// Rows and columns of a table. The conditions only reduce what is sent: the query applies them again.
@@ -28,12 +24,12 @@ pub struct Selection {
     pub columns: Vec<String>,
     /// The first and last µs of the rows' time.
     pub times: Option<(i64, i64)>,
-    /// Conditions in the [filter language](crate::filter), whose cost is bounded. A peer never runs SQL.
+    /// The pushdown, whose cost is bounded: a peer never runs SQL. Other entries are ignored.
     pub filters: Vec<String>,
 }
 
 impl Selection {
-    /// Adds a pushdown. Peers that support pushdowns apply it before the filters.
+    /// Adds a pushdown.
     #[must_use]
     pub fn with_pushdown(mut self, pushdown: &Pushdown) -> Selection {
         self.filters.extend(serde_json::to_string(pushdown).ok().map(|json| format!("{PUSHDOWN_PREFIX}{json}")));
@@ -47,19 +43,17 @@ pub struct Selector {
     selection: Selection,
     table: Option<Table>,
     compiled: CompiledPushdown,
-    filters: Vec<Filter>,
     permissions: Permissions,
 }
 
 impl Selector {
-    /// Compiles a selection. Filters that this release cannot parse are ignored.
+    /// Compiles a selection. A pushdown that this release cannot parse is ignored.
     pub fn new(selection: Selection, permissions: Permissions) -> Selector {
         let table = Table::from_name(&selection.table);
-        let filters = selection.filters.iter().filter_map(|text| Filter::parse(table?, text).ok()).collect();
         let pushdown =
             selection.filters.iter().find_map(|text| serde_json::from_str(text.strip_prefix(PUSHDOWN_PREFIX)?).ok());
         let compiled = CompiledPushdown::new(&pushdown.unwrap_or_default());
-        Selector { selection, table, compiled, filters, permissions }
+        Selector { selection, table, compiled, permissions }
     }
 
     /// The table, unless it is [`SENDERS`] or unknown.
@@ -103,14 +97,6 @@ impl Selector {
         let mut mask = BooleanArray::new(self.compiled.select(&batch), None);
         if let Some((times, (first, last))) = time_column(table, &batch).zip(self.selection.times) {
             mask = and(&mask, &BooleanArray::from_unary(times, |time| (first..=last).contains(&time)))?;
-        }
-        if self.filters.is_empty() {
-            return Ok((batch, mask));
-        }
-        let batch = expand(&filter_record_batch(&batch, &mask)?)?;
-        let mut mask = BooleanArray::from(vec![true; batch.num_rows()]);
-        for filter in &self.filters {
-            mask = and(&mask, &filter.select_with(&batch, self.permissions.services())?)?;
         }
         Ok((batch, mask))
     }

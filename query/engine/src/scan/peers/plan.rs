@@ -7,9 +7,9 @@ use super::{Coverage, PeerRows, PeerSnapshot, Piece, Portion, Selection};
 use crate::error::HotError;
 use crate::memory::batches::measured;
 use crate::scan::hot::plan::Columns;
-use crate::scan::predicate::{Predicate, filter_text, hot};
+use crate::scan::predicate::{Predicate, hot};
 use crate::scan::store::Gaps;
-use crate::scan::time_range::{self, Times};
+use crate::scan::time_range::Times;
 use arrow::array::{RecordBatch, RecordBatchOptions, new_null_array};
 use arrow::datatypes::{Schema, SchemaRef};
 use arrow::error::ArrowError;
@@ -66,18 +66,10 @@ impl PeerReader {
             return Ok(None);
         }
         let columns = Arc::new(Columns::new(table, schema, projection)?);
-        // A peer may run another release, so the predicates are sent in two forms. Every release understands `filters`,
-        // which are texts in metlog's filter language. Newer releases also use the pushdown, which is more precise. A
-        // range of times is sent as `times`, and need not be repeated in `filters`.
-        let others = predicates.iter().filter(|it| time_range::range(table.definition().time, it).is_none());
         let (first, last) = times.range().unwrap_or((i64::MIN, i64::MAX));
         let first = portion.as_ref().map_or(first, |portion| first.max(portion.since));
-        let selection = Selection {
-            table: table.name().to_owned(),
-            times: Some((first, last)),
-            filters: filter_text::filters(table, others),
-            ..Selection::default()
-        };
+        let selection =
+            Selection { table: table.name().to_owned(), times: Some((first, last)), ..Selection::default() };
         let selection = selection.with_pushdown(&hot::pushdown(predicates, self.keys.as_ref()));
         let read = Arc::new(table.schema().project(&columns.read)?);
         let schema = Arc::clone(&columns.schema);

@@ -7,7 +7,6 @@
 //! | module | makes | for |
 //! |---|---|---|
 //! | [`hot`] | a pushdown | the hot rows of this listener and of its peers |
-//! | [`filter_text`] | texts in the filter language | peers, including older ones without pushdowns |
 //! | [`terms`] | the terms that a row must contain | search indexes, and the pages of objects without an index |
 //! | [`substrings`] | the texts that a payload must contain | log files |
 //!
@@ -17,7 +16,6 @@
 //! **Invariant.** Apart from [`Predicate::Unknown`] parts, a predicate means exactly what the expression means, also
 //! for nulls. A module that uses a predicate may approximate it, but must keep at least the rows for which the
 //! predicate is true.
-pub(crate) mod filter_text;
 pub(crate) mod hot;
 pub(crate) mod pattern;
 pub(crate) mod physical;
@@ -86,11 +84,9 @@ pub(crate) enum Op {
         high: ScalarValue,
     },
     In(Vec<ScalarValue>),
-    /// `has_escapes` is true if the pattern was written with a backslash or an `escape` clause.
     Like {
         parts: Vec<Element>,
         ignores_case: bool,
-        has_escapes: bool,
     },
     /// `ignores_case` is true for `~*`. A pattern may also begin with `(?i)` itself.
     Regex {
@@ -166,16 +162,9 @@ impl Predicate {
             Expr::InList(test) => {
                 (&test.expr, Op::In(test.list.iter().map(constant).collect::<Option<_>>()?), test.negated)
             }
-            Expr::Like(Like {
-                negated,
-                expr,
-                pattern,
-                escape_char: escape @ (None | Some('\\')),
-                case_insensitive,
-            }) => {
+            Expr::Like(Like { negated, expr, pattern, escape_char: None | Some('\\'), case_insensitive }) => {
                 let pattern = text(pattern)?;
-                let has_escapes = escape.is_some() || pattern.contains('\\');
-                (expr, Op::Like { parts: like_parts(&pattern), ignores_case: *case_insensitive, has_escapes }, *negated)
+                (expr, Op::Like { parts: like_parts(&pattern), ignores_case: *case_insensitive }, *negated)
             }
             Expr::ScalarFunction(call) => match (call.name(), call.args.as_slice()) {
                 ("contains", [subject, part]) => (subject, Op::Contains(text(part)?), false),
@@ -267,26 +256,22 @@ mod tests {
     fn each_source_takes_only_what_cannot_lose_a_row() {
         let is_shop = || get_field(ident("fields"), "app").eq(lit("shop"));
         let unknown = || ident("logger").eq(ident("hostname"));
-        // `expected` says whether the filter is used for hot rows, in the filter language, and in indexes.
+        // `expected` says whether the filter is used for hot rows, and in indexes.
         for (filter, expected) in [
-            (is_shop(), [true, true, true]),
-            (lit("shop").eq(get_field(ident("fields"), "app")), [true, true, true]),
-            (is_shop().and(unknown()), [true, true, true]),
-            (is_shop().or(unknown()), [false, false, false]),
-            (Expr::Not(Box::new(is_shop())), [true, false, false]),
-            (Expr::Not(Box::new(is_shop().is_true())), [false, false, false]),
-            (Expr::Not(Box::new(is_shop().and(unknown()))), [false, false, false]),
-            (get_field(ident("fields"), "app").eq(lit(ScalarValue::Utf8(None))), [false, false, false]),
-            (ident("payload").not_like(lit("%refused%")), [true, false, false]),
-            (ident("logger").not_eq(lit("app.log")), [true, true, false]),
-            (ident("logger").not_eq(lit("app.log.1")), [true, false, false]),
+            (is_shop(), [true, true]),
+            (lit("shop").eq(get_field(ident("fields"), "app")), [true, true]),
+            (is_shop().and(unknown()), [true, true]),
+            (is_shop().or(unknown()), [false, false]),
+            (Expr::Not(Box::new(is_shop())), [true, false]),
+            (Expr::Not(Box::new(is_shop().is_true())), [false, false]),
+            (Expr::Not(Box::new(is_shop().and(unknown()))), [false, false]),
+            (get_field(ident("fields"), "app").eq(lit(ScalarValue::Utf8(None))), [false, false]),
+            (ident("payload").not_like(lit("%refused%")), [true, false]),
+            (ident("logger").not_eq(lit("app.log")), [true, false]),
         ] {
             let predicates = [Predicate::from_expr(&filter)];
-            let is_used = [
-                !hot::pushdown(&predicates, None).conditions.is_empty(),
-                !filter_text::filters(Table::Messages, predicates.iter()).is_empty(),
-                !terms::clauses(&predicates).is_empty(),
-            ];
+            let is_used =
+                [!hot::pushdown(&predicates, None).conditions.is_empty(), !terms::clauses(&predicates).is_empty()];
             assert_eq!(is_used, expected, "{filter}");
         }
     }
