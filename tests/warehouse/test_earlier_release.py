@@ -134,7 +134,7 @@ def test_fixture_opens_whole_and_its_objects_get_their_index_inside(binary, tmp_
 
     site.store(binary, "new", 11, range(6_000, 9_000))
     site.run(binary, "compact")
-    assert site.side_indexes() == indexes, "they are still used"
+    assert site.side_indexes() == indexes
     site.check(binary)
 
     (index,) = (path for path in indexes if "message_search" in str(path))

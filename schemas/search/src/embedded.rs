@@ -42,7 +42,7 @@ impl Place {
     /// Returns the place of a section that is stored at the offset `start`; `None` if the bytes are not a section.
     pub fn of(section: &[u8], start: u64) -> Option<Place> {
         let end = start + section.len() as u64;
-        let directory = Directory::locate_before(MAGIC, section, section.len() as u64)?;
+        let directory = Directory::locate(MAGIC, section)?;
         Some(Place { section: start..end, directory: start + directory.start..end })
     }
 
@@ -54,7 +54,7 @@ impl Place {
         let [section] = directory.sections.as_mut_slice() else { return None };
         (section.rows == (0..rows.len())).then_some(())?;
         section.rows = rows;
-        section.start = Some(self.section.start);
+        section.start = self.section.start;
         Some(directory)
     }
 }
@@ -110,7 +110,7 @@ impl Builder {
             numbers: Vec::new(),
             maps: Vec::new(),
             tally: None,
-            start: None,
+            start: 0,
         };
         Builder { bytes: Vec::new(), section }
     }

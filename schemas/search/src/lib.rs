@@ -13,7 +13,7 @@
 //! ```
 //!
 //! A Parquet object contains one index for each row group. Such an index is called *embedded*. Earlier releases wrote a
-//! single index for all rows, in a separate file beside the object.
+//! single index for all rows, in a separate file beside the object. Such a file is verified, but no search uses it.
 //!
 //! [`hybrid`] is not part of the index. It has an encoding of Parquet's pages, which both the writer and searches need.
 //!
@@ -61,8 +61,6 @@ use tally::Tally;
 const MAGIC: &[u8; 4] = b"MLS2";
 /// The column whose substrings are indexed.
 pub const TEXT: &str = "payload";
-/// The rows per block in an index that is stored in a separate file. A block is the unit that a search can skip.
-pub const BLOCK_ROWS: usize = 1_024;
 /// The fewest rows that get an index. Scanning fewer rows is as fast as reading an index.
 pub const ROWS_MIN: usize = 2_048;
 
@@ -93,9 +91,9 @@ pub struct Section {
     maps: Vec<MapSummary>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tally: Option<Range<u64>>,
-    /// The section's offset in its object, if the section is embedded. The stored ranges are relative to this offset.
+    /// The section's offset in its object. The stored ranges are relative to this offset.
     #[serde(skip)]
-    start: Option<u64>,
+    start: u64,
 }
 
 /// What a section knows about the [`fields`] of a map.
@@ -132,19 +130,15 @@ fn find<'c>(columns: &'c [StoredColumn], name: &str, key: Option<&str>) -> Optio
 }
 
 impl Directory {
-    /// Returns the range of the directory in an index of this size, given the index's last bytes.
-    pub fn locate(tail: &[u8], size: u64) -> Option<Range<u64>> {
-        Directory::locate_before(MAGIC, tail, size)
-    }
-
-    fn locate_before(magic: &[u8], tail: &[u8], size: u64) -> Option<Range<u64>> {
-        let length = u32::from_le_bytes(*tail.strip_suffix(magic)?.last_chunk()?);
-        let end = size.checked_sub(8)?;
+    /// Returns the range of the directory in an index that ends with `magic`.
+    fn locate(magic: &[u8], index: &[u8]) -> Option<Range<u64>> {
+        let length = u32::from_le_bytes(*index.strip_suffix(magic)?.last_chunk()?);
+        let end = (index.len() as u64).checked_sub(8)?;
         Some(end.checked_sub(length.into())?..end)
     }
 
     /// Decodes a directory whose bytes are at the offset `start` in the index.
-    pub fn decode(bytes: &[u8], start: u64) -> Option<Directory> {
+    fn decode(bytes: &[u8], start: u64) -> Option<Directory> {
         serde_json::from_slice(verified(bytes, start)?).ok()
     }
 
@@ -163,28 +157,16 @@ impl Directory {
 impl Section {
     /// The number of blocks in the section. The last block may be short.
     pub fn blocks(&self) -> usize {
-        self.rows.len().div_ceil(self.block_rows())
-    }
-
-    /// The number of rows per block.
-    pub fn block_rows(&self) -> usize {
-        if self.is_embedded() { embedded::BLOCK_ROWS } else { BLOCK_ROWS }
-    }
-
-    /// True if the section is stored inside its object. Such a section has keys only for the IDs in a text, not for the
-    /// whole text.
-    pub fn is_embedded(&self) -> bool {
-        self.start.is_some()
+        self.rows.len().div_ceil(embedded::BLOCK_ROWS)
     }
 
     /// Converts a stored range to offsets in the file.
     fn placed(&self, stored: &Range<u64>) -> Range<u64> {
-        let start = self.start.unwrap_or(0);
-        start + stored.start..start + stored.end
+        self.start + stored.start..self.start + stored.end
     }
 
     fn verified<'p>(&self, part: &'p [u8], start: u64) -> Option<&'p [u8]> {
-        verified(part, start.checked_sub(self.start.unwrap_or(0))?)
+        verified(part, start.checked_sub(self.start)?)
     }
 
     /// The byte range that must be read and passed to [`Section::blocks_with`] to look up a key.
@@ -212,7 +194,7 @@ impl Section {
         Some(self.placed(self.map(name)?.streams.as_ref()?))
     }
 
-    /// The summary of a column of maps; `None` in the indexes of earlier releases.
+    /// The summary of a column of maps, if the index covers it.
     pub fn map(&self, name: &str) -> Option<&MapSummary> {
         self.maps.iter().find(|map| map.name == name)
     }
@@ -261,7 +243,7 @@ impl Section {
 
 /// Checks a whole index that is stored in a separate file. True if every part matches its checksum.
 pub fn is_intact(index: &[u8]) -> bool {
-    let place = Directory::locate(index, index.len() as u64);
+    let place = Directory::locate(MAGIC, index);
     let directory = place.and_then(|range| Directory::decode(part(index, &range)?, range.start));
     directory.is_some_and(|directory| directory.has_intact_parts(index))
 }

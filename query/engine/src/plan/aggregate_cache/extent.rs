@@ -6,7 +6,6 @@
 //! query whose range begins within a large object rereads only the piece in which the range begins.
 use crate::scan::objects::{Object, ObjectScan, count_pieces, piece_bytes};
 use crate::scan::store::cache::digest_version;
-use metlog_catalog::Side;
 use sha2::{Digest, Sha256};
 use std::ops::Range;
 use std::sync::Arc;
@@ -31,10 +30,7 @@ impl Extent {
         for (place, object) in scan.objects().iter().enumerate() {
             let extent = |pieces| Extent { object: Arc::clone(object), place, pieces };
             let count = count_pieces(object);
-            // An object with a separate search index stays one extent. Its rows are divided among the pieces by
-            // sections of the index, not by row groups. An extent's time range is taken from its row groups, and so
-            // would not match the rows that the extent reads.
-            if is_cut && count > WHOLE_PIECES_MAX && object.side(Side::Search).is_none() {
+            if is_cut && count > WHOLE_PIECES_MAX {
                 extents.extend((0..count).map(|piece| extent(piece..piece + 1)));
             } else {
                 extents.push(extent(0..count));

@@ -95,7 +95,6 @@ impl Queue {
         }
         let pieces = order.into_iter().flat_map(move |at| {
             let object = Arc::clone(&scan.objects()[at]);
-            let index = Arc::default();
             let open = OpenObject::for_scan(Arc::clone(&scan.store), &object);
             // The scan may cover only some pieces of its first and last object. `wanted` counts pieces from the start
             // of the first object.
@@ -104,7 +103,6 @@ impl Queue {
             (start..end).map(move |piece| Piece {
                 object: Arc::clone(&object),
                 open: Arc::clone(&open),
-                index: Arc::clone(&index),
                 bytes: piece_bytes(&object, &(piece..piece + 1)),
             })
         });

@@ -20,14 +20,12 @@ use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr, PhysicalSor
 use datafusion::physical_plan::SortOrderPushdownResult;
 use datafusion::physical_plan::metrics::{Count, ExecutionPlanMetricsSet};
 use futures::{StreamExt, TryStreamExt, stream};
-use metlog_catalog::search::Directory;
 use object_store::ObjectStore;
 use parquet::arrow::RowNumber;
 use parquet::arrow::arrow_reader::ArrowReaderOptions;
 use parquet::file::metadata::ParquetMetaData;
 use std::ops::Range;
 use std::sync::Arc;
-use tokio::sync::OnceCell;
 
 /// The state that all pieces in one partition of a scan share.
 pub(super) struct Partition {
@@ -42,15 +40,9 @@ pub(super) struct Partition {
 }
 
 /// The row groups that start in a byte range of an object.
-///
-/// A search index that is a separate object divides the rows into sections of its own, and each section is assigned to
-/// a byte range. For a search with such an index, the piece consists of its sections instead.
 pub(super) struct Piece {
     pub(super) object: Object,
     pub(super) open: Arc<OpenObject>,
-    /// The table of contents of the object's search index, if that index is a separate object. It is loaded once for
-    /// all pieces of the object, because all must divide the rows in the same way.
-    pub(super) index: Arc<OnceCell<Option<Arc<Directory>>>>,
     pub(super) bytes: Range<u64>,
 }
 

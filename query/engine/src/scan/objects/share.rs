@@ -75,7 +75,7 @@ struct SentObject {
     listener: String,
     segment: u64,
     version: Version,
-    /// The objects that are stored beside this one, such as its search index, each with the name of its kind.
+    /// The objects that are stored beside this one, such as its summary, each with the name of its kind.
     sides: Vec<(String, Version)>,
     is_summary: bool,
     latest_time: Option<i64>,

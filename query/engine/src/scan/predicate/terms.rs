@@ -11,7 +11,7 @@ use crate::filter::has_case;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Operator;
 use metlog_catalog::search::TEXT;
-use metlog_catalog::search::keys::Keys;
+use metlog_catalog::search::keys::{Keys, TEXT_BYTES_MIN};
 use serde::{Deserialize, Serialize};
 
 /// A clause with more terms is dropped, because looking up every term would cost as much as decoding the rows.
@@ -35,22 +35,12 @@ pub(crate) enum Lookup {
     /// A block with the term has all of these keys.
     Keys(Vec<u64>),
     /// A block with the term has a payload with these keys.
-    Text(TextKeys),
-    /// A block with the term has an exception text with these keys. Indexes from earlier releases lack such keys.
-    Exception(TextKeys),
+    Text(Vec<u64>),
+    /// A block with the term has an exception text with these keys.
+    Exception(Vec<u64>),
     /// The term's value may be under any name in the map. An index key hashes the name and the value together, so the
     /// keys can be computed only once the names in an object are known.
     AnyKey,
-}
-
-/// Some of the index keys that a text with a given substring must have: at most [`TEXT_KEYS_MAX`] in each list.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct TextKeys {
-    /// The keys to look up in a separate index, stored beside the object.
-    pub(crate) all: Vec<u64>,
-    /// The keys to look up in an index that is embedded in the object. Such an index has keys only for the IDs in a
-    /// text. Empty if the substring contains no ID.
-    pub(crate) of_ids: Vec<u64>,
 }
 
 /// Alternative terms. A matching row contains at least one of the terms.
@@ -122,15 +112,16 @@ fn item(list: &Subject, value: &str) -> Option<Term> {
 }
 
 fn substring(of: &Subject, part: &str) -> Option<Term> {
-    let mut keys = TextKeys { all: Vec::new(), of_ids: Vec::new() };
-    Keys::of(TEXT).text(part, |key| keys.all.push(key));
-    Keys::of(TEXT).ids(part, &mut Vec::new(), |key| keys.of_ids.push(key));
-    if keys.all.is_empty() {
+    if part.len() < TEXT_BYTES_MIN {
         return None;
     }
-    for keys in [&mut keys.all, &mut keys.of_ids] {
-        *keys = keys.iter().copied().step_by(keys.len().div_ceil(TEXT_KEYS_MAX).max(1)).collect();
-    }
+
+    // The index has keys only for the IDs in a text, so a substring without an ID has none.
+    let mut keys = Vec::new();
+    Keys::of(TEXT).ids(part, &mut Vec::new(), |key| keys.push(key));
+    let step = keys.len().div_ceil(TEXT_KEYS_MAX).max(1);
+    let keys = keys.into_iter().step_by(step).collect();
+
     let (column, lookup) = match of {
         Subject::ExceptionText { map } => (map, Lookup::Exception(keys)),
         Subject::Column(column) if column == TEXT => (column, Lookup::Text(keys)),

@@ -1,6 +1,6 @@
 //! Reads a Parquet object's search index, which tells a search which rows can have a value.
 //!
-//! An index has one or more sections, each for a range of rows, and a directory that says where the parts of each
+//! An index has a section for each row group, with a directory that says where the parts of that
 //! section are. A section records which of its blocks have which keys.
 //!
 //! A missing or damaged part of the index gives `None` instead of an error, and the caller then reads the object
@@ -11,24 +11,18 @@ use crate::scan::objects::Object;
 use crate::scan::objects::reader::{OpenObject, spawn_if_pending};
 use bytes::Bytes;
 use datafusion::physical_plan::metrics::Count;
-use metlog_catalog::Side;
 use metlog_catalog::search::embedded::Place;
 use metlog_catalog::search::tally::Tally;
 use metlog_catalog::search::{Column, Directory, Section};
-use metlog_store::checksum::Checksums;
 use object_store::ObjectMeta;
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// How many bytes are fetched from the end of a separate index, to find the directory.
-const TAIL_BYTES: u64 = 16 << 10;
-
 /// Alternative sets of index keys. A block with a matching row has all the keys of at least one set.
 pub(super) type KeySets = Vec<Vec<u64>>;
 
-/// The index of one object. The index is either embedded in the object, or is a separate object that an earlier release
-/// wrote.
+/// The index of one object.
 pub(super) struct Index {
     pub(super) object: Object,
     pub(super) open: Arc<OpenObject>,
@@ -36,21 +30,14 @@ pub(super) struct Index {
 }
 
 impl Index {
-    async fn read(&self, is_embedded: bool, ranges: Vec<Range<u64>>) -> Option<Vec<Bytes>> {
-        let parts = if is_embedded {
-            let open = Arc::clone(&self.open);
-            spawn_if_pending(async move { open.read_index(&ranges).await }).await
-        } else {
-            let store = Arc::clone(self.open.store());
-            let meta = self.object.side(Side::Search)?.clone();
-            // Each part of an index has its own checksum, so no checksums are passed here.
-            spawn_if_pending(async move { store.read_ranges(&meta, &ranges, &Checksums::default()).await }).await
-        };
+    async fn read(&self, ranges: Vec<Range<u64>>) -> Option<Vec<Bytes>> {
+        let open = Arc::clone(&self.open);
+        let parts = spawn_if_pending(async move { open.read_index(&ranges).await }).await;
         parts.ok().inspect(|parts| self.bytes_scanned.add(parts.iter().map(Bytes::len).sum()))
     }
 
-    async fn read_one(&self, is_embedded: bool, range: Range<u64>) -> Option<Bytes> {
-        self.read(is_embedded, vec![range]).await?.pop()
+    async fn read_one(&self, range: Range<u64>) -> Option<Bytes> {
+        self.read(vec![range]).await?.pop()
     }
 
     /// Returns the directory that is cached for `meta`, or else awaits `load` and caches the result. `load` yields a
@@ -70,29 +57,13 @@ impl Index {
         Some(directory)
     }
 
-    /// Returns the directory of the separate index beside the object, if there is one.
-    pub(super) async fn beside(&self) -> Option<Arc<Directory>> {
-        let meta = self.object.side(Side::Search)?;
-        let load = async {
-            let tail_start = meta.size.saturating_sub(TAIL_BYTES);
-            let tail = self.read_one(false, tail_start..meta.size).await?;
-            let range = Directory::locate(&tail, meta.size)?;
-            let bytes = match range.start.checked_sub(tail_start) {
-                Some(start) => tail.slice_ref(tail.get(start as usize..(range.end - tail_start) as usize)?),
-                None => self.read_one(false, range.clone()).await?,
-            };
-            Some((Directory::decode(&bytes, range.start)?, bytes.len()))
-        };
-        self.cached(meta, load).await
-    }
-
     /// Returns the directory of the embedded index at `place`, which covers the row group with `rows`.
     pub(super) async fn embedded(&self, place: &Place, rows: Range<usize>) -> Option<Arc<Directory>> {
         let object = &self.object.meta;
         // No object has this path, so the cache key cannot collide with the key of a footer.
         let location = format!("{}/{}", object.location, place.section.start).into();
         let load = async {
-            let bytes = self.read_one(true, place.directory.clone()).await?;
+            let bytes = self.read_one(place.directory.clone()).await?;
             Some((place.decode(&bytes, rows)?, bytes.len()))
         };
         self.cached(&ObjectMeta { location, ..object.clone() }, load).await
@@ -106,7 +77,7 @@ impl Index {
         }
         let keys: BTreeSet<u64> = clauses.iter().flatten().flatten().copied().collect();
         let ranges: Vec<_> = keys.iter().map(|key| section.bucket(*key)).collect::<Option<_>>()?;
-        let buckets = if ranges.is_empty() { Vec::new() } else { self.read(section.is_embedded(), ranges).await? };
+        let buckets = if ranges.is_empty() { Vec::new() } else { self.read(ranges).await? };
         let found = keys.iter().zip(buckets).map(|(key, bucket)| Some((*key, section.blocks_with(*key, &bucket)?)));
         let found: HashMap<u64, Vec<usize>> = found.collect::<Option<_>>()?;
         let may_match = |block: usize| {
@@ -126,8 +97,7 @@ impl Index {
         bytes: Range<u64>,
         streams: Option<Range<u64>>,
     ) -> Option<Column> {
-        let parts =
-            self.read(section.is_embedded(), [bytes.clone()].into_iter().chain(streams.clone()).collect()).await?;
+        let parts = self.read([bytes.clone()].into_iter().chain(streams.clone()).collect()).await?;
         match streams {
             Some(streams) => {
                 section.decode_by_stream(&parts[0], bytes.start, section.decode_column(&parts[1], streams.start)?)
@@ -138,11 +108,11 @@ impl Index {
 
     /// Reads the section's tally.
     pub(super) async fn tally(&self, section: &Section) -> Option<Tally> {
-        section.decode_tally(&self.read_one(section.is_embedded(), section.tally()?).await?)
+        section.decode_tally(&self.read_one(section.tally()?).await?)
     }
 
     /// Reads the index column at `bytes` that holds a map entry's values as numbers.
     pub(super) async fn numbers(&self, section: &Section, bytes: Range<u64>) -> Option<Column> {
-        section.decode_numbers(&self.read_one(section.is_embedded(), bytes.clone()).await?, bytes.start)
+        section.decode_numbers(&self.read_one(bytes.clone()).await?, bytes.start)
     }
 }

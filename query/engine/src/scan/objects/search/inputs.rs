@@ -8,13 +8,13 @@
 //! For a text, the index column holds shapes.
 use super::condition::{Columns, Input, Leaf, Test};
 use super::rows::{Reader, RowRange};
-use super::selection::{Selection, groups};
+use super::selection::{BLOCK_ROWS, Selection, groups};
 use super::{Condition, pages};
 use crate::scan::predicate::pattern::Needle;
 use arrow::array::{ArrayRef, AsArray, Int32Array, StringArray};
 use arrow::buffer::BooleanBuffer;
 use datafusion::error::Result;
-use metlog_catalog::search::{BLOCK_ROWS, Column, pattern, shape};
+use metlog_catalog::search::{Column, pattern, shape};
 use parquet::file::metadata::RowGroupMetaData;
 use parquet::file::statistics::Statistics;
 use std::sync::Arc;

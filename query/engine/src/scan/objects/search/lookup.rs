@@ -10,10 +10,9 @@ use super::index::KeySets;
 use super::pages;
 use super::rows::{Reader, RowRange};
 use super::selection::Selection;
-use crate::scan::predicate::terms::{Clause, Lookup, Term, TextKeys};
+use crate::scan::predicate::terms::{Clause, Lookup, Term};
 use arrow::buffer::BooleanBuffer;
 use datafusion::error::Result;
-use metlog_catalog::search::Section;
 use metlog_catalog::search::fields::{is_exception_key, is_id};
 use metlog_catalog::search::keys::Keys;
 use std::collections::BTreeSet;
@@ -51,12 +50,7 @@ impl Reader {
     async fn key_sets_of(&self, term: &Term, row_range: &RowRange) -> Result<Option<KeySets>> {
         let summary = row_range.section().and_then(|section| section.map(&term.column));
         let all_rows = || Selection { first: row_range.rows.start, bits: BooleanBuffer::new_set(row_range.rows.len()) };
-        let of_text = |text: &TextKeys| {
-            // An index that is embedded in the object has keys only for the IDs in a text. An index that is a separate
-            // object also has keys for the rest of the text.
-            let keys = if row_range.section().is_some_and(Section::is_embedded) { &text.of_ids } else { &text.all };
-            (!keys.is_empty()).then(|| vec![keys.clone()])
-        };
+        let of_text = |keys: &Vec<u64>| (!keys.is_empty()).then(|| vec![keys.clone()]);
         Ok(match &term.lookup {
             Lookup::Keys(keys) => Some(vec![keys.clone()]),
             Lookup::Text(text) => of_text(text),

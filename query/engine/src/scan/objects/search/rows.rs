@@ -3,12 +3,10 @@
 //! For each range, [`Reader::read`] keeps a selection. The object's search index, the time range and each condition
 //! narrow the selection in turn, and only the rows that are left are decoded. The [parent module](super) has an
 //! example.
-//!
-//! A search index is either embedded in the object, with a section per row group, or is a separate object beside it.
 use super::condition::{Columns, Expression, TOKENS, Test};
 use super::index::Index;
 use super::output::Output;
-use super::selection::{Selection, groups};
+use super::selection::{BLOCK_ROWS, Selection, groups};
 use super::times::{Interval, Overlap};
 use super::{ObjectSearch, decode};
 use crate::scan::objects::metrics::Rows;
@@ -28,10 +26,9 @@ use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr_common::physical_expr::snapshot_physical_expr;
 use futures::{StreamExt, TryStreamExt, stream};
 use metlog_catalog::search::embedded::{self, Place};
-use metlog_catalog::search::{BLOCK_ROWS, Directory, Section};
+use metlog_catalog::search::{Directory, Section};
 use parquet::arrow::arrow_reader::ArrowReaderOptions;
 use parquet::arrow::async_reader::AsyncFileReader;
-use parquet::errors::ParquetError;
 use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use std::ops::Range;
 use std::sync::Arc;
@@ -40,17 +37,11 @@ use std::sync::Arc;
 /// later, but preparing DataFusion's reader would cost more than the filter can save.
 const UNFILTERED_ROWS_MAX: usize = 256;
 
-/// One section of a search index, with the index's directory.
-struct IndexSection {
-    directory: Arc<Directory>,
-    /// The section's index in `directory.sections`.
-    at: usize,
-}
-
 /// Consecutive rows of an object: one section of the search index or, without an index, one or more row groups.
 pub(super) struct RowRange {
     pub(super) rows: Range<usize>,
-    section: Option<IndexSection>,
+    /// The directory of the index section, once it has been read.
+    directory: Option<Arc<Directory>>,
     /// The location of the embedded index section. The section is read only if the time filter does not rule out the
     /// rows.
     place: Option<Place>,
@@ -60,11 +51,11 @@ pub(super) struct RowRange {
 
 impl RowRange {
     fn new(rows: Range<usize>) -> RowRange {
-        RowRange { rows, section: None, place: None, is_chosen_by_time: false }
+        RowRange { rows, directory: None, place: None, is_chosen_by_time: false }
     }
 
     pub(super) fn section(&self) -> Option<&Section> {
-        self.section.as_ref().map(|IndexSection { directory, at }| &directory.sections[*at])
+        self.directory.as_ref()?.sections.first()
     }
 }
 
@@ -105,62 +96,34 @@ impl Reader {
     /// Returns the object's Parquet footer. `wanted` names the rows that are about to be read, if any. Parquet's page
     /// index, which says where each page is, is loaded only if pages can be skipped.
     pub(super) async fn footer(&self, wanted: Option<(&RowRange, &Selection)>) -> Result<Arc<ParquetMetaData>> {
-        // `directory` is set only if the rows were chosen by a separate index.
-        let beside = wanted.and_then(|(row_range, _)| row_range.section.as_ref().filter(|_| row_range.place.is_none()));
-        let directory = beside.map(|section| &section.directory);
-        let skips_pages = wanted.is_some_and(|(row_range, selection)| selection.has_gaps_in(&row_range.rows))
-            || directory.is_some_and(|directory| directory.sections.len() != 1);
+        let skips_pages = wanted.is_some_and(|(row_range, selection)| selection.has_gaps_in(&row_range.rows));
         let without_page_index = (!skips_pages).then(ArrowReaderOptions::new);
-        let footer = self.file().get_metadata(without_page_index.as_ref()).await?;
-        let indexed_rows = directory.and_then(|directory| directory.sections.last()).map(|last| last.rows.end as i64);
-        if indexed_rows.is_some_and(|rows| rows != footer.file_metadata().num_rows()) {
-            // The index covers another number of rows, so the object was rewritten after the query listed it. Report
-            // the object as missing, so that the query lists the objects again.
-            let path = self.piece.object.meta.location.to_string();
-            let source = "its index has other rows".into();
-            return Err(ParquetError::External(Box::new(object_store::Error::NotFound { path, source })).into());
-        }
-        Ok(footer)
+        Ok(self.file().get_metadata(without_page_index.as_ref()).await?)
     }
 
     /// Divides the piece into the ranges of rows that are searched one at a time. If the query wants the newest rows,
     /// the last range comes first.
     pub(super) async fn row_ranges(self: Arc<Self>) -> Result<Vec<RowRange>> {
         let Piece { object, bytes, .. } = &self.piece;
-        let directory = self.piece.index.get_or_init(|| async { self.index.as_ref()?.beside().await }).await;
         let mut row_ranges: Vec<RowRange> = Vec::new();
-        if let Some(directory) = directory {
-            for (at, section) in directory.sections.iter().enumerate() {
-                // A piece is a range of bytes, but a section is a range of rows. Spread the sections evenly over the
-                // object's bytes, so that each section belongs to exactly one piece.
-                if bytes.contains(&(at as u64 * object.meta.size / directory.sections.len() as u64)) {
-                    row_ranges.push(RowRange {
-                        section: Some(IndexSection { directory: Arc::clone(directory), at }),
-                        ..RowRange::new(section.rows.clone())
-                    });
-                }
+        let footer = self.footer(None).await?;
+        let reads_pages = self.may_read_pages(false);
+        for ((group, rows), place) in groups(&footer).zip(embedded::places(&footer)) {
+            let Some(first) = group.columns().first() else { continue };
+            if !bytes.contains(&first.byte_range().0.min(object.meta.size - 1)) {
+                continue;
             }
-        } else {
-            let footer = self.footer(None).await?;
-            let reads_pages = self.may_read_pages(false);
-            for ((group, rows), place) in groups(&footer).zip(embedded::places(&footer)) {
-                let Some(first) = group.columns().first() else { continue };
-                if !bytes.contains(&first.byte_range().0.min(object.meta.size - 1)) {
-                    continue;
-                }
-                // Each range needs its own Parquet decoder, so adjacent row groups without an index are joined into one
-                // range. But inputs that are loaded from pages stay in memory for a whole range, so large groups then
-                // stay separate.
-                let is_apart = place.is_some() || (reads_pages && rows.len() >= BLOCK_ROWS);
-                match row_ranges
-                    .last_mut()
-                    .filter(|last| last.rows.end == rows.start && last.place.is_none() && !is_apart)
-                {
-                    Some(last) => last.rows.end = rows.end,
-                    None => row_ranges.push(RowRange { place, ..RowRange::new(rows) }),
-                }
+            // Each range needs its own Parquet decoder, so adjacent row groups without an index are joined into one
+            // range. But inputs that are loaded from pages stay in memory for a whole range, so large groups then
+            // stay separate.
+            let is_apart = place.is_some() || (reads_pages && rows.len() >= BLOCK_ROWS);
+            match row_ranges.last_mut().filter(|last| last.rows.end == rows.start && last.place.is_none() && !is_apart)
+            {
+                Some(last) => last.rows.end = rows.end,
+                None => row_ranges.push(RowRange { place, ..RowRange::new(rows) }),
             }
         }
+
         if self.partition.scan.reading.newest_first_by.is_some() {
             row_ranges.reverse();
         }
@@ -203,10 +166,12 @@ impl Reader {
         let required = &self.partition.scan.reading.required;
         let first = row_range.rows.start;
         let rows = row_range.rows.len();
-        if let Some((index, IndexSection { directory, at })) = self.index.as_ref().zip(row_range.section.as_ref()) {
+        if let Some((index, directory)) = self.index.as_ref().zip(row_range.directory.as_ref())
+            && let Some(section) = row_range.section()
+        {
             self.search.counters.indexes.add(1);
             let clauses = self.key_sets(required, &directory.indexed, row_range).await?;
-            let found = index.candidates(&directory.sections[*at], &clauses).await;
+            let found = index.candidates(section, &clauses).await;
             let found = found.unwrap_or_else(|| Selection { first, bits: BooleanBuffer::new_set(rows) });
             self.search.counters.rows_pruned_index.add(rows - found.count());
             self.search.counters.groups_pruned.add(usize::from(found.bits.is_empty()));
@@ -238,8 +203,7 @@ impl Reader {
             return Ok(stream::empty().boxed());
         }
         if let Some((index, place)) = self.index.as_ref().zip(row_range.place.as_ref()) {
-            row_range.section =
-                index.embedded(place, row_range.rows.clone()).await.map(|directory| IndexSection { directory, at: 0 });
+            row_range.directory = index.embedded(place, row_range.rows.clone()).await;
         }
         // An aggregate may be answered from the row counts that the index stores, without reading any row.
         if let Some(tallied) = self.stored_tally(&row_range).await? {

@@ -1,9 +1,12 @@
 //! The rows of an object that a search has not ruled out yet.
 use arrow::array::BooleanBufferBuilder;
 use arrow::buffer::BooleanBuffer;
-use metlog_catalog::search::{BLOCK_ROWS, Section};
+use metlog_catalog::search::{Section, embedded};
 use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use std::ops::Range;
+
+/// The unit in which a search estimates how much of a range it still has to read.
+pub(super) const BLOCK_ROWS: usize = 1_024;
 
 /// A subset of a range of rows. `first` and all arguments are row numbers in the object.
 #[derive(Clone)]
@@ -27,9 +30,9 @@ impl Selection {
     pub(super) fn of_blocks(section: &Section, is_selected: &[bool]) -> Selection {
         let start = is_selected.iter().position(|it| *it).unwrap_or(0);
         let end = is_selected.iter().rposition(|it| *it).map_or(0, |last| last + 1);
-        let first = section.rows.start + start * section.block_rows();
+        let first = section.rows.start + start * embedded::BLOCK_ROWS;
         let mut bits = BooleanBufferBuilder::new(0);
-        is_selected[start..end].iter().for_each(|is_selected| bits.append_n(section.block_rows(), *is_selected));
+        is_selected[start..end].iter().for_each(|is_selected| bits.append_n(embedded::BLOCK_ROWS, *is_selected));
         bits.truncate(section.rows.end - first);
         Selection { first, bits: bits.finish() }
     }

@@ -3,7 +3,6 @@
 //! A search skips rows with the help of indexes and dictionaries, whereas in a *plain scan* DataFusion filters every
 //! row.
 mod dictionaries;
-mod released;
 mod restricted;
 mod skipping;
 mod stored_tallies;

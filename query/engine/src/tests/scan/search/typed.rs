@@ -1,13 +1,11 @@
 //! Tests searches as users type them in the filter language. Such a search must find the same rows as a plain scan, and
 //! skip as much as the equivalent exact SQL condition.
-use super::released::{PLAIN, with_released_index};
 use super::skipping::{counter, scan, with_index_alone};
 use super::*;
 use crate::filter::has_case;
 use crate::filter::{Filter, quoted, typed};
 use crate::trace::tests::{rows::batch, span};
 use crate::trace::{Attribute, Event, Span};
-use metlog_catalog::search::BLOCK_ROWS;
 
 fn filter(table: Table, typed: &str) -> Filter {
     Filter::parse(table, &typed::write_out(table, typed)).unwrap()
@@ -119,17 +117,17 @@ async fn words_are_found_without_reading_a_page() {
     }
 }
 
-/// Returns how many blocks of `block_rows` rows the index does not rule out for a query.
-async fn blocks(engine: &Engine, sql: &str, block_rows: usize) -> usize {
-    (ROWS - counter(engine, sql, "rows_pruned_search_index").await).div_ceil(block_rows)
+/// Returns how many blocks the index does not rule out for a query.
+async fn blocks(engine: &Engine, sql: &str) -> usize {
+    (ROWS - counter(engine, sql, "rows_pruned_search_index").await).div_ceil(embedded::BLOCK_ROWS)
 }
 
 /// Checks that searches for eight IDs each read one block, plus a few false positives.
-async fn assert_ids_skip_blocks(store: &Arc<FakeStore>, first: usize, block_rows: usize) {
+async fn assert_ids_skip_blocks(store: &Arc<FakeStore>, first: usize) {
     let engine = store.engine(Config::default(), None);
     let mut left = 0;
     for row in (1..ROWS).step_by(700).chain([1]) {
-        left += blocks(&engine, &select(&id(first + row)), block_rows).await;
+        left += blocks(&engine, &select(&id(first + row))).await;
     }
     assert!((8..=11).contains(&left), "{left} blocks for the IDs from {first}");
 }
@@ -139,7 +137,7 @@ async fn ids_skip_blocks_in_payloads_fields_and_exceptions() {
     let store = stored_with_exceptions().await;
     for _ in 0..2 {
         for first in [0, ROWS, 2 * ROWS] {
-            assert_ids_skip_blocks(&store, first, embedded::BLOCK_ROWS).await;
+            assert_ids_skip_blocks(&store, first).await;
         }
         compact(&store, 0, None).await;
     }
@@ -159,26 +157,6 @@ async fn objects_without_an_index_are_searched_in_their_pages() {
     }
     let (found, scanned) = of_typed(&id(ROWS + 3_001)).await;
     assert_eq!((found, scanned.row_groups_pruned), (1, exact.row_groups_pruned));
-}
-
-#[tokio::test]
-async fn released_indexes_miss_no_row_and_still_skip_blocks() {
-    let with_exceptions = rows_with_exceptions(0..ROWS);
-    let index = include_bytes!("released/exceptions.mls");
-    let store = with_released_index(&with_exceptions, index, WriterProperties::default()).await;
-    compare_typed(&store, &with_exceptions, &searches(), "released").await;
-    let exact = format!("select pid from messages where contains(payload, 'request={}')", id(1_500));
-    assert_eq!(blocks(&store.engine(Config::default(), None), &exact, BLOCK_ROWS).await, 1);
-
-    let store = with_released_index(&rows(0..ROWS), PLAIN, WriterProperties::default()).await;
-    for first in [0, ROWS] {
-        assert_ids_skip_blocks(&store, first, BLOCK_ROWS).await;
-    }
-    // A text whose letters have no case is looked up whole, like an exact search.
-    let engine = store.engine(Config::default(), None);
-    let exact = blocks(&engine, "select pid from messages where contains(payload, '数据库连接失败')", BLOCK_ROWS).await;
-    assert_eq!(blocks(&engine, &select("text:数据库连接失败"), BLOCK_ROWS).await, exact);
-    assert!(exact < ROWS.div_ceil(BLOCK_ROWS));
 }
 
 #[test]
