@@ -17,7 +17,7 @@ use metlog_model::table::Table;
 use metlog_read::Permissions;
 use metlog_runtime::openapi::Description;
 use metlog_store::checksum::decode_json;
-use metlog_store::{Address, Store, address};
+use metlog_store::{Address, Store};
 use object_store::ObjectStoreExt;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -108,7 +108,7 @@ async fn refuse() -> Error {
 /// Returns the catalog's configuration. The store's address is only a default and not an override, since a client may
 /// reach the store under a different name than the server does.
 async fn config(State(store): State<Store>) -> Json<Value> {
-    let defaults = address(&store.objects).map(store_properties).unwrap_or_default();
+    let defaults = store.address.clone().map(store_properties).unwrap_or_default();
     // Without this setting, older Java clients would post a report after every scan.
     let overrides = json!({"rest-metrics-reporting-enabled": "false"});
     Json(json!({"defaults": defaults, "overrides": overrides, "endpoints": ENDPOINTS}))

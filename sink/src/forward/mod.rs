@@ -275,5 +275,5 @@ impl Reporter {
 /// An empty in-memory store, which stands in for the warehouse in a process that has none.
 pub fn empty_store() -> metlog_store::Store {
     let objects = std::sync::Arc::new(object_store::memory::InMemory::new());
-    metlog_store::Store { objects, prefix: object_store::path::Path::default(), folder: None }
+    metlog_store::Store { objects, prefix: object_store::path::Path::default(), folder: None, address: None }
 }

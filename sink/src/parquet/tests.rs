@@ -66,7 +66,7 @@ async fn objects_in(store: &dyn ObjectStore) -> Vec<(String, Bytes)> {
 /// An empty in-memory store, and a warehouse under `prefix` in that store.
 fn in_memory(prefix: &str) -> (Arc<InMemory>, Store) {
     let objects = Arc::new(InMemory::new());
-    (objects.clone(), Store { objects, prefix: Path::from(prefix), folder: None })
+    (objects.clone(), Store { objects, prefix: Path::from(prefix), folder: None, address: None })
 }
 
 /// Rows of `messages` with these times, in µs since 1970. Each row's payload is its index.
@@ -381,7 +381,12 @@ async fn concurrent_probes_do_not_disturb_each_other() {
 #[tokio::test]
 async fn the_probe_reports_a_read_only_folder() {
     let objects = Arc::new(object_store::local::LocalFileSystem::new_with_prefix("/proc/self").unwrap());
-    let store = Store { objects, prefix: object_store::path::Path::default(), folder: Some("/proc/self".into()) };
+    let store = Store {
+        objects,
+        prefix: object_store::path::Path::default(),
+        folder: Some("/proc/self".into()),
+        address: None,
+    };
     let error = Parquet::new(Config::default(), store).probe().await.unwrap_err();
     assert!(error.message.contains("cannot be written"), "{error}");
 }

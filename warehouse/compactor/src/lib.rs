@@ -63,9 +63,7 @@ mod tests;
 use metlog_catalog::{catalog, error, layout, read, rollup, storage};
 
 pub use codec::RowFilter;
-pub use compact::{
-    CapObstacle, CapOutcome, Compactor, MESSAGES_BY_SERVICE, Mode, Progress, Report, Retention, Role, Settings, Step,
-};
+pub use compact::{CapObstacle, CapOutcome, Compactor, Mode, Progress, Report, Retention, Role, Settings, Step};
 pub use compact::{
     Event, Finding, FindingOutcome, Scope, Totals, default_workers, merge_status, refusal_warning, status,
 };

@@ -1,12 +1,5 @@
 //! Where a remote store is, for other query engines that read it with credentials of their own.
-use object_store::ObjectStore;
-use parking_lot::Mutex;
-use std::sync::{Arc, Weak};
 use url::Url;
-
-/// The address of each store that is open. The address cannot be a field of [`crate::Store`], because programs build
-/// that struct from its public fields, and a new field would break them.
-static ADDRESSES: Mutex<Vec<(Weak<dyn ObjectStore>, Address)>> = Mutex::new(Vec::new());
 
 /// The settings of a store that say where the store is. None of the settings is a credential.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,17 +29,4 @@ pub enum Address {
 pub(crate) fn public_endpoint(endpoint: &str) -> Option<String> {
     let url = Url::parse(endpoint).ok().filter(Url::has_host)?;
     Some(format!("{}{}", url.origin().ascii_serialization(), url.path().trim_end_matches('/')))
-}
-
-pub(crate) fn register(client: &Arc<dyn ObjectStore>, address: Address) {
-    let mut addresses = ADDRESSES.lock();
-    addresses.retain(|(client, _)| client.strong_count() > 0);
-    addresses.push((Arc::downgrade(client), address));
-}
-
-/// The address of a remote store, given the client that [`crate::open_store`] has made for it.
-pub fn address(client: &Arc<dyn ObjectStore>) -> Option<Address> {
-    let client = Arc::downgrade(client);
-    let addresses = ADDRESSES.lock();
-    addresses.iter().find(|(known, _)| known.ptr_eq(&client)).map(|(_, address)| address.clone())
 }

@@ -47,7 +47,7 @@ pub mod size;
 mod status;
 pub mod stored;
 
-pub use address::{Address, address};
+pub use address::Address;
 pub use class::{ErrorClass, names_refusal};
 pub use create::create;
 pub use error::StoreError;

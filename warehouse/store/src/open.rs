@@ -2,7 +2,7 @@
 //!
 //! The binary opens the store once, and hands it to the sink that writes rows and to the query engine. Those two
 //! crates therefore need not depend on each other.
-use crate::address::{self, Address, public_endpoint};
+use crate::address::{Address, public_endpoint};
 use crate::error::StoreError;
 use crate::remote::{Connector, RETRY_TIME, Remote, S3Signer, redacted};
 use crate::secret::{redact, register_option};
@@ -77,6 +77,8 @@ pub struct Store {
     pub prefix: Path,
     /// The folder, for `file://`.
     pub folder: Option<PathBuf>,
+    /// Where other query engines find the store, if it is remote.
+    pub address: Option<Address>,
 }
 
 impl Store {
@@ -152,8 +154,7 @@ pub fn open_renewable(
         None => return Err(wrong(String::new())),
     };
     let remote = Arc::new(Remote::new(client.into(), matches!(address, Address::Az { .. })));
-    let store = Store { objects: remote.clone(), prefix: prefix()?, folder: None };
-    address::register(&store.objects, address);
+    let store = Store { objects: remote.clone(), prefix: prefix()?, folder: None, address: Some(address) };
     Ok((store, Some(remote)))
 }
 
@@ -296,7 +297,7 @@ fn open_folder(
     }
     let folder = folder.canonicalize().map_err(failed)?;
     let objects = Arc::new(LocalFileSystem::new_with_prefix(&folder)?);
-    Ok(Store { objects, prefix: Path::default(), folder: Some(folder) })
+    Ok(Store { objects, prefix: Path::default(), folder: Some(folder), address: None })
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The `[warehouse]` section: the settings of the compactor.
 use super::document::{InvalidSetting, Section, ValueError};
 use super::values;
-use metlog_compactor::{Compactor, MESSAGES_BY_SERVICE, Retention, Settings, default_workers};
+use metlog_compactor::{Compactor, Retention, Settings, default_workers};
 use metlog_model::table::Table;
 use metlog_read::service;
 use metlog_store::Store;
@@ -86,11 +86,12 @@ pub fn read(
             .map(Some)
             .map_err(|cause| ValueError::NorNever(Box::new(cause))),
     });
+    let max_bytes = section.read("max_bytes", values::size(1 << 10..=1 << 60));
     let settings = Settings {
         compression_level,
         replace_after: replace_after.flatten(),
-        max_bytes: section.read("max_bytes", values::size(1 << 10..=1 << 60)),
-        retention: read_retention(&mut section, warnings),
+        max_bytes,
+        ..read_retention(&mut section, warnings)
     };
     let memory_bytes = section.read("memory", values::size(512 * MIB..=1 << 40)).unwrap_or(512 * MIB);
     let workers = section.read("workers", values::integer(1..=256));
@@ -110,7 +111,7 @@ pub fn read(
 
 /// Reads the tables of retention times. A name in `logger_retention` or `service_retention` also holds for all rows of
 /// the service with that name, but only where it keeps them longer than their table would.
-fn read_retention(section: &mut Section<'_>, warnings: &mut Vec<String>) -> BTreeMap<String, Retention> {
+fn read_retention(section: &mut Section<'_>, warnings: &mut Vec<String>) -> Settings {
     let tables = section.texts("retention", |name, text| match Table::from_name(name) {
         Some(_) => retention(name, text),
         None => Err(ValueError::refused(InvalidSetting::UnknownTable)),
@@ -142,14 +143,12 @@ fn read_retention(section: &mut Section<'_>, warnings: &mut Vec<String>) -> BTre
     for (table, keep) in tables {
         all.entry(table).or_default().default = Some(keep);
     }
-    for (key, owners) in
-        [(Table::Messages.name(), loggers), (Table::Spans.name(), of_spans), (MESSAGES_BY_SERVICE, of_messages)]
-    {
+    for (key, owners) in [(Table::Messages.name(), loggers), (Table::Spans.name(), of_spans)] {
         if !owners.is_empty() {
             all.entry(key.to_owned()).or_default().owners = owners;
         }
     }
-    all
+    Settings { retention: all, messages_by_service: of_messages, ..Settings::default() }
 }
 
 fn retention(name: &str, text: &str) -> Result<(String, Duration), ValueError> {
@@ -182,12 +181,12 @@ mod tests {
                     logger_retention = { shop = '20h', debug = '7h', cart = '1h' }\n\
                     service_retention = { pay = '30h', probe = '1h' }\nservice_message_retention = { cart = '2h' }";
         let config = config(text);
-        let hours = |key: &str| {
-            let owners = config.warehouse.settings.retention[key].owners.iter();
-            Vec::from_iter(owners.map(|(name, keep)| (name.as_str(), keep.as_secs() / 3_600)))
+        let hours = |times: &BTreeMap<String, Duration>| {
+            Vec::from_iter(times.iter().map(|(name, keep)| format!("{name} {}", keep.as_secs() / 3_600)))
         };
-        assert_eq!(hours(MESSAGES_BY_SERVICE), [("cart", 2), ("pay", 30), ("shop", 20)]);
-        assert_eq!(hours("spans"), [("debug", 7), ("pay", 30), ("probe", 1), ("shop", 20)]);
+        let settings = &config.warehouse.settings;
+        assert_eq!(hours(&settings.messages_by_service), ["cart 2", "pay 30", "shop 20"]);
+        assert_eq!(hours(&settings.retention["spans"].owners), ["debug 7", "pay 30", "probe 1", "shop 20"]);
         assert_eq!(config.warnings().len(), 1);
         assert!(config.warnings()[0].contains(r#"times of ["debug"] hold"#));
     }

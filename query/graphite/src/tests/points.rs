@@ -274,7 +274,7 @@ async fn long_ranges_come_from_rollups_with_the_same_points() {
         window(HOUR + nth / 2 * 10, ["a", "b"][nth as usize % 2], rows)
     };
     let windows: Vec<Window> = (0..36).map(row).collect();
-    let store = Store { objects: Arc::new(InMemory::new()), prefix: Path::default(), folder: None };
+    let store = Store { objects: Arc::new(InMemory::new()), prefix: Path::default(), folder: None, address: None };
     for (segment, windows) in (0..).zip(windows.chunks(18)) {
         let mut rows = TableMap::default();
         rows[Table::Metrics] = vec![metrics_rows(windows).unwrap()];

@@ -6,7 +6,7 @@ use object_store::memory::InMemory;
 use std::time::Instant;
 
 fn remote() -> Warehouse {
-    let store = Store { objects: Arc::new(InMemory::new()), prefix: "logs".into(), folder: None };
+    let store = Store { objects: Arc::new(InMemory::new()), prefix: "logs".into(), folder: None, address: None };
     Warehouse { store, ..Warehouse::new() }
 }
 

@@ -69,7 +69,7 @@ impl Faulty {
 
     /// A warehouse under the prefix `w` in this store.
     pub fn store(&self) -> Store {
-        Store { objects: Arc::new(self.clone()), prefix: Path::from("w"), folder: None }
+        Store { objects: Arc::new(self.clone()), prefix: Path::from("w"), folder: None, address: None }
     }
 
     /// Makes every request of this kind fail, until [`Faulty::repair`] is called.

@@ -109,7 +109,7 @@ impl Clock {
     }
 
     fn describe_leap(&self, settings: &Settings, micros_min: i64) -> Option<String> {
-        (self.leap >= micros_min && !settings.retention.is_empty()).then(|| {
+        (self.leap >= micros_min && settings.has_retention()).then(|| {
             format!(
                 "the clock has leapt or the machine was off, so rows are kept {} h beyond their retention for a week; \
                  if the clock is right, run `metlog compact --trust-clock`",

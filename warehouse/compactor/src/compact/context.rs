@@ -7,7 +7,7 @@ use super::clock::Clock;
 use super::policy;
 use super::refusals::Refusals;
 use super::report::Report;
-use super::settings::{Cutoffs, MESSAGES_BY_SERVICE, Mode, ServicesOf, Settings, micros};
+use super::settings::{Cutoffs, Mode, ServicesOf, Settings, micros};
 use crate::catalog::{self, Cover, HourState, Manifest, Versions};
 use crate::codec::{self, Codec, RowFilter, is_joined};
 use crate::error::{Error, Result};
@@ -155,12 +155,13 @@ impl Context {
     /// Returns the current *cutoffs* of a table's retention: the times before which its rows have expired. All rows
     /// before `floor`, in µs, expire as well.
     pub(super) fn cutoffs(&self, table: Table, floor: i64) -> Cutoffs {
-        let retention = &self.settings.retention;
-        let of = |key: &str| Cutoffs::new(table, retention.get(key), self.clock.retention_time(), floor);
-        if table == Table::Messages && retention.contains_key(MESSAGES_BY_SERVICE) {
-            return of(table.name()).with_services(of(MESSAGES_BY_SERVICE), self.services_of);
+        let of = |retention| Cutoffs::new(table, retention, self.clock.retention_time(), floor);
+        let by_service = self.settings.service_retention().filter(|_| table == Table::Messages);
+        let cutoffs = of(self.settings.retention.get(table.name()));
+        match &by_service {
+            Some(retention) => cutoffs.with_services(of(Some(retention)), self.services_of),
+            None => cutoffs,
         }
-        of(table.name())
     }
 
     /// True if an hour ended so long ago that merged objects may replace its originals.

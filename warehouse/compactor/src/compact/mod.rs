@@ -64,7 +64,7 @@ pub use expire::cap::{CapObstacle, CapOutcome};
 pub use lease::Role;
 pub use refusals::refusal_warning;
 pub use report::{Progress, Report, status};
-pub use settings::{MESSAGES_BY_SERVICE, Mode, Retention, Settings};
+pub use settings::{Mode, Retention, Settings};
 pub use verify::{Event, Finding, FindingOutcome, Scope, Totals};
 pub use work::default_workers;
 

@@ -63,10 +63,14 @@ impl Replacement {
     /// (see `lease`). Otherwise nobody would apply the host's settings.
     pub(super) fn removal_digest(self, settings: &Settings) -> u32 {
         let replace_after = settings.replace_after.filter(|_| self == Replacement::AsSet);
-        if settings.retention.is_empty() && settings.max_bytes.is_none() && replace_after.is_none() {
+        if !settings.has_retention() && settings.max_bytes.is_none() && replace_after.is_none() {
             return 0;
         }
-        let text = serde_json::to_vec(&(&settings.retention, settings.max_bytes, replace_after)).unwrap_or_default();
+
+        // Compactors of different releases compare their checksums, so the text keeps its form.
+        let mut retention = settings.retention.clone();
+        retention.extend(settings.service_retention().map(|times| ("messages by service".to_owned(), times)));
+        let text = serde_json::to_vec(&(retention, settings.max_bytes, replace_after)).unwrap_or_default();
         crc32c::crc32c(&text).max(1)
     }
 }

@@ -9,10 +9,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The key in [`Settings::retention`] whose `owners` are services. Their times hold for the messages whose loggers have
-/// none. Programs build the settings by their fields, so this cannot be a new one.
-pub const MESSAGES_BY_SERVICE: &str = "messages by service";
-
 /// Returns the service of each message, given the columns `logger` and `fields`.
 pub(super) type ServicesOf = fn(&StringArray, &ArrayRef) -> Result<StringArray, ArrowError>;
 
@@ -26,13 +22,34 @@ pub struct Settings {
     pub replace_after: Option<Duration>,
     /// How long rows are kept, by table name.
     pub retention: BTreeMap<String, Retention>,
+    /// How long messages are kept, by their service. A time for a message's logger takes precedence.
+    pub messages_by_service: BTreeMap<String, Duration>,
     /// Above this total size, the oldest hours are deleted.
     pub max_bytes: Option<u64>,
 }
 
+impl Settings {
+    /// True if any rows expire by their age.
+    pub(super) fn has_retention(&self) -> bool {
+        !self.retention.is_empty() || !self.messages_by_service.is_empty()
+    }
+
+    /// Returns [`Settings::messages_by_service`] as a retention whose owners are services, unless it is empty.
+    pub(super) fn service_retention(&self) -> Option<Retention> {
+        let owners = self.messages_by_service.clone();
+        (!owners.is_empty()).then_some(Retention { default: None, owners })
+    }
+}
+
 impl Default for Settings {
     fn default() -> Settings {
-        Settings { compression_level: 1, replace_after: None, retention: BTreeMap::new(), max_bytes: None }
+        Settings {
+            compression_level: 1,
+            replace_after: None,
+            retention: BTreeMap::new(),
+            messages_by_service: BTreeMap::new(),
+            max_bytes: None,
+        }
     }
 }
 

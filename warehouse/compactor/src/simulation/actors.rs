@@ -254,7 +254,7 @@ impl Run {
     }
 
     fn store(&self) -> Store {
-        Store { objects: Arc::new(self.client.clone()), prefix: Path::default(), folder: None }
+        Store { objects: Arc::new(self.client.clone()), prefix: Path::default(), folder: None, address: None }
     }
 
     /// Creates a compactor with a random role and random limits, as far as the run's features allow.

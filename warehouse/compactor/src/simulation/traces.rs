@@ -80,7 +80,7 @@ impl Fleet {
     }
 
     fn store(&self) -> Store {
-        Store { objects: Arc::new(self.client.clone()), prefix: Default::default(), folder: None }
+        Store { objects: Arc::new(self.client.clone()), prefix: Default::default(), folder: None, address: None }
     }
 
     fn draw(&self, end: usize) -> usize {

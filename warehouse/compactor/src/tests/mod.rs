@@ -118,7 +118,8 @@ impl Warehouse {
     }
 
     fn remote_by(clock: Clock) -> Warehouse {
-        let store = Store { objects: Arc::new(InMemory::new()), prefix: "ware/house".into(), folder: None };
+        let store =
+            Store { objects: Arc::new(InMemory::new()), prefix: "ware/house".into(), folder: None, address: None };
         Warehouse::new(store, None, clock)
     }
 

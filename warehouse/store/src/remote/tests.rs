@@ -211,5 +211,5 @@ fn address_has_no_credential() {
     ];
     let endpoint = Some("http://127.0.0.1:9/base".to_owned());
     let expected = Address::S3 { endpoint, region: Some("north".to_owned()), is_virtual_hosted: false };
-    assert_eq!(crate::address(&open("s3://logs", &options).objects), Some(expected));
+    assert_eq!(open("s3://logs", &options).address, Some(expected));
 }

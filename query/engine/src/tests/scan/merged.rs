@@ -17,7 +17,7 @@ use std::time::Duration;
 const COUNT: &str = "select count(payload) as n from messages";
 
 pub(super) fn warehouse(store: &FakeStore) -> Store {
-    Store { objects: store.inner.clone(), prefix: Path::default(), folder: None }
+    Store { objects: store.inner.clone(), prefix: Path::default(), folder: None, address: None }
 }
 
 /// Stores the rows of a segment, as a listener does. This includes the trace index, the summaries of traces, and the
