@@ -16,6 +16,11 @@ use metlog_reports::alert::Alerts;
 use metlog_store::Store;
 use metlog_web::{Site, Watch};
 use std::sync::Arc;
+use tower_http::compression::predicate::SizeAbove;
+use tower_http::compression::{CompressionLayer, CompressionLevel};
+
+/// Smaller bodies are not compressed, because they already fit into one packet.
+const PACKET_BYTES: u16 = 1_400;
 
 /// Builds the router.
 ///
@@ -43,7 +48,7 @@ pub fn router(
         let queries = metlog_traces::router(Arc::clone(pool))
             .merge(metlog_graphite::router(Arc::clone(pool), graphite, omitted_tags))
             .merge(crate::incidents::routes(Arc::clone(pool), site.alerts.clone()))
-            .merge(metlog_promql::router(Arc::clone(pool)))
+            .merge(prometheus_routes(pool))
             .merge(crate::prometheus_rules::routes(site.alerts.clone()));
         api = api.merge(gate.guard(queries)).merge(crate::servers::routes(Arc::clone(pool)));
         api = api.layer(axum::middleware::from_fn(allow_on_request));
@@ -54,6 +59,14 @@ pub fn router(
     let pages = metlog_web::router(site);
     let pages = if has_sql { gate.guard(pages) } else { pages };
     api.merge(pages).layer(axum::middleware::from_fn_with_state(results, within_budget))
+}
+
+/// Returns Prometheus's API, with large responses compressed for the clients that accept gzip.
+fn prometheus_routes(pool: &Arc<Pool>) -> Router {
+    // A compressed body has no known length, so it must be counted before it is compressed.
+    let budget = axum::middleware::from_fn_with_state(pool.results().clone(), within_budget);
+    let gzip = CompressionLayer::new().quality(CompressionLevel::Fastest).compress_when(SizeAbove::new(PACKET_BYTES));
+    metlog_promql::router(Arc::clone(pool)).layer(budget).layer(gzip)
 }
 
 /// Supplies `/health` and `/metrics` with the state of the warehouse, the query workers and the alerts.

@@ -1,5 +1,6 @@
 """PromQL wherever a user writes a query: the HTTP API, the command line, reports, dashboards and alerts."""
 
+import gzip
 import html
 import json
 import re
@@ -110,7 +111,8 @@ def test_a_dashboards_server_gets_what_it_probes_and_posts(metlog):
     form = {"query": "sent_total", "start": END - 600, "end": END, "step": 1}
     plain = get("/api/v1/query_range", params=form, headers={"Accept-Encoding": "br, gzip;q=0"})
     headers = {"Origin": "http://dashboards.test:8080", "Accept-Encoding": "br, gzip;q=0.5"}
-    posted = requests.post(f"{url_of(metlog)}/api/v1/query_range", data=form, headers=headers, timeout=60)
-    assert (posted.status_code, posted.content) == (200, plain.content)
+    posted = requests.post(f"{url_of(metlog)}/api/v1/query_range", data=form, headers=headers, timeout=60, stream=True)
+    compressed = posted.raw.read()
+    assert (posted.status_code, gzip.decompress(compressed)) == (200, plain.content)
     assert (posted.headers["Content-Encoding"], plain.headers.get("Content-Encoding")) == ("gzip", None)
-    assert int(posted.headers["Content-Length"]) < len(plain.content) / 2
+    assert len(compressed) < len(plain.content) / 2

@@ -2,7 +2,6 @@
 //!
 //! For queries and lookups, the server only reads the parameters and forwards the result of a query worker, the
 //! separate process that evaluates the request. The routes for status and exemplars give fixed answers.
-mod compression;
 mod parameters;
 
 use crate::request::{Evaluation, Request};
@@ -48,7 +47,7 @@ pub fn router(pool: Arc<Pool>) -> Router {
         ("/prometheus/api/v1/query_exemplars", get(exemplars).post(exemplars)),
     ];
     let routes = OPENAPI.register(Router::new(), Router::route, routes).layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
-    routes.layer(axum::middleware::from_fn(compression::compress)).with_state(pool)
+    routes.with_state(pool)
 }
 
 /// An HTTP request that a query worker will answer.
