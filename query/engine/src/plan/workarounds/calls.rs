@@ -88,18 +88,8 @@ pub(super) fn check_distinct(node: &LogicalPlan) -> Result<TreeNodeRecursion> {
 /// Refuses a call that DataFusion computes wrongly and that no rewrite can correct.
 pub(super) fn check(expr: &Expr) -> Result<()> {
     let is_one = |value: &Expr| matches!(value.as_literal(), Some(Int64(Some(1))));
-    let is_single_step = |offset: &Expr| matches!(offset.as_literal(), Some(Int64(Some(-1..=1))));
     let is_too_far = |end: &WindowFrameBound| matches!(end, Following(UInt64(Some(rows))) if *rows >= 1 << 63);
     let (what, instead) = match expr {
-        // With an offset above 1, DataFusion's `lead` wrongly stops looking at a run of nulls. `lag` is refused too,
-        // because DataFusion may reverse the order and compute it as `lead`.
-        Expr::WindowFunction(call)
-            if matches!(call.fun.name(), "lag" | "lead")
-                && call.params.null_treatment == Some(NullTreatment::IgnoreNulls)
-                && !call.params.args.get(1).is_none_or(is_single_step) =>
-        {
-            ("IGNORE NULLS with an offset other than 1", "filter out the nulls in a subquery")
-        }
         // Adding the frame's end to a row number would wrap around (datafusion#26662).
         Expr::WindowFunction(call) if is_too_far(&call.params.window_frame.end_bound) => {
             ("so long a frame", "end it with UNBOUNDED FOLLOWING")

@@ -156,8 +156,8 @@ pub(crate) fn after_optimizing(plan: &LogicalPlan, options: &mut ConfigOptions) 
     // sorted its rows (datafusion#25349).
     options.optimizer.enable_distinct_aggregation_soft_limit =
         !any_node(plan, |it| matches!(it, LogicalPlan::Window(_)));
-    // A limit below a window cuts off the rows that a negative `lag` or `IGNORE NULLS` looks ahead to
-    // (datafusion#25472). The same happens when one frame looks ahead to the results of another window.
+    // A limit below a window cuts off the rows that one frame needs when it looks ahead to the results of another
+    // window.
     options.optimizer.enable_window_limits = !any_node(plan, |node| {
         let may_look_ahead = |it: &Expr| matches!(it, Expr::WindowFunction(call) if call.fun.name() != "row_number");
         matches!(node, LogicalPlan::Window(_)) && any_expression(node, may_look_ahead)
