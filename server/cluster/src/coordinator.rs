@@ -81,7 +81,7 @@ impl Coordination {
     async fn borrow(&self) -> io::Result<Vec<Peer>> {
         // The terms are the query's settings, which all workers must share.
         let terms = serde_json::to_vec(self.attempt.terms())?;
-        let request = Request::Borrow { loan: self.member().loan.clone(), wait: self.attempt.patience() };
+        let request = Request::Borrow { loan: self.member().loan.clone(), wait: self.attempt.peer_wait_max() };
         self.ask_for_servers(request, &terms).await
     }
 
@@ -132,9 +132,9 @@ impl Coordinator for Coordination {
         self.member.get().is_some_and(|member| member.failure().is_some())
     }
 
-    fn fail_if_lagging(&self, patience: Duration) {
+    fn fail_if_lagging(&self, peer_wait_max: Duration) {
         if let Some(member) = self.member.get() {
-            member.fail_if_lagging(patience);
+            member.fail_if_lagging(peer_wait_max);
         }
     }
 

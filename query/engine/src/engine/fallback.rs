@@ -25,19 +25,19 @@ pub(super) struct Fallback {
     /// The plan of the first run.
     pub(super) plan: CurrentPlan,
     /// How much time the query may lose by waiting for a server that lags.
-    pub(super) patience: Duration,
+    pub(super) peer_wait_max: Duration,
 }
 
 impl Fallback {
     /// Makes the first run fail if another server lags while the returned future is awaited.
     pub(super) fn watch_for_lag(&self) -> impl Future<Output = Infallible> + use<> {
         let plan = self.plan.clone();
-        let patience = self.patience;
+        let peer_wait_max = self.peer_wait_max;
         async move {
             loop {
                 tokio::time::sleep(LAG_CHECK_INTERVAL).await;
                 if let Some(coordinator) = plan.coordinator() {
-                    coordinator.fail_if_lagging(patience);
+                    coordinator.fail_if_lagging(peer_wait_max);
                 }
             }
         }

@@ -77,7 +77,7 @@ const PARTITION_BYTES_MIN: usize = 32 << 20;
 const MERGE_FRACTION: usize = 32;
 
 /// A query waits for a slow server for at most `time_max` divided by this number.
-const PATIENCE_FRACTION: u32 = 10;
+const PEER_WAIT_FRACTION: u32 = 10;
 
 /// The limits on each query's memory, rows and time, and on the number of concurrent queries.
 #[derive(Debug, Clone)]
@@ -99,10 +99,8 @@ pub struct Config {
 }
 
 impl Config {
-    /// Returns how much time a distributed query may lose by waiting for another server, before it does without that
-    /// server.
-    fn patience(&self) -> Duration {
-        self.store_wait.min(self.time_max / PATIENCE_FRACTION)
+    fn peer_wait_max(&self) -> Duration {
+        self.store_wait.min(self.time_max / PEER_WAIT_FRACTION)
     }
 }
 

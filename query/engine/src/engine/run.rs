@@ -170,7 +170,7 @@ impl Run {
             let until = Instant::now() + engine.config.time_max;
             Run { plan, ..Run::new(engine, statement, permissions, gaps, until) }.into_rows().await
         });
-        Fallback { rows, plan: self.plan.clone(), patience: self.engine.config.patience() }
+        Fallback { rows, plan: self.plan.clone(), peer_wait_max: self.engine.config.peer_wait_max() }
     }
 
     /// Plans the statement and starts one attempt. If SQL text cannot be optimised, it is planned once more,
@@ -249,7 +249,7 @@ impl Run {
         };
         Ok(Attempt {
             terms: Terms { sql, batch_rows: self.batch.rows, prefers_spilling: self.prefers_spilling },
-            patience: self.engine.config.patience(),
+            peer_wait_max: self.engine.config.peer_wait_max(),
             context: self.context(state)?,
             state: Arc::clone(&self.engine.state),
             store,

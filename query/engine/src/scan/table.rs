@@ -120,6 +120,7 @@ impl FactTable {
         let (hot, warehouse) = self.sources.get().await?;
         let pruning = Pruning::new(state, &self.schema, filters).without(self.left_out_hours.clone());
         let predicates = Predicate::of_filters(filters);
+
         // Choose the objects: from the trace index, which maps trace ids to objects, if the filters name traces, and
         // otherwise by listing the hours.
         let traces = trace_index::wanted(&predicates).filter(|_| self.table == Table::Spans);
@@ -133,6 +134,7 @@ impl FactTable {
             None => warehouse.list(self.table, &pruning).await?,
         };
         objects.retain(|object| !self.left_out.contains(&object.path));
+
         let time = self.table.definition().time;
         let times = Times::from_filters(time, filters);
         // For some objects the warehouse has recorded the earliest and latest time. Drop those that lie outside the
@@ -143,6 +145,7 @@ impl FactTable {
             let is_outside = |(earliest, latest): (i64, i64)| last < earliest || (is_short && latest < first);
             objects.retain(|it| times.hold_throughout(it.path.partition) || !times_of(it).is_some_and(is_outside));
         }
+
         // A search for the newest rows goes back in steps, and each step scans one stretch of hours. With a join, it
         // scans all hours at once. Either scan reads the newest objects first, and so needs each object's latest time.
         let join = state.config().get_extension::<HasJoin>();
@@ -150,6 +153,7 @@ impl FactTable {
             pruning.has_stretch() || join.as_ref().is_some_and(|it| it.newest_first == Some(self.table));
         let ordered = if is_newest_first { objects.as_slice() } else { &[] };
         let latest_times = Arc::new(ordered.iter().filter_map(|it| Some((it.path.clone(), times_of(it)?.1))).collect());
+
         let reading = Reading {
             // `filters_first` makes the reader filter before it decodes the other columns. That is not worthwhile for a
             // time filter alone, because most rows of the remaining objects pass. The exception is a search for the
@@ -168,6 +172,7 @@ impl FactTable {
             has_join: join.is_some(),
             ..Reading::default()
         };
+
         if is_newest_first {
             // A large object has been merged from many small ones, and its name does not say how new its rows are. So
             // load its Parquet footer into the cache, where the scan looks up the times. Errors are ignored here,
@@ -178,6 +183,7 @@ impl FactTable {
             let without_page_index = ArrowReaderOptions::new();
             join_all(readers.iter_mut().map(|reader| reader.get_metadata(Some(&without_page_index)))).await;
         }
+
         let external = state.config().get_extension::<External>();
         // A join needs an estimate of the number of rows. No estimate is made if the query has *external* rows, such as
         // those of log files that are queried directly.
@@ -187,10 +193,12 @@ impl FactTable {
             let is_lookup = is_lookup || !reading.required.is_empty();
             Extent { objects: &objects, hot_batches, cold_segments, is_lookup }.rows()
         });
+
         let columns = times.columns(&self.schema, time, projection)?;
         // The limit counts rows that pass the time filter. An input of that filter gets no limit, because the filter
         // may drop some of its rows.
         let limit_below = limit.filter(|_| times.is_empty());
+
         // First come the inputs that need the time filter: hot rows, external rows, and the objects of hours that may
         // be only partly in the time range (`others`). The objects `within` the range are added after the filter.
         let mut inputs: Vec<Arc<dyn ExecutionPlan>> = Vec::new();
@@ -203,6 +211,7 @@ impl FactTable {
                 hot::plan::scan(hot, self.table, &self.schema, columns.as_ref(), &predicates, limit_below, partitions);
             inputs.extend(rows.await?);
         }
+
         // A search for the newest rows reads hot rows only in its first step, for which `keeps_unpartitioned` is true.
         // In that step, each peer sends only its newest rows. A later step has a `portion` if it must fetch the peers'
         // remaining rows.
@@ -211,10 +220,12 @@ impl FactTable {
         {
             inputs.extend(peers.scan(self.table, &self.schema, columns.as_ref(), &times, &predicates, portion)?);
         }
+
         if let Some(external) = external.filter(|_| self.table == Table::Messages && pruning.keeps_unpartitioned()) {
             let texts = substrings::in_payload(&predicates);
             inputs.push(external.scan(&self.schema, columns.as_ref(), self.sources.keys().cloned(), texts)?);
         }
+
         let (mut within, others): (Vec<Object>, Vec<Object>) =
             objects.into_iter().partition(|object| times.hold_throughout(object.path.partition));
         if self.takes_summaries {
@@ -223,6 +234,7 @@ impl FactTable {
                 .map(|object| summary_of(&object, object.side(Side::Summary), warehouse.gaps()).unwrap_or(object))
                 .collect();
         }
+
         if !others.is_empty() {
             let reading = Reading { projection: columns, limit: limit_below, ..reading.clone() };
             inputs.push(warehouse.scan(state, self.table, others, reading)?);
@@ -231,6 +243,7 @@ impl FactTable {
             let width = projection.map(Vec::len);
             inputs = vec![times.apply(state, UnionExec::try_new(inputs)?, width)?];
         }
+
         if !within.is_empty() {
             let reading = Reading { projection: projection.cloned(), limit, ..reading };
             inputs.push(match traces.filter(|_| is_lookup) {
@@ -238,6 +251,7 @@ impl FactTable {
                 None => warehouse.scan(state, self.table, within, reading)?,
             });
         }
+
         match inputs.len() {
             0 => {
                 let schema = projection.map_or_else(|| Ok(self.schema()), |p| self.schema.project(p).map(Arc::new))?;

@@ -245,17 +245,17 @@ impl Member {
     }
 
     /// Fails the attempt if another server lags. That is when the coordinator's wait for that server exceeds, by
-    /// `patience`, the time that the coordinator would have needed to do all the work alone. The query can then start
+    /// `peer_wait_max`, the time that the coordinator would have needed to do all the work alone. The query can then start
     /// over without the other servers.
-    pub(crate) fn fail_if_lagging(&self, patience: Duration) {
+    pub(crate) fn fail_if_lagging(&self, peer_wait_max: Duration) {
         let Some(servers) = self.servers.get() else { return };
         // Being slower does not prove that another server lags: this server's share of the scan may just have been
         // small or cached. So also require that the other server has read fewer bytes in all than this one has read
-        // without help from its cache. With a `patience` of zero, being slower is enough.
+        // without help from its cache. With a `peer_wait_max` of zero, being slower is enough.
         let uncached = self.scanned_here().bytes.min(self.attempt.fetched_bytes());
         let read_by = |server: &Peer| self.scanned_by_others.lock().get(&server.id).map_or(0, |read| read.bytes);
-        for place in self.pace.lock().lagging(servers.len(), patience) {
-            if patience.is_zero() || read_by(&servers[place]) < uncached {
+        for place in self.pace.lock().lagging(servers.len(), peer_wait_max) {
+            if peer_wait_max.is_zero() || read_by(&servers[place]) < uncached {
                 self.fail(format!("the server {} lags far behind", servers[place].name));
             }
         }

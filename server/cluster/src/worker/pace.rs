@@ -33,13 +33,13 @@ impl Pace {
         waiting
     }
 
-    /// Returns the indexes of the servers that lag by at least `patience`. `servers` is the number of servers in the
+    /// Returns the indexes of the servers that lag by at least `peer_wait_max`. `servers` is the number of servers in the
     /// query.
-    pub(super) fn lagging(&self, servers: usize, patience: Duration) -> impl Iterator<Item = usize> {
+    pub(super) fn lagging(&self, servers: usize, peer_wait_max: Duration) -> impl Iterator<Item = usize> {
         self.calls.iter().filter_map(move |((task, partition), waiting)| {
             let (began, own_time) = self.finished.get(&(task.stage, *partition))?;
             let lag = began.elapsed().saturating_sub(*own_time * servers as u32);
-            (waiting.strong_count() > 0 && lag >= patience).then_some(task.server)
+            (waiting.strong_count() > 0 && lag >= peer_wait_max).then_some(task.server)
         })
     }
 }

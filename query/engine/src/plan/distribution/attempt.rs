@@ -24,7 +24,7 @@ pub struct Terms {
 /// What a process needs to run parts of a plan.
 pub struct Attempt {
     pub(crate) terms: Terms,
-    pub(crate) patience: Duration,
+    pub(crate) peer_wait_max: Duration,
     pub(crate) context: Arc<TaskContext>,
     /// The engine's own session state, with the options that all function calls share.
     pub(crate) state: Arc<SessionState>,
@@ -86,7 +86,7 @@ impl Attempt {
     }
 
     /// Returns how long another server may delay the query before the query does without that server.
-    pub fn patience(&self) -> Duration {
-        self.patience
+    pub fn peer_wait_max(&self) -> Duration {
+        self.peer_wait_max
     }
 }

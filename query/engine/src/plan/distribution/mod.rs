@@ -66,12 +66,12 @@ pub trait Coordinator: Send + Sync {
     ///
     /// Each server computes a share of a stage of the plan. Say this server has finished its share, and still waits for
     /// another's. From its own speed, this server estimates how long it would have needed for all shares. The other
-    /// server lags once the stage has taken `patience` longer than that estimate.
+    /// server lags once the stage has taken `peer_wait_max` longer than that estimate.
     ///
     /// The estimate is too low if this server's share was small or cached. So the other server does not count as
-    /// lagging if it has read at least as many bytes as this one has fetched from the store. With zero `patience`, that
+    /// lagging if it has read at least as many bytes as this one has fetched from the store. With zero `peer_wait_max`, that
     /// exception does not apply.
-    fn fail_if_lagging(&self, patience: Duration);
+    fn fail_if_lagging(&self, peer_wait_max: Duration);
     /// Returns what the distributed parts of the plans have read so far, on all servers.
     fn scanned(&self) -> Scanned;
 }

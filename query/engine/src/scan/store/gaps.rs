@@ -179,8 +179,8 @@ impl Gaps {
     }
 
     /// Records how a request ended. One failing object says nothing about other objects, so reads stop only after every
-    /// request has failed for `patience`.
-    pub(super) fn note(&self, verb: Verb, error: Option<&Error>, patience: Duration) {
+    /// request has failed for `timeout`.
+    pub(super) fn note(&self, verb: Verb, error: Option<&Error>, timeout: Duration) {
         let mut state = self.state.lock();
         let Some(error) = error.filter(|error| ErrorClass::from(*error) != ErrorClass::Gone) else {
             return state.failing_since = None;
@@ -189,7 +189,7 @@ impl Gaps {
         state.cannot_list |= verb == Verb::List;
         if ErrorClass::from(error) == ErrorClass::Failing {
             let failing_for = state.failing_since.get_or_insert_with(Instant::now).elapsed();
-            state.cannot_read |= verb == Verb::Read && failing_for >= patience;
+            state.cannot_read |= verb == Verb::Read && failing_for >= timeout;
         }
     }
 }
