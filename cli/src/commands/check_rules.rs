@@ -1,7 +1,7 @@
 //! The part of `metlog check` that checks the alert rules in the folder `web.reports`.
 use crate::config::Config;
 use crate::failure::Failure;
-use metlog_read::harmless;
+use metlog_read::escape;
 use metlog_reports::alert::{CANNOT_RECORD, DEFAULT_RECEIVER, RuleError, read_folder};
 use metlog_reports::report::{files_in, is_from_rule_file, is_other_yaml, is_rule_file};
 use metlog_reports::statement::Language;
@@ -24,7 +24,7 @@ pub fn run(config: &Config) -> Result<String, Failure> {
     }
     for (name, details) in &rules.details {
         for note in details.template_notes() {
-            tracing::warn!("web.reports: {}: {}", harmless(name), harmless(&note));
+            tracing::warn!("web.reports: {}: {}", escape(name), escape(&note));
         }
     }
     let mut valid = rules.valid.len();
@@ -48,7 +48,7 @@ pub fn run(config: &Config) -> Result<String, Failure> {
     }
     let mut refused = Vec::new();
     for RuleError { name, message } in &rules.errors {
-        let line = format!("{}: {}", harmless(name), harmless(message));
+        let line = format!("{}: {}", escape(name), escape(message));
         if is_from_rule_file(name) {
             refused.push(line);
         } else {

@@ -3,7 +3,7 @@ use super::print;
 use crate::arguments::IncidentsOptions;
 use crate::failure::Failure;
 use metlog_daemon::client::{ApiClient, runtime};
-use metlog_read::harmless;
+use metlog_read::escape;
 use serde_json::Value;
 
 /// Prints a line for each incident, or the server's whole response with `--json`.
@@ -17,7 +17,7 @@ pub fn run(options: &IncidentsOptions) -> Result<(), Failure> {
         server.successful(response).await?.json().await.map_err(Failure::failed)
     })?;
     if let Some(reason) = answer["partial"].as_str() {
-        eprintln!("warning: the result is partial: {}", harmless(reason));
+        eprintln!("warning: the result is partial: {}", escape(reason));
     }
     if options.json {
         return print(&format!("{answer}\n"));
@@ -27,7 +27,7 @@ pub fn run(options: &IncidentsOptions) -> Result<(), Failure> {
         return print("No incidents in this time range.\n");
     }
     incidents.iter().try_for_each(|incident| {
-        let [state, sentence] = ["state", "sentence"].map(|key| harmless(incident[key].as_str().unwrap_or_default()));
+        let [state, sentence] = ["state", "sentence"].map(|key| escape(incident[key].as_str().unwrap_or_default()));
         print(&format!("{state}: {sentence}\n"))
     })
 }

@@ -5,7 +5,7 @@ use crate::failure::Failure;
 use crate::output::logs;
 use crate::output::plural::{counted, verb};
 use console::Style;
-use metlog_engine::output::harmless;
+use metlog_engine::output::escape;
 use metlog_model::table::Table;
 use metlog_model::wire::Severity;
 use metlog_read::filter::{Filter, typed};
@@ -36,7 +36,7 @@ pub fn run(options: &TailOptions) -> Result<(), Failure> {
         return super::print(&format!("{sql}\n"));
     }
     if written != options.filter {
-        logs::say(&format!("(filter: {})", harmless(&written)));
+        logs::say(&format!("(filter: {})", escape(&written)));
     }
     runtime()?.block_on(follow(options, &written))
 }
@@ -105,7 +105,7 @@ fn print(lines: &[u8], options: &TailOptions) -> std::io::Result<()> {
     for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
         let message: Value = serde_json::from_slice(line)?;
         if let Some(gap) = message[GAP].as_str() {
-            logs::say(&format!("({})", harmless(gap)));
+            logs::say(&format!("({})", escape(gap)));
         } else if let Some(missed) = message[MISSED].as_u64() {
             // The server skips messages if this client is too slow. A user who may see only some loggers gets just the
             // number of missed batches, because the number of messages would reveal the traffic of other loggers.
@@ -160,7 +160,7 @@ fn in_words(message: &Value, has_all: bool, has_colour: bool) -> String {
     let mut parts = Vec::new();
     let mut add = |style: &Style, text: &str| {
         if !text.is_empty() {
-            parts.push(style.apply_to(harmless(text)).to_string());
+            parts.push(style.apply_to(escape(text)).to_string());
         }
     };
     let time = text("timestamp");

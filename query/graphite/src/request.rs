@@ -123,7 +123,7 @@ impl From<Error> for ApiError {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        let text = metlog_engine::output::harmless(&self.1);
+        let text = metlog_engine::output::escape(&self.1);
         (self.0, with_type("text/plain; charset=utf-8", text)).into_response()
     }
 }

@@ -2,7 +2,7 @@
 
 /// Escapes control characters (`\n`, `\u{1b}`) and invisible characters, such as the bidirectional override `\u{202e}`,
 /// so that text is displayed in the order it is stored.
-pub fn harmless(text: &str) -> String {
+pub fn escape(text: &str) -> String {
     text.chars().fold(String::with_capacity(text.len()), |mut text, c| {
         if c.is_control() {
             text.extend(c.escape_default());

@@ -12,7 +12,7 @@
 //! The choice depends on nothing outside the window, so a text has all the keys of each of its substrings. A search for
 //! a substring can therefore skip every block that lacks one of the substring's keys.
 //!
-//! An index that is embedded in its Parquet object has only the minimizers within [IDs](crate::shape). If a substring
+//! The index has only the minimizers within [IDs](crate::shape). If a substring
 //! contains an ID, the whole text contains that ID or a longer one around it. So a text still has all the keys of each
 //! of its substrings.
 use crate::shape::Scanner;
@@ -59,11 +59,6 @@ impl Keys {
     /// but the name is hashed only once for any number of values.
     pub fn under(&self, name: &str) -> Keys {
         Keys::with_seed(self.item(name.split_once('#').map_or(name, |(name, _)| name)))
-    }
-
-    /// Passes the keys of a text to `add`. The keys ignore the case of ASCII letters.
-    pub fn text(&mut self, text: &str, add: impl FnMut(u64)) {
-        self.minimizers(with_ascii_letters(text).as_deref().unwrap_or(text).as_bytes(), add);
     }
 
     /// Calls `add` with the keys of only the IDs in a text, and replaces `shape` with the text's [shape](crate::shape).
@@ -129,7 +124,7 @@ mod tests {
         fn text_has_the_least_gram_of_each_window(text in "[ab0-3 ]{0,60}") {
             let mut keys = Keys::of("payload");
             let mut found = Vec::new();
-            keys.text(&text, |key| found.push(key));
+            keys.minimizers(text.as_bytes(), |key| found.push(key));
             let hash = |gram: &[u8; GRAM_BYTES]| u64::from_le_bytes(*gram).wrapping_mul(0x9e37_79b9_7f4a_7c15);
             let least = |window: &[u8]| window.array_windows().map(hash).min().unwrap();
             let windows = text.as_bytes().windows(TEXT_BYTES_MIN);

@@ -178,7 +178,7 @@ impl State {
             },
             Request::Leave { loan, objects, bytes, failure } => {
                 if let Some(failure) = failure {
-                    tracing::warn!("a query cannot use the other servers: {}", metlog_read::harmless(&failure));
+                    tracing::warn!("a query cannot use the other servers: {}", metlog_read::escape(&failure));
                 }
                 self.loans.lock().remove(&loan);
                 let mut work = self.work.lock();

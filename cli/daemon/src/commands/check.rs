@@ -141,7 +141,7 @@ async fn overwriting(config: &Config, warehouse: &Store) -> Option<String> {
         Err(failure) => Err(failure),
     };
     match predicted {
-        Ok(problem) => Some(format!("sink.graphite: this listener {}", metlog_read::harmless(&problem?))),
+        Ok(problem) => Some(format!("sink.graphite: this listener {}", metlog_read::escape(&problem?))),
         Err(why) => {
             if !config.sinks.naming.names_hosts() {
                 tracing::warn!(

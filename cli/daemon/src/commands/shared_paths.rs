@@ -8,7 +8,7 @@ use crate::client::ApiClient;
 use metlog_fleet::Overwriting;
 use metlog_model::sql;
 use metlog_model::window::LOSS_COUNTERS;
-use metlog_read::harmless;
+use metlog_read::escape;
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -52,7 +52,7 @@ impl SharedPaths {
         for group in &hostnames {
             if let Ok(Some(series)) = timeout(QUERY_WAIT, shared_series(server, group)).await {
                 let SharedSeries { name, first_host, last_host } = series;
-                problems.push(harmless(&format!(
+                problems.push(escape(&format!(
                     "{first_host} and {last_host} both send {name}, and carbon keeps only one of their values"
                 )));
             }

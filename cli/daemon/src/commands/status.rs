@@ -68,13 +68,13 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
         // The compactor merges the stored files. The command also fails if the compactor has found stored data to be
         // lost, or if the store has refused one of its requests.
         let loss = merging.as_ref().and_then(MergeStatus::loss_warning).or(refusal);
-        let loss = loss.map(|loss| metlog_read::harmless(&loss).to_string());
+        let loss = loss.map(|loss| metlog_read::escape(&loss).to_string());
         let in_warehouse = describe(&stored, merging.as_ref(), chrono::Utc::now().timestamp_micros());
         // A server that only answers queries has no ledger. Show just its health and the state of the warehouse.
         let Some(ledger) = optional(&server, "/api/ledger").await? else {
             let address = server.address();
             eprint!("{}", notices(&health));
-            let loss = loss.or_else(|| health["problems"][0].as_str().map(metlog_read::harmless));
+            let loss = loss.or_else(|| health["problems"][0].as_str().map(metlog_read::escape));
             if in_warehouse.is_empty() && loss.is_none() {
                 return Err(Failure::failed(format!("{address} {NO_LEDGER}")));
             }
@@ -216,7 +216,7 @@ fn notices(health: &Value) -> String {
     let mut text = String::new();
     for (key, sign) in [("problems", '!'), ("warnings", '-')] {
         for notice in health[key].as_array().into_iter().flatten() {
-            let _ = writeln!(text, "  {sign} {}", metlog_read::harmless(notice.as_str().unwrap_or_default()));
+            let _ = writeln!(text, "  {sign} {}", metlog_read::escape(notice.as_str().unwrap_or_default()));
         }
     }
     text
@@ -280,7 +280,7 @@ fn sample(rejected: &Value) -> String {
         let reason = one["reason"].as_str().unwrap_or_default();
         let source = one["source"].as_str().unwrap_or("a Unix socket");
         let shown: String = one["text"].as_str().unwrap_or_default().chars().take(SAMPLE_CHARACTERS_MAX).collect();
-        let _ = writeln!(text, "{begins}  {reason} from {source}: {}", metlog_read::harmless(&shown));
+        let _ = writeln!(text, "{begins}  {reason} from {source}: {}", metlog_read::escape(&shown));
     }
     text
 }

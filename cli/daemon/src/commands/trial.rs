@@ -6,7 +6,7 @@ use metlog_listener::rules::{Rules, Trial};
 use metlog_logs::files::{Input, Naming};
 use metlog_logs::parse::{self, Format, Parsed, Parser};
 use metlog_logs::stream::Stream;
-use metlog_read::harmless;
+use metlog_read::escape;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -44,12 +44,10 @@ pub fn run(config: &Config, path: &Path, logger: Option<&str>) -> Result<(), Fai
             Parsed::Text(record) | Parsed::Json(record, _) => {
                 let mut message = record.to_message();
                 message.hostname = record.hostname.clone().unwrap_or_else(|| config.listener.hostname.clone());
-                let first_line = harmless(record.payload.lines().next().unwrap_or_default());
+                let first_line = escape(record.payload.lines().next().unwrap_or_default());
                 text += &format!("{first_line}\n  {}\n", describe(&rules.try_on(message, fields)));
             }
-            Parsed::Statistic(line) => {
-                text += &format!("{}\n  a counter or timer: rules do not apply\n", harmless(line))
-            }
+            Parsed::Statistic(line) => text += &format!("{}\n  a counter or timer: rules do not apply\n", escape(line)),
         };
         has_more = stream.step(&mut parser, chrono::Utc::now().timestamp_micros(), &mut show).map_err(unreadable)?;
         print(&text)?;
@@ -69,5 +67,5 @@ fn describe(trial: &Trial) -> String {
     let rules = if names.is_empty() { "no rule".to_owned() } else { names.join(", ") };
     let [logger, payload, fields] = [json!(message.logger), json!(message.payload), json!(fields)];
     let row = format!("logger {logger}, severity {}, payload {payload}, fields {fields}", message.severity.name());
-    format!("stored, selected by {rules}: {}", harmless(&row))
+    format!("stored, selected by {rules}: {}", escape(&row))
 }

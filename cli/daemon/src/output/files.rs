@@ -1,7 +1,7 @@
 //! Formats the status of the log files that a listener follows, for `metlog status`.
 use super::plural::{counted, grouped};
 use metlog_listener::FilesStatus;
-use metlog_read::harmless;
+use metlog_read::escape;
 use std::cmp::Reverse;
 use std::fmt::Write;
 
@@ -29,16 +29,16 @@ pub fn describe(mut status: FilesStatus) -> String {
         );
     }
     for file in status.files.iter().take(LISTED_MAX) {
-        let _ = writeln!(text, "  lag {:>15}  {}", grouped(file.lag_bytes), harmless(&file.path));
+        let _ = writeln!(text, "  lag {:>15}  {}", grouped(file.lag_bytes), escape(&file.path));
     }
     for problem in status.problems.iter().take(LISTED_MAX) {
-        let _ = writeln!(text, "  ! {}", harmless(problem));
+        let _ = writeln!(text, "  ! {}", escape(problem));
     }
     if !status.undated.is_empty() {
         text.push_str("\nLines without a readable time, since the start:\n");
     }
     for undated in status.undated.iter().take(LISTED_MAX) {
-        let _ = writeln!(text, "  - {}", harmless(&undated.to_string()));
+        let _ = writeln!(text, "  - {}", escape(&undated.to_string()));
     }
     if status.files.len().max(status.problems.len()).max(status.undated.len()) > LISTED_MAX {
         text.push_str("  … `metlog status --json` lists all\n");

@@ -5,7 +5,7 @@ use metlog_model::fleet::{FleetStatus, ServersStatus, counts};
 use metlog_model::losses::recent_in_fleet;
 use metlog_model::status::Ledger;
 use metlog_model::time::SECOND;
-use metlog_read::harmless;
+use metlog_read::escape;
 
 const HEADS: [&str; 5] = ["listener", "state", "version", "last_contact", "lag"];
 const SERVER_HEADS: [&str; 9] =
@@ -23,12 +23,12 @@ pub fn describe(status: &FleetStatus, now: i64) -> String {
         let ago = format!("{} s ago", grouped((now.saturating_sub(row.last_contact) / SECOND).max(0).unsigned_abs()));
         let state = row.state.name().to_owned();
         let lag = format!("{:.0} s", row.report.lag_seconds);
-        lines.push(line([harmless(&row.name), state, harmless(&row.report.version), ago, lag], &row.report.ledger));
+        lines.push(line([escape(&row.name), state, escape(&row.report.version), ago, lag], &row.report.ledger));
     }
     lines.push(line(["total", "", "", "", ""].map(str::to_owned), &status.total));
     let mut text = table(&lines, TEXT_COLUMNS, &status.warnings());
     for (name, loss) in recent_in_fleet(status, now) {
-        text += &format!("  {} {}: {}\n", losses::sign(&loss), harmless(name), losses::describe(&loss));
+        text += &format!("  {} {}: {}\n", losses::sign(&loss), escape(name), losses::describe(&loss));
     }
     text
 }
@@ -40,7 +40,7 @@ pub fn describe_servers(status: &ServersStatus) -> String {
     }
     let mut lines = vec![SERVER_HEADS.map(str::to_owned).to_vec()];
     for row in &status.servers {
-        let mut line = vec![harmless(&row.name), harmless(&row.address), row.state().into(), harmless(&row.version)];
+        let mut line = vec![escape(&row.name), escape(&row.address), row.state().into(), escape(&row.version)];
         line.extend([row.work.coordinated, row.work.assisted, row.work.objects, row.work.bytes].map(grouped));
         line.push(format!("{:.0}%", status.share(row)));
         lines.push(line);
@@ -59,7 +59,7 @@ fn table(lines: &[Vec<String>], text_columns: usize, warnings: &[String]) -> Str
         });
         text += &(cells.collect::<Vec<_>>().join("  ") + "\n");
     }
-    warnings.iter().fold(text, |text, warning| format!("{text}  ! {}\n", harmless(warning)))
+    warnings.iter().fold(text, |text, warning| format!("{text}  ! {}\n", escape(warning)))
 }
 
 fn line(start: [String; 5], ledger: &Ledger) -> Vec<String> {

@@ -1,10 +1,10 @@
 //! Keeps escape sequences in stored data away from the user's terminal.
-use metlog_read::harmless;
+use metlog_read::escape;
 use std::io::{self, Write};
 
 /// Escapes control and bidirectional characters, but keeps line breaks.
 pub fn escape_lines(text: &str) -> String {
-    text.split('\n').map(harmless).collect::<Vec<_>>().join("\n")
+    text.split('\n').map(escape).collect::<Vec<_>>().join("\n")
 }
 
 /// A writer that applies [`escape_lines`] to UTF-8 text before passing the text on.

@@ -16,7 +16,7 @@ use crate::output::logs;
 use metlog_fleet::{CarbonTarget, Fleet, KnownListener};
 use metlog_model::fleet::{ListenerRow, State};
 use metlog_model::time::SECOND;
-use metlog_read::harmless;
+use metlog_read::escape;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -127,7 +127,7 @@ impl Listeners {
             for (other, other_started_at, other_carbon) in &sinks[..at] {
                 let is_concurrent = *started_at <= other.last_contact && *other_started_at <= row.last_contact;
                 if is_concurrent && !carbon.shares_paths_with(other_carbon) {
-                    return Err(Failure::failed(harmless(&format!(
+                    return Err(Failure::failed(escape(&format!(
                         "{} and {} send to different paths or carbons, but their rows cannot be told apart: both have \
                          the listener.hostname {hostname}. --all-listeners sends them combined",
                         other.name, row.name
@@ -312,6 +312,6 @@ fn resolve(
 
 /// Joins the first `NAMES_MAX` names, with control characters escaped.
 fn list<'a>(mut names: impl Iterator<Item = &'a String>) -> String {
-    let shown: Vec<String> = names.by_ref().take(NAMES_MAX).map(|name| harmless(name)).collect();
+    let shown: Vec<String> = names.by_ref().take(NAMES_MAX).map(|name| escape(name)).collect();
     shown.join(", ") + if names.next().is_some() { " and others" } else { "" }
 }

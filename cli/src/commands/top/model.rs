@@ -2,7 +2,7 @@
 use super::grid::{Cell, Pane, Row, Sort, arranged};
 use super::keys::{self, Action};
 use super::sample::{LINES, Sample};
-use metlog_engine::output::harmless;
+use metlog_engine::output::escape;
 use metlog_model::status::{Ledger, SenderRow};
 use ratatui::crossterm::event::KeyEvent;
 use ratatui::widgets::TableState;
@@ -73,7 +73,7 @@ impl Model {
         let table =
             |pane| Table { sort: Sort::for_pane(pane), state: TableState::default(), rows: Err(NoRows::Loading) };
         Model {
-            server: harmless(server),
+            server: escape(server),
             has_colour,
             samples: VecDeque::new(),
             history: VecDeque::new(),

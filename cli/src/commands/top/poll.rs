@@ -5,7 +5,7 @@ use super::model::{Event, NoRows};
 use super::sample::{Sample, parse};
 use crate::client::ApiClient;
 use crate::failure::Failure;
-use metlog_engine::output::harmless;
+use metlog_engine::output::escape;
 use metlog_runtime::backoff::Backoff;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -56,7 +56,7 @@ pub async fn follow(server: ApiClient, events: Sender<Event>) {
                 let _ = tokio::join!(queries, samples(&server, started, &events));
             }
             Err(failure) => {
-                if events.send(Event::Away(harmless(&failure.to_string()))).is_err() {
+                if events.send(Event::Away(escape(&failure.to_string()))).is_err() {
                     return;
                 }
                 tokio::time::sleep(backoff.next_wait()).await;
@@ -118,12 +118,12 @@ async fn query(server: &ApiClient, pane: Pane, sql: &str) -> Result<Vec<Row>, No
         }
         server.successful(response).await?.json::<Vec<Value>>().await.map_err(Failure::failed)
     };
-    let found = found.await.map_err(|failure: Failure| NoRows::Failed(harmless(&failure.to_string())))?;
+    let found = found.await.map_err(|failure: Failure| NoRows::Failed(escape(&failure.to_string())))?;
     Ok(found.iter().map(|row| cells(pane, row)).collect())
 }
 
 fn cells(pane: Pane, row: &Value) -> Row {
-    let text = |key: &str| Cell::Text(harmless(row[key].as_str().unwrap_or_default()));
+    let text = |key: &str| Cell::Text(escape(row[key].as_str().unwrap_or_default()));
     let number = |key: &str| row[key].as_f64().map_or(Cell::Unknown, Cell::Number);
     match pane {
         Pane::Names => vec![text("name"), text("kind"), number("series"), number("n"), number("rate")],

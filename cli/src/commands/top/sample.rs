@@ -1,5 +1,5 @@
 //! The state that the server reports at one moment.
-use metlog_engine::output::harmless;
+use metlog_engine::output::escape;
 use metlog_model::status::{Health, JournalRow, Ledger, SenderRow, SinkRow};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -63,7 +63,7 @@ pub struct Sinks {
 pub fn parse<T: DeserializeOwned>(mut response: Value) -> Result<T, serde_json::Error> {
     fn sanitise(value: &mut Value) {
         match value {
-            Value::String(text) => *text = harmless(text),
+            Value::String(text) => *text = escape(text),
             Value::Array(items) => items.iter_mut().for_each(sanitise),
             Value::Object(members) => members.values_mut().for_each(sanitise),
             _ => (),

@@ -185,8 +185,7 @@ fn rows_of(frame: &mut Frame, area: Rect, model: &mut Model, theme: Theme) {
         .title(Line::from(tabs.to_vec()))
         .title(Line::from(format!(" by {} {arrow} ", heads[sort.column].title)).right_aligned());
     if !model.wanted.is_empty() {
-        block =
-            block.title_bottom(Line::from(format!(" with \"{}\" ", metlog_engine::output::harmless(&model.wanted))));
+        block = block.title_bottom(Line::from(format!(" with \"{}\" ", metlog_engine::output::escape(&model.wanted))));
     }
     let rows = match found {
         Ok(rows) if !rows.is_empty() => rows,
@@ -239,7 +238,7 @@ fn rows_of(frame: &mut Frame, area: Rect, model: &mut Model, theme: Theme) {
 fn footer(model: &Model, theme: Theme) -> Line<'static> {
     if model.is_typing {
         return Line::from(vec![
-            Span::styled(format!("/{}", metlog_engine::output::harmless(&model.wanted)), theme.strong()),
+            Span::styled(format!("/{}", metlog_engine::output::escape(&model.wanted)), theme.strong()),
             Span::raw("▏"),
             Span::styled("  Enter: done  Esc: clear", theme.quiet()),
         ]);

@@ -12,7 +12,7 @@ use arrow::error::ArrowError;
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 use metlog_compactor::RowFilter;
 use metlog_engine::Condition;
-use metlog_engine::output::harmless;
+use metlog_engine::output::escape;
 use metlog_reports::alert::announce_erasure;
 use metlog_runtime::error::with_causes;
 use metlog_store::LISTING_REUSE_TIME;
@@ -70,7 +70,7 @@ fn describe_row(rows: &RecordBatch, row: usize) -> Result<String, ArrowError> {
             value.replace_range(end.., "…");
         }
         if !matches!(value.as_str(), "" | "[]" | "{}") {
-            line += &format!("  {}={}", field.name(), harmless(&value));
+            line += &format!("  {}={}", field.name(), escape(&value));
         }
     }
     Ok(line + "\n")

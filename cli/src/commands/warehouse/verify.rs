@@ -113,8 +113,8 @@ fn describe(finding: &Finding) -> String {
     let rows = finding.rows.map_or_else(|| "rows unknown".to_owned(), |rows| counted(rows, "row"));
     let has_rows = !["saved/", "_owners/"].iter().any(|directory| finding.key.starts_with(directory));
     let extent = if has_rows { format!("{hours}, {rows}; ") } else { String::new() };
-    let reason = metlog_read::harmless(&finding.reason);
-    format!("{defect}: {}\n  {extent}{reason}; {outcome}\n", metlog_read::harmless(&finding.key))
+    let reason = metlog_read::escape(&finding.reason);
+    format!("{defect}: {}\n  {extent}{reason}; {outcome}\n", metlog_read::escape(&finding.key))
 }
 
 /// Formats a range of hours within one day, such as `2026-01-02 03:00 to 05:00 UTC`.

@@ -20,7 +20,7 @@ pub use metlog_store::size::batch_bytes;
 pub(crate) use metlog_store::size::slice_bytes;
 pub use nested::json_text;
 pub use partial::{MaybePartial, PARTIAL, is_partial_allowed, mark_partial};
-pub use text::harmless;
+pub use text::escape;
 
 use arrow::array::RecordBatch;
 use arrow::csv;

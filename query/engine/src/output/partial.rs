@@ -1,6 +1,6 @@
 //! Wraps a result that may be *partial*: it may lack rows, because some of the stored data was unreadable. A caller
 //! cannot get the value without deciding what to do in that case.
-use super::harmless;
+use super::escape;
 use crate::error::{Error, ErrorKind};
 use arrow::array::RecordBatch;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
@@ -110,7 +110,7 @@ pub const PARTIAL: HeaderName = HeaderName::from_static("metlog-partial");
 
 /// Adds the header that says why the response is partial, and forbids caching the response.
 pub fn mark_partial(headers: &mut HeaderMap, reason: &str) {
-    let reason = HeaderValue::from_str(&harmless(reason).replace(|c: char| !c.is_ascii(), "?"));
+    let reason = HeaderValue::from_str(&escape(reason).replace(|c: char| !c.is_ascii(), "?"));
     headers.insert(PARTIAL, reason.unwrap_or(HeaderValue::from_static("the store could not be read")));
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
 }

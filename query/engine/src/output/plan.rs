@@ -1,5 +1,5 @@
 //! Human-readable `EXPLAIN` output: a plan is a tree of lines, so its line breaks are kept.
-use super::text::harmless;
+use super::text::escape;
 use arrow::array::{AsArray, RecordBatch};
 use arrow::datatypes::{DataType, Schema};
 use arrow::error::ArrowError;
@@ -17,9 +17,9 @@ pub(super) fn write(out: &mut impl Write, batch: &RecordBatch) -> Result<(), Arr
         return Ok(());
     };
     for row in 0..batch.num_rows() {
-        writeln!(out, "{}", harmless(kinds.value(row)))?;
+        writeln!(out, "{}", escape(kinds.value(row)))?;
         for line in plans.value(row).lines() {
-            writeln!(out, "  {}", harmless(line))?;
+            writeln!(out, "  {}", escape(line))?;
         }
     }
     Ok(())

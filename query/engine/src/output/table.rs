@@ -3,7 +3,7 @@
 //! The first rows determine the column widths; after that nothing is buffered. If the columns do not fit side by side,
 //! each row is written as a block with one line per column.
 use super::Options;
-use super::text::{Cells, harmless, truncate, width};
+use super::text::{Cells, escape, truncate, width};
 use arrow::array::RecordBatch;
 use arrow::datatypes::{Field, SchemaRef};
 use arrow::error::ArrowError;
@@ -46,7 +46,7 @@ impl Column {
     fn new(field: &Field) -> Column {
         let data_type = field.data_type();
         let is_number = data_type.is_numeric();
-        Column { name: harmless(field.name()), is_number, is_whole: is_number || data_type.is_temporal() }
+        Column { name: escape(field.name()), is_number, is_whole: is_number || data_type.is_temporal() }
     }
 }
 

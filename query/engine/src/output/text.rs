@@ -5,7 +5,7 @@ use arrow::error::ArrowError;
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
-pub use metlog_read::harmless;
+pub use metlog_read::escape;
 
 /// How many bytes of a binary value are shown.
 const BINARY_BYTES_SHOWN: usize = 8;
@@ -65,7 +65,7 @@ impl<'a> Cells<'a> {
         match value {
             Some(_) if self.column.is_null(row) => Ok(String::new()),
             Some(bytes) => Ok(binary(bytes)),
-            None => Ok(harmless(&self.formatter.value(row).try_to_string()?)),
+            None => Ok(escape(&self.formatter.value(row).try_to_string()?)),
         }
     }
 }
@@ -94,7 +94,7 @@ mod tests {
             ("a\u{200b}b\u{85}", "a\\u{200b}b\\u{85}"),
             ("👩\u{200d}🚀", "👩\u{200d}🚀"),
         ] {
-            assert_eq!(harmless(text), expected);
+            assert_eq!(escape(text), expected);
         }
     }
 

@@ -245,8 +245,8 @@ impl Member {
     }
 
     /// Fails the attempt if another server lags. That is when the coordinator's wait for that server exceeds, by
-    /// `peer_wait_max`, the time that the coordinator would have needed to do all the work alone. The query can then start
-    /// over without the other servers.
+    /// `peer_wait_max`, the time that the coordinator would have needed to do all the work alone. The query can
+    /// then start over without the other servers.
     pub(crate) fn fail_if_lagging(&self, peer_wait_max: Duration) {
         let Some(servers) = self.servers.get() else { return };
         // Being slower does not prove that another server lags: this server's share of the scan may just have been

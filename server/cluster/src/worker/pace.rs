@@ -33,8 +33,8 @@ impl Pace {
         waiting
     }
 
-    /// Returns the indexes of the servers that lag by at least `peer_wait_max`. `servers` is the number of servers in the
-    /// query.
+    /// Returns the indexes of the servers that lag by at least `peer_wait_max`. `servers` is the number of servers
+    /// in the query.
     pub(super) fn lagging(&self, servers: usize, peer_wait_max: Duration) -> impl Iterator<Item = usize> {
         self.calls.iter().filter_map(move |((task, partition), waiting)| {
             let (began, own_time) = self.finished.get(&(task.stage, *partition))?;

@@ -243,7 +243,7 @@ impl Reload for Reloader {
                 pending.warning.iter().chain(&reloaded.warnings).for_each(|warning| tracing::warn!("{warning}"));
             }
             Err(NotReloaded(why)) => {
-                let problem = |line| format!("the configuration was not reloaded: {}", metlog_read::harmless(line));
+                let problem = |line| format!("the configuration was not reloaded: {}", metlog_read::escape(line));
                 pending.problems = why.lines().map(problem).collect();
                 pending.problems.iter().for_each(|problem| tracing::error!("{problem}"));
             }

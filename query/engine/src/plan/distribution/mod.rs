@@ -69,8 +69,8 @@ pub trait Coordinator: Send + Sync {
     /// server lags once the stage has taken `peer_wait_max` longer than that estimate.
     ///
     /// The estimate is too low if this server's share was small or cached. So the other server does not count as
-    /// lagging if it has read at least as many bytes as this one has fetched from the store. With zero `peer_wait_max`, that
-    /// exception does not apply.
+    /// lagging if it has read at least as many bytes as this one has fetched from the store. With a
+    /// `peer_wait_max` of zero, that exception does not apply.
     fn fail_if_lagging(&self, peer_wait_max: Duration);
     /// Returns what the distributed parts of the plans have read so far, on all servers.
     fn scanned(&self) -> Scanned;

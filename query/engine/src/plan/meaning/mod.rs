@@ -16,7 +16,7 @@ pub use bound::Bound;
 pub(crate) use lineage::Scope;
 pub use measure::Measure;
 
-use crate::output::harmless;
+use crate::output::escape;
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::logical_expr::LogicalPlan;
 use lineage::{Lineage, Origin};
@@ -59,7 +59,7 @@ pub(crate) fn described(schema: &Schema, plan: &LogicalPlan) -> SchemaRef {
 }
 
 fn text_order(value: &str, example: &str) -> String {
-    let value = harmless(value);
+    let value = escape(value);
     format!(
         "{value} is ordered as text{example}. For numbers, write try_cast({value} as double); \
          for text without this note, cast({value} as text)."

@@ -13,8 +13,8 @@ use crate::text::visible;
 use crate::view::page::Page;
 use maud::{Markup, html};
 use metlog_model::status::Ledger;
+use metlog_read::escape;
 use metlog_read::filter::term;
-use metlog_read::harmless;
 use metlog_reports::number::{grouped, with_unit};
 
 pub(super) const PATH: &str = "/overview/volume";
@@ -87,12 +87,12 @@ fn rule(text: &str, filter: &str) -> String {
 /// the configuration would expand, are escaped.
 fn toml_string(text: &str) -> String {
     let text = text.replace("${env:", "$${env:").replace("${file:", "$${file:");
-    if !text.contains('\'') && harmless(&text) == text {
+    if !text.contains('\'') && escape(&text) == text {
         return format!("'{text}'");
     }
     let escaped = |c: char| match c.to_string() {
         _ if matches!(c, '"' | '\\') => format!("\\{c}"),
-        letter if harmless(&letter) == letter => letter,
+        letter if escape(&letter) == letter => letter,
         _ => format!("\\U{:08X}", u32::from(c)),
     };
     format!("\"{}\"", String::from_iter(text.chars().map(escaped)))
