@@ -74,7 +74,7 @@ impl Keys {
         self.scanner = scanner;
     }
 
-    fn minimizers(&mut self, text: &[u8], mut add: impl FnMut(u64)) {
+    pub(crate) fn minimizers(&mut self, text: &[u8], mut add: impl FnMut(u64)) {
         self.folded.clear();
         self.folded.extend(text.iter().map(u8::to_ascii_lowercase));
         let hash = |gram: &[u8; GRAM_BYTES]| u64::from_le_bytes(*gram).wrapping_mul(0x9e37_79b9_7f4a_7c15);

@@ -51,18 +51,6 @@ impl Warehouse {
         assert_eq!(payloads, self.glob("messages", "payload").await);
         (daily.len(), objects.len())
     }
-
-    /// Applies `change` to the newest manifest of the day before yesterday, and stores the result as the next version.
-    async fn edit_manifest(&self, change: impl FnOnce(&mut serde_json::Value)) {
-        let day = metlog_catalog::Day::from(Hour::of(self.hours_ago(self.age(0))));
-        let key = self.keys("catalog/messages").await.into_iter().rfind(|key| key.contains(&day.date())).unwrap();
-        let (_, version) = crate::layout::parse_manifest_name(key.rsplit('/').next().unwrap()).unwrap();
-        let bytes = self.store.objects.get(&self.store.path(&key)).await.unwrap().bytes().await.unwrap();
-        let mut manifest = serde_json::from_slice(&bytes).unwrap();
-        change(&mut manifest);
-        let next = self.store.path(&crate::layout::manifest_key(Table::Messages, day, version + 1));
-        self.store.objects.put(&next, manifest.to_string().into()).await.unwrap();
-    }
 }
 
 #[tokio::test]
