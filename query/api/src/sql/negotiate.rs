@@ -65,8 +65,8 @@ pub(super) fn negotiate(headers: &HeaderMap) -> Result<Form, ApiError> {
         }
     }
     let names = || ACCEPTED.map(|(name, _)| name).join(", ");
-    let refusal = || Error::new(ErrorKind::Request, format!("supported response types: {}", names()));
-    best.map(|(.., form)| form).ok_or_else(|| ApiError(StatusCode::NOT_ACCEPTABLE, refusal()))
+    let rejection = || Error::new(ErrorKind::Request, format!("supported response types: {}", names()));
+    best.map(|(.., form)| form).ok_or_else(|| ApiError(StatusCode::NOT_ACCEPTABLE, rejection()))
 }
 
 /// Parses one entry of `Accept`, such as `text/csv;q=0.5`, into a media range and a weight.

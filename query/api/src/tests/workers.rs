@@ -102,8 +102,8 @@ impl Server {
 }
 
 /// Returns limits for queries that must finish, or reach another limit, however slow the machine is.
-fn patient() -> Config {
-    Config { time_max: PATIENCE, ..Config::default() }
+fn unhurried() -> Config {
+    Config { time_max: HANG_TIMEOUT, ..Config::default() }
 }
 
 fn config(query: Config) -> PoolConfig {
@@ -185,7 +185,7 @@ async fn stored_hot_and_cold_rows_come_over_the_channel() {
 /// Guarantees: each query kills only its own process and reports why, and the next query succeeds.
 #[tokio::test(flavor = "multi_thread")]
 async fn memory_beyond_its_limit_ends_only_the_query() {
-    let server = Server::empty(config(Config { memory_bytes: 64 << 20, ..patient() }));
+    let server = Server::empty(config(Config { memory_bytes: 64 << 20, ..unhurried() }));
     for sql in [
         "select count(a) from (select array_agg(value) a from range(1000000)) cross join range(8192)",
         "select count(u) from (select unnest(a) u from (select array_agg(value) a from range(1000000)) cross join range(8192))",
@@ -269,7 +269,7 @@ async fn read(mut body: BodyDataStream) -> Result<usize, axum::Error> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_answer_is_sent_as_it_is_made() {
-    let server = Server::empty(config(patient()));
+    let server = Server::empty(config(unhurried()));
     let response = server.response(LONG).await;
     assert_eq!(response.status(), StatusCode::OK);
     assert!(response.headers().get("content-length").is_none());
@@ -281,7 +281,7 @@ async fn a_long_answer_is_sent_as_it_is_made() {
 /// Guarantees: a response that fails after its first byte is aborted, leaving an incomplete body.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_answer_that_fails_is_broken_off() {
-    let server = Server::empty(config(Config { rows_max: 100_000, ..patient() }));
+    let server = Server::empty(config(Config { rows_max: 100_000, ..unhurried() }));
     let response = server.response(LONG).await;
     assert_eq!(response.status(), StatusCode::OK);
     let cut = read(response.into_body().into_data_stream()).await.unwrap_err();
@@ -293,8 +293,8 @@ async fn a_long_answer_that_fails_is_broken_off() {
 /// Guarantees: other queries are still served, and the surplus readers are dropped.
 #[tokio::test(flavor = "multi_thread")]
 async fn readers_that_do_not_read_hold_nobody_up() {
-    let query = Config { concurrency: 2, ..patient() };
-    let server = Server::empty(PoolConfig { query, reader_wait: 10 * PATIENCE, ..PoolConfig::default() });
+    let query = Config { concurrency: 2, ..unhurried() };
+    let server = Server::empty(PoolConfig { query, reader_wait: 10 * HANG_TIMEOUT, ..PoolConfig::default() });
     let mut unread = Vec::new();
     for _ in 0..6 {
         let response = server.response(LONG).await;
@@ -314,14 +314,14 @@ async fn readers_that_do_not_read_hold_nobody_up() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stalled_reader_is_dropped_after_its_wait() {
-    let server = Server::empty(PoolConfig { reader_wait: Duration::from_millis(100), ..config(patient()) });
+    let server = Server::empty(PoolConfig { reader_wait: Duration::from_millis(100), ..config(unhurried()) });
     let unread = server.response(LONG).await;
     let dropped = async {
         while !server.pool.metrics_text().contains("metlog_query_readers_dropped_total 1\n") {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, dropped).await.unwrap();
+    tokio::time::timeout(HANG_TIMEOUT, dropped).await.unwrap();
     assert!(read(unread.into_body().into_data_stream()).await.is_err());
 }
 

@@ -4,7 +4,7 @@ use crate::ErrorKind;
 
 fn refusal(sql: String) -> Error {
     let start: String = sql.chars().take(80).collect();
-    let config = Config { time_max: PATIENCE, ..Config::default() };
+    let config = Config { time_max: HANG_TIMEOUT, ..Config::default() };
     let engine = engine_with(config, &Arc::new(InMemory::new()), Some(FakeHot::new(0, Vec::new())));
     on_a_workers_stack(async move { ask(&engine, &sql).await }).expect_err(&start)
 }

@@ -169,4 +169,4 @@ impl Hot for FakeHot {
 }
 
 /// A time limit that only a hanging query reaches, even on a busy machine.
-pub(super) const PATIENCE: Duration = Duration::from_secs(300);
+pub(super) const HANG_TIMEOUT: Duration = Duration::from_secs(300);

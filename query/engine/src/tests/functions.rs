@@ -146,7 +146,7 @@ async fn the_value_of_the_largest_and_smallest() {
 /// Guarantees: one row is kept per group, so memory does not grow with the row count.
 #[tokio::test]
 async fn the_largest_of_many_takes_little_memory() {
-    let config = Config { memory_bytes: 1 << 20, time_max: PATIENCE, ..Config::default() };
+    let config = Config { memory_bytes: 1 << 20, time_max: HANG_TIMEOUT, ..Config::default() };
     let engine = engine_with(config, &Arc::new(InMemory::new()), None);
     let sql = "select arg_max(cast(value as varchar) || 'a text of some length', value) as v from range(2000000)";
     check(ask(&engine, sql).await, json!([{"v": "1999999a text of some length"}]));

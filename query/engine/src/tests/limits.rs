@@ -148,7 +148,7 @@ fn chains_of_calls_are_bounded() {
     for (first, link) in [("pid", " + 1"), ("(tokens)", "[1:2]"), ("payload", " || payload")] {
         let failure = |links: usize| {
             let sql = format!("select {first}{} from messages", link.repeat(links));
-            let config = Config { time_max: PATIENCE, ..Config::default() };
+            let config = Config { time_max: HANG_TIMEOUT, ..Config::default() };
             kind(on_a_stack_of(STACK_BYTES / 4, async move { outcome(config, &sql).await }))
         };
         for links in [10_000, 3_000, REFUSED] {

@@ -176,7 +176,7 @@ async fn rows_of_other_loggers_stay_in_the_listener() {
     for (logger, payload, leaves) in [("browserid", "x", false), ("sync", "x", true), ("sync", "y", false)] {
         let engine = engine(&Arc::default(), Some(FakeHot::new(0, vec![of_loggers(&[(logger, payload)])])));
         let sql = "select payload from messages where payload = 'x'";
-        let rows = engine.query_within(sql, &reader(), PATIENCE, true).await.unwrap();
+        let rows = engine.query_within(sql, &reader(), HANG_TIMEOUT, true).await.unwrap();
         // If the listener finds no rows, the plan has no node for hot rows.
         let plan = displayable(rows.plan().as_ref()).indent(false).to_string();
         assert_eq!(plan.contains("StreamingTableExec"), leaves, "{logger}: {plan}");

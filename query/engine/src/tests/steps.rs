@@ -120,7 +120,7 @@ fn a_shared_step_reads_only_the_keys_that_its_uses_want() {
 
 #[tokio::test]
 async fn batches_without_columns_count_as_memory() {
-    let config = Config { memory_bytes: 1 << 20, time_max: PATIENCE, ..Config::default() };
+    let config = Config { memory_bytes: 1 << 20, time_max: HANG_TIMEOUT, ..Config::default() };
     let sql = "with s as (select random() from range(9000000000000)) \
                select count(*) from s union all select count(*) from s";
     let error = ask(&engine_with(config, &Arc::default(), None), sql).await.unwrap_err();

@@ -167,16 +167,18 @@ impl Traces {
             Ok(_) | Err(_) => (),
         }
         found.memory.take_turn().await?;
-        let room = SPANS_MAX.saturating_sub(found.len());
-        let query =
-            format!("select start_unix_nanos from spans where {condition} order by 1 limit {}", room.saturating_add(1));
+        let capacity = SPANS_MAX.saturating_sub(found.len());
+        let query = format!(
+            "select start_unix_nanos from spans where {condition} order by 1 limit {}",
+            capacity.saturating_add(1)
+        );
         let mut starts = Vec::new();
         for batch in &self.sql(query).await?.batches {
             starts.extend(Columns(batch).numbers("start_unix_nanos")?);
         }
-        if starts.len() > room {
+        if starts.len() > capacity {
             found.cut = Some(format!("trace has more than {SPANS_MAX} spans, showing first {SPANS_MAX} spans only"));
-            starts.truncate(room);
+            starts.truncate(capacity);
         }
         let mut left = pieces(&starts, SPANS_A_PAGE);
         while let Some((first, last, count)) = left.pop() {

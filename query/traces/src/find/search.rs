@@ -30,12 +30,12 @@ const HOUR_NANOS: u64 = 3_600 * 1_000_000_000;
 /// until the page is full.
 const STRETCH_NANOS: [u64; 3] = [HOUR_NANOS / 12, 2 * HOUR_NANOS, 24 * HOUR_NANOS];
 
-/// Up to this many spans with the wanted tags are ranked in this process, which saves planning a query.
+/// Up to this many spans with the requested tags are ranked in this process, which saves planning a query.
 const FEW_SPANS_MAX: usize = 2_000;
 /// A search with more tags runs as a SQL query, so that the usual checks on a query's complexity apply.
 const FEW_TAGS_MAX: usize = 8;
 
-/// A search for the newest traces first reads this many of the newest spans per wanted trace.
+/// A search for the newest traces first reads this many of the newest spans per requested trace.
 const SPANS_A_TRACE: usize = 40;
 /// If [`SPANS_A_TRACE`] would give more spans than this, the search ranks all traces instead.
 const NEWEST_SPANS_MAX: usize = 20_000;
@@ -160,15 +160,15 @@ impl Search {
     }
 
     /// Returns the SQL clauses `from … group by … having …` over the summaries of the traces that have a matching span
-    /// and the wanted duration. `summaries` is the query for the summaries, and `of_pass` is the condition on
+    /// and the requested duration. `summaries` is the query for the summaries, and `of_pass` is the condition on
     /// `trace_id` that selects the traces of one pass.
     pub(super) fn whole_traces(&self, summaries: &str, of_pass: &str) -> String {
         let least = self.trace_min.map(|nanos| format!("{DURATION} >= {nanos}"));
         let most = self.trace_max.map(|nanos| format!("{DURATION} <= {nanos}"));
-        let wanted = sql::all(&least.into_iter().chain(most).collect::<Vec<_>>());
+        let predicate = sql::all(&least.into_iter().chain(most).collect::<Vec<_>>());
         format!(
             "from ({}) matches join ({summaries}) summaries on matched = trace_id \
-             group by trace_id having {wanted}",
+             group by trace_id having {predicate}",
             self.matches(of_pass)
         )
     }
@@ -347,7 +347,7 @@ impl Traces {
     /// Returns all spans that a plain search by tags matches.
     ///
     /// Returns `None` if a SQL query must rank the traces: if the search is complex, if the spans are many, or if the
-    /// range has halves of calls (see [`Search::summaries_around`]). With halves, one wanted tag may be on the client's
+    /// range has halves of calls (see [`Search::summaries_around`]). With halves, one requested tag may be on the client's
     /// half and another on the server's, so that no single row matches.
     async fn few_matches(&self, search: &Search) -> Result<Option<Batches>, Error> {
         let has_more = search.filter.as_ref().is_some_and(|filter| !filter.is_all()) || !search.more.is_empty();

@@ -22,7 +22,7 @@ async fn held_and_spilled_buckets_give_the_groups_of_one_table() {
     let store = store(ROWS, 300).await;
     let folder = tempfile::tempdir().unwrap();
     let roomy =
-        || engine_with(Config { memory_bytes: 64 << 20, time_max: PATIENCE, ..Config::default() }, &store, None);
+        || engine_with(Config { memory_bytes: 64 << 20, time_max: HANG_TIMEOUT, ..Config::default() }, &store, None);
     let groups = format!(
         "select case when n % 100 > 0 then lpad((n % 31000)::text, 300, 'x') end as k, n % 2 as odd, count(*) as rows, \
          avg(n) as mean, min(n::text) as least, first_value(n order by n desc) as last \

@@ -29,7 +29,7 @@ async fn joins_of_two_large_sides_spill() {
 async fn the_small_side_is_held_and_its_keys_narrow_the_large_one() {
     let store = store(ROWS, 300).await;
     let hot = FakeHot::new(0, vec![numbered([ROWS].into_iter(), 300)]);
-    let config = Config { memory_bytes: MEMORY_BYTES, time_max: PATIENCE, ..Config::default() };
+    let config = Config { memory_bytes: MEMORY_BYTES, time_max: HANG_TIMEOUT, ..Config::default() };
     let engine = engine_with(config, &store, Some(hot));
     let few = "(values ('5', '2'), ('7', '1'), ('40000', '1'), ('none', '1')) as few(n, g)";
     for from in [

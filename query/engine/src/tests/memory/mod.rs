@@ -42,7 +42,7 @@ async fn store(rows: usize, payload_bytes: usize) -> Arc<InMemory> {
 }
 
 fn small(store: &Arc<InMemory>, spill: Option<Spill>) -> Engine {
-    let config = Config { memory_bytes: MEMORY_BYTES, time_max: PATIENCE, ..Config::default() };
+    let config = Config { memory_bytes: MEMORY_BYTES, time_max: HANG_TIMEOUT, ..Config::default() };
     engine_with(config, store, None).with_spill(spill)
 }
 

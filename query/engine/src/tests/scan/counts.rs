@@ -158,7 +158,7 @@ async fn a_restricted_reader_counts_only_their_rows() {
     let tokens: usize = visible.clone().map(|it| it.tokens.len()).sum();
     for (sql, expected) in [(COUNTED[0], visible.count()), (COUNTED[7], tokens)] {
         let sql = sql.replace('?', "timestamp >= '2026-03-04T05:00:00Z'");
-        let batches = engine.query_within(&sql, &reader, PATIENCE, true).await.unwrap().collect().await.unwrap();
+        let batches = engine.query_within(&sql, &reader, HANG_TIMEOUT, true).await.unwrap().collect().await.unwrap();
         assert_eq!(batches[0].column(0).as_primitive::<Int64Type>().value(0), expected as i64, "{sql}");
     }
 }

@@ -132,7 +132,7 @@ async fn restricted_reader_sees_only_their_rows_of_a_daily_object() {
     let engine = store.engine(Config::default(), None);
     let reader = Permissions::reader("ann", Some(vec!["disk".into()]));
     for sql in ["select count(*) from metrics", "select count(window_start) from metrics"] {
-        let result = engine.query_within(sql, &reader, PATIENCE, true).await.unwrap();
+        let result = engine.query_within(sql, &reader, HANG_TIMEOUT, true).await.unwrap();
         assert_eq!(Int64Array::from(result.collect().await.unwrap()[0].column(0).to_data()).value(0), 14 * 6);
     }
 }

@@ -49,9 +49,9 @@ async fn checked_scan(engine: &Engine, reader: &Permissions, scan: SeriesScan, s
         all.push(rows.clone());
         Ok(())
     };
-    let deadline = std::time::Instant::now() + PATIENCE;
+    let deadline = std::time::Instant::now() + HANG_TIMEOUT;
     let found = engine.gather_series(std::slice::from_ref(&scan), reader, deadline, Vec::new, add).await.unwrap();
-    let expected = engine.query_within(sql, reader, PATIENCE, true).await.unwrap().collect().await.unwrap();
+    let expected = engine.query_within(sql, reader, HANG_TIMEOUT, true).await.unwrap().collect().await.unwrap();
     assert_eq!(texts(&found, &scan.columns), texts(&expected, &scan.columns), "{sql}");
     found
 }

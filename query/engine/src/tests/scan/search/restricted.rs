@@ -142,7 +142,7 @@ async fn indexes_tallies_and_the_cache_of_aggregates_serve_a_team() {
     }
     let engine = store.engine(Config::default(), None);
     let scanned = async |permissions: &Permissions, sql: &str| {
-        let rows = engine.query_within(sql, permissions, PATIENCE, true).await.unwrap();
+        let rows = engine.query_within(sql, permissions, HANG_TIMEOUT, true).await.unwrap();
         let plan = rows.plan();
         rows.collect().await.unwrap();
         crate::plan::statistics::scanned(&plan)
