@@ -21,7 +21,7 @@ mod sketches;
 mod steps;
 mod windows;
 
-use crate::{ColdSegment, Config, Decoder, Engine, Error, Hot, HotRows};
+use crate::{Config, Engine, Error, Hot};
 use arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray};
 use arrow::error::ArrowError;
 use fixtures::*;
@@ -38,7 +38,6 @@ use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
 use parking_lot::Mutex;
-use parquet::arrow::ArrowWriter;
 use parquet::file::properties::WriterProperties;
 use serde_json::Value;
 use std::sync::Arc;

@@ -347,7 +347,7 @@ impl Traces {
     /// Returns all spans that a plain search by tags matches.
     ///
     /// Returns `None` if a SQL query must rank the traces: if the search is complex, if the spans are many, or if the
-    /// range has halves of calls (see [`Search::summaries_around`]). With halves, one requested tag may be on the client's
+    /// range has halves of calls (see [`Search::summaries_around`]). With halves, one tag may be on the client's
     /// half and another on the server's, so that no single row matches.
     async fn few_matches(&self, search: &Search) -> Result<Option<Batches>, Error> {
         let has_more = search.filter.as_ref().is_some_and(|filter| !filter.is_all()) || !search.more.is_empty();

@@ -7,7 +7,7 @@ use datafusion::common::ScalarValue::{Int64, UInt64, Utf8};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::Result;
 use datafusion::logical_expr::WindowFrameBound::{CurrentRow, Following, Preceding};
-use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment, WindowFunction};
+use datafusion::logical_expr::expr::{AggregateFunction, WindowFunction};
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, WindowFrameBound, WindowFrameUnits};
 
 /// The name prefixes of the aggregates that count duplicates in spite of `DISTINCT`.

@@ -231,7 +231,6 @@ mod tests {
     use super::*;
     use datafusion::functions::core::expr_fn::get_field;
     use datafusion::logical_expr::{ident, lit};
-    use metlog_model::table::Table;
 
     #[test]
     fn only_plain_comparisons_of_the_meant_column_count() {
