@@ -13,7 +13,7 @@ fn id_keys(text: &str) -> Vec<u64> {
 
 fn text_keys(text: &str) -> Vec<u64> {
     let mut keys = Vec::new();
-    Keys::of("payload").minimizers(text.as_bytes(), |key| keys.push(key));
+    Keys::of("payload").minimizers(text.replace('\u{212a}', "k").as_bytes(), |key| keys.push(key));
     keys
 }
 

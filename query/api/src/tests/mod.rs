@@ -11,11 +11,13 @@ mod streamed;
 mod workers;
 
 use fixtures::*;
+use futures::FutureExt;
 use metlog_engine::{Config, Engine, Hot};
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use object_store::ObjectStore;
 use object_store::memory::InMemory;
 use object_store::path::Path;
+use parking_lot::Mutex;
 use serde_json::Value;
 use std::sync::Arc;

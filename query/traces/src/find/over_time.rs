@@ -6,10 +6,11 @@
 //! bins, so most searches need not read any spans. And counts can be added up, so if memory is short, the query can run
 //! in several passes, each over some of the traces.
 use super::search::DURATION;
-use super::{Columns, Search, Traces, span_weight, sql, tags, text};
+use super::{Columns, Search, Traces, sql, tags, text};
 use crate::error::Error;
 use crate::output::Batches;
 use crate::trace::TraceId;
+use metlog_read::sampling::span_weight;
 use metlog_runtime::boxed;
 use std::collections::BTreeMap;
 

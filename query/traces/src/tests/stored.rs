@@ -2,11 +2,12 @@
 use super::*;
 use crate::find::{SPANS_A_PAGE, Search, Traces};
 use crate::output::Batches;
-use crate::rows::engine;
+use crate::rows::{ask, engine};
 use crate::trace::{KnownCalls, SpanSource};
 use crate::{Error, Permissions};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use serde_json::json;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// 2026-03-04T05:00:00Z in nanoseconds.

@@ -128,3 +128,12 @@ pub(crate) async fn engine(spans: &[Span]) -> Arc<dyn SpanSource> {
     assert_eq!(SpanRows::TABLE, Table::Spans);
     Arc::new(Engine::new(Config::default(), store as Arc<dyn ObjectStore>, Path::default(), None).unwrap())
 }
+
+/// Runs SQL and returns the rows as JSON.
+pub(crate) async fn ask(rows: &Arc<dyn SpanSource>, sql: &str) -> serde_json::Value {
+    let found = rows.rows(sql.to_owned(), crate::Permissions::everything()).await.unwrap();
+    let format = crate::output::Format::Json;
+    let mut writer = crate::output::Writer::new(format, &found.schema, Vec::new()).unwrap();
+    found.batches.iter().try_for_each(|batch| writer.write(batch)).unwrap();
+    serde_json::from_slice(&writer.finish().unwrap()).unwrap()
+}

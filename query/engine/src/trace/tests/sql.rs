@@ -1,17 +1,7 @@
 //! Tests the function that gives a trace's tree in SQL.
 use super::*;
-use rows::engine;
+use rows::{ask, engine};
 use serde_json::json;
-use std::sync::Arc;
-
-/// Runs SQL and returns the rows as JSON.
-async fn ask(rows: &Arc<dyn SpanSource>, sql: &str) -> serde_json::Value {
-    let found = rows.rows(sql.to_owned(), crate::Permissions::everything()).await.unwrap();
-    let format = crate::output::Format::Json;
-    let mut writer = crate::output::Writer::new(format, &found.schema, Vec::new()).unwrap();
-    found.batches.iter().try_for_each(|batch| writer.write(batch)).unwrap();
-    serde_json::from_slice(&writer.finish().unwrap()).unwrap()
-}
 
 #[tokio::test]
 async fn the_tree_of_a_trace_is_there_in_sql() {
