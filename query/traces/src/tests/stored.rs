@@ -1,6 +1,7 @@
 //! Tests that load, search and summarise traces in a store.
 use super::*;
-use crate::find::{SPANS_A_PAGE, Search, Traces};
+use crate::adjust;
+use crate::find::{self, SPANS_A_PAGE, Search, Traces};
 use crate::output::Batches;
 use crate::rows::{ask, engine};
 use crate::trace::{KnownCalls, SpanSource};
