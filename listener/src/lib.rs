@@ -22,7 +22,6 @@ pub mod config;
 mod copies;
 mod crowding;
 mod delivery;
-mod dry_run;
 mod files;
 mod gateway;
 mod inputs;

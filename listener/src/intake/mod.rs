@@ -27,6 +27,7 @@ mod response;
 pub mod sampling;
 pub mod scrape;
 pub mod server;
+mod service;
 mod shippers;
 mod split;
 mod stream;

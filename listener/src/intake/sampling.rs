@@ -1,7 +1,7 @@
 //! Serves sampling strategies to tracing clients: over HTTP like Jaeger's agent and collector, and over gRPC like
 //! Jaeger's sampling manager.
-use crate::intake::connections::service::{Server, Service};
 use crate::intake::grpc::{Status, receive, respond, unimplemented};
+use crate::intake::service::{Server, Service};
 use crate::intake::submit::Submit;
 use crate::sampling::strategy::{Pick, Strategy};
 use axum::extract::{Request, State};

@@ -1,7 +1,6 @@
 //! Admission: decides what may be journaled. Signatures are checked and all rules applied here, before any byte reaches
 //! the disk. If none are configured, datagrams pass unchanged.
 use crate::config::Config;
-use crate::dry_run;
 use crate::rules::{Rewriter, Rewritten, Rules, Settings};
 use metlog_model::wire::v1::SigningKey;
 use parking_lot::RwLock;
@@ -125,7 +124,7 @@ impl Checks {
         // large one twice would slow an already slow path.
         if is_low_on_space
             && !metlog_formats::is_whole(code)
-            && let Some(reasons) = dry_run::rejections(code, datagram)
+            && let Some(reasons) = metlog_formats::dry_run::rejections(code, datagram)
         {
             return Admitted::Refused(reasons);
         }

@@ -233,13 +233,14 @@ impl Rules {
     }
 
     /// Tries the privacy rules and rules on a message, as if it came from a log file with these constant fields.
-    pub fn try_on(&self, mut message: Message, fields: &[(String, String)]) -> Trial {
+    /// `received_at` is in µs since 1970 UTC.
+    pub fn try_on(&self, mut message: Message, fields: &[(String, String)], received_at: i64) -> Trial {
         let mut trial = Trial { selected_by: Vec::new(), stored: None, rejection: None };
         let constants = self.constants(None, fields);
         if let Err(reason) = self.privacy_with(&constants).message(&mut message) {
             return Trial { rejection: Some(reason), ..trial };
         }
-        let mut row = Row { constants: &constants, received_at: crate::clock::wall(), ..Row::from_message(&message) };
+        let mut row = Row { constants: &constants, received_at, ..Row::from_message(&message) };
         let stored = |message| with_constants(message, &constants);
         let is_from_log = true;
         match self.judge(&mut row, is_from_log, |rule| trial.selected_by.push(rule.name.clone())) {

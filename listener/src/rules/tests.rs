@@ -11,6 +11,8 @@ use metlog_model::wire::v1::{Datagram, Draft, Encoder};
 const NOW: i64 = 0;
 /// The constant fields that the listener adds to every row.
 const NO_CONSTANTS: &[(String, String)] = &[];
+/// When the messages of these tests arrive, in µs since 1970 UTC.
+const RECEIVED_AT: i64 = 1_800_000_000_000_000;
 
 fn pairs(pairs: &[(&str, &str)]) -> Fields {
     pairs.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect()
@@ -50,11 +52,11 @@ fn message(payload: &str, fields: &[(&str, &str)]) -> Message {
 
 /// The message as the rules would store it. Panics if the message is dropped or rejected.
 fn stored(rules: &Rules, message: Message) -> Message {
-    rules.try_on(message, NO_CONSTANTS).stored.unwrap()
+    rules.try_on(message, NO_CONSTANTS, RECEIVED_AT).stored.unwrap()
 }
 
 fn is_left_out(rules: &Rules, message: Message) -> bool {
-    rules.try_on(message, NO_CONSTANTS).stored.is_none()
+    rules.try_on(message, NO_CONSTANTS, RECEIVED_AT).stored.is_none()
 }
 
 /// Every permutation of every subset of the items.
@@ -350,7 +352,10 @@ fn privacy_rules_follow_a_service_from_a_rule_or_a_constant_field() {
     let naming = compile(&for_shop, vec![Rule { service: Some("shop".into()), ..rule("") }]);
     assert_eq!(stored(&naming, sent.clone()).fields[0], expected);
     for rules in [no_rules, naming] {
-        assert_eq!(rules.try_on(sent.clone(), &pairs(&[("service.name", "shop")])).stored.unwrap().fields[0], expected);
+        assert_eq!(
+            rules.try_on(sent.clone(), &pairs(&[("service.name", "shop")]), RECEIVED_AT).stored.unwrap().fields[0],
+            expected
+        );
     }
 }
 

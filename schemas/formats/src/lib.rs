@@ -20,6 +20,7 @@ mod arrival;
 pub mod cost;
 mod decoded;
 mod describe;
+pub mod dry_run;
 pub mod edit;
 mod fate;
 mod grammar;

@@ -39,17 +39,18 @@ pub fn run(config: &Config, path: &Path, logger: Option<&str>) -> Result<(), Fai
     let rules = Rules::new(&config.listener.privacy, &intake.rules);
     let mut has_more = true;
     while has_more {
+        let now = chrono::Utc::now().timestamp_micros();
         let mut text = String::new();
         let mut show = |parsed: Parsed<'_>| match parsed {
             Parsed::Text(record) | Parsed::Json(record, _) => {
                 let mut message = record.to_message();
                 message.hostname = record.hostname.clone().unwrap_or_else(|| config.listener.hostname.clone());
                 let first_line = escape(record.payload.lines().next().unwrap_or_default());
-                text += &format!("{first_line}\n  {}\n", describe(&rules.try_on(message, fields)));
+                text += &format!("{first_line}\n  {}\n", describe(&rules.try_on(message, fields, now)));
             }
             Parsed::Statistic(line) => text += &format!("{}\n  a counter or timer: rules do not apply\n", escape(line)),
         };
-        has_more = stream.step(&mut parser, chrono::Utc::now().timestamp_micros(), &mut show).map_err(unreadable)?;
+        has_more = stream.step(&mut parser, now, &mut show).map_err(unreadable)?;
         print(&text)?;
     }
     Ok(())

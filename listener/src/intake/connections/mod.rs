@@ -8,7 +8,6 @@
 //! limits how long a client may take to send a body, and `TimedWriter` how long it may leave a response unread.
 mod log;
 mod roster;
-pub(super) mod service;
 
 use super::tls::{HTTP2_ALPN, Tls};
 use axum::Router;
@@ -16,6 +15,7 @@ use axum::body::Body;
 use axum::extract::connect_info::ConnectInfo;
 use axum::http::{Version, header};
 use futures::TryFutureExt;
+use futures::future::BoxFuture;
 use http_body_util::BodyExt;
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -184,6 +184,41 @@ pub async fn serve_grpc(
             let Some(tls) = tls else { return serve_plain_http2(stream, &peer, router, limits).await };
             let Some(stream) = handshake(&tls, stream, &peer, name, limits).await else { return };
             serve_http2(stream, &peer, router, limits).await;
+        }
+    };
+    accept_each(listener, name, limits, budget, serve).await;
+}
+
+/// Serves one connection until it ends.
+pub type ServeStream = Arc<dyn Fn(Stream, SocketAddr) -> BoxFuture<'static, ()> + Send + Sync>;
+
+/// A connection, with or without TLS.
+pub type Stream = Box<dyn Connection>;
+
+/// The trait bounds of a connection.
+pub trait Connection: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Connection for S {}
+
+/// Serves a protocol other than HTTP, whose `handler` enforces its own deadlines.
+pub async fn serve_streams(
+    listener: TcpListener,
+    handler: ServeStream,
+    name: &'static str,
+    limits: Limits,
+    budget: Budget,
+    tls: Option<Tls>,
+) {
+    let serve = move |stream, peer: Arc<Peer>| {
+        let handler = Arc::clone(&handler);
+        let tls = tls.clone();
+        async move {
+            // The protocol's calls are not visible from here, so the connection never counts as idle.
+            let _busy = peer.busy();
+            let Some(tls) = tls else { return handler(Box::new(stream), peer.address).await };
+            if let Some(stream) = handshake(&tls, stream, &peer, name, limits).await {
+                handler(Box::new(stream), peer.address).await;
+            }
         }
     };
     accept_each(listener, name, limits, budget, serve).await;

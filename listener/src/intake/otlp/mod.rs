@@ -8,8 +8,8 @@ mod http;
 mod unique;
 
 use super::body::Body;
-use super::connections::service::{Server, Service};
 use super::failure::{Failure, Reasons};
+use super::service::{Server, Service};
 use super::submit::{Room, Submit, Whole};
 use crate::pipeline::Source;
 use metlog_formats::otlp::proto::put_bytes;

@@ -3,7 +3,7 @@
 //! instead.
 mod bind;
 
-pub use super::connections::service::Server;
+pub use super::service::Server;
 pub use bind::{BoundServer, bind_all, in_use};
 
 use super::sampling::SAMPLING;

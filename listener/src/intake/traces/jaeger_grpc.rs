@@ -1,9 +1,9 @@
 //! Jaeger's collector over gRPC: `PostSpans`, and the strategies of its sampling manager.
 use super::{JAEGER_REASONS, REQUEST_BYTES_MAX, RequestFormat, Unreadable, refused, take};
-use crate::intake::connections::service::{Server, Service};
 use crate::intake::failure::Failure;
 use crate::intake::grpc::{Code, Status, receive, respond, unimplemented};
 use crate::intake::peer::peer_of;
+use crate::intake::service::{Server, Service};
 use crate::intake::submit::{Submit, Whole};
 use axum::Router;
 use axum::extract::{Request, State};

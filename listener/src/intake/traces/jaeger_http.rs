@@ -1,8 +1,8 @@
 //! Jaeger's collector over HTTP: `POST /api/traces` with a Thrift `Batch` in the binary protocol.
 use super::{JAEGER_REASONS, RequestFormat, Unreadable, content_type, take_http};
-use crate::intake::connections::service::{Server, Service};
 use crate::intake::failure::Failure;
 use crate::intake::peer::peer_of;
+use crate::intake::service::{Server, Service};
 use crate::intake::submit::Submit;
 use axum::Router;
 use axum::extract::{Request, State};

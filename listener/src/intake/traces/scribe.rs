@@ -6,9 +6,10 @@
 //! which is journaled as it is.
 use super::{REQUEST_BYTES_MAX, RequestFormat, Unreadable, take};
 use crate::intake::body::Body;
-use crate::intake::connections::service::{Server, Service, Stream};
+use crate::intake::connections::Stream;
 use crate::intake::failure::{Failure, Reasons, Unavailable};
 use crate::intake::inflate::Encoding;
+use crate::intake::service::{Server, Service};
 use crate::intake::submit::uploads::Upload;
 use crate::intake::submit::{BUSY_WAIT, Room, Submit};
 use futures::FutureExt;

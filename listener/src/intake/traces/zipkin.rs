@@ -1,9 +1,9 @@
 //! Zipkin's collector: `POST /api/v2/spans` in JSON or protobuf, and `POST /api/v1/spans` in JSON or Thrift. Also
 //! routes to the read API at the same address.
 use super::{RequestFormat, Unreadable, content_type, take_http};
-use crate::intake::connections::service::{Server, Service};
 use crate::intake::cors;
 use crate::intake::failure::Reasons;
+use crate::intake::service::{Server, Service};
 use crate::intake::submit::Submit;
 use axum::Router;
 use axum::extract::{Request, State};

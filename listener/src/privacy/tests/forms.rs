@@ -50,7 +50,7 @@ fn check(target: &Target, code: u8, datagram: &str, expected: Outcome) {
         check_redacted(&case, &redacted, expected);
         let journaled = redacted.datagram.map(|kept| (code, kept)).into_iter().chain(redacted.moved);
         for (code, kept) in journaled {
-            assert_eq!(crate::dry_run::rejections(code, &kept), None, "{case}");
+            assert_eq!(metlog_formats::dry_run::rejections(code, &kept), None, "{case}");
         }
     }
 }
