@@ -15,12 +15,12 @@
 use crate::kubernetes::Pods;
 use crate::pipeline::{Inlet, Pipeline};
 use crate::positions::Positions;
-use crate::rules::Fields;
 use crate::undated::Undated;
 use crate::{clock, config, intake};
 use metlog_logs::files::{Changes, Follower, Input, Lag, LogPlan, Options, Summary};
 use metlog_logs::pack::Bulk;
 use metlog_logs::parse::{Parsed, Throttle};
+use metlog_rules::Fields;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeSet, VecDeque};

@@ -5,12 +5,12 @@ pub(crate) mod submit;
 
 pub use scrape::ScrapeJob;
 
-use crate::privacy::Rule;
 use crate::sampling::SamplingConfig;
 use axum::http::HeaderValue;
 use metlog_formats::Socket;
 use metlog_formats::statsd::GaugeDeltas;
 use metlog_model::wire::v1::SigningKey;
+use metlog_rules::privacy::Rule;
 use metlog_runtime::budget::Budget;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -94,7 +94,7 @@ pub struct Options {
     /// For each entry of `files`, the name of its service, if it has one.
     pub file_services: Vec<Option<String>>,
     /// For each entry of `files`, its constant fields.
-    pub file_fields: Vec<crate::rules::Fields>,
+    pub file_fields: Vec<metlog_rules::Fields>,
     /// For each entry of `files`, the keys that are configured for parsing its lines.
     pub file_keys: Vec<metlog_logs::parse::Keys>,
     /// For each entry of `files`, where reading starts.
@@ -110,7 +110,7 @@ pub struct Options {
     /// True if the data directory is thrown away afterwards, so the journal need not be synced.
     pub is_temporary: bool,
     /// The rules, and the constant fields other than `file_fields`.
-    pub rules: crate::rules::Settings,
+    pub rules: metlog_rules::Settings,
     /// Origins of web pages that may send to the OTLP and Zipkin addresses, such as `https://www.example.org`; `*` for
     /// any.
     pub cors_origins: Vec<String>,

@@ -21,9 +21,9 @@ use crate::journal::ordered::Ordered;
 use crate::journal::record::Builder;
 use crate::journal::segment::Segments;
 use crate::live::{Broadcast, Live};
-use crate::rules::Buffers;
 use metlog_formats::{Decoded, Scratch};
 use metlog_model::time::SECOND;
+use metlog_rules::Buffers;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! Admission: decides what may be journaled. Signatures are checked and all rules applied here, before any byte reaches
 //! the disk. If none are configured, datagrams pass unchanged.
 use crate::config::Config;
-use crate::rules::{Rewriter, Rewritten, Rules, Settings};
 use metlog_model::wire::v1::SigningKey;
+use metlog_rules::{Rewriter, Rewritten, Rules, Settings};
 use parking_lot::RwLock;
 use std::sync::Arc;
 

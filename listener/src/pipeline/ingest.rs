@@ -33,10 +33,10 @@ use crate::journal::record::{Builder, code};
 use crate::ledger::Totals;
 use crate::positions::Positions;
 use crate::retries::Digest;
-use crate::rules::{Rewriter, Rewritten};
 use crate::undated::UndatedSenders;
 use metlog_formats::metlog_json::RECORD_CODE as METLOG;
 use metlog_logs::fragment::{Fragment, Reassembly};
+use metlog_rules::{Rewriter, Rewritten};
 use metlog_runtime::budget::Budget;
 use parking_lot::Mutex;
 use std::borrow::Cow;
@@ -134,7 +134,7 @@ impl Ingest {
     }
 
     /// The privacy rules, which are applied to all input before it is journaled.
-    pub fn privacy_rules(&self) -> Arc<crate::privacy::Rules> {
+    pub fn privacy_rules(&self) -> Arc<metlog_rules::privacy::Rules> {
         self.admission.current().rules.privacy.clone()
     }
 

@@ -3,11 +3,11 @@
 use super::damage::killed;
 use super::*;
 use metlog_listener::config::Options;
-use metlog_listener::privacy::{Action, Rule, Target};
 use metlog_logs::files::Input;
 use metlog_logs::pack::{Origin, Packer};
 use metlog_logs::parse::{self, Format};
 use metlog_logs::record::Record;
+use metlog_rules::privacy::{Action, Rule, Target};
 use std::io::Write;
 
 /// Starts a listener that follows the `.log` files in the folder of `log`.

@@ -3,7 +3,7 @@
 use super::privacy::{files_below, holds, objects};
 use super::*;
 use metlog_formats::statsd::GaugeDeltas;
-use metlog_listener::privacy::{Action, Rule, Target};
+use metlog_rules::privacy::{Action, Rule, Target};
 use regex::Regex;
 use serde_json::{Value, json};
 use std::os::unix::net::UnixDatagram;

@@ -3,7 +3,7 @@
 //! own JSON.
 use super::damage::answered_over_kills;
 use super::*;
-use metlog_listener::privacy::{Action, Rule, Target};
+use metlog_rules::privacy::{Action, Rule, Target};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -1,7 +1,7 @@
 //! Tests privacy rules in a complete listener. A secret arrives as JSON, in the wire format and in statsd lines, and
 //! must appear neither in a file under the data folder nor in the store.
 use super::*;
-use metlog_listener::privacy::{Action, Rule, Target};
+use metlog_rules::privacy::{Action, Rule, Target};
 use regex::Regex;
 use serde_json::{Value, json};
 

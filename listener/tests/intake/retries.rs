@@ -7,7 +7,7 @@ use super::otlp::{JSON, gzip, names, post, spans, with_otlp};
 use super::*;
 use metlog_formats::scribe;
 use metlog_formats::thrift::write::{Writer, code};
-use metlog_listener::privacy::{Action, Rule, Target};
+use metlog_rules::privacy::{Action, Rule, Target};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 

@@ -6,7 +6,7 @@
 use super::privacy::objects;
 use super::*;
 use metlog_listener::config::Options;
-use metlog_listener::privacy::{Action, Rule, Target};
+use metlog_rules::privacy::{Action, Rule, Target};
 use regex::Regex;
 use serde_json::{Value, json};
 use std::io::Write;

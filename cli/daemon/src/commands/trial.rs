@@ -2,11 +2,11 @@
 use super::print;
 use crate::config::Config;
 use crate::failure::Failure;
-use metlog_listener::rules::{Rules, Trial};
 use metlog_logs::files::{Input, Naming};
 use metlog_logs::parse::{self, Format, Parsed, Parser};
 use metlog_logs::stream::Stream;
 use metlog_read::escape;
+use metlog_rules::{Rules, Trial};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::io::{self, Read};

@@ -1,8 +1,8 @@
 //! The `[privacy]` section: its rules, and the warnings about rows that they do not reach.
 use super::document::{Section, ValueError};
 use super::values;
-use metlog_listener::privacy::{Action, Rule, Target};
 use metlog_model::wire::v1::secret;
+use metlog_rules::privacy::{Action, Rule, Target};
 
 /// The `action` of a privacy rule, without the hash key or the mask text that goes with it.
 #[derive(Clone, Copy)]

@@ -15,11 +15,11 @@
 use super::valid::{Parsed, ValidLabels};
 use crate::crowding;
 use crate::pipeline::CacheAccount;
-use crate::privacy::Rules;
 use hashbrown::{DefaultHashBuilder, HashMap, HashSet};
 use metlog_formats::Redactor;
 use metlog_formats::prometheus::{Receiver, TOO_MANY_SERIES};
 use metlog_model::time::SECOND;
+use metlog_rules::privacy::Rules;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;
@@ -264,9 +264,9 @@ impl Receiver for Admission<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::privacy::{Action, Rule, Target};
     use metlog_formats::otlp::proto::{put_bytes, put_fixed64, put_number};
     use metlog_formats::prometheus::{Version, prepare};
+    use metlog_rules::privacy::{Action, Rule, Target};
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
     use std::sync::atomic::Ordering;

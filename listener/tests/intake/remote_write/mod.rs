@@ -11,7 +11,7 @@ use super::privacy::{files_below, objects};
 use super::*;
 use metlog_formats::otlp::proto::{put_bytes, put_fixed64, put_number};
 use metlog_listener::config::Options;
-use metlog_listener::privacy::{Action, Rule, Target};
+use metlog_rules::privacy::{Action, Rule, Target};
 use serde_json::{Value, json};
 
 /// The headers of a request of version 1.0.

@@ -4,11 +4,11 @@ use super::document::{Section, ValueError, nearest};
 use super::values;
 use metlog_listener::SERVERS;
 use metlog_listener::config::{Config, Options};
-use metlog_listener::rules::{Fields, Rule, Settings, TimeField, blind_to_syslog_text};
 use metlog_logs::parse::Zone;
 use metlog_model::table::Table;
 use metlog_model::wire::limits::NAME_BYTES_MAX;
 use metlog_read::filter::Filter;
+use metlog_rules::{Fields, Rule, Settings, TimeField, blind_to_syslog_text};
 use regex::Regex;
 use toml::de::DeValue;
 

@@ -1,4 +1,4 @@
-//! Intake rules, which drop and change messages and spans. This module also holds the constant fields of the listener
+//! Intake rules, which drop and change messages and spans. This crate also holds the constant fields of the listener
 //! and of each input. Rules run before the journal, so a replay does not need them.
 //!
 //! Privacy rules come first, so a rule's condition sees a row as a query would. Privacy rules are applied again to each
@@ -7,19 +7,20 @@
 //! `actions` changes a single row. `rewriter` takes a batch of datagrams through all rules, using `messages` and
 //! `spans` for the two tables. `joined` keeps exceptions when a rule drops the line that they were joined to.
 //! `headers` keeps the messages of syslog that only their text would get dropped.
+#![cfg_attr(test, allow(clippy::unwrap_used))]
 mod actions;
 mod headers;
 mod joined;
 mod messages;
+pub mod privacy;
 mod rewriter;
 mod spans;
 #[cfg(test)]
 mod tests;
 
 pub use headers::blind_to_syslog_text;
-pub(crate) use rewriter::{Buffers, Rewriter, Rewritten};
+pub use rewriter::{Buffers, Rewriter, Rewritten};
 
-use crate::privacy;
 use actions::Verdict;
 use metlog_filter::Filter;
 use metlog_filter::row::{Row, RowFilter};
@@ -121,10 +122,11 @@ impl Rule {
 /// Rules, privacy rules and constant fields, ready to be applied.
 #[derive(Debug)]
 pub struct Rules {
-    pub(crate) privacy: Arc<privacy::Rules>,
+    /// The privacy rules, which run first.
+    pub privacy: Arc<privacy::Rules>,
     message_rules: Vec<(RowFilter, Rule)>,
     /// True if parsers must mark what the header of a syslog message has given: see `headers`.
-    pub(crate) needs_headers: bool,
+    pub needs_headers: bool,
     /// The rules for spans, each with the privacy rules for the service that the rule sets.
     span_rules: Vec<(Rule, privacy::Rules)>,
     fields: Fields,
@@ -174,16 +176,17 @@ impl Rules {
     }
 
     /// True if no row is ever changed or left out.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.privacy.is_empty() && self.message_rules.is_empty() && self.span_rules.is_empty()
     }
 
-    pub(crate) fn has_message_rules(&self) -> bool {
+    /// True if any rule is for messages.
+    pub fn has_message_rules(&self) -> bool {
         !self.message_rules.is_empty()
     }
 
     /// The keys of the fields whose values a rule may copy into a message's payload or its own fields.
-    pub(crate) fn copied_keys(&self) -> Vec<&str> {
+    pub fn copied_keys(&self) -> Vec<&str> {
         let mut keys = Vec::new();
         for (_, rule) in &self.message_rules {
             keys.extend(rule.extract_from.as_deref());
@@ -194,7 +197,7 @@ impl Rules {
     }
 
     /// True if a rule may give a message a field with this key.
-    pub(crate) fn may_write(&self, key: &str) -> bool {
+    pub fn may_write(&self, key: &str) -> bool {
         self.message_rules.iter().any(|(_, rule)| {
             rule.set.iter().any(|(written, _)| written == key)
                 || rule.rename.iter().any(|(_, written)| written == key)
@@ -205,11 +208,7 @@ impl Rules {
 
     /// The constant fields of an input, including the listener's. `extra_fields` holds the fields of an input that has
     /// no key in `[listener]`, such as a log file.
-    pub(crate) fn constants(
-        &self,
-        input: Option<&str>,
-        extra_fields: &[(String, String)],
-    ) -> Cow<'_, [(String, String)]> {
+    pub fn constants(&self, input: Option<&str>, extra_fields: &[(String, String)]) -> Cow<'_, [(String, String)]> {
         match extra_fields {
             [] => {
                 Cow::Borrowed(input.and_then(|input| self.input_fields.get(input)).unwrap_or(&self.fields).as_slice())

@@ -154,7 +154,7 @@ impl Rules {
     }
 
     /// True if any rule can change a series' labels.
-    pub(crate) fn has_tag_rules(&self) -> bool {
+    pub fn has_tag_rules(&self) -> bool {
         self.tag_rules().any(|compiled| matches!(compiled.matcher, Matcher::Fields(_)))
     }
 
@@ -164,7 +164,7 @@ impl Rules {
     }
 
     /// The warnings about series that the rules have left in clear, or may have merged.
-    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
         [&self.label_in_clear, &self.merging_tag].into_iter().filter_map(OnceLock::get).cloned()
     }
 
@@ -200,7 +200,7 @@ impl Rules {
     }
 
     /// The rules for an input whose constant fields give this service to the messages that name none.
-    pub(crate) fn for_input<'r>(&'r self, constant_service: Option<&'r str>) -> impl Redactor + 'r {
+    pub fn for_input<'r>(&'r self, constant_service: Option<&'r str>) -> impl Redactor + 'r {
         InputRules { rules: self, constant_service }
     }
 }
