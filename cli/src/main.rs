@@ -25,7 +25,7 @@ const C_FREE_BYTES: i32 = 8 << 20;
 fn main() -> ExitCode {
     let arguments = Arguments::of_this_process();
     if let Command::Up(_) | Command::Listen(_) | Command::Serve(_) = arguments.command {
-        metlog_listener::inherit_sockets();
+        metlog_net::inherited::inherit_sockets();
     }
     let reads_files = matches!(&arguments.command, Command::Query(options) if !options.files.from_files.is_empty());
     if reads_files || matches!(arguments.command, Command::Up(_) | Command::Listen(_) | Command::Open(_)) {
@@ -41,7 +41,7 @@ fn main() -> ExitCode {
     }
     // Connections may use only a share of the descriptor limit, since the journal always needs descriptors too. A
     // higher limit therefore allows more connections.
-    metlog_listener::raise_descriptor_limit();
+    metlog_net::raise_descriptor_limit();
     match logs::start(&arguments.logs).map_err(Failure::usage).and_then(|()| run(arguments.command)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),

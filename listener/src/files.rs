@@ -140,7 +140,7 @@ impl Files {
         }
         // A pattern that matched metlog's own files would feed the journal back into itself.
         let excluded = ["journal", "set_aside", "warehouse"].map(|name| pipeline.config.data.join(name)).to_vec();
-        let open_max = intake::connections::descriptor_limit() / DESCRIPTOR_FRACTION;
+        let open_max = metlog_net::descriptor_limit() / DESCRIPTOR_FRACTION;
         let mut follower = Follower::new(Options { inputs: Vec::new(), excluded, follow: true, open_max }, tracked);
         if let Some(pods) = pods {
             follower.set_containers(move |name| pods.describe(name, Instant::now()));

@@ -2,16 +2,14 @@
 use crate::config::submit::{SubmitConfig, SubmitToken};
 use crate::config::{Config, Options};
 use crate::intake::bagheera::Repeats;
-use crate::intake::bind::inherited;
-use crate::intake::connections::{Limits, serve};
 use crate::intake::remote_write::ActiveSeries;
 use crate::intake::server::BoundServer;
-use crate::intake::tls::Tls;
 use crate::pipeline::CacheAccount;
 use crate::problems::{Level, Subject};
 use crate::{Inner, Listener, files, gateway, intake, journald, kubernetes};
 use axum::Router;
 use axum::extract::Request;
+use metlog_net::{Limits, Tls, inherited, serve};
 use parking_lot::Mutex;
 use std::io;
 use std::net::SocketAddr;
@@ -74,7 +72,7 @@ impl Inputs {
 pub fn bind_http(addresses: &[SocketAddr]) -> io::Result<Vec<(SocketAddr, TcpListener)>> {
     let bind = |address: &SocketAddr| {
         let named = |error: io::Error| io::Error::new(error.kind(), format!("HTTP {address}: {error}"));
-        let listener = intake::bind::listen_tcp(*address).and_then(TcpListener::from_std).map_err(named)?;
+        let listener = metlog_net::listen_tcp(*address).and_then(TcpListener::from_std).map_err(named)?;
         Ok((listener.local_addr()?, listener))
     };
     addresses.iter().map(bind).collect()

@@ -21,12 +21,12 @@ fn main() -> ExitCode {
 fn run() -> Result<(), Failure> {
     let (log_options, command) = arguments::parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
     if let Command::Listen(_) = command {
-        metlog_listener::inherit_sockets();
+        metlog_net::inherited::inherit_sockets();
         footprint::allow_huge_pages(false);
     }
     // Connections may use only a share of the descriptor limit, since the journal always needs descriptors too. A
     // higher limit therefore allows more connections.
-    metlog_listener::raise_descriptor_limit();
+    metlog_net::raise_descriptor_limit();
     logs::start(&log_options).map_err(Failure::usage)?;
     match command {
         Command::Listen(options) => listen::run(&options),

@@ -39,7 +39,7 @@ pub fn run(options: &ServeOptions) -> Result<(), Failure> {
         let mut signals = Signals::new().map_err(Failure::failed)?;
         let _servers = server::serve(server, &config, None, Some(pool), warehouse, &reloader)?;
         reloader.start();
-        metlog_listener::unused_sockets().iter().for_each(|warning| tracing::warn!("{warning}"));
+        metlog_net::inherited::unused_sockets().iter().for_each(|warning| tracing::warn!("{warning}"));
         metlog_daemon::startup::ready::notify();
         let url = config.sinks.parquet.place();
         let scheme = if config.access.tls.is_some() { "https" } else { "http" };

@@ -10,6 +10,7 @@ use axum::http::HeaderValue;
 use metlog_formats::Socket;
 use metlog_formats::statsd::GaugeDeltas;
 use metlog_model::wire::v1::SigningKey;
+use metlog_net::TlsConfig;
 use metlog_rules::privacy::Rule;
 use metlog_runtime::budget::Budget;
 use serde::{Deserialize, Serialize};
@@ -189,17 +190,6 @@ pub struct UnixPermissions {
 /// True if a configured list of origins includes this one.
 pub(crate) fn is_listed_origin(listed: &[String], origin: &HeaderValue) -> bool {
     listed.iter().any(|listed| listed == "*" || listed.as_bytes() == origin.as_bytes())
-}
-
-/// The certificate for the TCP addresses.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TlsConfig {
-    /// A PEM file with the certificate, followed by its chain.
-    pub certificate: PathBuf,
-    /// A PEM file with the certificate's private key.
-    pub key: PathBuf,
-    /// The `[listener]` keys whose addresses do not use TLS.
-    pub plain: Vec<String>,
 }
 
 /// A socket and where it listens.

@@ -2,14 +2,13 @@
 //!
 //! An inherited socket is one that systemd has bound and passed to this process. systemd keeps the socket open during a
 //! restart, so an inherited socket is always preferred to a new one.
-pub mod inherited;
-
 use super::permissions;
 use crate::config::UnixPermissions;
+use metlog_net::{inherited, listen_tcp};
 use nix::sys::socket::{self as kernel, sockopt};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 use std::time::Duration;
@@ -115,20 +114,6 @@ pub fn unix(path: &Path, permissions: &UnixPermissions, receive_buffer: usize) -
 /// Kernel errors, with the address.
 pub fn tcp(address: SocketAddr) -> io::Result<Socket> {
     listen_tcp(address).map(Socket::from).map_err(|error| with_context(&format!("TCP {address}"), &error))
-}
-
-/// A non-blocking socket that listens at an address: the [inherited](inherited::inherit_sockets) socket if there is
-/// one, or else a new socket.
-///
-/// # Errors
-/// Kernel errors.
-pub fn listen_tcp(address: SocketAddr) -> io::Result<TcpListener> {
-    let listener = match inherited::at(Type::STREAM, address).next() {
-        Some(socket) => socket?.into(),
-        None => TcpListener::bind(address).inspect_err(|error| inherited::explain(error, Type::STREAM, address))?,
-    };
-    listener.set_nonblocking(true)?;
-    Ok(listener)
 }
 
 /// A listening Unix stream socket. An existing socket file is replaced; any other file is not.

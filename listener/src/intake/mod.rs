@@ -8,7 +8,6 @@ mod backlog;
 pub mod bagheera;
 pub mod bind;
 pub mod body;
-pub mod connections;
 mod cors;
 mod derived;
 pub mod ending;
@@ -33,7 +32,6 @@ mod split;
 mod stream;
 pub mod submit;
 mod syslog;
-pub mod tls;
 mod traces;
 
 pub use receive::SocketState;
@@ -43,9 +41,9 @@ use crate::pipeline::{Ingest, Inlet};
 use bind::Bound;
 use ending::Ending;
 use metlog_formats::{Socket, Transport};
+use metlog_net::PortTls;
 use std::sync::{Arc, Once};
 use std::thread::JoinHandle;
-use tls::PortTls;
 
 /// A bound socket.
 #[derive(Debug)]

@@ -1,8 +1,7 @@
 //! Describes a protocol's server, such as OTLP's or Zipkin's, for the list `SERVERS`, and passes connections to it.
-use super::connections::{Limits, ServeStream, serve, serve_streams};
 use super::submit::Submit;
-use super::tls::Tls;
 use axum::Router;
+use metlog_net::{Limits, ServeStream, Tls, serve, serve_streams};
 use metlog_runtime::budget::Budget;
 use tokio::net::TcpListener;
 

@@ -13,13 +13,12 @@
 //!
 //! A thread checks both flags *before* it reads. Only a read that began after the signal proves, by finding nothing,
 //! that no earlier input is left.
-use super::connections::{Limits, TurnedAway};
 use super::ending::Ending;
 use super::submit::TOO_LONG;
 use super::syslog::Collector;
-use super::tls::Tls;
 use crate::pipeline::{Ingest, IngestOutcome, Inlet, Source, Trust};
 use metlog_formats::syslog::{Flow, Frame, Framer};
+use metlog_net::{Limits, Tls, TurnedAway};
 use metlog_runtime::budget::{Reservation, Use};
 use parking_lot::Mutex;
 use socket2::Socket;

@@ -1,7 +1,8 @@
 //! TLS on all the listener's TCP addresses: every protocol is served over it, and nothing is accepted without it.
 use super::*;
 use metlog_listener::SERVERS;
-use metlog_listener::config::{Serve, TlsConfig};
+use metlog_listener::config::Serve;
+use metlog_net::TlsConfig;
 use rcgen::{CertifiedKey, KeyPair};
 use std::io::{Read, Write};
 use std::net::TcpStream;

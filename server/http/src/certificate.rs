@@ -1,6 +1,6 @@
 //! Reads the validity period of a served TLS certificate, and reports a certificate that has expired or is about to.
 use chrono::{DateTime, NaiveDateTime, TimeDelta, Utc};
-use metlog_listener::Tls;
+use metlog_net::Tls;
 use metlog_runtime::exposition::Exposition;
 use yasna::tags::TAG_UTCTIME;
 

@@ -13,8 +13,9 @@ use futures::FutureExt;
 use futures::future::pending;
 use futures::stream::BoxStream;
 use metlog_fleet::{Announcer, Config, Fleet, Local, Member, Profile};
-use metlog_listener::{Limits, Listener, Tls};
+use metlog_listener::Listener;
 use metlog_model::fleet::Report;
+use metlog_net::{Limits, Tls};
 use metlog_read::Permissions;
 use metlog_read::peers::Peers;
 use metlog_runtime::budget::Budget;
@@ -56,7 +57,7 @@ impl PeerPort {
             return Err(unusable("a listener needs `certificate` and `key` as well".to_owned()));
         }
         let failed = |source| BindError::Address { key: KEY, address: config.listen, source };
-        let socket = metlog_listener::listen_tcp(config.listen).and_then(TcpListener::from_std).map_err(failed)?;
+        let socket = metlog_net::listen_tcp(config.listen).and_then(TcpListener::from_std).map_err(failed)?;
         let address = metlog_fleet::reachable_address(config, socket.local_addr().map_err(failed)?)?;
         if tls.is_none() && !address.ip().to_canonical().is_loopback() {
             tracing::warn!("peers read rows from {address} unencrypted: configure [fleet.tls]");
@@ -82,7 +83,7 @@ impl PeerPort {
 
     /// Serves `routes` for as long as the runtime lives. The routes must authenticate their callers themselves.
     pub fn serve(self, routes: Router, budget: Budget) {
-        tokio::spawn(metlog_listener::serve_grpc(self.socket, routes, KEY, Limits::default(), budget, self.tls));
+        tokio::spawn(metlog_net::serve_grpc(self.socket, routes, KEY, Limits::default(), budget, self.tls));
     }
 
     /// Serves a listener's unstored rows for as long as the runtime lives, and announces the listener as `name`.
@@ -120,7 +121,7 @@ impl PeerPort {
             Some(_) => routes(true),
             None => open_until(is_protected, routes(false), routes(true)),
         };
-        tokio::spawn(metlog_listener::serve_grpc(self.socket, routes, KEY, Limits::default(), budget, self.tls));
+        tokio::spawn(metlog_net::serve_grpc(self.socket, routes, KEY, Limits::default(), budget, self.tls));
         let announcer = Announcer::start(Arc::clone(&member), warehouse, &self.config).await;
         (member, announcer)
     }

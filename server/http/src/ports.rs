@@ -10,7 +10,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use axum::{Extension, Router};
 use futures::future::{BoxFuture, FutureExt, Shared};
-use metlog_listener::{Limits, Tls};
+use metlog_net::{Limits, Tls};
 use metlog_runtime::boxed;
 use metlog_runtime::budget::Budget;
 use std::net::SocketAddr;
@@ -174,13 +174,13 @@ impl Ports {
                 routes = sub_path.serve(routes);
             }
             let limits = Limits::default();
-            servers.spawn(metlog_listener::serve(socket, routes, HTTP_KEY, limits, budget.clone(), tls.clone()));
+            servers.spawn(metlog_net::serve(socket, routes, HTTP_KEY, limits, budget.clone(), tls.clone()));
         }
         let Some(flight) = flight else { return servers };
         for (address, socket) in self.flight {
             let routes = guarded(flight, address);
             let limits = Limits::default();
-            servers.spawn(metlog_listener::serve_grpc(socket, routes, FLIGHT_KEY, limits, budget.clone(), tls.clone()));
+            servers.spawn(metlog_net::serve_grpc(socket, routes, FLIGHT_KEY, limits, budget.clone(), tls.clone()));
         }
         servers
     }
@@ -227,7 +227,7 @@ async fn bind(key: &'static str, addresses: &[SocketAddr]) -> Result<Vec<(Socket
     let mut bound = Vec::new();
     for &address in addresses {
         let failed = |source| BindError::Address { key, address, source };
-        let listener = metlog_listener::listen_tcp(address).and_then(TcpListener::from_std).map_err(failed)?;
+        let listener = metlog_net::listen_tcp(address).and_then(TcpListener::from_std).map_err(failed)?;
         bound.push((listener.local_addr().map_err(failed)?, listener));
     }
     Ok(bound)

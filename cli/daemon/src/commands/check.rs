@@ -8,8 +8,9 @@ use crate::output::plural::counted;
 use crate::startup::{fleet, sinks};
 use metlog_formats::Socket;
 use metlog_http::certificate::Validity;
+use metlog_listener::SERVERS;
 use metlog_listener::config::At;
-use metlog_listener::{SERVERS, Tls};
+use metlog_net::Tls;
 use metlog_sink::probe::probe_all;
 use metlog_store::Store;
 

@@ -63,7 +63,7 @@ pub fn ship(options: &ReplayOptions, state: &Path) -> Result<Shipped, Failure> {
     let follow = options.follow;
     let encoding = options.template.encoding.unwrap_or_default();
     let inputs = vec![files::Input { paths, exclude: Vec::new(), encoding, parse: parse_options(options) }];
-    let open_max = metlog_listener::raise_descriptor_limit() / DESCRIPTOR_FRACTION;
+    let open_max = metlog_net::raise_descriptor_limit() / DESCRIPTOR_FRACTION;
     let files = files::Options { inputs, excluded: Vec::new(), follow, open_max };
     let mut shipper = Shipper::open(state, files, origin).map_err(failure)?;
     shipper.follower.set_services([options.service.clone()]);

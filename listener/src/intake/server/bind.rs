@@ -49,7 +49,7 @@ pub fn in_use(key: &str, address: SocketAddr) -> String {
 }
 
 fn listen(address: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
-    let listener = TcpListener::from_std(crate::intake::bind::listen_tcp(address)?)?;
+    let listener = TcpListener::from_std(metlog_net::listen_tcp(address)?)?;
     let address = listener.local_addr()?;
     Ok((listener, address))
 }

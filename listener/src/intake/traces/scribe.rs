@@ -6,7 +6,6 @@
 //! which is journaled as it is.
 use super::{REQUEST_BYTES_MAX, RequestFormat, Unreadable, take};
 use crate::intake::body::Body;
-use crate::intake::connections::Stream;
 use crate::intake::failure::{Failure, Reasons, Unavailable};
 use crate::intake::inflate::Encoding;
 use crate::intake::service::{Server, Service};
@@ -16,6 +15,7 @@ use futures::FutureExt;
 use metlog_formats::scribe;
 use metlog_formats::thrift::write::{Writer, call, code};
 use metlog_formats::thrift::{Binary, Call, Error, FieldType, Protocol};
+use metlog_net::Stream;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;

@@ -105,7 +105,7 @@ async fn stopped_listeners_count_against_no_limit() {
 #[tokio::test(flavor = "multi_thread")]
 async fn large_fleet_is_read_once_and_queried_whole() {
     let count = std::env::var("METLOG_FLEET_LISTENERS").map_or(100, |count| count.parse().unwrap());
-    metlog_listener::raise_descriptor_limit();
+    metlog_net::raise_descriptor_limit();
     let warehouse = remote();
     let mut expected = Vec::new();
     for number in 0..count {

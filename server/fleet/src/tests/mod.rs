@@ -16,13 +16,13 @@ use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 use metlog_engine::peers::Peers;
 use metlog_engine::{ColdSegment, Decoder, Engine, Hot, HotRows, Permissions};
-use metlog_listener::{Limits, Tls};
 use metlog_model::fleet::{Report, State};
 use metlog_model::rows::MessageRows;
 use metlog_model::status::{Ledger, SenderRow};
 use metlog_model::table::{Table, TableMap};
 use metlog_model::time::HOUR;
 use metlog_model::wire::Message;
+use metlog_net::{Limits, Tls};
 use metlog_runtime::budget::Budget;
 use metlog_sink::parquet::Parquet;
 use metlog_sink::{Batch, Sink};
@@ -245,7 +245,7 @@ impl Warehouse {
         let socket = TcpListener::bind(config.listen).await.unwrap();
         let member = Member::new(fake.name.clone(), socket.local_addr().unwrap(), fake.clone());
         let routes = router(Arc::clone(&member), &config, is_protected, decoder(), Budget::default());
-        tokio::spawn(metlog_listener::serve_grpc(socket, routes, "test", Limits::default(), Budget::default(), tls));
+        tokio::spawn(metlog_net::serve_grpc(socket, routes, "test", Limits::default(), Budget::default(), tls));
         let announcer = Some(Announcer::start(Arc::clone(&member), self.store.clone(), &config).await);
         // On a loaded machine, the first announcement may come after `Announcer::start` has stopped waiting.
         while self.announcement(&fake.name).await["instance"] != member.instance {

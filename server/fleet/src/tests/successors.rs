@@ -27,7 +27,7 @@ fn bearer() -> String {
 
 fn serve(socket: TcpListener, routes: Router) -> JoinHandle<()> {
     tokio::spawn(async {
-        metlog_listener::serve_grpc(socket, routes, "test", Limits::default(), Budget::default(), None).await;
+        metlog_net::serve_grpc(socket, routes, "test", Limits::default(), Budget::default(), None).await;
     })
 }
 

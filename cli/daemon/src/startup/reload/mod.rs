@@ -23,7 +23,7 @@ use crate::output::logs;
 use credentials::Credentials;
 use metlog_http::certificate::Validity;
 use metlog_http::reload::{NotReloaded, Pending, Reload, Reloaded};
-use metlog_listener::Tls;
+use metlog_net::Tls;
 use metlog_store::secret::redact;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;

@@ -81,7 +81,8 @@ impl Default for Limits {
     }
 }
 
-pub(crate) fn descriptor_limit() -> usize {
+/// How many files and sockets this process may have open.
+pub fn descriptor_limit() -> usize {
     getrlimit(Resource::RLIMIT_NOFILE)
         .map_or(DESCRIPTORS_ASSUMED, |(soft, _)| usize::try_from(soft).unwrap_or(usize::MAX))
 }
@@ -379,7 +380,7 @@ where
 
 /// The timeout for a request's body. Every request has one as an extension.
 #[derive(Debug, Clone)]
-pub(crate) struct BodyLimit {
+pub struct BodyLimit {
     time: Duration,
     /// Set by a handler through `only_stalling`, and read by the request's [`TimedBody`].
     restarts_on_data: Arc<AtomicBool>,
@@ -388,7 +389,7 @@ pub(crate) struct BodyLimit {
 impl BodyLimit {
     /// Applies the timeout only to stalls, so the body may take any time as long as it keeps arriving. Use this only
     /// for an authenticated client.
-    pub(crate) fn only_stalling(&self) {
+    pub fn only_stalling(&self) {
         self.restarts_on_data.store(true, Ordering::Relaxed);
     }
 }

@@ -86,12 +86,12 @@ fn take(kind: Type, matches: impl Fn(&Inherited) -> bool) -> impl Iterator<Item 
 }
 
 /// The inherited sockets with this address. With `ReusePort=`, there can be several.
-pub(super) fn at(kind: Type, address: SocketAddr) -> impl Iterator<Item = io::Result<Socket>> {
+pub fn at(kind: Type, address: SocketAddr) -> impl Iterator<Item = io::Result<Socket>> {
     take(kind, move |inherited| inherited.is_bound_to(address))
 }
 
 /// If `address` is a wildcard address, the inherited UDP sockets that have its port on a single interface.
-pub(super) fn within(address: SocketAddr) -> impl Iterator<Item = io::Result<Socket>> {
+pub fn within(address: SocketAddr) -> impl Iterator<Item = io::Result<Socket>> {
     let covers = move |bound: SocketAddr| {
         address.ip().is_unspecified() && bound.port() == address.port() && bound.is_ipv4() == address.is_ipv4()
     };
@@ -99,7 +99,7 @@ pub(super) fn within(address: SocketAddr) -> impl Iterator<Item = io::Result<Soc
 }
 
 /// The inherited socket at this path, after resolving symbolic links: `/var/run` is `/run`.
-pub(super) fn at_path(kind: Type, path: &Path) -> io::Result<Option<Socket>> {
+pub fn at_path(kind: Type, path: &Path) -> io::Result<Option<Socket>> {
     let Ok(path) = path.canonicalize() else { return Ok(None) };
     let is_same_path = |bound: &Path| bound.canonicalize().is_ok_and(|bound| bound == path);
     take(kind, |inherited| inherited.address.as_pathname().is_some_and(is_same_path)).next().transpose()
@@ -113,7 +113,7 @@ pub fn outlives_process(address: SocketAddr) -> bool {
 
 /// After an "address in use" error, logs the inherited sockets of the same kind and port. The error alone would
 /// mislead, since the process that holds the port is this one.
-pub(super) fn explain(error: &io::Error, kind: Type, address: SocketAddr) {
+pub fn explain(error: &io::Error, kind: Type, address: SocketAddr) {
     if error.kind() != io::ErrorKind::AddrInUse {
         return;
     }

@@ -1,5 +1,4 @@
 //! TLS for the served addresses: one certificate, reloaded when its file changes.
-use crate::config::TlsConfig;
 use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,8 +20,20 @@ pub(super) const HTTP2_ALPN: &[u8] = b"h2";
 /// How often the files are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The certificate for the TCP addresses.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TlsConfig {
+    /// A PEM file with the certificate, followed by its chain.
+    pub certificate: PathBuf,
+    /// A PEM file with the certificate's private key.
+    pub key: PathBuf,
+    /// The `[listener]` keys whose addresses do not use TLS.
+    pub plain: Vec<String>,
+}
+
 /// Why a certificate cannot be used.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the fields")]
 pub enum TlsError {
     /// A file cannot be read, or is not the expected PEM.
     #[error("{}: {cause}", file.display())]
@@ -67,7 +78,7 @@ impl std::fmt::Debug for Renewal {
 }
 
 /// A blocking TLS stream.
-pub(super) type Blocking<S> = StreamOwned<ServerConnection, S>;
+pub type Blocking<S> = StreamOwned<ServerConnection, S>;
 
 /// The TLS setup for each of a listener's ports.
 #[derive(Debug, Clone, Default)]
@@ -153,7 +164,7 @@ impl Tls {
     ///
     /// # Errors
     /// If the configuration is faulty.
-    pub(super) fn blocking<S: io::Read + io::Write>(&self, stream: S) -> io::Result<Blocking<S>> {
+    pub fn blocking<S: io::Read + io::Write>(&self, stream: S) -> io::Result<Blocking<S>> {
         let connection = ServerConnection::new(Arc::clone(&self.lines_config)).map_err(io::Error::other)?;
         Ok(StreamOwned::new(connection, stream))
     }
