@@ -58,7 +58,7 @@ pub fn start(options: &LogOptions) -> Result<(), InvalidFilter> {
     let typed = std::env::var(VARIABLE).unwrap_or_default();
     let directives =
         if typed.is_empty() { format!("{},{END_TARGET}=info", default_directives(options.verbose)) } else { typed };
-    let (filter, started) = match EnvFilter::try_new(format!("{},{SAID}=info", with_inner_crates(&directives))) {
+    let (filter, started) = match EnvFilter::try_new(format!("{},{SAID}=info", with_listener_crates(&directives))) {
         Ok(filter) => (filter, Ok(())),
         Err(cause) => {
             let refused = InvalidFilter { directives, cause };
@@ -95,20 +95,14 @@ pub fn say_failure(text: &str) {
     }
 }
 
-/// Some crates only re-export others. For each filter directive that names such a crate, adds the same directive for
-/// the inner crates. For example, `metlog_warehouse=debug` gains `metlog_catalog=debug` and `metlog_compactor=debug`.
-fn with_inner_crates(directives: &str) -> String {
-    let facades: [(&str, &[&str]); 3] = [
-        ("metlog_query", &["metlog_engine", "metlog_graphite", "metlog_traces"]),
-        ("metlog_schemas", &["metlog_formats", "metlog_model"]),
-        ("metlog_warehouse", &["metlog_catalog", "metlog_compactor"]),
-    ];
-    let mut all = vec![directives.to_owned()];
-    for (facade, inner) in facades {
-        for rest in directives.split(',').filter_map(|directive| directive.strip_prefix(facade)) {
-            all.extend(inner.iter().map(|name| format!("{name}{rest}")));
-        }
+/// Repeats each directive for `metlog_listener` for the crates that do a part of the listener's work. The directives as
+/// typed come last, so that one which names such a crate wins.
+fn with_listener_crates(directives: &str) -> String {
+    let mut all = Vec::new();
+    for rest in directives.split(',').filter_map(|directive| directive.strip_prefix("metlog_listener")) {
+        all.extend(["metlog_rules", "metlog_net"].map(|name| format!("{name}{rest}")));
     }
+    all.push(directives.to_owned());
     all.join(",")
 }
 
@@ -119,5 +113,17 @@ fn default_directives(verbose: u8) -> &'static str {
         1 => "warn,metlog=info",
         2 => "warn,metlog=debug",
         _ => "debug",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_listeners_target_covers_rules_and_connections() {
+        let expanded = with_listener_crates("warn,metlog_listener=debug");
+        assert_eq!(expanded, "metlog_rules=debug,metlog_net=debug,warn,metlog_listener=debug");
+        assert_eq!(with_listener_crates("metlog_sink=debug"), "metlog_sink=debug");
     }
 }
