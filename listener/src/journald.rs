@@ -157,7 +157,6 @@ impl Journald {
     fn read_new_entries(&mut self) -> Option<u32> {
         let bytes_max = files::record_bytes(&self.pipeline);
         let mut files = 0;
-        self.reader.mark_headers(self.pipeline.ingest.admission.current().rules.needs_headers);
         self.reader.scan(Instant::now());
         while let Some(Unread { file, cursor, .. }) = self.reader.next_file() {
             let mut command = Command::new("journalctl");

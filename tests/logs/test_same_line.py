@@ -153,7 +153,7 @@ def test_rules_see_the_fields_and_the_level_before_the_journal(start_metlog, tmp
     draw = random.Random(0)
     lines = [draw_line(draw, f"line{number}") for number in range(LINES)]
     rules = '[[privacy.rules]]\nfields = "email"\naction = "mask"\n'
-    rules += '[[rules]]\nwhere = "severity=debug or fields.cart=7"\ndrop = true\nsees_syslog_text = true\n'
+    rules += '[[rules]]\nwhere = "severity=debug or fields.cart=7"\ndrop = true\n'
     routes = Routes(start_metlog, tmp_path, tmp_path_factory.mktemp("unix") / "s", is_tls=False, extra=rules)
     routes.send(draw, lines)
     expected = {

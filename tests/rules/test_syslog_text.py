@@ -1,4 +1,4 @@
-"""A rule drops a message of syslog or journald by what its text says only if the rule asks for that."""
+"""A rule sees the whole row of a message of syslog or journald: what its header says, and what its text says."""
 
 import socket
 import subprocess
@@ -10,10 +10,10 @@ from metlog_process import all_stored, free_port, until
 ROUTES = ["udp", "tcp", "journald"]
 SECRET = "ann@example.org"
 RULES = [
-    'where = "severity>info"\ndrop = true\n{setting}',
-    'where = "fields.path=/health"\ndrop = true\n{setting}',
+    'where = "severity>info"\ndrop = true\n',
+    'where = "fields.path=/health"\ndrop = true\n',
     'where = "fields.cart=7"\nlogger = "noise"\n',
-    'where = "logger=noise"\ndrop = true\n{setting}',
+    'where = "logger=noise"\ndrop = true\n',
 ]
 # Each message's priority and text.
 KEPT = [(6, "plain"), (6, "ERROR refused"), (6, "level=info msg=page path=/shop")]
@@ -26,10 +26,10 @@ BY_TEXT = [
 ]
 
 
-def start(start_metlog, directory, setting="", extra=""):
+def start(start_metlog, directory, extra=""):
     """Returns a server, and a function that sends it messages by every route and returns the rows."""
     udp, tcp = free_port(socket.SOCK_DGRAM), free_port()
-    rules = "".join(f"[[rules]]\n{rule.format(setting=setting)}" for rule in RULES)
+    rules = "".join(f"[[rules]]\n{rule}" for rule in RULES)
     metlog = start_metlog(
         listener=f'syslog = "127.0.0.1:{udp}"\nsyslog_tcp = "127.0.0.1:{tcp}"\n',
         extra=f'[listener.journald]\ndirectory = "{directory}"\n{rules}{extra}',
@@ -70,45 +70,21 @@ def by_every_route(messages):
     )
 
 
-def warnings(metlog):
-    """What `check` and `status` say."""
-    check = subprocess.run([metlog.binary, "check", "--config", metlog.config], capture_output=True, text=True)
-    assert check.returncode == 0, check.stderr
-    return [check.stdout + check.stderr, " ".join(metlog.health().get("warnings", []))]
-
-
-def test_by_default_only_what_a_header_selects_is_dropped(start_metlog, tmp_path):
-    _, send = start(start_metlog, tmp_path)
-    assert found(send(KEPT + BY_HEADER + BY_TEXT)) == by_every_route(KEPT + BY_TEXT)
+def test_a_rule_drops_by_the_header_and_by_the_text(start_metlog, tmp_path):
+    metlog, send = start(start_metlog, tmp_path)
+    assert found(send(KEPT + BY_HEADER + BY_TEXT)) == by_every_route(KEPT)
+    assert metlog.ledger()["filtered"] == len(BY_HEADER + BY_TEXT) * len(ROUTES)
 
 
 @pytest.mark.parametrize("has_privacy", [False, True])
-def test_a_spared_row_has_what_its_text_says_and_the_setting_is_named(start_metlog, tmp_path, has_privacy):
+def test_a_kept_row_has_what_its_text_says(start_metlog, tmp_path, has_privacy):
     privacy = '[[privacy.rules]]\nfields = "email"\naction = "mask"\n' if has_privacy else ""
-    metlog, send = start(start_metlog, tmp_path, extra=privacy)
+    _, send = start(start_metlog, tmp_path, extra=privacy)
     texts = [f"level=debug msg=mail email={SECRET} path=/health", f"level=warn msg=mail email={SECRET} path=/shop"]
     rows = send([(6, texts[0]), (6, texts[1]), (7, texts[1])])
     email = "***" if has_privacy else SECRET
-    expected = [(7, {"email": email, "path": "/health"}), (4, {"email": email, "path": "/shop"})]
     for route in ROUTES:
-        own = sorted((row for row in rows if row["hostname"] == route), key=lambda row: -row["severity"])
+        own = [row for row in rows if row["hostname"] == route]
         of_route = {"_BOOT_ID": "a" * 32, "_TRANSPORT": "syslog"} if route == "journald" else {"facility": "user"}
-        assert [(row["severity"], row["fields"]) for row in own] == [(level, it | of_route) for level, it in expected]
+        assert [(row["severity"], row["fields"]) for row in own] == [(4, {"email": email, "path": "/shop"} | of_route)]
         assert all(f"email={email} " in row["payload"] for row in own)
-    assert [text.count("sees_syslog_text = true") for text in warnings(metlog)] == [3, 3]
-
-
-def test_with_the_setting_the_text_selects_too(start_metlog, tmp_path):
-    metlog, send = start(start_metlog, tmp_path, setting="sees_syslog_text = true\n")
-    assert found(send(KEPT + BY_HEADER + BY_TEXT)) == by_every_route(KEPT)
-    assert not any("sees_syslog_text" in text for text in warnings(metlog))
-
-
-@pytest.mark.parametrize(
-    ("where", "has_syslog", "warns"),
-    [("severity>info", False, False), ("logger=cron", True, False), ("service=shop", True, True)],
-)
-def test_a_warning_needs_such_a_rule_and_such_an_input(start_metlog, where, has_syslog, warns):
-    listener = f'syslog_tcp = "127.0.0.1:{free_port()}"\n' if has_syslog else ""
-    metlog = start_metlog(listener=listener, extra=f'[[rules]]\nwhere = "{where}"\ndrop = true\n')
-    assert ["sees_syslog_text" in text for text in warnings(metlog)] == [warns, warns]

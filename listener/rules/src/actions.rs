@@ -10,7 +10,7 @@
 //!
 //! Privacy rules have run before these rules, and cover the data that they hide. A field that a rule writes may have a
 //! covered key, so the privacy rules are applied to such fields again.
-use super::{Rule, Rules, TimeField, headers, joined};
+use super::{Rule, Rules, TimeField, joined};
 use crate::privacy::{Former, LINE_TYPE, Scope, Written};
 use metlog_filter::row::{Row, RowFilter};
 use metlog_filter::service;
@@ -33,8 +33,8 @@ pub(super) enum Verdict<'r> {
     Covered(Box<Message>),
     /// This rule has dropped the row.
     Dropped(&'r Rule),
-    /// A privacy rule has refused the row, for this reason.
-    Refused(&'static str),
+    /// A privacy rule has rejected the row, for this reason.
+    Rejected(&'static str),
 }
 
 /// What one rule's filter decides about a row.
@@ -52,29 +52,10 @@ impl Rules {
     /// Applies the rules for messages to a row, and calls `selected` with each rule that selects the row. `is_from_log`
     /// is true if the listener made the row from lines of a log.
     #[inline]
-    pub(super) fn judge<'r: 'a, 'a>(
+    pub(super) fn evaluate<'r: 'a, 'a>(
         &'r self,
         row: &mut Row<'a>,
         is_from_log: bool,
-        selected: impl FnMut(&Rule),
-    ) -> Verdict<'r> {
-        let by_header = if self.needs_headers { headers::take_mark(row) } else { None };
-        let Some(mut by_header) = by_header else { return self.apply_all(row, is_from_log, false, selected) };
-        let is_spared = !matches!(self.apply_all(&mut by_header, is_from_log, false, |_| ()), Verdict::Dropped(_));
-        match self.apply_all(row, is_from_log, is_spared, selected) {
-            // The row has lost its mark.
-            Verdict::Unchanged => Verdict::Changed,
-            verdict => verdict,
-        }
-    }
-
-    /// Does the work of [`Rules::judge`]. If the row `is_spared`, only rules that see syslog's text may drop it.
-    #[inline]
-    fn apply_all<'r: 'a, 'a>(
-        &'r self,
-        row: &mut Row<'a>,
-        is_from_log: bool,
-        is_spared: bool,
         mut selected: impl FnMut(&Rule),
     ) -> Verdict<'r> {
         let mut verdict = Verdict::Unchanged;
@@ -88,10 +69,8 @@ impl Rules {
         // text. Lines that a shipper has joined are recognised by their type. A syslog socket's message is journaled
         // like a line, but is a client's own.
         let may_be_joined = (is_from_log && row.env_version != "syslog") || row.r#type == LINE_TYPE;
+
         for (filter, rule) in &self.message_rules {
-            if is_spared && rule.drops && !rule.sees_syslog_text {
-                continue;
-            }
             let decide = |seen: &Row<'_>| rule.decide(filter, seen, is_cut_down, may_be_joined);
             // Once privacy rules have rewritten the row, a filter must see the rewritten message.
             let decision = match &verdict {
@@ -105,10 +84,12 @@ impl Rules {
             if decision == Decision::Skip {
                 continue;
             }
+
             selected(rule);
             if decision == Decision::Drop {
                 return Verdict::Dropped(rule);
             }
+
             // The decision is to change the row. For a dropping rule, that means to keep only what it spares.
             if rule.drops {
                 joined::keep_spared_part(row, filter);
@@ -127,15 +108,17 @@ impl Rules {
                 verdict = Verdict::Changed;
                 continue;
             }
+
             // Apply the privacy rules of both the former and the current logger to all fields written so far. The row
             // keeps its uncovered values, and the covered message is rebuilt from the row after each rule.
             let former_service = service::rules().of_message(former.logger, former.service);
             let scope = Scope { types: &[row.r#type], loggers: &[former.logger, former_service, row.logger] };
             match self.privacy.cover(row, &written, scope, &mut []) {
                 Ok(message) => verdict = Verdict::Covered(Box::new(message)),
-                Err(reason) => return Verdict::Refused(reason),
+                Err(reason) => return Verdict::Rejected(reason),
             }
         }
+
         if matches!(verdict, Verdict::Unchanged) || self.privacy.is_empty() {
             return verdict;
         }
@@ -153,7 +136,7 @@ impl Rules {
         let mut message = if let Verdict::Covered(message) = verdict { message } else { Box::new(row.to_message()) };
         match self.privacy.cover_moved(&mut message, row, former) {
             Ok(()) => Verdict::Covered(message),
-            Err(reason) => Verdict::Refused(reason),
+            Err(reason) => Verdict::Rejected(reason),
         }
     }
 }
@@ -187,7 +170,9 @@ impl Rule {
             on_write(field);
             is_changed = true;
         };
+
         self.extract_fields(row, is_message, &mut write);
+
         // Remove all renamed fields before writing any, so that two keys can be swapped.
         let mut renamed = Vec::new();
         for (former, key) in &self.rename {
@@ -198,6 +183,7 @@ impl Rule {
         for field in renamed {
             write(row, field);
         }
+
         // A configured value is taken from no text of the row, so its source is empty.
         for (key, value) in &self.set {
             write(row, Written { key, value, source_key: None, source: "" });
@@ -205,6 +191,7 @@ impl Rule {
         if is_message && let Some(name) = &self.service {
             write(row, Written { key: service::FIELD, value: name, source_key: None, source: "" });
         }
+
         is_changed |= self.set_columns(row);
         for key in &self.remove {
             is_changed |= remove(row, key);

@@ -6,10 +6,8 @@
 //!
 //! `actions` changes a single row. `rewriter` takes a batch of datagrams through all rules, using `messages` and
 //! `spans` for the two tables. `joined` keeps exceptions when a rule drops the line that they were joined to.
-//! `headers` keeps the messages of syslog that only their text would get dropped.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 mod actions;
-mod headers;
 mod joined;
 mod messages;
 pub mod privacy;
@@ -18,7 +16,6 @@ mod spans;
 #[cfg(test)]
 mod tests;
 
-pub use headers::blind_to_syslog_text;
 pub use rewriter::{Buffers, Rewriter, Rewritten};
 
 use actions::Verdict;
@@ -55,8 +52,6 @@ pub struct Rule {
     pub filter: Filter,
     /// True if the selected rows are dropped and counted as filtered. No other action is then applied.
     pub drops: bool,
-    /// True if the rule also drops a message of syslog or journald that only a level or a field in its text selects.
-    pub sees_syslog_text: bool,
     /// A pattern whose named groups become fields. In a message, a group `severity` that holds a valid severity sets
     /// the severity instead.
     pub extract: Option<Regex>,
@@ -103,7 +98,6 @@ impl Rule {
             name,
             filter,
             drops: false,
-            sees_syslog_text: false,
             extract: None,
             extract_from: None,
             rename: Vec::new(),
@@ -125,8 +119,6 @@ pub struct Rules {
     /// The privacy rules, which run first.
     pub privacy: Arc<privacy::Rules>,
     message_rules: Vec<(RowFilter, Rule)>,
-    /// True if parsers must mark what the header of a syslog message has given: see `headers`.
-    pub needs_headers: bool,
     /// The rules for spans, each with the privacy rules for the service that the rule sets.
     span_rules: Vec<(Rule, privacy::Rules)>,
     fields: Fields,
@@ -151,16 +143,17 @@ impl Rules {
         let mut rules = Rules {
             privacy: Arc::new(privacy::Rules::new(privacy.to_vec())),
             message_rules: Vec::new(),
-            needs_headers: !blind_to_syslog_text(&settings.rules).is_empty(),
             span_rules: Vec::new(),
             fields: Fields::new(),
             input_fields: BTreeMap::new(),
         };
+
         rules.fields = rules.with_listener_fields(&settings.fields);
         for (input, fields) in &settings.input_fields {
             let fields = rules.with_listener_fields(fields);
             rules.input_fields.insert(input.clone(), fields);
         }
+
         for rule in settings.rules.iter().cloned() {
             // Only a filter of messages can become a `RowFilter`. Any other rule is for spans.
             if let Some(filter) = RowFilter::new(&rule.filter) {
@@ -242,11 +235,11 @@ impl Rules {
         let mut row = Row { constants: &constants, received_at, ..Row::from_message(&message) };
         let stored = |message| with_constants(message, &constants);
         let is_from_log = true;
-        match self.judge(&mut row, is_from_log, |rule| trial.selected_by.push(rule.name.clone())) {
+        match self.evaluate(&mut row, is_from_log, |rule| trial.selected_by.push(rule.name.clone())) {
             Verdict::Unchanged | Verdict::Changed => trial.stored = Some(stored(row.to_message())),
             Verdict::Covered(message) => trial.stored = Some(stored(*message)),
             Verdict::Dropped(_) => (),
-            Verdict::Refused(reason) => trial.rejection = Some(reason),
+            Verdict::Rejected(reason) => trial.rejection = Some(reason),
         }
         trial
     }

@@ -9,7 +9,6 @@
 //! The result is a `Rewritten`: `kept` has the datagrams to journal, `rejected` counts the refused messages by reason,
 //! and `is_taken` says that the input counts as accepted even if rules have dropped all of it.
 use super::actions::Verdict;
-use super::headers;
 use super::rewriter::{Rewriter, Rewritten};
 use arrow::array::{Array, AsArray, MapArray, RecordBatch};
 use arrow::datatypes::{Int32Type, Int64Type, TimestampMicrosecondType};
@@ -55,7 +54,7 @@ impl<'r> Rewriter<'r> {
             fill(&mut row, &view, &[]);
             let origin = (header.hostname, i64::from(header.pid));
             let is_from_log = code == streams::CODE;
-            let outcome = match rules.judge(&mut row, is_from_log, |_| ()) {
+            let outcome = match rules.evaluate(&mut row, is_from_log, |_| ()) {
                 Verdict::Unchanged => return,
                 Verdict::Changed => push_replacement(splice, &row, origin, header.opened_at),
                 Verdict::Covered(message) => {
@@ -65,7 +64,7 @@ impl<'r> Rewriter<'r> {
                     self.count_dropped(rule);
                     Ok(())
                 }
-                Verdict::Refused(reason) => Err(reason),
+                Verdict::Rejected(reason) => Err(reason),
             };
             // Remove the original frame. Any replacement has been added above.
             splice.cut();
@@ -84,8 +83,7 @@ impl<'r> Rewriter<'r> {
         let first_match = reader.messages().position(|message| {
             message.is_ok_and(|(view, stream)| {
                 fill(&mut row, &view, &reader.streams[stream]);
-                (self.rules.needs_headers && headers::has_mark(&row))
-                    || self.rules.message_rules.iter().any(|(filter, _)| filter.matches(&row))
+                self.rules.message_rules.iter().any(|(filter, _)| filter.matches(&row))
             })
         })?;
         let mut output = Output::new(datagram.len(), reader.wire.header.hostname, reader.streams.len());
@@ -158,7 +156,7 @@ impl<'r> Rewriter<'r> {
     where
         'r: 'a,
     {
-        match self.rules.judge(row, is_from_log, |_| ()) {
+        match self.rules.evaluate(row, is_from_log, |_| ()) {
             Verdict::Unchanged | Verdict::Changed => {
                 // A rule that changes the shared fields copies them first.
                 let is_stream_unchanged = matches!(row.shared, Cow::Borrowed(_));
@@ -174,7 +172,7 @@ impl<'r> Rewriter<'r> {
                 output.push(&covered, None);
             }
             Verdict::Dropped(rule) => self.count_dropped(rule),
-            Verdict::Refused(reason) => output.rewritten.rejected.push((reason, 1)),
+            Verdict::Rejected(reason) => output.rewritten.rejected.push((reason, 1)),
         }
     }
 }

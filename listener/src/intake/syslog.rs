@@ -25,10 +25,6 @@ impl Collector {
 
     /// Adds a message that arrived at `now`, in µs since 1970 UTC. Counts it in `ingest` if it is empty, or has no time.
     pub fn push(&mut self, message: &[u8], source: Source, now: i64, ingest: &Ingest) {
-        // A reload may change the rules between batches.
-        if self.bulk.bytes() == 0 {
-            self.parser.marks_headers = ingest.admission.current().rules.needs_headers;
-        }
         let Some((record, has_time)) = self.parser.parse(message, self.senders.name(source), now) else {
             return ingest.reject("empty", 1, source, b"");
         };

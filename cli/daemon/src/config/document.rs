@@ -9,7 +9,7 @@ pub use metlog_document::{Document, Section};
 pub use secrets::for_each_text;
 pub use settings::Settings;
 
-use super::expand;
+use super::{expand, removed};
 use metlog_document::Problem;
 use metlog_store::secret::redact;
 use std::fmt;
@@ -65,6 +65,7 @@ pub fn parse<'t>(file: &str, text: &'t str) -> Result<Document<'t>, ConfigError>
 pub fn finish(file: &str, document: &Document<'_>) -> Result<(), ConfigError> {
     let mut problems = document.take_problems();
     for problem in &mut problems {
+        removed::explain(problem);
         problem.key = redact(&problem.key);
         problem.message = redact(&problem.message);
     }

@@ -22,6 +22,7 @@ mod mesh;
 mod privacy;
 mod program;
 mod query;
+mod removed;
 mod rules;
 mod sampling;
 pub(crate) mod scrape;
@@ -346,7 +347,6 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     intake.rules.rules = rules::read(&mut root);
     let (privacy, mut reach_warnings) = privacy::read(&mut root, !intake.gateway_tokens.is_empty());
     listener.privacy = privacy;
-    reach_warnings.extend(rules::syslog_text_warnings(&listener, &intake));
     let services = services::read(&mut root);
     let warehouse = warehouse::read(&mut root, sinks.parquet.merged_compression_level, &services, &mut reach_warnings);
     let (mut access, groups) = access::read(&mut root, defaults.insecure);

@@ -1,7 +1,7 @@
 //! Turns journal entries into messages, and filters them by unit and priority. `journalctl` cannot do the filtering: it
 //! expands a pattern of units only once, at its start, and does not know the severity in a line's text.
 use crate::parse::severity::is_default_priority;
-use crate::parse::{Format, Parsed, SyslogParser, mark_header, short, without_colours};
+use crate::parse::{Format, Parsed, SyslogParser, short, without_colours};
 use crate::record::{Fields, Record};
 use crate::relay::Relay;
 use glob::Pattern;
@@ -109,17 +109,7 @@ impl Messages {
         if !is_urgent {
             return false;
         }
-        match parsed {
-            // Rules always see a line's fields, so only a level that has replaced the program's priority is marked.
-            Parsed::Text(line)
-                if self.calls.marks_headers && is_line && is_from_program && line.severity != priority =>
-            {
-                let mut marked = line.clone();
-                mark_header(&mut marked.fields, priority);
-                each(Parsed::Text(&marked));
-            }
-            _ => each(parsed),
-        }
+        each(parsed);
         true
     }
 }

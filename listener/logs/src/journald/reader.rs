@@ -141,11 +141,6 @@ impl Journal {
         self.cutoff = cutoff.and_then(|cutoff| u64::try_from(cutoff).ok());
     }
 
-    /// Sets whether messages get a [mark](crate::parse::marked_priority) for rules.
-    pub fn mark_headers(&mut self, is_on: bool) {
-        self.messages.calls.marks_headers = is_on;
-    }
-
     /// Skips the entries that a copy of this reader has read, as is needed after restoring a backup. The copy may have
     /// run on a cloned machine, so a position is adopted only if the local file has the same entry there.
     pub fn catch_up<'s>(&mut self, stored: impl Iterator<Item = (u64, &'s str)>) {

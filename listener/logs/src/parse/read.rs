@@ -23,7 +23,7 @@ pub mod unpacked;
 pub use inner::Inner;
 pub use observed::{Keyed, Observed};
 pub use repeated::{LastKeys, LastTime};
-pub use syslog_text::{SyslogParser, mark_header, marked_priority};
+pub use syslog_text::SyslogParser;
 
 use super::container;
 use super::head::{Head, Shown, without_colours};

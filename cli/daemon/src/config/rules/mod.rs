@@ -3,12 +3,11 @@
 use super::document::{Section, ValueError, nearest};
 use super::values;
 use metlog_listener::SERVERS;
-use metlog_listener::config::{Config, Options};
 use metlog_logs::parse::Zone;
 use metlog_model::table::Table;
 use metlog_model::wire::limits::NAME_BYTES_MAX;
 use metlog_read::filter::Filter;
-use metlog_rules::{Fields, Rule, Settings, TimeField, blind_to_syslog_text};
+use metlog_rules::{Fields, Rule, Settings, TimeField};
 use regex::Regex;
 use toml::de::DeValue;
 
@@ -78,7 +77,6 @@ fn rule(mut section: Section<'_>) -> Rule {
         _ => Ok((key.to_owned(), value.to_owned())),
     };
     rule.drops = section.read("drop", values::boolean).unwrap_or(false);
-    rule.sees_syslog_text = section.read("sees_syslog_text", values::boolean).unwrap_or(false);
     rule.extract = section.read("extract", with_named_groups);
     rule.extract_from = section.read("extract_from", values::text);
     rule.rename = section.texts("rename", |former, new| pair(new, former).and_then(|_| pair(former, new)));
@@ -132,22 +130,6 @@ pub fn warnings(rule: &Rule) -> Vec<String> {
     warnings.into_iter().map(|warning| format!("the rule `{}`: {warning}", rule.name)).collect()
 }
 
-/// Returns a warning for each rule that would drop more messages of syslog or journald if it saw what their text says.
-pub fn syslog_text_warnings(listener: &Config, intake: &Options) -> Vec<String> {
-    let has_syslog = listener.sockets.iter().any(|listen| listen.socket.code == metlog_formats::syslog::CODE);
-    if !has_syslog && intake.journald.is_none() {
-        return Vec::new();
-    }
-    let warning = |rule: &Rule| {
-        format!(
-            "the rule `{}`: it keeps messages of syslog and journald that it selects only by a level or a field in \
-             their text: to drop them too, add `sees_syslog_text = true` to the rule",
-            rule.name
-        )
-    };
-    blind_to_syslog_text(&intake.rules.rules).into_iter().map(warning).collect()
-}
-
 fn check(section: &Section<'_>, rule: &Rule) {
     match (rule.drops, ACTIONS.into_iter().find(|key| section.has(key))) {
         (true, Some(key)) => section.problem(key, "has no effect on rows that `drop` leaves out"),
@@ -162,12 +144,7 @@ fn check(section: &Section<'_>, rule: &Rule) {
     if rule.drops && !section.has("where") {
         section.problem("where", "is required with `drop`, which would otherwise leave out everything");
     }
-    let needs = [
-        ("sees_syslog_text", "drop"),
-        ("extract_from", "extract"),
-        ("time_format", "time_from"),
-        ("time_zone", "time_from"),
-    ];
+    let needs = [("extract_from", "extract"), ("time_format", "time_from"), ("time_zone", "time_from")];
     for (key, needed) in needs {
         if section.has(key) && !section.has(needed) {
             section.problem(key, format!("needs `{needed}`"));

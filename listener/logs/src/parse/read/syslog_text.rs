@@ -9,25 +9,10 @@ use super::inner::Outer;
 use crate::parse::access::patterns;
 use crate::parse::head::Shown;
 use crate::parse::{Context, Options, Parser, Plan, Stated, severity, short, split_first, syslog};
-use crate::record::{Fields, Record};
+use crate::record::Record;
 use arrow::array::timezone::Tz;
 use metlog_formats::syslog::{Time, parse, text_of};
 use metlog_model::wire::Severity;
-
-/// The key of a *mark*, without the header's priority at its end. A mark is an empty field after those of a message's
-/// header, which shows rules what the message was before its text was read. They remove it.
-const MARK: &str = "__metlog_priority_";
-
-/// Adds a mark to the fields.
-pub fn mark_header(fields: &mut Fields, priority: u8) {
-    fields.push(&format!("{MARK}{priority}"), "");
-}
-
-/// The priority of the message's header, if the field with this key is a mark.
-#[inline]
-pub fn marked_priority(key: &str) -> Option<Severity> {
-    Severity::find(key.strip_prefix(MARK)?)
-}
 
 impl Parser {
     /// Adds the fields of the text in the record's payload. Returns the text's time, if `outer` needs one, and the
@@ -49,8 +34,6 @@ pub struct SyslogParser {
     /// Such messages have no plan, so this one stays empty.
     plan: Plan,
     zone: Option<Tz>,
-    /// True if a message gets a mark when its text gives it a severity or fields: see [`marked_priority`].
-    pub marks_headers: bool,
 }
 
 impl SyslogParser {
@@ -59,7 +42,7 @@ impl SyslogParser {
         let mut parser = Parser::new(Options::default());
         parser.record.r#type = "syslog".to_owned();
         parser.record.env_version = Some("syslog".to_owned());
-        SyslogParser { parser, plan: Plan::default(), zone: zone.parse().ok(), marks_headers: false }
+        SyslogParser { parser, plan: Plan::default(), zone: zone.parse().ok() }
     }
 
     /// Parses a socket's message, and says whether it has a time. A message without a host gets `sender`, and one
@@ -78,7 +61,7 @@ impl SyslogParser {
         let priority = syslog::fill(&line, record);
         let hostname = if line.hostname.is_empty() { sender } else { line.hostname };
         short(hostname).clone_into(record.hostname.get_or_insert_default());
-        self.read_text(priority, line.severity().unwrap_or_default().number());
+        self.read_text(priority);
         Some((&self.parser.record, line.time.is_some()))
     }
 
@@ -86,16 +69,11 @@ impl SyslogParser {
     pub(crate) fn complete(&mut self, record: &mut Record) {
         std::mem::swap(&mut self.parser.record, record);
         let priority = self.parser.record.severity;
-        self.read_text(Some(priority), priority);
+        self.read_text(Some(priority));
         std::mem::swap(&mut self.parser.record, record);
     }
 
-    /// `of_header` is the severity that the message has without its text.
-    fn read_text(&mut self, priority: Option<u8>, of_header: u8) {
-        let header_fields = self.parser.record.fields.len();
-        if self.marks_headers {
-            mark_header(&mut self.parser.record.fields, of_header);
-        }
+    fn read_text(&mut self, priority: Option<u8>) {
         let context = Context {
             now: self.parser.record.timestamp,
             before: None,
@@ -110,8 +88,5 @@ impl SyslogParser {
         let record = &mut self.parser.record;
         record.severity = severity.unwrap_or(Severity::default().number());
         record.fields.remove_colours();
-        if self.marks_headers && record.severity == of_header && record.fields.len() == header_fields + 1 {
-            record.fields.remove(&[header_fields]);
-        }
     }
 }
