@@ -3,6 +3,7 @@
 //! A text's *framing* says what ends its lines: a newline, a carriage return, or the end of an object in a JSON array.
 //! A *unit* is a byte, or two bytes in UTF-16.
 use crate::framing::{Framing, START_BYTES_MAX, Splitter, Step, is_otlp};
+use encoding_rs::{UTF_16BE, UTF_16LE, WINDOWS_1252};
 use flate2::read::MultiGzDecoder;
 use std::io::{self, BufRead, BufReader, Cursor, ErrorKind, Read};
 use std::ops::Range;
@@ -35,8 +36,6 @@ const UNSUPPORTED: [(&[u8], &str); 7] = [
     (b"\xff\xfe\0\0", "UTF-32"),
     (b"\0\0\xfe\xff", "UTF-32"),
 ];
-/// Bytes 0x80 to 0x9f in Windows-1252, which is what files said to be Latin-1 usually are.
-const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
 
 pub(crate) type Source = Box<dyn Read + Send>;
 
@@ -74,14 +73,13 @@ impl FromStr for Encoding {
 }
 
 impl Encoding {
-    /// The encoding that the first bytes of a text reveal, or else `self`.
+    /// The encoding that a text's byte order mark names, or else `self`.
     pub(crate) fn detect(self, start: &[u8]) -> Encoding {
-        // Look for a byte order mark, or else for two ASCII characters in UTF-16.
-        match start {
-            [0xef, 0xbb, 0xbf, ..] => Encoding::Utf8,
-            [0xff, 0xfe, ..] | [1..=0x7f, 0, 1..=0x7f, 0, ..] => Encoding::Utf16Le,
-            [0xfe, 0xff, ..] | [0, 1..=0x7f, 0, 1..=0x7f, ..] => Encoding::Utf16Be,
-            _ => self,
+        match encoding_rs::Encoding::for_bom(start) {
+            Some((marked, _)) if marked == UTF_16LE => Encoding::Utf16Le,
+            Some((marked, _)) if marked == UTF_16BE => Encoding::Utf16Be,
+            Some(_) => Encoding::Utf8,
+            None => self,
         }
     }
 
@@ -107,28 +105,20 @@ impl Encoding {
 
     /// Decodes bytes. Returns the text, and the value for [`Line::invalid`].
     pub(crate) fn decode(self, bytes: Vec<u8>) -> (String, Option<Vec<u8>>) {
-        let unit = match self {
+        let decoder = match self {
+            // Valid UTF-8 needs no copy.
             Encoding::Utf8 => {
                 return match String::from_utf8(bytes) {
                     Ok(text) => (text, None),
                     Err(error) => (String::from_utf8_lossy(error.as_bytes()).into_owned(), Some(error.into_bytes())),
                 };
             }
-            Encoding::Latin1 => {
-                // Only the bytes from 0x80 to 0x9f differ from the Unicode character with the same number.
-                let special = |byte: u8| WINDOWS_1252.chars().nth(usize::from(byte.checked_sub(0x80)?));
-                return (bytes.into_iter().map(|byte| special(byte).unwrap_or(char::from(byte))).collect(), None);
-            }
-            Encoding::Utf16Le => u16::from_le_bytes,
-            Encoding::Utf16Be => u16::from_be_bytes,
+            Encoding::Latin1 => WINDOWS_1252,
+            Encoding::Utf16Le => UTF_16LE,
+            Encoding::Utf16Be => UTF_16BE,
         };
-        let (pairs, odd) = bytes.as_chunks::<2>();
-        // An odd last byte becomes a lone surrogate, which is decoded as U+FFFD.
-        let units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).chain(odd.iter().map(|_| 0xd800)).collect();
-        match String::from_utf16(&units) {
-            Ok(text) => (text, None),
-            Err(_) => (String::from_utf16_lossy(&units), Some(Vec::new())),
-        }
+        let (text, has_errors) = decoder.decode_without_bom_handling(&bytes);
+        (text.into_owned(), has_errors.then(Vec::new))
     }
 }
 
@@ -156,7 +146,7 @@ pub struct Lines {
 }
 
 impl Lines {
-    /// Reads a source from its start. The first bytes determine the compression, and may override the encoding.
+    /// Reads a source from its start. The first bytes determine the compression; a byte order mark overrides `encoding`.
     ///
     /// # Errors
     /// If the source cannot be read, or has a known format that is not supported ([`ErrorKind::Unsupported`]).
@@ -400,12 +390,32 @@ pub(crate) mod tests {
         for text in [clean.to_owned(), format!("\u{feff}{clean}"), clean.replace('\n', "\r\n")] {
             let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
             let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
-            for bytes in [text.into_bytes(), little, big] {
+            let is_marked = text.starts_with('\u{feff}');
+            for (bytes, actual) in
+                [(text.into_bytes(), Encoding::Utf8), (little, Encoding::Utf16Le), (big, Encoding::Utf16Be)]
+            {
+                // A mark overrides the configured encoding.
+                let configured = if is_marked { Encoding::Latin1 } else { actual };
                 let concatenated = [gzip(&bytes[..5]), gzip(&bytes[5..])].concat();
                 for bytes in [concatenated, zstd::stream::encode_all(&bytes[..], 1).unwrap(), bytes] {
-                    assert_eq!(texts(&bytes, Encoding::Utf8), expected, "{bytes:?}");
+                    assert_eq!(texts(&bytes, configured), expected, "{bytes:?}");
                 }
             }
+        }
+    }
+
+    #[test]
+    fn the_configured_encoding_decides_for_a_text_without_a_mark() {
+        assert_eq!(texts(b"a\0b\0", Encoding::Utf8), ["a\0b\0"]);
+        assert_eq!(texts(b"a\0b\0", Encoding::Utf16Le), ["ab"]);
+        assert_eq!(texts(b"a\0b\0", Encoding::Utf16Be), ["\u{6100}\u{6200}"]);
+    }
+
+    #[test]
+    fn invalid_utf16_is_replaced_and_flagged() {
+        for (bytes, text) in [(&b"a\0\0\xd8b\0"[..], "a\u{fffd}b"), (b"a\0b", "a\u{fffd}")] {
+            let line = read_all(bytes, Encoding::Utf16Le).unwrap().remove(0);
+            assert_eq!((line.text.as_str(), line.invalid), (text, Some(Vec::new())));
         }
     }
 

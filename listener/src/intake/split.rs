@@ -1,10 +1,9 @@
 //! Finds the messages in an HTTP body, without copying them.
 use super::failure::Failure;
+use encoding_rs::{Encoding, UTF_8};
 use metlog_formats::metlog_json;
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
-/// A code unit that is invalid UTF-16 on its own.
-const LONE_SURROGATE: u16 = 0xD800;
 
 /// Why a body cannot be split into messages.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -33,14 +32,10 @@ impl From<Unsplit> for Failure {
 
 /// Converts a body to UTF-8 if its byte order mark says that it is UTF-16, as in files that Windows tools write.
 pub fn to_utf8(body: Vec<u8>) -> Vec<u8> {
-    let decode_unit = match body.first_chunk() {
-        Some([0xFF, 0xFE]) => u16::from_le_bytes,
-        Some([0xFE, 0xFF]) => u16::from_be_bytes,
-        _ => return body,
-    };
-    // Skip the two bytes of the mark. An odd last byte becomes a lone surrogate, and so U+FFFD.
-    let units = body[2..].chunks(2).map(|pair| pair.try_into().map_or(LONE_SURROGATE, decode_unit));
-    char::decode_utf16(units).map(|found| found.unwrap_or(char::REPLACEMENT_CHARACTER)).collect::<String>().into_bytes()
+    match Encoding::for_bom(&body) {
+        Some((encoding, _)) if encoding != UTF_8 => encoding.decode_with_bom_removal(&body).0.into_owned().into_bytes(),
+        _ => body,
+    }
 }
 
 /// Text without a leading byte order mark.

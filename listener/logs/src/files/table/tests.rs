@@ -131,7 +131,7 @@ fn rows_do_not_depend_on_the_size_of_blocks_or_runs() {
         let bytes = match seed / KINDS.len() {
             0 => bytes,
             1 => gzip(bytes.trim_ascii_end()),
-            _ => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            _ => format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
         };
         fs::write(&path, bytes).unwrap();
         let expected = follow(&path, LINE_BY_LINE, Restarts::Never);
