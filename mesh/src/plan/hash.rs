@@ -1,5 +1,7 @@
 //! The hash function behind the plan. Each agent computes the plan on its own, so the hash must be the same on every
 //! machine and in every version.
+use fnv::FnvHasher;
+use std::hash::Hasher;
 
 /// Separates parts, so that ("ab", "c") and ("a", "bc") differ.
 const SEPARATOR: u8 = 0xff;
@@ -7,13 +9,12 @@ const SEPARATOR: u8 = 0xff;
 /// Hashes these parts in order, with FNV-1a followed by the SplitMix64 finaliser. The finaliser is needed because the
 /// plan picks the highest of several hashes, and FNV's high bits barely depend on the last bytes.
 pub(super) fn of(parts: &[&str]) -> u64 {
-    let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
+    let mut hasher = FnvHasher::default();
     for part in parts {
-        for byte in part.bytes().chain([SEPARATOR]) {
-            hash = (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
-        }
+        hasher.write(part.as_bytes());
+        hasher.write(&[SEPARATOR]);
     }
-    mixed(hash)
+    mixed(hasher.finish())
 }
 
 /// Combines a hash with a number.

@@ -17,6 +17,7 @@
 //! would keep only the last point. Each point therefore has a `Rule`, by which `merge` combines such points.
 use super::config::{Config, Protocol};
 use super::merge::{Point, Rule, merge, stored_path};
+use fnv::FnvHasher;
 use metlog_formats::statsd::timestamped::Timestamped;
 use metlog_model::carbon::{self, Naming, Number, TIMERS, number, percentile_names};
 use metlog_model::sent::idle;
@@ -24,6 +25,7 @@ use metlog_model::time::SECOND;
 use metlog_model::window::MetricKind;
 use metlog_model::window::{LOSS_COUNTERS, Metric, MetricData, Percentile, Timer, Window};
 use std::fmt::Write;
+use std::hash::Hasher;
 
 /// Carbon closes the connection at a line of more than 16 KiB, and would never read the lines after that. The limit
 /// leaves 64 bytes of a line for the value and the time.
@@ -117,10 +119,9 @@ pub fn shares(values: &[Timestamped], interval_micros: i64, config: &Config) -> 
 /// A hash that is equal for counters that have the same paths in carbon. `stored_path` gives a path in the form in
 /// which carbon stores it. The hash is saved to disk and must not change between builds, so it is FNV-1a.
 fn counter_id(name: &str, tags: &str) -> u64 {
-    const FNV_OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
-    const FNV_PRIME: u64 = 0x0100_0000_01b3;
-    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);
-    stored_path(&[name, tags].concat()).bytes().fold(FNV_OFFSET_BASIS, step)
+    let mut hasher = FnvHasher::default();
+    hasher.write(stored_path(&[name, tags].concat()).as_bytes());
+    hasher.finish()
 }
 
 /// Collects the points of one host at one time.
@@ -346,4 +347,14 @@ fn pickle(frame: &mut Vec<u8>, point: &Point) {
     frame.extend_from_slice(&point.value.to_be_bytes());
     // The first opcode pairs the time with the value, and the second pairs the path with that tuple.
     frame.extend_from_slice(&[opcode::TUPLE2, opcode::TUPLE2]);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn counter_ids_equal_the_stored_ones() {
+        assert_eq!(counter_id("shop.orders", ";env=prod"), 6_246_936_198_743_558_642);
+    }
 }

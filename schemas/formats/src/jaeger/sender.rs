@@ -12,8 +12,10 @@ use super::format::{Method, read_call};
 use crate::thrift::write::{Writer, call, code};
 use crate::thrift::{FieldType, Protocol, Result};
 use crate::{Entry, InOrder};
+use fnv::FnvHasher;
 use metlog_model::span::Value;
 use metlog_wire::v1::Header;
+use std::hash::Hasher;
 
 /// The fields of a batch that describe its sender.
 #[derive(Default)]
@@ -136,9 +138,21 @@ fn read_process_fields<'a, P: Protocol<'a>>(reader: &mut P, fields: &mut BatchFi
 
 /// A sender's identity: the 64-bit FNV-1a hash of its service name and client UUID.
 fn identity(service: &str, uuid: &str) -> u64 {
-    const OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
-    const PRIME: u64 = 0x0100_0000_01b3;
-    // A zero byte follows each text, so that the boundaries between the texts affect the hash.
-    let bytes = ["jaeger", service, uuid].into_iter().flat_map(|text| text.bytes().chain([0]));
-    bytes.fold(OFFSET_BASIS, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(PRIME))
+    let mut hasher = FnvHasher::default();
+    for text in ["jaeger", service, uuid] {
+        hasher.write(text.as_bytes());
+        // A zero byte follows each text, so that the boundaries between the texts affect the hash.
+        hasher.write(&[0]);
+    }
+    hasher.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn identities_equal_the_stored_ones() {
+        assert_eq!(identity("shop", "7f3a"), 3_642_618_752_291_590_562);
+    }
 }
