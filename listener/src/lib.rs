@@ -70,17 +70,13 @@ pub use intake::openapi::{OPENAPI, SHIPPERS_OPENAPI};
 pub use intake::scrape::{as_regex as scrape_regex, check_files as check_scrape_files};
 pub use intake::server::{SERVERS, Server};
 pub use intake::submit::{Submit, Submitted};
-pub use journal::cold::decode_compact_segment;
 pub use journal::cold::decode_segment;
 pub use journal::dump::decode;
 pub use kubernetes::node as kubernetes_node;
 pub use live::{Live, LiveEvent, LiveRows};
 pub use metlog_model::hot::{ColdSegment, HotRows};
 pub use pipeline::Rejected;
-pub use recovery::{
-    Redelivered, Redelivered as Offered, last_segment, last_used, lock as lock_data, redeliver,
-    redeliver as offer_again, redeliver_all,
-};
+pub use recovery::{Redelivered, last_segment, last_used, lock as lock_data, redeliver};
 pub use scheduling::yield_to_intake;
 pub use status::{Health, JournalRow, SinkRow, metric};
 pub use stop::Stopped;
@@ -228,16 +224,10 @@ impl Listener {
         self.inner.pipeline.synced_sequences(sender, from).await
     }
 
-    /// The rows of all tables that are not in the store. Blocks while the fields that messages share are copied to each
-    /// row.
-    pub fn hot(&self) -> HotRows {
-        self.inner.pipeline.hot()
-    }
-
     /// The rows that are not in the store, in batches that may be [compact](metlog_model::streams). Blocks for a few ms
     /// at most.
-    pub fn compact_hot(&self) -> HotRows {
-        self.inner.pipeline.compact_hot()
+    pub fn hot(&self) -> HotRows {
+        self.inner.pipeline.hot()
     }
 
     /// Subscribes to rows as they arrive.

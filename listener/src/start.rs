@@ -38,15 +38,7 @@ impl Listener {
     ///
     /// # Errors
     /// [`StartError`]; nothing is left running.
-    pub fn start(config: Config, sinks: Vec<Box<dyn Sink>>, runtime: &Handle) -> Result<Listener, StartError> {
-        Listener::start_with(config, Options::default(), sinks, runtime)
-    }
-
-    /// Reads the data folder, binds the sockets and starts accepting messages, with the further settings in `options`.
-    ///
-    /// # Errors
-    /// [`StartError`]; nothing is left running.
-    pub fn start_with(
+    pub fn start(
         config: Config,
         options: Options,
         mut sinks: Vec<Box<dyn Sink>>,

@@ -24,7 +24,6 @@
 //! and 7 into each of the two hours, and the second upload fails. The listener later offers the batch again. The sink
 //! writes both objects under the same keys, so the first is overwritten, and each row is stored once.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
-mod compat;
 pub mod conformance;
 pub mod fail;
 pub mod forward;
@@ -34,8 +33,6 @@ pub mod kafka;
 pub mod parquet;
 pub mod probe;
 pub mod set_aside;
-
-pub use compat::store;
 
 use arrow::array::RecordBatch;
 use futures::future::BoxFuture;

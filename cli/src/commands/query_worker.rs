@@ -132,7 +132,7 @@ fn launch(config: &Config) -> Result<Launch, Failure> {
 pub fn run() -> ExitCode {
     let evaluators: [(&str, Evaluator); 2] =
         [(DEFAULT_EVALUATOR, metlog_promql::evaluate), (metlog_graphite::EVALUATOR, metlog_graphite::evaluate)];
-    let decoder = Arc::new(metlog_listener::decode_compact_segment);
+    let decoder = Arc::new(metlog_listener::decode_segment);
     match run_worker(open, decoder, &evaluators, Some(metlog_cluster::join), allocator::release) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

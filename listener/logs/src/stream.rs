@@ -16,7 +16,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Reads the messages of one source. The name is part of the released API, and has nothing to do with a stream of
+/// Reads the messages of one source. The name has nothing to do with a stream of
 /// fields that many messages share.
 pub struct Stream {
     lines: Lines,

@@ -74,20 +74,9 @@ impl Config {
             _ => &[],
         }
     }
-
-    /// Replaces the addresses of the socket with this key; false if there is no such socket.
-    #[deprecated(note = "change `sockets` instead")]
-    pub fn set_addresses(&mut self, key: &str, addresses: Vec<SocketAddr>) -> bool {
-        let Some(socket) = metlog_formats::sockets().into_iter().find(|socket| socket.key == key) else { return false };
-        self.sockets.retain(|listen| listen.socket.key != key);
-        if !addresses.is_empty() {
-            self.sockets.push(Listen { socket, at: At::Addresses(addresses), is_default: false });
-        }
-        true
-    }
 }
 
-/// Optional settings: see [`Listener::start_with`](crate::Listener::start_with).
+/// Optional settings: see [`Listener::start`](crate::Listener::start).
 #[derive(Debug, Clone, Default)]
 pub struct Options {
     /// The log files to follow.
@@ -103,8 +92,6 @@ pub struct Options {
     /// The number of leading entries of `files` that are not followed. Such an entry only supplies settings for the
     /// files of other entries that its pattern also matches.
     pub files_for_settings: usize,
-    /// The texts of queries. They have no effect, because every log keeps its own name as its logger.
-    pub file_mentions: Vec<String>,
     /// True if the files are read to their ends once, and not followed: see
     /// [`FilesStatus::finished`](crate::FilesStatus).
     pub reads_files_once: bool,
@@ -142,15 +129,6 @@ pub struct Options {
     pub acknowledges_stored: bool,
     /// How long the program waits for [`Listener::deliver_received`](crate::Listener::deliver_received).
     pub stop_timeout: Option<Duration>,
-}
-
-impl Options {
-    /// The texts of the queries, and of the rules with a pattern for loggers.
-    pub fn mentions(&self) -> Vec<String> {
-        let filters = self.rules.rules.iter().map(|rule| rule.filter.to_string());
-        let with_patterns = filters.filter(|filter| filter.contains("logger~") || filter.contains("logger!~"));
-        with_patterns.chain(self.file_mentions.iter().cloned()).collect()
-    }
 }
 
 /// The settings for following systemd's journal.

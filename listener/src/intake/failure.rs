@@ -9,10 +9,10 @@ const OUTAGE_WAIT: Duration = Duration::from_secs(5);
 /// The reason for a request from a web page whose origin is not allowed.
 pub const WRONG_ORIGIN: &str = "wrong_origin";
 
-/// Why no part of a request was accepted. The request can be retried, unless it is too large.
+/// Why no part of a request was accepted. The request can be retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unavailable {
-    /// Too many concurrent requests. If the wait is [`Duration::MAX`], the request is too large for the memory budget.
+    /// Too many concurrent requests.
     Busy(Duration),
     /// The journal is full, or the disk refuses writes. The methods of `Submit` also return this if a sync fails, in
     /// which case the request may be stored.

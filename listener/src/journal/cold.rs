@@ -168,22 +168,12 @@ impl ColdSegment for Cold {
     }
 }
 
-/// Decodes a segment's rows from its description and all its bytes. Blocking and CPU-bound.
+/// Decodes a segment's rows into batches that may be [compact](metlog_model::streams): the fields that many rows share
+/// are stored only once. Blocking and CPU-bound.
 ///
 /// # Errors
 /// If the bytes are not a segment, or are too corrupt to read.
 pub fn decode_segment(description: &str, bytes: &[u8]) -> Result<TableMap<Vec<RecordBatch>>, ArrowError> {
-    let mut rows = decode_compact_segment(description, bytes)?;
-    rows.expand()?;
-    Ok(rows)
-}
-
-/// Decodes a segment's rows into batches that may be [compact](metlog_model::streams): the fields that many rows share
-/// are stored only once.
-///
-/// # Errors
-/// If the bytes are not a segment, or are too corrupt to read.
-pub fn decode_compact_segment(description: &str, bytes: &[u8]) -> Result<TableMap<Vec<RecordBatch>>, ArrowError> {
     let to_arrow_error = |error: io::Error| ArrowError::IoError(error.to_string(), error);
     let Description { sealed, state_bytes, record_bytes_max } =
         serde_json::from_str(description).map_err(|error| ArrowError::JsonError(error.to_string()))?;

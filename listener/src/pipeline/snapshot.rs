@@ -10,18 +10,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl Pipeline {
-    /// Like [`Pipeline::compact_hot`], with the batches expanded to the tables' full schemas.
-    pub fn hot(&self) -> HotRows {
-        let mut hot = self.compact_hot();
-        if let Err(error) = hot.batches.expand() {
-            tracing::error!("cannot build a batch from rows: {error}");
-        }
-        hot
-    }
-
     /// A snapshot of the rows that are not in the store yet. Includes the number of the first unstored segment, and the
     /// segments whose rows must be read back from the journal.
-    pub fn compact_hot(&self) -> HotRows {
+    pub fn hot(&self) -> HotRows {
         let mut segments = self.outbox.segments.lock();
         self.active.flush_slots(&mut segments);
         let mut batches: TableMap<Vec<RecordBatch>> = TableMap::default();

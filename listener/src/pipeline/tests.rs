@@ -197,7 +197,8 @@ impl Sink for DiscardingStore {
 async fn a_running_listener_syncs_by_itself() {
     let folder = tempfile::tempdir().unwrap();
     let runtime = tokio::runtime::Handle::current();
-    let listener = Listener::start(config(folder.path()), vec![Box::new(DiscardingStore)], &runtime).unwrap();
+    let listener =
+        Listener::start(config(folder.path()), Default::default(), vec![Box::new(DiscardingStore)], &runtime).unwrap();
     let pipeline = &listener.inner.pipeline;
     add_unsyncable_file(pipeline);
     // The listener's next sync fails on that file, and reports a problem.

@@ -14,7 +14,7 @@ mod redeliver;
 mod watch;
 
 pub use damage::Damage;
-pub use redeliver::{Redelivered, redeliver, redeliver_all};
+pub use redeliver::{Redelivered, redeliver};
 
 use crate::aggregate::{Aggregator, Closer};
 use crate::config::scale::replayed_bytes_max;

@@ -40,16 +40,6 @@ pub struct Redelivered {
     pub left: Option<String>,
 }
 
-/// Offers everything in `set_aside` to the store. No other process may use the data folder meanwhile.
-///
-/// # Errors
-/// If the folder is in use, or on a disk error.
-#[boxed]
-pub async fn redeliver(config: &Config, store: &mut dyn Sink) -> io::Result<Vec<Redelivered>> {
-    let _lock = lock(&config.data)?;
-    redeliver_segments(config, &config.name, store, &mut []).await
-}
-
 /// Offers everything in `set_aside` to the sinks that lack it, and reports every file that remains. No other process
 /// may use the data folder meanwhile.
 ///
@@ -59,7 +49,7 @@ pub async fn redeliver(config: &Config, store: &mut dyn Sink) -> io::Result<Vec<
 /// # Errors
 /// If the folder is in use, or on a disk error.
 #[boxed]
-pub async fn redeliver_all(
+pub async fn redeliver(
     config: &Config,
     configured_name: &str,
     store: &mut dyn Sink,

@@ -356,7 +356,8 @@ async fn a_busy_sink_gets_the_delay_it_asks_for_and_removing_the_sink_frees_the_
     let busy = Busy::default();
     let data = folder.path().join("data");
     let sinks: Vec<Box<dyn Sink>> = vec![Box::new(store.clone()), Box::new(busy.clone())];
-    let listener = Listener::start(config(&data), sinks, &tokio::runtime::Handle::current()).unwrap();
+    let listener =
+        Listener::start(config(&data), Default::default(), sinks, &tokio::runtime::Handle::current()).unwrap();
     for n in 1..=3 {
         send(&address(&listener, "metlog"), (0..200).map(json));
         until("the messages are stored", || listener.ledger().stored == n * 200).await;
@@ -417,7 +418,7 @@ async fn a_windows_sink_skips_corrupt_segments() {
     let sinks: Vec<Box<dyn Sink>> = vec![Box::new(store.clone()), Box::new(windows.clone())];
     // Nothing sealed stays in memory, so undelivered data is read back.
     let forgetful = Config { memory_bytes: 0, ..config(&data) };
-    let listener = Listener::start(forgetful, sinks, &tokio::runtime::Handle::current()).unwrap();
+    let listener = Listener::start(forgetful, Default::default(), sinks, &tokio::runtime::Handle::current()).unwrap();
     let statsd = address(&listener, "statsd");
     let hits = ["hits:1|c\nhits:1|c\nhits:1|c\nhits:1|c"];
     send(&statsd, hits);
@@ -469,7 +470,8 @@ async fn a_corrupt_record_that_a_copy_sink_misses_is_counted() {
     let data = folder.path().join("data");
     mirror.down.store(true, Ordering::Relaxed);
     let sinks: Vec<Box<dyn Sink>> = vec![Box::new(Store::default()), Box::new(Mirror(mirror.clone()))];
-    let listener = Listener::start(config(&data), sinks, &tokio::runtime::Handle::current()).unwrap();
+    let listener =
+        Listener::start(config(&data), Default::default(), sinks, &tokio::runtime::Handle::current()).unwrap();
     for n in 0..2 {
         send(&address(&listener, "metlog"), [json(n)]);
         until("the message is stored", || listener.ledger().stored == n as u64 + 1).await;

@@ -15,7 +15,7 @@ fn follow(config: Config, log: &Path, store: &Store) -> Listener {
     let mut options = Options::default();
     let parse = parse::Options { format: Format::Auto, ..Default::default() };
     options.files = vec![Input { paths: vec![log.with_file_name("*.log")], parse, ..Input::default() }];
-    Listener::start_with(config, options, vec![Box::new(store.clone())], &tokio::runtime::Handle::current()).unwrap()
+    Listener::start(config, options, vec![Box::new(store.clone())], &tokio::runtime::Handle::current()).unwrap()
 }
 
 /// Appends a line of JSON for each message.

@@ -4,7 +4,6 @@ use super::*;
 use metlog_formats::otlp::Signal;
 use metlog_formats::otlp::proto::put_bytes;
 use metlog_listener::journal::record::{self, Builder, Framing, Read, code};
-use metlog_listener::offer_again;
 use metlog_runtime::budget::Budget;
 
 fn field(number: u32, content: &[u8]) -> Vec<u8> {
@@ -59,7 +58,7 @@ async fn assert_recovered_later(data: &Path, listener: Listener, store: &Store, 
     assert_eq!((ledger.stored, ledger.set_aside, rows(store) as u64), (stored, left_out, stored));
     stop(&listener).await;
     drop(listener);
-    let offered = offer_again(&config(data), &mut store.clone()).await.unwrap();
+    let offered = super::redeliver_to(&config(data), store.clone()).await.unwrap();
     assert_eq!((offered.len(), offered[0].stored, &offered[0].left), (1, left_out, &None));
     assert_eq!(rows(store) as u64, stored + left_out);
     let listener = start(small(data), store);

@@ -168,7 +168,8 @@ fn config(data: &Path) -> Config {
 }
 
 fn start(config: Config, store: &Store) -> Listener {
-    Listener::start(config, vec![Box::new(store.clone())], &tokio::runtime::Handle::current()).unwrap()
+    Listener::start(config, Default::default(), vec![Box::new(store.clone())], &tokio::runtime::Handle::current())
+        .unwrap()
 }
 
 /// The first address to which the socket or server with this name is bound.
@@ -326,6 +327,14 @@ fn messages_in_cold_segment(segment: &dyn ColdSegment) -> usize {
     }
     let rows = metlog_listener::decode_segment(&segment.description(), &bytes).unwrap();
     rows[Table::Messages].iter().map(RecordBatch::num_rows).sum()
+}
+
+/// Offers everything that is set aside to a store, without other sinks.
+async fn redeliver_to(
+    config: &Config,
+    mut store: impl Sink + 'static,
+) -> std::io::Result<Vec<metlog_listener::Redelivered>> {
+    metlog_listener::redeliver(config, &config.name, &mut store, &mut []).await
 }
 
 /// The number of messages that a query would see: the listener's hot rows, which it still holds in memory or in cold

@@ -17,7 +17,7 @@ const UNIX_SOCKETS: usize = 5;
 fn start_with(config: Config, set: impl FnOnce(&mut Options)) -> Result<Listener, StartError> {
     let mut options = Options::default();
     set(&mut options);
-    Listener::start_with(config, options, vec![Box::new(Store::default())], &tokio::runtime::Handle::current())
+    Listener::start(config, options, vec![Box::new(Store::default())], &tokio::runtime::Handle::current())
 }
 
 /// The lower-cased response to a request without a body.

@@ -207,7 +207,9 @@ async fn a_taken_port_is_a_warning_if_it_is_the_default_and_an_error_if_it_is_co
     stop(&listener).await;
     config.servers[0].is_default = false;
     config.data = folder.path().join("other");
-    let refused = Listener::start(config, vec![Box::new(store)], &tokio::runtime::Handle::current()).unwrap_err();
+    let refused =
+        Listener::start(config, Default::default(), vec![Box::new(store)], &tokio::runtime::Handle::current())
+            .unwrap_err();
     let why = std::error::Error::source(&refused).unwrap().to_string();
     assert!(why.starts_with(&format!("TCP {taken}: ")), "{why}");
 }

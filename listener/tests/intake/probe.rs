@@ -43,8 +43,13 @@ async fn check(probe: Probe, problems: &[&str]) {
     let copies = Store::default();
     let checked = Checked { store: copies.clone(), probe };
     let sinks: Vec<Box<dyn Sink>> = vec![Box::new(store.clone()), Box::new(checked)];
-    let listener =
-        Listener::start(config(&folder.path().join("data")), sinks, &tokio::runtime::Handle::current()).unwrap();
+    let listener = Listener::start(
+        config(&folder.path().join("data")),
+        Default::default(),
+        sinks,
+        &tokio::runtime::Handle::current(),
+    )
+    .unwrap();
     until("health lists the expected problems", || listener.health().problems == problems).await;
     send(&address(&listener, "metlog"), (0..50).map(json));
     until("the messages are stored", || listener.ledger().stored == 50).await;

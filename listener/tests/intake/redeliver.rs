@@ -1,11 +1,11 @@
 //! Tests the redelivery of data from the folder `set_aside`: segments that a sink has refused, and journal records that
 //! a newer version of metlog has written.
 //!
-//! `offer_again` redelivers to the store, and `redeliver_all` to every sink. Both return an outcome for each file,
+//! A redelivery returns an outcome for each file,
 //! whose field `left` says why the file is still set aside, or is `None` if the file was delivered.
 use super::*;
+use metlog_listener::Redelivered;
 use metlog_listener::journal::record::{Builder, Framing};
-use metlog_listener::{Offered, offer_again, redeliver_all};
 use std::io::Write;
 
 /// A record code that this version does not know.
@@ -41,17 +41,17 @@ async fn a_refused_segment_is_offered_again() {
     let fussy = Fussy::default();
     let data = folder.path().join("data");
     let runtime = tokio::runtime::Handle::current();
-    let listener = Listener::start(config(&data), vec![Box::new(fussy.clone())], &runtime).unwrap();
+    let listener = Listener::start(config(&data), Default::default(), vec![Box::new(fussy.clone())], &runtime).unwrap();
     send(&address(&listener, "metlog"), (0..30).map(json));
     send(&address(&listener, "statsd"), ["hits:3|c"]);
     until("all input is set aside", || listener.ledger().set_aside == 31).await;
     assert!(listener.ledger().is_balanced());
     stop(&listener).await;
     drop(listener);
-    let left: Vec<Offered> = offer_again(&config(&data), &mut fussy.clone()).await.unwrap();
+    let left: Vec<Redelivered> = super::redeliver_to(&config(&data), fussy.clone()).await.unwrap();
     assert!(!left.is_empty() && left.iter().all(|offered| offered.left.is_some()), "{left:?}");
     fussy.takes.store(true, Ordering::Relaxed);
-    let offered = offer_again(&config(&data), &mut fussy.clone()).await.unwrap();
+    let offered = super::redeliver_to(&config(&data), fussy.clone()).await.unwrap();
     assert!(offered.iter().all(|offered| offered.left.is_none()), "{offered:?}");
     assert_eq!(offered.iter().map(|offered| offered.stored).sum::<u64>(), 31);
     assert_eq!((fussy.store.payloads().len(), fussy.store.count_of("hits")), (30, 3.0));
@@ -88,7 +88,7 @@ async fn records_of_a_newer_version_are_set_aside_until_they_can_be_read() {
     assert_eq!(stop(&listener).await, 0);
     assert_eq!(store.payloads().len(), 3);
     drop(listener);
-    let left = offer_again(&config(&data), &mut store.clone()).await.unwrap();
+    let left = super::redeliver_to(&config(&data), store.clone()).await.unwrap();
     assert!(
         left[0].left.as_ref().unwrap().contains("2 of its records still need a newer version of metlog"),
         "{left:?}"
@@ -106,7 +106,7 @@ async fn records_of_a_newer_version_are_set_aside_until_they_can_be_read() {
         known.extend_from_slice(record.finish(framing, now()));
     }
     std::fs::write(&kept, known).unwrap();
-    let offered = offer_again(&config(&data), &mut store.clone()).await.unwrap();
+    let offered = super::redeliver_to(&config(&data), store.clone()).await.unwrap();
     assert_eq!((offered[0].stored, &offered[0].left), (2, &None));
     let listener = start(config(&data), &store);
     let ledger = listener.ledger();
@@ -142,14 +142,16 @@ async fn refused_segment_is_redelivered_to_every_sink_that_lacks_it() {
         };
         let mut sinks = copies();
         sinks.push(Box::new(store.clone()));
-        let listener = Listener::start(config(&data), sinks, &tokio::runtime::Handle::current()).unwrap();
+        let listener =
+            Listener::start(config(&data), Default::default(), sinks, &tokio::runtime::Handle::current()).unwrap();
         send(&address(&listener, "metlog"), (0..30).map(json));
         until("all messages are received", || listener.ledger().received == 30).await;
         stop(&listener).await;
         drop(listener);
         // Returns a reason for each file that is still set aside afterwards.
         let redeliver = async || {
-            let outcomes = redeliver_all(&config(&data), "unused", &mut store.clone(), &mut copies()).await.unwrap();
+            let outcomes =
+                metlog_listener::redeliver(&config(&data), "unused", &mut store.clone(), &mut copies()).await.unwrap();
             outcomes.into_iter().filter_map(|outcome| outcome.left).collect::<Vec<_>>()
         };
         store.takes.store(true, Ordering::Relaxed);
@@ -190,7 +192,8 @@ async fn a_segment_is_redelivered_under_the_earlier_name_of_its_listener() {
         let mut config = config(&folder.path().join("data"));
         config.name = "before".to_owned();
         let runtime = tokio::runtime::Handle::current();
-        let listener = Listener::start(config.clone(), vec![Box::new(fussy.clone())], &runtime).unwrap();
+        let listener =
+            Listener::start(config.clone(), Default::default(), vec![Box::new(fussy.clone())], &runtime).unwrap();
         send(&address(&listener, "metlog"), (0..1).map(json));
         until("the message is set aside", || listener.ledger().set_aside == 1).await;
         stop(&listener).await;
@@ -200,7 +203,7 @@ async fn a_segment_is_redelivered_under_the_earlier_name_of_its_listener() {
         }
         config.name = "after".to_owned();
         fussy.takes.store(true, Ordering::Relaxed);
-        redeliver_all(&config, "configured", &mut fussy, &mut []).await.unwrap();
+        metlog_listener::redeliver(&config, "configured", &mut fussy, &mut []).await.unwrap();
         let batch = fussy.store.segments.lock().values().find(|batch| batch.fact_rows() == 1).cloned();
         assert_eq!(&*batch.unwrap().listener, if has_old_note { "configured" } else { "before" });
     }

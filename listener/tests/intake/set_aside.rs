@@ -15,7 +15,7 @@ fn with_small_budget(data: &Path) -> Config {
 }
 
 fn start_with_sinks(data: &Path, sinks: Vec<Box<dyn Sink>>) -> Listener {
-    Listener::start(with_small_budget(data), sinks, &tokio::runtime::Handle::current()).unwrap()
+    Listener::start(with_small_budget(data), Default::default(), sinks, &tokio::runtime::Handle::current()).unwrap()
 }
 
 /// True if the listener's health lists a problem that contains `text`.

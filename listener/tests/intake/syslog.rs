@@ -17,7 +17,7 @@ use std::os::unix::net::UnixDatagram;
 fn start_in_zone(config: Config, zone: &str, store: &Store) -> Listener {
     let mut options = Options::default();
     options.syslog_time_zone = Some(zone.to_owned());
-    Listener::start_with(config, options, vec![Box::new(store.clone())], &tokio::runtime::Handle::current()).unwrap()
+    Listener::start(config, options, vec![Box::new(store.clone())], &tokio::runtime::Handle::current()).unwrap()
 }
 
 /// The stored messages as JSON objects, sorted by payload.

@@ -154,6 +154,7 @@ async fn a_certificate_that_cannot_be_used_is_named() {
     let mut wrong = with_tls(&data, &[]);
     wrong.tls.as_mut().unwrap().key = folder.path().join("nothing.pem");
     let sinks: Vec<Box<dyn Sink>> = vec![Box::new(Store::default())];
-    let error = Listener::start(wrong, sinks, &tokio::runtime::Handle::current()).unwrap_err().to_string();
+    let error =
+        Listener::start(wrong, Default::default(), sinks, &tokio::runtime::Handle::current()).unwrap_err().to_string();
     assert!(error.starts_with("listener.tls: ") && error.contains("nothing.pem"), "{error}");
 }

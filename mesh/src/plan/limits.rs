@@ -30,9 +30,6 @@ pub struct ProbeLimits {
     pub payload_bytes: usize,
 }
 
-/// Another name for [`ProbeLimits`].
-pub type Floors = ProbeLimits;
-
 impl ProbeLimits {
     /// The effective settings for this many peers: the interval is at least [`PAIR_INTERVAL_MIN`], and is lengthened if
     /// the agent would otherwise exceed [`AGENT_PACKETS_PER_SECOND_MAX`]; the payload is capped.

@@ -55,9 +55,6 @@ pub struct ProbeResult {
     pub target_late: Duration,
 }
 
-/// Another name for [`ProbeResult`].
-pub type Single = ProbeResult;
-
 impl ProbeResult {
     /// The result of a probe that has no reply yet. `at` is when it was sent, in ns since 1970 UTC.
     pub(super) fn unanswered(at: u64, source_late: Duration) -> ProbeResult {

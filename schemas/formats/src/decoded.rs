@@ -86,9 +86,6 @@ pub struct Delta {
     pub is_whole: bool,
 }
 
-/// Another name for [`Delta`].
-pub type Grown = Delta;
-
 /// The listener's state that must be updated in journal order: senders' sequence numbers, the open window, and the
 /// totals of cumulative series.
 pub trait InOrder {

@@ -47,8 +47,8 @@ pub mod zipkin;
 
 pub use arrival::Arrival;
 pub use decoded::{
-    AcceptAll, Buckets, Counts, Decoded, Delta, Entry, Grown, InOrder, OwnedSample, REJECT_BYTES_MAX, REJECTS_MAX,
-    Reject, SeriesId, Total, Verdict,
+    AcceptAll, Buckets, Counts, Decoded, Delta, Entry, InOrder, OwnedSample, REJECT_BYTES_MAX, REJECTS_MAX, Reject,
+    SeriesId, Total, Verdict,
 };
 pub use metlog_model::privacy::{DROPPED, Redacted, Redactor, UNREADABLE};
 

@@ -113,7 +113,7 @@ impl PeerPort {
             member.set_profile(profile).await;
         }
         let routes = |is_protected| {
-            let decoder = Arc::new(metlog_listener::decode_compact_segment);
+            let decoder = Arc::new(metlog_listener::decode_segment);
             metlog_fleet::router(Arc::clone(&member), &self.config, is_protected, decoder, budget.clone())
         };
         // If the shared secret `fleet.token` is set, peers must authenticate whatever `is_protected` says.

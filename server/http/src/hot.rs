@@ -18,8 +18,8 @@ pub(crate) struct HotListener(pub(crate) Listener);
 impl Hot for HotListener {
     fn rows(&self) -> BoxFuture<'_, Result<HotRows, ArrowError>> {
         let listener = self.0.clone();
-        // `compact_hot` waits for a lock and copies rows, so keep it off the threads that serve connections.
-        let rows = tokio::task::spawn_blocking(move || listener.compact_hot());
+        // `hot` waits for a lock and copies rows, so keep it off the threads that serve connections.
+        let rows = tokio::task::spawn_blocking(move || listener.hot());
         async move { rows.await.map_err(|error| ArrowError::ExternalError(Box::new(error))) }.boxed()
     }
 

@@ -31,7 +31,6 @@ mod summaries;
 mod tests;
 mod traces;
 
-pub use crate::compat::parquet::*;
 pub use admit::{History, Origin, Unstored};
 pub use metlog_store::parquet::Config;
 pub use owner::Owner;

@@ -100,7 +100,7 @@ pub fn run<Bound>(
     // A host may forward its journal to gateways. This is the host's token for them, which a reload can replace.
     let token = sinks.iter_mut().find_map(|sink| Some(sink.as_forward()?.token()));
     let peer_port = runtime.block_on(fleet::bind(&config))?;
-    let listener = Listener::start_with(config.listener.clone(), config.intake.clone(), sinks, runtime.handle())
+    let listener = Listener::start(config.listener.clone(), config.intake.clone(), sinks, runtime.handle())
         .map_err(|error| not_started(&config, &error))?;
     reload::follow_listener(reloader, &listener, token);
     reload::follow_targets(reloader, listener.clone(), config.scrape.clone())

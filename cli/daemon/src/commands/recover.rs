@@ -6,7 +6,7 @@ use crate::config::{self, Program};
 use crate::failure::Failure;
 use crate::output::plural::{counted, verb};
 use crate::startup::sinks;
-use metlog_listener::{Redelivered, redeliver_all};
+use metlog_listener::{Redelivered, redeliver};
 use tokio::runtime::Runtime;
 
 const NOTHING: &str = "nothing is set aside, so there is nothing to recover\n";
@@ -31,7 +31,7 @@ pub fn run(program: Program, options: &ConfigOptions) -> Result<(), Failure> {
     let configured_name = config.listener.name.clone();
     let mut others = runtime.block_on(sinks::open_for_writing(&mut config, warehouse))?;
     let mut store = others.remove(0);
-    let offered = runtime.block_on(redeliver_all(&config.listener, &configured_name, &mut *store, &mut others));
+    let offered = runtime.block_on(redeliver(&config.listener, &configured_name, &mut *store, &mut others));
     let offered = offered.map_err(Failure::failed)?;
     if offered.is_empty() {
         return print(NOTHING);

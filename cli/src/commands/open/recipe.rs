@@ -116,7 +116,7 @@ impl Recipe {
     /// Returns a text that changes whenever the settings or rules change, but does not depend on the list of files.
     /// Values that may be secret are only included as a hash.
     pub fn fingerprint(&self) -> String {
-        let Options { files, file_keys, file_services, file_fields, file_mentions, .. } = &self.intake;
+        let Options { files, file_keys, file_services, file_fields, .. } = &self.intake;
         let mut secrets = DefaultHasher::new();
         file_fields.hash(&mut secrets);
         for rule in &self.privacy {
@@ -126,7 +126,7 @@ impl Recipe {
         }
         let (configured, own) = files.split_at(self.intake.files_for_settings);
         let own = own.first().map(|input| (&input.parse, input.encoding));
-        let settings = (configured, own, file_keys, file_services, file_mentions, &self.privacy);
+        let settings = (configured, own, file_keys, file_services, &self.privacy);
         format!("{settings:?} {:x}", secrets.finish())
     }
 }

@@ -101,7 +101,7 @@ impl Session {
             metlog_store::files::mark_disposable(folder);
         }
         let sinks = runtime.block_on(sinks::open_for_writing(&mut config, warehouse.clone()))?;
-        let listener = Listener::start_with(config.listener.clone(), config.intake.clone(), sinks, runtime.handle());
+        let listener = Listener::start(config.listener.clone(), config.intake.clone(), sinks, runtime.handle());
         let listener = listener.map_err(|error| Failure::failed(with_causes(&error)))?;
         Ok(Session { config, listener, warehouse })
     }

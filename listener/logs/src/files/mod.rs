@@ -15,7 +15,6 @@
 //! time, severity and text.
 mod catch_up;
 mod changes;
-mod compat;
 mod content;
 mod entry;
 mod identify;
@@ -42,7 +41,6 @@ mod unsettled;
 mod writers;
 
 pub use changes::{Change, Changes};
-pub use compat::mentions;
 pub(crate) use entry::FileV1;
 pub use entry::Tracked;
 pub use inputs::{Input, Pattern, PatternError, expand};

@@ -112,19 +112,6 @@ pub struct Room {
 }
 
 impl Room {
-    /// Grows the reservation to at least this many bytes.
-    ///
-    /// # Errors
-    /// [`Unavailable::Busy`] if the remaining memory is in use, or can never be enough.
-    #[deprecated = "reserve all of the bytes with `Submit::begin`"]
-    pub fn reach(&mut self, bytes: usize) -> Result<(), Unavailable> {
-        self.grow(bytes).map_err(|failure| match failure {
-            Failure::Unavailable(unavailable) => unavailable,
-            // `Unavailable` is part of the released API, so it cannot get a variant for this case.
-            _ => Unavailable::Busy(Duration::MAX),
-        })
-    }
-
     /// Grows the room by the memory that decoding a request's datagrams will take, before they are journaled. `code`
     /// names their format. Fails with `TooMany` if the rows can never fit, and with `Busy` if not now.
     pub(super) fn charge<'d>(

@@ -17,7 +17,7 @@ use metlog_model::table::TableMap;
 use metlog_runtime::budget::Budget;
 use metlog_sink::Sink;
 use metlog_sink::parquet::{self as sink, Config, History, Host, Parquet};
-use metlog_sink::store::open_store;
+use metlog_store::open_store;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReader;
 use rand::RngExt;
 use std::collections::{BTreeMap, BTreeSet};

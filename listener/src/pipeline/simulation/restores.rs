@@ -17,8 +17,8 @@ use arrow::array::RecordBatch;
 use metlog_model::object_path::ObjectPath;
 use metlog_model::table::{Table, TableMap};
 use metlog_sink::parquet::{Config, History, Owner, Parquet};
-use metlog_sink::store::{Store, open_store};
 use metlog_sink::{Batch, Sink};
+use metlog_store::{Store, open_store};
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReader;
 use rand::rngs::StdRng;
@@ -295,7 +295,8 @@ impl Site {
         if self.bug != Some(Bug::NeverLooks) {
             self.runtime.block_on(look_for_twin(&world.pipeline.outbox, store));
         }
-        let hot = world.pipeline.hot();
+        let mut hot = world.pipeline.hot();
+        hot.batches.expand().unwrap();
         let is_hidden = |path: &ObjectPath| path.listener == *hot.listener && path.segment >= hot.first_segment;
         let hidden = self.objects(Table::Messages).into_iter().chain(self.replaced.iter().cloned()).find(is_hidden);
         match hidden {

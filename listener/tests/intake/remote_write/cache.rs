@@ -166,7 +166,7 @@ async fn hot_stored_and_replayed_rows_are_those_that_were_sent() {
         expected.extend(expected_rows(&request, &[]));
         // Sometimes query the rows that are not stored yet, which ends the workers' current batches.
         if random.random_bool(0.2) {
-            assert!(by_value(found_rows(&listener.compact_hot().batches[Table::Samples])) == expected);
+            assert!(by_value(found_rows(&listener.hot().batches[Table::Samples])) == expected);
         }
     }
     killed(&data, &copy);

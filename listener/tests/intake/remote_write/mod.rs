@@ -139,7 +139,7 @@ async fn valid_samples_are_kept_and_the_response_names_the_rest() {
     options.remote_write_series_max = Some(2);
     let config = with_http(&folder.path().join("data"));
     let runtime = tokio::runtime::Handle::current();
-    let listener = Listener::start_with(config, options, vec![Box::new(store.clone())], &runtime).unwrap();
+    let listener = Listener::start(config, options, vec![Box::new(store.clone())], &runtime).unwrap();
     // Only recent samples count towards the limit.
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
     let named = |name| series(&[("__name__", name)], &[(now, 1.0)]);

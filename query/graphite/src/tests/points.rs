@@ -5,8 +5,8 @@ use metlog_compactor::{Compactor, Mode};
 use metlog_model::omitted_tags::OmittedTags;
 use metlog_model::window::{Percentile, Timer};
 use metlog_sink::parquet::Parquet;
-use metlog_sink::store::Store;
 use metlog_sink::{Batch, Sink};
+use metlog_store::Store;
 use object_store::ObjectStoreExt;
 
 /// 2026-03-04T05:00:00Z.

@@ -27,9 +27,6 @@ pub mod code {
 
 /// Call types.
 pub mod call {
-    /// A call that expects a reply.
-    #[deprecated = "metlog only replies to calls"]
-    pub const CALL: u8 = 1;
     /// A reply.
     pub const REPLY: u8 = 2;
     /// A protocol error.

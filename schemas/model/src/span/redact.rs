@@ -19,11 +19,6 @@ use crate::wire::Message;
 use prost::Message as _;
 use std::collections::HashMap;
 
-// Programs may use `together` and `Left`, so both stay available as aliases. `together` is hidden from the
-// documentation because the function that it re-exports is.
-pub use redact_fields as together;
-pub type Left = RedactedValues;
-
 /// The message type under which rules see a span.
 pub const TYPE: &str = "span";
 

@@ -285,12 +285,6 @@ impl<'r> SpanRow<'r> {
         self
     }
 
-    /// The text of an attribute that was already added.
-    #[deprecated = "keep the value that was added"]
-    pub fn attribute_text(&self, key: &str) -> Option<&str> {
-        self.rows.attributes.open_value(key)
-    }
-
     /// Commits the row. `received_at` is in µs since 1970 UTC.
     ///
     /// # Errors

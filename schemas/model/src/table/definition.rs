@@ -31,9 +31,6 @@ pub enum ColumnEncoding {
     Number,
 }
 
-/// Another name for [`ColumnEncoding`].
-pub type Lay = ColumnEncoding;
-
 /// A column: its type, encoding and description.
 #[derive(Debug, Clone)]
 pub struct Column {

@@ -20,7 +20,7 @@ pub mod toy;
 
 pub use crate::column::{list_type, map_type, timestamp_type};
 pub use builder::{Builders, RowBuilder, TableRows};
-pub use definition::{Column, ColumnEncoding, Definition, Lay, Owner, PARTITION_COLUMNS};
+pub use definition::{Column, ColumnEncoding, Definition, Owner, PARTITION_COLUMNS};
 pub use map::TableMap;
 pub use metrics::metrics_rows;
 

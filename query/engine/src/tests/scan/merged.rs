@@ -9,8 +9,8 @@ use metlog_compactor::{Compactor, Mode, Settings};
 use metlog_model::time::{HOUR as HOUR_MICROS, SECOND};
 use metlog_model::window::{Metric, MetricData};
 use metlog_sink::parquet::{Config as SinkConfig, Parquet};
-use metlog_sink::store::Store;
 use metlog_sink::{Batch, Sink};
+use metlog_store::Store;
 use serde_json::json;
 use std::time::Duration;
 
