@@ -12,7 +12,7 @@
 use super::cold::Cold;
 use super::replay::Sealed;
 use metlog_model::hot::ColdSegment;
-use metlog_sink::parquet::{Fingerprint, History, Origin};
+use metlog_sink::parquet::{History, Origin};
 use serde::{Deserialize, Serialize};
 use std::io::{self, BufRead, BufReader, Read, Write};
 
@@ -39,11 +39,6 @@ pub struct Label {
     /// Whether the segment began under the host's current name, or under a former one.
     #[serde(default)]
     pub history: History,
-    /// The fingerprint of the segment's file on the host. Only older hosts send it, when they have rewritten a segment
-    /// without streams (fields that messages share). The rewritten segment would otherwise look like a different one
-    /// with the same number.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    fingerprint: Option<Fingerprint>,
     pub state_bytes: u64,
     /// The combined size of the state file and the segment file.
     pub bytes: u64,
@@ -53,14 +48,9 @@ impl Label {
     /// The origin of the rows in `segment`, which is the segment file that follows this label.
     ///
     /// # Errors
-    /// If the label has no fingerprint and `segment` is not a valid segment file.
+    /// If `segment` is not a valid segment file.
     pub fn origin(&self, segment: &[u8]) -> io::Result<Origin> {
-        match self.fingerprint {
-            Some(fingerprint) => Ok(super::origin::from_fingerprint(fingerprint, self.sealed, self.history.clone())),
-            None => {
-                super::origin::from_file(io::Cursor::new(segment), self.sealed, self.messages, self.history.clone())
-            }
-        }
+        super::origin::from_file(io::Cursor::new(segment), self.sealed, self.messages, self.history.clone())
     }
 }
 
@@ -76,7 +66,6 @@ pub fn pack(cold: &Cold, listener: &str, messages: u64, history: History) -> io:
         messages,
         sealed: cold.sealed,
         history,
-        fingerprint: None,
         state_bytes: cold.state_bytes()?,
         bytes: cold.bytes()?,
     };
@@ -131,6 +120,7 @@ impl<'b> Opened<'b> {
 mod tests {
     use super::*;
     use crate::journal::record::{Builder, Framing, code};
+    use metlog_sink::parquet::Fingerprint;
 
     /// Packs and unpacks a segment with one record of logs. Returns the bytes and the fingerprint as a gateway sees
     /// them.

@@ -26,11 +26,8 @@ pub fn from_file(
         fingerprint.checksum = crc32c::crc32c_append(fingerprint.checksum, piece);
         Ok(())
     })?;
-    Ok(from_fingerprint(fingerprint, sealed, history))
-}
 
-/// The origin of the rows in a segment whose fingerprint is known. A segment is *cut* if it was sealed at start-up, and
-/// not by the process that wrote it.
-pub fn from_fingerprint(fingerprint: Fingerprint, sealed: Option<Sealed>, history: History) -> Origin {
-    Origin { fingerprint, is_cut: sealed.is_some_and(|sealed| sealed.by_start), history, checkpoint: None }
+    // A segment is *cut* if it was sealed at start-up, and not by the process that wrote it.
+    let is_cut = sealed.is_some_and(|sealed| sealed.by_start);
+    Ok(Origin { fingerprint, is_cut, history, checkpoint: None })
 }

@@ -138,11 +138,10 @@ fn direction(info: TcpInfo, target: Option<u32>) -> Option<Outcome> {
 async fn greet(socket: &mut TcpStream) -> io::Result<Response> {
     socket.write_all(&GREETING).await?;
     let mut bytes = [0; RESPONSE_BYTES];
-    // The response comes in one segment, so one read is enough. Agents of earlier releases leave out the last field,
-    // the time that the greeting waited, which then stays 0.
+    // The response comes in one segment, so one read is enough.
     let length = socket.read(&mut bytes).await?;
     match bytes.as_chunks::<4>().0 {
-        [GREETING, retransmits, late] if length >= 8 => Ok(Response {
+        [GREETING, retransmits, late] if length == RESPONSE_BYTES => Ok(Response {
             retransmits: u32::from_le_bytes(*retransmits),
             late: Duration::from_millis(u32::from_le_bytes(*late).into()),
         }),
