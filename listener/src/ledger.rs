@@ -14,22 +14,26 @@
 //! A statsd value counts as one message. `Totals` and `Receipts` hold the counts that the pipeline updates, and
 //! `Ledger` is the summary that users see.
 use metlog_formats::Counts;
-use metlog_model::status::FILTERED;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 pub use metlog_model::status::Ledger;
 
+/// The journal keeps the count of a rule among the rejections, under this prefix and the rule's name.
+const STORED_RULE_PREFIX: &str = "filtered:";
+
 /// Counts since the data folder was created. Written as JSON: fields may be added, and missing ones are 0.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, remote = "Self")]
 pub struct Totals {
     /// Everything received, valid or not.
     pub received: u64,
-    /// Rejected messages by reason, and messages that rules dropped, under keys that start with [`FILTERED`]. An older
-    /// version shows both as rejected, so its ledger balances too.
+    /// Rejected messages by reason.
     pub rejected: BTreeMap<Cow<'static, str>, u64>,
+    /// Messages that rules have dropped, by the rule's name.
+    #[serde(skip)]
+    pub filtered: BTreeMap<String, u64>,
     /// Messages lost because the disk or the journal's budget refused them.
     pub dropped: u64,
     /// Facts: each became a row, or a value in a window.
@@ -40,6 +44,29 @@ pub struct Totals {
     pub corrupt_records: u64,
     /// Journal records from a newer program; each counts as one message received and set aside.
     pub unknown_records: u64,
+}
+
+impl Serialize for Totals {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut stored = self.clone();
+        for (rule, count) in &self.filtered {
+            stored.rejected.insert(format!("{STORED_RULE_PREFIX}{rule}").into(), *count);
+        }
+        Totals::serialize(&stored, serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Totals {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Totals, D::Error> {
+        let mut totals = Totals::deserialize(deserializer)?;
+        for (key, count) in std::mem::take(&mut totals.rejected) {
+            match key.strip_prefix(STORED_RULE_PREFIX) {
+                Some(rule) => totals.filtered.insert(rule.to_owned(), count),
+                None => totals.rejected.insert(key, count),
+            };
+        }
+        Ok(totals)
+    }
 }
 
 impl From<Counts> for Totals {
@@ -63,19 +90,19 @@ impl Totals {
     pub(crate) fn filter(&mut self, rule: &str, count: u64) {
         if count > 0 {
             self.received += count;
-            *self.rejected.entry(format!("{FILTERED}{rule}").into()).or_default() += count;
+            *self.filtered.entry(rule.to_owned()).or_default() += count;
         }
     }
 
     /// Adjusts a request's counts for the response: to the sender, messages that rules dropped count as accepted.
     pub(crate) fn accept_filtered(&mut self) {
         self.facts += self.filtered();
-        self.rejected.retain(|reason, _| !reason.starts_with(FILTERED));
+        self.filtered.clear();
     }
 
-    /// The part of [`Totals::rejected`] that rules have dropped.
+    /// The number of messages that rules have dropped.
     pub(crate) fn filtered(&self) -> u64 {
-        self.rejected.iter().filter(|(reason, _)| reason.starts_with(FILTERED)).map(|(_, count)| count).sum()
+        self.filtered.values().sum()
     }
 
     /// Counts messages dropped because the disk was full.
@@ -89,6 +116,9 @@ impl Totals {
         self.received += other.received;
         for (reason, count) in &other.rejected {
             *self.rejected.entry(reason.clone()).or_default() += count;
+        }
+        for (rule, count) in &other.filtered {
+            *self.filtered.entry(rule.clone()).or_default() += count;
         }
         self.dropped += other.dropped;
         self.facts += other.facts;
@@ -152,5 +182,24 @@ impl Receipts {
     pub(crate) fn reject(&mut self, file_name: &str, messages: u64) {
         let counted = self.recovered.insert(format!("{file_name}{REJECTED_SUFFIX}"), messages).unwrap_or_default();
         self.set_aside = (self.set_aside + counted).saturating_sub(messages);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn the_counts_of_rules_are_stored_among_the_rejections() {
+        let stored = json!({"not_json": 2, "filtered:noise": 3});
+        let totals: Totals = serde_json::from_value(json!({"received": 5, "rejected": stored})).unwrap();
+
+        let mut expected = Totals::default();
+        expected.reject("not_json", 2);
+        expected.filter("noise", 3);
+        assert_eq!(totals, expected);
+        assert_eq!((totals.rejected(), totals.filtered()), (2, 3));
+        assert_eq!(json!(totals)["rejected"], stored);
     }
 }

@@ -7,7 +7,7 @@ use crate::clock;
 use crate::intake::remote_write::ActiveSeries;
 use crate::ledger::Ledger;
 use crate::pipeline::Pipeline;
-use metlog_model::losses::{Kind, Run, is_recent, set_run};
+use metlog_model::losses::{Kind, Run, is_recent};
 use metlog_model::time::MINUTE;
 use metlog_runtime::atomic_file;
 use metlog_runtime::outage::Outage;
@@ -117,7 +117,7 @@ impl Losses {
             let history = seen.record.kinds.entry(kind.name().to_owned()).or_default();
             let has_grown = history.update(total, now);
             let run = history.run();
-            set_run(&mut ledger, kind.name(), run);
+            ledger.recent_losses.insert(kind.name().to_owned(), run);
             if kind == Kind::NoRoom && has_grown {
                 self.report_lack_of_room(&mut seen);
             } else if kind == Kind::NoRoom && now - run.last_at >= ROOM_IS_BACK_AFTER {

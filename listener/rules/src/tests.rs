@@ -43,7 +43,13 @@ fn compile(privacy: &[privacy::Rule], rules: Vec<Rule>) -> Rules {
 
 /// A privacy rule for the fields whose keys match the pattern `key`.
 fn field_privacy(key: &str, action: Action) -> privacy::Rule {
-    privacy::Rule { r#type: None, logger: None, target: Target::Fields(Regex::new(key).unwrap()), action }
+    privacy::Rule {
+        r#type: None,
+        logger: None,
+        service: None,
+        target: Target::Fields(Regex::new(key).unwrap()),
+        action,
+    }
 }
 
 fn message(payload: &str, fields: &[(&str, &str)]) -> Message {

@@ -7,7 +7,7 @@ use crate::ledger::{Receipts, Totals};
 use metlog_formats::statsd::GaugeDeltas;
 use metlog_formats::{Revision, Scratch};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::sync::Arc;
 
 /// The settings that determine how a segment is decoded. A segment is always read back with the settings that it was
@@ -26,6 +26,14 @@ pub struct Context {
     /// How to interpret a signed gauge value. In segments without this field, a signed value is always a delta.
     #[serde(default, with = "gauge_deltas")]
     pub gauge_deltas: GaugeDeltas,
+    /// The version of the decoding rules, which determines what input is accepted.
+    #[serde(default = "first_revision")]
+    pub revision: Revision,
+}
+
+/// The revision of a segment that names none.
+fn first_revision() -> Revision {
+    Revision::First
 }
 
 /// Serialises [`GaugeDeltas`] by name; a name from a newer program reads as the oldest variant.
@@ -49,6 +57,7 @@ impl Context {
         let mut scratch = Scratch::default();
         scratch.options.json_tags.clone_from(&self.json_tags);
         scratch.options.gauge_deltas = self.gauge_deltas;
+        scratch.revision = self.revision;
         scratch
     }
 
@@ -61,6 +70,7 @@ impl Context {
             replay_window,
             json_tags: config.json_tags.clone(),
             gauge_deltas: config.gauge_deltas,
+            revision: Revision::default(),
         }
     }
 }
@@ -96,25 +106,9 @@ impl Begin {
         self.totals.facts.saturating_sub(self.open_values)
     }
 
-    /// Encodes the record's payload, for a segment that is written with the current [`Revision`] (version of the
-    /// decoding rules).
+    /// Encodes the record's payload.
     pub fn encode(&self) -> Vec<u8> {
-        self.to_json(Revision::default()).to_string().into_bytes()
-    }
-
-    /// The record as JSON, for a segment that is written with `revision`. The revision is stored inside the context,
-    /// but is not a field of [`Context`], because other programs construct that struct field by field.
-    pub(crate) fn to_json(&self, revision: Revision) -> Value {
-        let mut record = json!(self);
-        record["context"]["revision"] = json!(revision);
-        record
-    }
-
-    /// Like [`Begin::decode`], and also returns the revision of the decoders that the segment was written with.
-    pub(crate) fn decode_with_revision(payload: &[u8]) -> Option<(Begin, Revision)> {
-        let record: Value = serde_json::from_slice(payload).ok()?;
-        let revision = Option::<Revision>::deserialize(&record["context"]["revision"]).ok()?;
-        Some((Begin::decode(payload)?, revision.unwrap_or(Revision::First)))
+        json!(self).to_string().into_bytes()
     }
 
     /// Decodes the output of [`Begin::encode`]; `None` if the bytes are invalid.
@@ -131,13 +125,16 @@ mod tests {
     fn a_segment_keeps_the_meaning_that_it_was_written_with() {
         let old = r#"{"context":{"hostname":"h","windows":{"flush_interval":{"secs":10,"nanos":0},"percentiles":[90.0],
             "idle_after":{"secs":300,"nanos":0},"series_max":10,"tags_max":10},"replay_window":null}}"#;
-        let (old, revision) = Begin::decode_with_revision(old.as_bytes()).unwrap();
+        let old = Begin::decode(old.as_bytes()).unwrap();
         assert_eq!(old.context.gauge_deltas, GaugeDeltas::Etsy, "what 0.1 did");
-        assert_eq!(revision, Revision::First);
-        assert_eq!(Begin::decode_with_revision(&old.encode()), Some((old.clone(), Revision::Fifth)));
-        for revision in [Revision::First, Revision::Second, Revision::Third, Revision::Fourth] {
-            let rebuilt = old.to_json(revision).to_string();
-            assert_eq!(Begin::decode_with_revision(rebuilt.as_bytes()), Some((old.clone(), revision)));
+        assert_eq!(old.context.revision, Revision::First);
+        for (number, revision) in
+            (1..).zip([Revision::First, Revision::Second, Revision::Third, Revision::Fourth, Revision::Fifth])
+        {
+            let begin = Begin { context: Context { revision, ..old.context.clone() }, ..old.clone() };
+            assert_eq!(json!(begin)["context"]["revision"], number);
+            assert_eq!(begin.context.scratch().revision, revision);
+            assert_eq!(Begin::decode(&begin.encode()), Some(begin));
         }
         for (name, gauge_deltas) in GaugeDeltas::ALL {
             let begin = Begin { context: Context { gauge_deltas, ..old.context.clone() }, ..old.clone() };

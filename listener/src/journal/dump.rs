@@ -76,11 +76,7 @@ fn describe_input(at: usize, record: &Record<'_>) -> Value {
             let totals = v01::checkpoint(payload).map(|(begin, _)| begin.totals);
             describe_as("checkpoint", "totals", json!(totals))
         }
-        code::BEGIN => describe_as(
-            "begin",
-            "begin",
-            json!(Begin::decode_with_revision(payload).map(|(begin, revision)| begin.to_json(revision))),
-        ),
+        code::BEGIN => describe_as("begin", "begin", json!(Begin::decode(payload))),
         code::TALLY => describe_counts(at, received_at, v01::tally(payload)),
         code::COUNTS => describe_counts(at, received_at, serde_json::from_slice(payload).ok()),
         code::WINDOW => describe_as("window", "end", json!(payload.first_chunk().map(|end| i64::from_le_bytes(*end)))),

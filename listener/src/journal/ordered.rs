@@ -29,8 +29,6 @@ pub struct Ordered {
     pub aggregator: Aggregator,
     /// The decoding settings of the segment.
     pub context: Context,
-    /// The version of the decoding rules that the segment was written with, which determines what input is accepted.
-    pub revision: Revision,
     /// Set when replaying version 0.1 data: whatever that version accepted is accepted.
     pub is_v1: bool,
 }
@@ -55,13 +53,13 @@ impl InOrder for Ordered {
     /// Checks a datagram's sequence number against its sender's. A change in the number of datagrams that the sender
     /// has lost is added to the loss counters of its logger.
     fn sender(&mut self, header: &Header<'_>, received_at: i64) -> Verdict {
-        let add_losses = |logger: &str, change| self.aggregator.add_losses(self.revision, logger, change);
+        let add_losses = |logger: &str, change| self.aggregator.add_losses(self.context.revision, logger, change);
         self.senders.enter_observed(header, received_at, self.context.replay_window, !self.is_v1, add_losses)
     }
 
     /// Records how many datagrams a sender says that it has sent, which may reveal further losses.
     fn heartbeat(&mut self, header: &Header<'_>, heartbeat: &Heartbeat, received_at: i64) {
-        let add_losses = |logger: &str, change| self.aggregator.add_losses(self.revision, logger, change);
+        let add_losses = |logger: &str, change| self.aggregator.add_losses(self.context.revision, logger, change);
         self.senders.heartbeat_observed(header, heartbeat, received_at, self.context.replay_window, add_losses);
     }
 
@@ -73,7 +71,7 @@ impl InOrder for Ordered {
     #[inline(always)]
     fn add_typed(&mut self, sample: &Sample<'_>, types: TimerTypes) -> Result<(), &'static str> {
         self.aggregator
-            .add_in(self.revision, sample, types)
+            .add_in(self.context.revision, sample, types)
             .map_err(|refused| self.aggregator.note_refusal(refused, sample.name))
     }
 

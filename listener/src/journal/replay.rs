@@ -29,7 +29,7 @@ use crate::retries::Note;
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
 use metlog_formats::cost::{Terms, estimate};
-use metlog_formats::{Decoded, Revision, Scratch};
+use metlog_formats::{Decoded, Scratch};
 use metlog_model::table::{Table, TableMap};
 use metlog_model::window::Window;
 use serde::{Deserialize, Serialize};
@@ -61,8 +61,6 @@ pub struct Sealed {
 pub struct Head {
     /// The settings and counts at the segment's start.
     pub begin: Begin,
-    /// The version of the decoding rules that the segment was written with.
-    pub revision: Revision,
     /// The start state, which only version 0.1 wrote into the first record.
     pub state: Option<Box<StateAt>>,
     /// When the first record was written, in µs since 1970.
@@ -185,12 +183,12 @@ fn read_head<R: Read + Seek>(segment: R) -> io::Result<Option<(Head, Reader<R>)>
     let Some((_, Entry::Record(Record { code, payload, received_at }, _))) = reader.next()? else { return Ok(None) };
     let head = match code {
         code::BEGIN => {
-            let Some((begin, revision)) = Begin::decode_with_revision(payload) else { return Ok(None) };
-            Head { begin, revision, state: None, begun_at: received_at }
+            let Some(begin) = Begin::decode(payload) else { return Ok(None) };
+            Head { begin, state: None, begun_at: received_at }
         }
         code::CHECKPOINT => {
             let Some((begin, state)) = v01::checkpoint(payload) else { return Ok(None) };
-            Head { begin, revision: Revision::First, state: Some(Box::new(state)), begun_at: received_at }
+            Head { begin, state: Some(Box::new(state)), begun_at: received_at }
         }
         _ => return Ok(None),
     };
@@ -309,8 +307,7 @@ pub fn replay(
         // Version 0.1 had no limits on the names and memory of series, so the replay must not reject any.
         aggregator.without_bounds();
     }
-    let ordered =
-        Ordered { senders: state.senders, aggregator, context, revision: head.revision, is_v1: framing.is_v1() };
+    let ordered = Ordered { senders: state.senders, aggregator, context, is_v1: framing.is_v1() };
     let corrupt = Vec::new();
     let unknown = Vec::new();
     let last_received_at = head.begun_at;
@@ -354,8 +351,7 @@ struct Reading<'k> {
 
 impl<'k> Reading<'k> {
     fn new(replayed: Replayed, record_bytes_max: Option<usize>, collector: &'k mut dyn Collector) -> Reading<'k> {
-        let mut scratch = replayed.ordered.context.scratch();
-        scratch.revision = replayed.ordered.revision;
+        let scratch = replayed.ordered.context.scratch();
         Reading {
             replayed,
             record_bytes_max,

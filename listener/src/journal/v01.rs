@@ -9,6 +9,7 @@ use crate::aggregate;
 use crate::config::WindowConfig;
 use crate::ledger::{Receipts, Totals};
 use crate::senders;
+use metlog_formats::Revision;
 use metlog_formats::statsd::GaugeDeltas;
 use serde::Deserialize;
 use std::borrow::Cow;
@@ -101,7 +102,14 @@ pub fn checkpoint(payload: &[u8]) -> Option<(Begin, StateAt)> {
     let windows = WindowConfig { flush_interval, percentiles, idle_after, series_max, tags_max, memory_bytes: None };
     let aggregate: aggregate::State = old.aggregator.into();
     let begin = Begin {
-        context: Context { hostname, windows, replay_window, json_tags: Vec::new(), gauge_deltas: GaugeDeltas::Etsy },
+        context: Context {
+            hostname,
+            windows,
+            replay_window,
+            json_tags: Vec::new(),
+            gauge_deltas: GaugeDeltas::Etsy,
+            revision: Revision::First,
+        },
         by_start: old.by_start,
         totals: old.totals.into(),
         open_values: aggregate.open_values(),
@@ -122,6 +130,7 @@ impl From<Tally> for Totals {
         Totals {
             received: old.received,
             rejected: old.rejected,
+            filtered: BTreeMap::new(),
             dropped: old.dropped,
             facts: old.messages + old.values,
             datagrams: old.datagrams,

@@ -171,8 +171,16 @@ impl Sealer {
         drop((segments, gate));
         self.memory.sealed();
         outbox.notify();
-        let Totals { received, rejected, dropped, .. } = &begin.totals;
-        tracing::info!(segment = number - 1, bytes, received, ?rejected, dropped, "sealed; the counts are totals");
+        let Totals { received, rejected, filtered, dropped, .. } = &begin.totals;
+        tracing::info!(
+            segment = number - 1,
+            bytes,
+            received,
+            ?rejected,
+            ?filtered,
+            dropped,
+            "sealed; the counts are totals"
+        );
         Ok(())
     }
 }

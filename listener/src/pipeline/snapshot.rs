@@ -6,6 +6,7 @@ use crate::ledger::Ledger;
 use arrow::array::RecordBatch;
 use metlog_model::hot::{ColdSegment, HotRows};
 use metlog_model::table::TableMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -55,7 +56,8 @@ impl Pipeline {
         let later_reason = (rejected_later > 0).then(|| ("invalid_when_recovered".to_owned(), rejected_later));
         Ledger {
             received: totals.received + segments.receipts.recovered_more,
-            rejected: totals.rejected() - totals.filtered() + rejected_later,
+            rejected: totals.rejected() + rejected_later,
+            filtered: totals.filtered(),
             dropped: totals.dropped,
             stored: segments.receipts.stored,
             set_aside: segments.receipts.set_aside + totals.corrupt_records + totals.unknown_records
@@ -63,9 +65,11 @@ impl Pipeline {
             missing: segments.receipts.missing,
             held: segments.held() + rows as u64 + ordered.aggregator.open_values(),
             rejected_by_reason: reasons.chain(later_reason).collect(),
+            filtered_by_rule: totals.filtered.clone(),
             lost: ordered.senders.lost(),
             dropped_by_clients: ordered.senders.dropped(),
             dropped_by_kernel: self.counters.kernel_drops(),
+            recent_losses: BTreeMap::new(),
         }
     }
 

@@ -48,7 +48,7 @@ pub fn reconcile(totals: &mut Totals, open_values: u64, healed: u64, segments: &
     let receipts = &segments.receipts;
     let unknown = totals.unknown_records - receipts.recovered_records.min(totals.unknown_records);
     let set_aside = receipts.set_aside + totals.corrupt_records + unknown;
-    let rejected = totals.rejected() + receipts.rejected();
+    let rejected = totals.rejected() + totals.filtered() + receipts.rejected();
     let accounted_for = rejected + totals.dropped + receipts.stored + set_aside + segments.held() + open_values;
     let received = totals.received + receipts.recovered_more;
     if received == accounted_for {

@@ -30,7 +30,6 @@ use crate::journal::segment::{Bounded, Content, Segment, Segments};
 use crate::journal::state_file::{self, StateAt};
 use crate::journal::{self, Journal, Spare};
 use crate::ledger::{Receipts, Totals};
-use metlog_formats::Revision;
 use metlog_model::sent::idle::GAUGE_LIFE;
 use metlog_model::time::DAY;
 use metlog_runtime::atomic_file::{self, Readers};
@@ -195,17 +194,7 @@ impl StartState {
         state.aggregate.rename_empty_window(&context.hostname);
         let (aggregator, closer) =
             Aggregator::new(context.windows.clone(), context.hostname.clone(), state.aggregate, now);
-        StartState {
-            ordered: Ordered {
-                senders: state.senders,
-                aggregator,
-                context,
-                revision: Revision::default(),
-                is_v1: false,
-            },
-            closer,
-            totals,
-        }
+        StartState { ordered: Ordered { senders: state.senders, aggregator, context, is_v1: false }, closer, totals }
     }
 }
 
@@ -398,9 +387,7 @@ fn heal(
     };
     tracing::error!("the first record of {} cannot be read; it is set aside and rebuilt", path.display());
     damage::keep_region(config, number, &mut reader, damaged_range.clone(), 0)?;
-    let revision = previous.map_or_else(Revision::default, |previous| previous.head.revision);
-    let payload = begin.to_json(revision).to_string();
-    let mut builder = journal::record::Builder::of(journal::record::code::BEGIN, payload.as_bytes());
+    let mut builder = journal::record::Builder::of(journal::record::code::BEGIN, &begin.encode());
     let state_bytes = state_file::write(&folder, number, &state)?;
     // Rewrite the file: its header, the new first record, and everything after the damaged record.
     atomic_file::replace_with(path, &path.with_extension("new"), Readers::Default, |file| {
@@ -408,7 +395,7 @@ fn heal(
         file.write_all(builder.finish(reader.framing(), begun_at))?;
         reader.read_range(damaged_range.end..u64::MAX, |piece| file.write_all(piece))
     })?;
-    let head = Head { begin, revision, state: None, begun_at };
+    let head = Head { begin, state: None, begun_at };
     let bytes = path.metadata()?.len() + state_bytes;
     Ok(Some(OnDisk { number, bytes, path: path.to_owned(), head, healed: true, has_state: true }))
 }

@@ -17,7 +17,7 @@ use crate::copies::needs_copies;
 use crate::journal::cold::Cold;
 use crate::journal::set_aside::Note;
 use crate::journal::{self, envelope, receipts, replay, state_file};
-use crate::ledger::Receipts;
+use crate::ledger::{Receipts, Totals};
 use metlog_model::object_path::recovered_name;
 use metlog_runtime::boxed;
 use metlog_sink::forward::protocol::Kind;
@@ -216,7 +216,8 @@ fn rejected_if_intact(folder: &Path, number: u64, replayed: &replay::Replayed) -
         return Ok(0);
     }
     let head = replay::head(&journal::path(folder, number))?;
-    Ok(head.map_or(0, |head| replayed.totals.rejected().saturating_sub(head.begin.totals.rejected())))
+    let left_out = |totals: &Totals| totals.rejected() + totals.filtered();
+    Ok(head.map_or(0, |head| left_out(&replayed.totals).saturating_sub(left_out(&head.begin.totals))))
 }
 
 /// Gives the store a set-aside segment that has this many messages. If other rows in the store have taken the segment's

@@ -82,9 +82,10 @@ impl Listener {
     fn ledger_metrics(&self, text: &mut Exposition) {
         let ledger = self.ledger();
         text.value(Metric::Received, ledger.received);
-        let reasons = ledger.rejections().map(|(reason, count)| (Some(("reason", reason.to_owned())), count));
+        let reasons =
+            ledger.rejected_by_reason.iter().map(|(reason, count)| (Some(("reason", reason.clone())), *count));
         text.metric(Metric::Rejected, reasons);
-        let rules = ledger.filtered_by_rule().map(|(rule, count)| (Some(("rule", rule.to_owned())), count));
+        let rules = ledger.filtered_by_rule.iter().map(|(rule, count)| (Some(("rule", rule.clone())), *count));
         // This metric has no variant in `Metric`, so it is added by name to the page that `text` wraps.
         text.0.metric(super::metric::FILTERED, rules);
         text.value(Metric::Dropped, ledger.dropped);

@@ -29,7 +29,7 @@ fn masking(data: &Path, key: &SigningKey) -> Config {
     let target = Target::Payload(regex::Regex::new("secret").unwrap());
     let action = Action::Mask("*".into());
     Config {
-        privacy: vec![Rule { r#type: None, logger: None, target, action }],
+        privacy: vec![Rule { r#type: None, logger: None, service: None, target, action }],
         keys: vec![key.clone()],
         ..config(data)
     }

@@ -159,7 +159,7 @@ async fn input_that_privacy_rules_cannot_read_is_rejected_without_a_sample() {
     let data = folder.path().join("data");
     store.down.store(true, Ordering::Relaxed);
     let target = Target::Fields(Regex::new("email").unwrap());
-    let privacy = vec![Rule { r#type: None, logger: None, target, action: Action::Drop }];
+    let privacy = vec![Rule { r#type: None, logger: None, service: None, target, action: Action::Drop }];
     let listener = start(Config { privacy, ..config(&data) }, &store);
     let deep = format!("{}{{\"email\":\"{SECRET}\"}}{}", "[".repeat(300), "]".repeat(300));
     send(&address(&listener, "metlog"), [format!(r#"{{"type":"t","fields":{{"x":{deep}}}}}"#), format!("{{{SECRET}")]);

@@ -154,8 +154,13 @@ async fn early_responses_reach_a_client_that_is_still_sending() {
 /// error's index is the item's position in the request.
 #[tokio::test(flavor = "multi_thread")]
 async fn reports_the_index_of_every_rejected_item() {
-    let drop_secrets =
-        Rule { r#type: Some("secret".into()), logger: None, target: Target::Message, action: Action::Drop };
+    let drop_secrets = Rule {
+        r#type: Some("secret".into()),
+        logger: None,
+        service: None,
+        target: Target::Message,
+        action: Action::Drop,
+    };
     for privacy in [vec![], vec![drop_secrets]] {
         let folder = tempfile::tempdir().unwrap();
         let store = Store::default();
@@ -250,7 +255,13 @@ async fn logfmt_keeps_repeated_keys_and_warns_of_invalid_times_and_long_lines() 
 async fn json_log_lines_may_hold_counters_and_lines_that_a_privacy_rule_drops_are_reported() {
     let folder = tempfile::tempdir().unwrap();
     let store = Store::default();
-    let rule = Rule { r#type: None, logger: Some("noise".into()), target: Target::Message, action: Action::Drop };
+    let rule = Rule {
+        r#type: None,
+        logger: Some("noise".into()),
+        service: None,
+        target: Target::Message,
+        action: Action::Drop,
+    };
     let listener = start(Config { privacy: vec![rule], ..with_http(&folder.path().join("data")) }, &store);
     let send = |body: &str| request(&address(&listener, "http"), "/api/messages?format=json", "", body.as_bytes());
     let noise = r#"{"msg":"dropped","logger":"noise"}"#;

@@ -12,7 +12,7 @@ const HASHED: &str = "287919c50f32cf9ea02bf08f13a6e217";
 
 fn rules() -> Vec<Rule> {
     let pattern = |text: &str| Regex::new(text).unwrap();
-    let rule = |target, action| Rule { r#type: None, logger: None, target, action };
+    let rule = |target, action| Rule { r#type: None, logger: None, service: None, target, action };
     vec![
         rule(Target::Tokens(pattern("session-.*")), Action::Drop),
         rule(Target::Fields(pattern(r"(tag\.)?user")), Action::Hash(b"key".to_vec())),

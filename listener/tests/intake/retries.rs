@@ -107,7 +107,7 @@ fn counts(listener: &Listener) -> Counts {
 /// Adds a privacy rule that masks `secret1` and `secret2` alike.
 fn with_masking(data: &Path) -> Config {
     let target = Target::Payload(regex::Regex::new("secret.").unwrap());
-    let rule = Rule { r#type: None, logger: None, target, action: Action::Mask("*".into()) };
+    let rule = Rule { r#type: None, logger: None, service: None, target, action: Action::Mask("*".into()) };
     Config { privacy: vec![rule], ..with_otlp(data) }
 }
 

@@ -68,7 +68,8 @@ async fn a_message_that_masks_make_many_times_longer_is_stored() {
     let folder = tempfile::tempdir().unwrap();
     let store = Store::default();
     let target = Target::Payload(Regex::new("7").unwrap());
-    let privacy = vec![Rule { r#type: None, logger: None, target, action: Action::Mask("*".repeat(100)) }];
+    let privacy =
+        vec![Rule { r#type: None, logger: None, service: None, target, action: Action::Mask("*".repeat(100)) }];
     let listener = start(Config { privacy, ..config(&folder.path().join("data")) }, &store);
     send(&address(&listener, "syslog"), [format!("<14>{}", "7 ".repeat(100))]);
     until("the message is received", || listener.ledger().received == 1).await;
@@ -82,8 +83,13 @@ async fn privacy_rules_keep_secrets_out_of_the_journal() {
     let store = Store::default();
     let data = folder.path().join("data");
     store.down.store(true, Ordering::Relaxed);
-    let rule =
-        |logger: Option<&str>, target, action| Rule { r#type: None, logger: logger.map(Into::into), target, action };
+    let rule = |logger: Option<&str>, target, action| Rule {
+        r#type: None,
+        logger: logger.map(Into::into),
+        service: None,
+        target,
+        action,
+    };
     let privacy = vec![
         rule(Some("sudo"), Target::Message, Action::Drop),
         rule(None, Target::Fields(Regex::new(r"user@1\.email").unwrap()), Action::Drop),

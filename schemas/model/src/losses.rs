@@ -1,10 +1,10 @@
 //! Says which of a ledger's counts are losses, and which losses are *recent*: less than a day old. The totals never
 //! fall back to zero, so only recent losses fail `metlog status` and mark the overview.
 use crate::fleet::{FleetStatus, State};
-use crate::status::{Ledger, runs};
+use crate::status::Ledger;
 use crate::time::{DAY, rfc3339};
 
-pub use crate::status::{Run, set_run};
+pub use crate::status::Run;
 
 /// The reasons for rejecting a valid value that finds no room. They stay among the rejections, where programs look for
 /// them.
@@ -87,8 +87,9 @@ impl Kind {
             Kind::Missing => ledger.missing,
             Kind::SetAside => ledger.set_aside.saturating_sub(ledger.missing),
             Kind::NoRoom | Kind::TooLarge | Kind::Refused => {
-                let of_kind = ledger.rejections().filter(|(reason, _)| Kind::from_reason(reason) == Some(self));
-                of_kind.fold(0, |sum, (_, count)| sum.saturating_add(count))
+                let of_kind =
+                    ledger.rejected_by_reason.iter().filter(|(reason, _)| Kind::from_reason(reason) == Some(self));
+                of_kind.fold(0, |sum, (_, count)| sum.saturating_add(*count))
             }
         }
     }
@@ -96,7 +97,7 @@ impl Kind {
     /// True if a ledger shows such a loss, of any age.
     pub fn has_happened(self, ledger: &Ledger) -> bool {
         // Only its run tells of the kernel's drops in an earlier process.
-        self.total(ledger) > 0 || runs(ledger).contains_key(self.name())
+        self.total(ledger) > 0 || ledger.recent_losses.contains_key(self.name())
     }
 
     /// What is counted, in the singular, and what happened to it.
@@ -153,8 +154,7 @@ pub fn is_recent(at: i64, now: i64) -> bool {
 
 /// The losses that were recent when a listener reported this ledger, by the listener's own clock.
 pub fn recent(ledger: &Ledger) -> Vec<Loss> {
-    let runs = runs(ledger);
-    let loss = |kind: Kind| match runs.get(kind.name()) {
+    let loss = |kind: Kind| match ledger.recent_losses.get(kind.name()) {
         Some(run) => Loss { kind, count: run.count, last_at: Some(run.last_at) },
         None => Loss { kind, count: kind.total(ledger), last_at: None },
     };

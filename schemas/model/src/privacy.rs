@@ -18,6 +18,15 @@ pub trait Redactor {
     /// Why the whole message must be refused: [`DROPPED`] or [`UNREADABLE`].
     fn message(&self, message: &mut Message) -> Result<(), &'static str>;
 
+    /// Rewrites a message that only stands in for a span or an OTLP log record. `stored_type` is the type that the row
+    /// will have. The message's own type may differ from it: that of an OTLP span is its name.
+    ///
+    /// # Errors
+    /// Same as [`Redactor::message`].
+    fn stand_in(&self, message: &mut Message, _stored_type: &str) -> Result<(), &'static str> {
+        self.message(message)
+    }
+
     /// Rewrites the tags of a value that is not a message.
     fn tags(&self, tags: &mut Vec<(String, String)>);
 
@@ -40,20 +49,6 @@ pub trait Redactor {
     fn selects_by(&self, _fields: &[(String, String)]) -> bool {
         false
     }
-}
-
-/// Marks a message's `env_version` as a stored type. That part is unused in a message that only stands for other data.
-const STORED_TYPE_MARK: &str = "\0";
-
-/// Adds the type that the row will have, to a message that stands for a span or an OTLP log record. The message's own
-/// type may differ from it: that of an OTLP span is its name.
-pub fn with_stored_type(message: Message, r#type: &str) -> Message {
-    Message { env_version: [STORED_TYPE_MARK, r#type].concat(), ..message }
-}
-
-/// The type that [`with_stored_type`] has added.
-pub fn stored_type(message: &Message) -> Option<&str> {
-    message.env_version.strip_prefix(STORED_TYPE_MARK)
 }
 
 /// A datagram after redaction.

@@ -42,12 +42,14 @@ impl Health {
 
 /// A listener's counts of what happened to its messages, as shown at `/api/ledger`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "LedgerDocument", into = "LedgerDocument")]
+#[serde(default)]
 pub struct Ledger {
     /// All messages that the listener has received.
     pub received: u64,
     /// Messages that were refused permanently, for example for invalid bytes, a wrong signature or too many series.
     pub rejected: u64,
+    /// Messages that the operator's rules have dropped on purpose. They count as neither lost nor rejected.
+    pub filtered: u64,
     /// Messages that could not be journaled, because the disk failed or the journal's size limit was reached.
     pub dropped: u64,
     /// Messages that the store has acknowledged.
@@ -59,27 +61,20 @@ pub struct Ledger {
     /// Messages that are in the journal, on their way to the store.
     pub held: u64,
     /// The counts of `rejected`, by reason.
-    ///
-    /// The map also counts the messages that rules have filtered out, under keys that start with [`FILTERED`]. Those
-    /// counts have no field of their own, because a new field would break programs that construct this struct.
-    /// The same holds for `recent_losses` in a ledger that was read from JSON. [`Ledger::rejections`] returns only the
-    /// real rejections.
     pub rejected_by_reason: BTreeMap<String, u64>,
+    /// The counts of `filtered`, by the name of the rule.
+    pub filtered_by_rule: BTreeMap<String, u64>,
     /// Datagrams that never arrived, according to the senders' sequence numbers.
     pub lost: u64,
     /// Messages that clients dropped before sending.
     pub dropped_by_clients: u64,
     /// Datagrams that the kernel dropped at our sockets since the process started.
     pub dropped_by_kernel: u64,
+    /// The [`Run`] of each kind of loss, by the kind's name. Only a ledger that is reported to other processes or the
+    /// web UI has them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub recent_losses: BTreeMap<String, Run>,
 }
-
-/// The prefix of the keys in `rejected_by_reason` that count the messages filtered out by a rule. The rule's name
-/// follows the prefix.
-pub const FILTERED: &str = "filtered:";
-
-/// The prefix of the keys in `rejected_by_reason` that hold a ledger's [`Run`]s, for the same reason as
-/// [`FILTERED`]. Only a ledger that is reported to other processes or the web UI has them.
-const RUN: &str = "recent_loss:";
 
 /// The losses of one [kind](crate::losses::Kind) since the last whole day without any.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,118 +86,19 @@ pub struct Run {
     pub last_at: i64,
 }
 
-/// Adds the run of the kind with this name to a ledger.
-pub fn set_run(ledger: &mut Ledger, name: &str, run: Run) {
-    ledger.rejected_by_reason.insert(format!("{RUN}count:{name}"), run.count);
-    ledger.rejected_by_reason.insert(format!("{RUN}last_at:{name}"), run.last_at.max(0).cast_unsigned());
-}
-
-/// A ledger's runs, by the name of their kind.
-pub(crate) fn runs(ledger: &Ledger) -> BTreeMap<String, Run> {
-    let run = |(key, count): (&String, &u64)| {
-        let name = key.strip_prefix(RUN)?.strip_prefix("count:")?;
-        let last_at = ledger.rejected_by_reason.get(&format!("{RUN}last_at:{name}"))?.cast_signed();
-        Some((name.to_owned(), Run { count: *count, last_at }))
-    };
-    ledger.rejected_by_reason.iter().filter_map(run).collect()
-}
-
-/// A ledger as it appears in JSON, where the messages that rules have filtered out have fields of their own.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
-struct LedgerDocument {
-    received: u64,
-    rejected: u64,
-    filtered: u64,
-    dropped: u64,
-    stored: u64,
-    set_aside: u64,
-    missing: u64,
-    held: u64,
-    rejected_by_reason: BTreeMap<String, u64>,
-    filtered_by_rule: BTreeMap<String, u64>,
-    lost: u64,
-    dropped_by_clients: u64,
-    dropped_by_kernel: u64,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    recent_losses: BTreeMap<String, Run>,
-}
-
-impl From<Ledger> for LedgerDocument {
-    fn from(ledger: Ledger) -> LedgerDocument {
-        let owned = |(name, count): (&str, u64)| (name.to_owned(), count);
-        LedgerDocument {
-            received: ledger.received,
-            rejected: ledger.rejected,
-            filtered: ledger.filtered(),
-            dropped: ledger.dropped,
-            stored: ledger.stored,
-            set_aside: ledger.set_aside,
-            missing: ledger.missing,
-            held: ledger.held,
-            rejected_by_reason: ledger.rejections().map(owned).collect(),
-            filtered_by_rule: ledger.filtered_by_rule().map(owned).collect(),
-            lost: ledger.lost,
-            dropped_by_clients: ledger.dropped_by_clients,
-            dropped_by_kernel: ledger.dropped_by_kernel,
-            recent_losses: runs(&ledger),
-        }
-    }
-}
-
-impl From<LedgerDocument> for Ledger {
-    fn from(document: LedgerDocument) -> Ledger {
-        let filtered = document.filtered_by_rule.into_iter().map(|(rule, count)| (format!("{FILTERED}{rule}"), count));
-        let mut ledger = Ledger {
-            received: document.received,
-            rejected: document.rejected,
-            dropped: document.dropped,
-            stored: document.stored,
-            set_aside: document.set_aside,
-            missing: document.missing,
-            held: document.held,
-            rejected_by_reason: document.rejected_by_reason.into_iter().chain(filtered).collect(),
-            lost: document.lost,
-            dropped_by_clients: document.dropped_by_clients,
-            dropped_by_kernel: document.dropped_by_kernel,
-        };
-        for (name, run) in document.recent_losses {
-            set_run(&mut ledger, &name, run);
-        }
-        ledger
-    }
-}
-
 impl Ledger {
     /// True if every received message is counted exactly once: as rejected, filtered, dropped, stored, set aside or
     /// held.
     pub fn is_balanced(&self) -> bool {
-        self.received == self.rejected + self.filtered() + self.dropped + self.stored + self.set_aside + self.held
+        self.received == self.rejected + self.filtered + self.dropped + self.stored + self.set_aside + self.held
     }
 
-    /// The messages that the operator's rules have dropped on purpose. These messages count as neither lost nor
-    /// rejected.
-    pub fn filtered(&self) -> u64 {
-        self.filtered_by_rule().fold(0, |sum, (_, count)| sum.saturating_add(count))
-    }
-
-    /// [`Ledger::filtered`], by the name of the rule.
-    pub fn filtered_by_rule(&self) -> impl Iterator<Item = (&str, u64)> {
-        self.rejected_by_reason.iter().filter_map(|(key, count)| Some((key.strip_prefix(FILTERED)?, *count)))
-    }
-
-    /// The counts of `rejected` by reason, without the messages that rules have filtered out.
-    pub fn rejections(&self) -> impl Iterator<Item = (&str, u64)> {
-        let reasons =
-            self.rejected_by_reason.iter().filter(|(key, _)| !key.starts_with(FILTERED) && !key.starts_with(RUN));
-        reasons.map(|(reason, count)| (reason.as_str(), *count))
-    }
-
-    /// Adds another listener's counts.
+    /// Adds another listener's counts, but not its `recent_losses`.
     pub fn add(&mut self, other: &Ledger) {
         let add = |sum: &mut u64, count: u64| *sum = sum.saturating_add(count);
         add(&mut self.received, other.received);
         add(&mut self.rejected, other.rejected);
+        add(&mut self.filtered, other.filtered);
         add(&mut self.dropped, other.dropped);
         add(&mut self.stored, other.stored);
         add(&mut self.set_aside, other.set_aside);
@@ -211,14 +107,12 @@ impl Ledger {
         add(&mut self.lost, other.lost);
         add(&mut self.dropped_by_clients, other.dropped_by_clients);
         add(&mut self.dropped_by_kernel, other.dropped_by_kernel);
-        for (reason, count) in other.rejected_by_reason.iter().filter(|(key, _)| !key.starts_with(RUN)) {
+        for (reason, count) in &other.rejected_by_reason {
             add(self.rejected_by_reason.entry(reason.clone()).or_default(), *count);
         }
-    }
-
-    /// The same as `rejected`.
-    pub fn rejected_sum(&self) -> u64 {
-        self.rejected
+        for (rule, count) in &other.filtered_by_rule {
+            add(self.filtered_by_rule.entry(rule.clone()).or_default(), *count);
+        }
     }
 
     /// The counts of data that was sent or accepted but will not reach the store. In order: `dropped_by_kernel`,

@@ -281,7 +281,7 @@ fn remainder(stopped: &Stopped) -> Option<String> {
 fn stopped_text(ledger: &Ledger) -> String {
     let columns = [
         ("stored", ledger.stored),
-        ("filtered", ledger.filtered()),
+        ("filtered", ledger.filtered),
         ("held", ledger.held),
         ("set aside", ledger.set_aside),
         ("rejected", ledger.rejected),

@@ -31,7 +31,7 @@ pub fn read(root: &mut Section<'_>, is_gateway: bool) -> (Vec<Rule>, Vec<String>
 
 /// Returns a warning if a rule drops from a logger, but not from the service with that name.
 fn drop_warning(index: usize, rule: &Rule) -> Option<String> {
-    let logger = rule.owner().filter(|_| matches!(rule.action, Action::Drop) && !rule.is_for_service())?;
+    let logger = rule.owner().filter(|_| matches!(rule.action, Action::Drop) && rule.service.is_none())?;
     let others = if matches!(rule.target, Target::Message) { "are stored" } else { "get a mask instead" };
     Some(format!(
         "privacy.rules[{index}]: drops only from the logger {logger:?}, and other messages of a service with that name \
@@ -87,11 +87,7 @@ fn rule(mut section: Section<'_>) -> Option<Rule> {
     }
     section.finish();
     let target = tokens.or(fields).or(payload).unwrap_or(Target::Message);
-    let rule = Rule { r#type, logger, target, action: action? };
-    Some(match service {
-        Some(service) => rule.for_service(&service),
-        None => rule,
-    })
+    Some(Rule { r#type, logger, service, target, action: action? })
 }
 
 #[cfg(test)]

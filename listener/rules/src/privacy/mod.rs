@@ -66,6 +66,8 @@ pub struct Rule {
     /// Only messages from this logger. The part that the rule covers is also masked or hashed in the rows of the
     /// service with this name, and in the files that are named like rotations of the logger's log.
     pub logger: Option<String>,
+    /// Only the rows of this service, and those of the logger with the same name. With it, `logger` is ignored.
+    pub service: Option<String>,
     /// The part of a message that the rule covers.
     pub target: Target,
     /// What the rule does to the covered part.
@@ -160,7 +162,7 @@ impl Rules {
 
     /// The rules for metric tags: those that specify neither type nor logger.
     fn tag_rules(&self) -> impl Iterator<Item = &CompiledRule> {
-        self.rules.iter().filter(|compiled| compiled.rule.r#type.is_none() && compiled.rule.logger.is_none())
+        self.rules.iter().filter(|compiled| compiled.rule.r#type.is_none() && compiled.rule.owner().is_none())
     }
 
     /// The warnings about series that the rules have left in clear, or may have merged.
@@ -208,7 +210,11 @@ impl Rules {
 impl Redactor for Rules {
     fn message(&self, message: &mut Message) -> Result<(), &'static str> {
         // This also handles messages that were never unpacked from a line, and calls `CompiledRule::apply`.
-        self.apply_to_unpacked(message, None)
+        self.apply_to_unpacked(message, None, None)
+    }
+
+    fn stand_in(&self, message: &mut Message, stored_type: &str) -> Result<(), &'static str> {
+        self.apply_to_unpacked(message, None, Some(stored_type))
     }
 
     fn tags(&self, tags: &mut Vec<(String, String)>) {
@@ -264,7 +270,11 @@ struct InputRules<'r> {
 
 impl Redactor for InputRules<'_> {
     fn message(&self, message: &mut Message) -> Result<(), &'static str> {
-        self.rules.apply_to_unpacked(message, self.constant_service)
+        self.rules.apply_to_unpacked(message, self.constant_service, None)
+    }
+
+    fn stand_in(&self, message: &mut Message, stored_type: &str) -> Result<(), &'static str> {
+        self.rules.apply_to_unpacked(message, self.constant_service, Some(stored_type))
     }
 
     fn tags(&self, tags: &mut Vec<(String, String)>) {

@@ -184,7 +184,7 @@ fn ends_with_pair(text: &str) -> bool {
 /// False if the rule is for other messages. Broken JSON may have been meant as any message.
 fn may_apply(compiled: &CompiledRule, record: &Record) -> bool {
     let origin =
-        if compiled.rule.logger.is_some() { Origin::from_fields(record.fields.iter()) } else { Origin::default() };
+        if compiled.rule.owner().is_some() { Origin::from_fields(record.fields.iter()) } else { Origin::default() };
     compiled.applies_to(&record.r#type, &record.logger, origin) || record.payload.contains('{')
 }
 

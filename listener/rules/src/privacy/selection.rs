@@ -16,15 +16,12 @@ use super::{Action, CompiledRule, Rule, Target, is_json};
 use metlog_filter::service;
 use metlog_logs::files::is_name_of;
 use metlog_logs::parse::{SIMILAR_FIELD, SIMILAR_SEPARATOR};
-use metlog_model::privacy::stored_type;
 use metlog_model::rotation::{PATH_FIELD, log_names};
 use metlog_model::span::redact::TYPE as SPAN;
 use metlog_model::wire::Message;
 
 /// What a similar message has in place of a part that a rule drops.
 const MASK: &str = "***";
-/// Marks a [`Rule::logger`] as the name of a service. Programs build a `Rule` by its fields, so it can get no new one.
-const SERVICE_MARK: &str = "\0service ";
 
 /// What selects rules for a message, besides its type and logger.
 #[derive(Debug, Clone, Copy, Default)]
@@ -32,7 +29,7 @@ pub(super) struct Origin<'m> {
     pub file: Option<File<'m>>,
     /// The value of the field that names the service.
     pub service: Option<&'m str>,
-    /// See [`metlog_model::privacy::with_stored_type`].
+    /// See [`metlog_formats::Redactor::stand_in`].
     pub stored_type: Option<&'m str>,
 }
 
@@ -44,10 +41,14 @@ impl<'m> Origin<'m> {
     }
 
     /// `constant_service` is the service that the listener will give the message if it names none.
-    pub fn from_message(message: &'m Message, constant_service: Option<&'m str>) -> Origin<'m> {
+    pub fn from_message(
+        message: &'m Message,
+        constant_service: Option<&'m str>,
+        stored_type: Option<&'m str>,
+    ) -> Origin<'m> {
         let Origin { file, service, .. } =
             Origin::from_fields(message.fields.iter().map(|(key, value)| (key.as_str(), value.as_str())));
-        Origin { file, service: service.or(constant_service), stored_type: stored_type(message) }
+        Origin { file, service: service.or(constant_service), stored_type }
     }
 
     /// The service of a message with this logger. For a span, the logger is the service.
@@ -108,7 +109,7 @@ pub(super) fn compile(rules: &[Rule]) -> Vec<CompiledRule> {
         let rivals = || rules.iter().filter(|other| is_same(&other.target, &rule.target)).cloned().collect();
         let drops = matches!(rule.action, Action::Drop);
         compiled.push(CompiledRule::new(rule.clone(), Reach { has_own: true, has_similar: !drops, rivals: rivals() }));
-        if drops && rule.logger.is_some() && !matches!(rule.target, Target::Message) {
+        if drops && rule.owner().is_some() && !matches!(rule.target, Target::Message) {
             let masking = Rule { action: Action::Mask(MASK.to_owned()), ..rule.clone() };
             compiled.push(CompiledRule::new(masking, Reach { has_own: false, has_similar: true, rivals: rivals() }));
         }
@@ -126,43 +127,32 @@ fn is_same(one: &Target, other: &Target) -> bool {
 }
 
 impl Rule {
-    /// Limits the rule to the rows of a service, and to those of the logger with the same name.
-    #[must_use]
-    pub fn for_service(self, service: &str) -> Rule {
-        Rule { logger: Some(format!("{SERVICE_MARK}{service}")), ..self }
-    }
-
     /// The name of the logger or service that the rule is limited to.
     pub fn owner(&self) -> Option<&str> {
-        self.logger.as_deref().map(|name| name.strip_prefix(SERVICE_MARK).unwrap_or(name))
-    }
-
-    /// Whether the rule comes from [`Rule::for_service`].
-    pub fn is_for_service(&self) -> bool {
-        self.logger.as_ref().is_some_and(|name| name.starts_with(SERVICE_MARK))
+        self.service.as_deref().or(self.logger.as_deref())
     }
 
     /// Whether the rule is for this type. A rule that drops whole rows does not go by the stored type.
     fn has_type(&self, r#type: &str, origin: Origin<'_>) -> bool {
-        let Some(wanted) = self.r#type.as_deref() else { return true };
-        wanted == r#type || (origin.stored_type == Some(wanted) && !matches!(self.target, Target::Message))
+        let Some(expected) = self.r#type.as_deref() else { return true };
+        expected == r#type || (origin.stored_type == Some(expected) && !matches!(self.target, Target::Message))
     }
 
     /// Whether the rule names this logger. A rule for `app.log.1` also names the messages of that very file if their
     /// sender has given them the logger `app.log`.
     fn names(&self, logger: &str, origin: Origin<'_>) -> bool {
-        let Some(wanted) = self.owner() else { return true };
-        wanted == logger
-            || origin.file.is_some_and(|file| wanted == file.name && is_name_of(logger, file.name))
-            || (self.is_for_service() && wanted == origin.service_of(logger))
+        let Some(expected) = self.owner() else { return true };
+        expected == logger
+            || origin.file.is_some_and(|file| expected == file.name && is_name_of(logger, file.name))
+            || (self.service.is_some() && expected == origin.service_of(logger))
     }
 
     /// Whether the message is similar to those of the rule's logger.
     fn resembles(&self, logger: &str, origin: Origin<'_>) -> bool {
-        let Some(wanted) = self.owner() else { return false };
+        let Some(expected) = self.owner() else { return false };
         let is_rotation =
-            |file: File<'_>| file.lists(wanted) || (is_name_of(wanted, file.name) && is_name_of(logger, file.name));
-        wanted == origin.service_of(logger) || origin.file.is_some_and(is_rotation)
+            |file: File<'_>| file.lists(expected) || (is_name_of(expected, file.name) && is_name_of(logger, file.name));
+        expected == origin.service_of(logger) || origin.file.is_some_and(is_rotation)
     }
 }
 
@@ -189,8 +179,8 @@ impl CompiledRule {
         // Sorted keys put `fields` before `logger` and `type`, so a truncated message may have lost those two keys.
         let is_cut_off = |key| !matches!(rule.target, Target::Message) && has_quoted("fields") && !has_quoted(key);
         // Whether the intact message may have had the type or logger that the rule wants.
-        let may_match = |wanted: Option<&str>, key, actual: &str| {
-            wanted.is_none_or(|wanted| wanted == actual || has_quoted(wanted) || is_cut_off(key))
+        let may_match = |expected: Option<&str>, key, actual: &str| {
+            expected.is_none_or(|expected| expected == actual || has_quoted(expected) || is_cut_off(key))
         };
         let has_logger = || {
             if may_match(rule.owner(), "logger", &message.logger) || rule.names(&message.logger, origin) {

@@ -29,9 +29,10 @@ impl Rules {
         &self,
         message: &mut Message,
         constant_service: Option<&str>,
+        stored_type: Option<&str>,
     ) -> Result<(), &'static str> {
         let list = list_field(message).and_then(List::from_field);
-        let origin = Origin::from_message(message, constant_service);
+        let origin = Origin::from_message(message, constant_service, stored_type);
         // Choose the rules first, since a rule may change the fields that select the others.
         let rules = Vec::from_iter(self.rules.iter().filter(|compiled| reaches(compiled, list, origin, message)));
         if rules.is_empty() {

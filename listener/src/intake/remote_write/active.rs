@@ -329,7 +329,13 @@ mod tests {
     #[test]
     fn the_cache_changes_no_outcome_even_as_rules_change() {
         let target = Target::Fields(regex::Regex::new("user").unwrap());
-        let masking = Rules::new(vec![Rule { r#type: None, logger: None, target, action: Action::Mask("*".into()) }]);
+        let masking = Rules::new(vec![Rule {
+            r#type: None,
+            logger: None,
+            service: None,
+            target,
+            action: Action::Mask("*".into()),
+        }]);
         let no_rules = Rules::new(Vec::new());
         let accounts = [0, 2_000, 1 << 20].map(|bytes_max| Arc::new(CacheAccount { bytes_max, bytes: 0.into() }));
         let listeners = accounts.clone().map(|account| ActiveSeries::new(Some(4), account));

@@ -195,6 +195,7 @@ async fn privacy_rules_apply_to_labels_before_the_disk() {
     let rule = |pattern, action| Rule {
         r#type: None,
         logger: None,
+        service: None,
         target: Target::Fields(regex::Regex::new(pattern).unwrap()),
         action,
     };

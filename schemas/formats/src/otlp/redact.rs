@@ -36,7 +36,7 @@ use super::proto::{Cursor, Malformed, Value, put_bytes, put_fixed32, put_fixed64
 use super::{Signal, count, count_in, count_in_scope, each, points, value};
 use crate::UNREADABLE;
 use jiter::JsonValue;
-use metlog_model::privacy::{Redacted, Redactor, with_stored_type};
+use metlog_model::privacy::{Redacted, Redactor};
 use metlog_model::span::copies::Copies;
 use metlog_model::span::proto::{AnyValue, ArrayValue, KeyValue, KeyValueList, any_value};
 use metlog_model::span::redact::{TYPE as SPAN_TYPE, redact_fields, redact_trace_state};
@@ -269,7 +269,7 @@ impl Writer<'_> {
         }
         let mut message = self.empty_message(context)?;
         message.fields.push((key.to_owned(), text.to_owned()));
-        self.rules.message(&mut message)?;
+        self.rules.stand_in(&mut message, self.stored_type(context))?;
         Ok(message.fields.pop().map(|(_, redacted)| redacted))
     }
 
@@ -310,7 +310,7 @@ impl Writer<'_> {
             message.fields.push(((*key).to_owned(), text_of(*value)?));
         }
         // The results come in the order of the fields.
-        let results = redact_fields(self.rules, message)?;
+        let results = redact_fields(self.rules, message, self.stored_type(context))?;
         let mut texts = RedactedTexts::with_capacity(fields.len());
         for ((bytes, _), ((_key, original), redacted)) in fields.iter().zip(results) {
             texts.insert(bytes.as_ptr(), (original, redacted));
@@ -321,7 +321,7 @@ impl Writer<'_> {
     /// Applies the payload rules to a text.
     fn redact_payload(&self, text: &str, context: &Context) -> Result<String, Reason> {
         let mut message = Message { payload: text.to_owned(), ..self.empty_message(context)? };
-        self.rules.message(&mut message)?;
+        self.rules.stand_in(&mut message, self.stored_type(context))?;
         Ok(message.payload)
     }
 
@@ -340,13 +340,17 @@ impl Writer<'_> {
 
     /// A temporary `Message` with the context's type and logger, to which the caller adds the text to redact.
     fn empty_message(&self, context: &Context) -> Result<Message, Reason> {
-        let Context { r#type, logger, name_attribute, .. } = context;
+        let Context { r#type, logger, .. } = context;
         self.name_bytes.update(|bytes| bytes + (r#type.len() + logger.len()) as u64);
         if self.name_bytes.get() > NAME_BYTES_MAX {
             return Err("resource_too_large");
         }
-        let message = Message { r#type: (**r#type).to_owned(), logger: (**logger).to_owned(), ..Message::default() };
-        Ok(with_stored_type(message, if self.signal == Signal::Traces { SPAN_TYPE } else { name_attribute }))
+        Ok(Message { r#type: (**r#type).to_owned(), logger: (**logger).to_owned(), ..Message::default() })
+    }
+
+    /// The type that the row in this context will have.
+    fn stored_type<'c>(&self, context: &'c Context) -> &'c str {
+        if self.signal == Signal::Traces { SPAN_TYPE } else { &context.name_attribute }
     }
 }
 

@@ -9,10 +9,7 @@
 //!
 //! `state` is the part of the listener that is updated in journal order, and holds the window. `entry` holds the
 //! datagram's time of receipt. `out` collects the rows, and counts each message as accepted or refused.
-use super::{
-    Annotation, COLON_IN_NAME, GaugeDeltas, Lines, MetricKind, Reason, Sample, Value, canonical, parse, parse_in,
-    redact,
-};
+use super::{Annotation, GaugeDeltas, Lines, MetricKind, Reason, Sample, Value, canonical, parse, parse_in, redact};
 use crate::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket, Transport, decoded, describe};
 use metlog_model::rows::MessageRows;
 use metlog_model::sent::TimerTypes;
@@ -175,11 +172,6 @@ impl<S: InOrder> Lines for LineSink<'_, S> {
         self.out.reject(self.entry, reason.reason(), 1, line);
         self.state.bad_line();
     }
-
-    fn colon_in_name(&mut self, line: &[u8]) {
-        self.out.reject(self.entry, COLON_IN_NAME, 1, line);
-        self.state.bad_line();
-    }
 }
 
 /// Describes each value, event and refusal as a separate object, with its source line.
@@ -246,9 +238,5 @@ impl Lines for Described<'_> {
 
     fn bad(&mut self, _: &[u8], reason: Reason) {
         self.refused(reason);
-    }
-
-    fn colon_in_name(&mut self, _: &[u8]) {
-        self.push(describe::refused(COLON_IN_NAME, self.line));
     }
 }

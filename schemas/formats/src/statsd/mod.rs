@@ -73,6 +73,8 @@ pub enum Reason {
     BadServiceCheck,
     /// A name, a tag or an event that is not UTF-8.
     NotUtf8,
+    /// The name was cut at a colon. This is reported after the line's values.
+    ColonInName,
 }
 
 impl Reason {
@@ -87,13 +89,10 @@ impl Reason {
             Reason::BadEvent => "bad_event",
             Reason::BadServiceCheck => "bad_service_check",
             Reason::NotUtf8 => "not_utf8",
+            Reason::ColonInName => "colon_in_name",
         }
     }
 }
-
-/// The name under which the listener counts a [`Lines::colon_in_name`]. It is no [`Reason`], because programs match
-/// those exhaustively.
-const COLON_IN_NAME: &str = "colon_in_name";
 
 /// Receives a datagram's contents, in order.
 pub trait Lines {
@@ -114,10 +113,6 @@ pub trait Lines {
     fn message(&mut self, message: &Annotation<'_>);
     /// Receives a rejected line.
     fn bad(&mut self, line: &[u8], reason: Reason);
-    /// Receives a line whose name was cut at a colon, after the line's values.
-    fn colon_in_name(&mut self, line: &[u8]) {
-        self.bad(line, Reason::BadValue);
-    }
 }
 
 /// Parses a datagram's lines and returns their count. Empty lines are skipped, and both `\r\n` and `\n` end a line.

@@ -17,7 +17,7 @@
 //! The result, a `Redacted`, has three parts: `datagram` holds the new lines, `moved` holds the events and service
 //! checks as Metlog JSON, and `rejected` counts what was refused.
 use super::series::{Parts, parts};
-use super::{Annotation, COLON_IN_NAME, Lines, MetricKind, Reason, Sample, Value, canonical, parse};
+use super::{Annotation, Lines, MetricKind, Reason, Sample, Value, canonical, parse};
 use crate::{Revision, metlog_json};
 use metlog_model::privacy::{Redacted, Redactor, UNREADABLE};
 use metlog_model::rows::MessageRows;
@@ -130,10 +130,6 @@ impl Lines for LineWriter<'_> {
 
     fn bad(&mut self, _: &[u8], reason: Reason) {
         self.redacted.rejected.push((reason.reason(), 1));
-    }
-
-    fn colon_in_name(&mut self, _: &[u8]) {
-        self.redacted.rejected.push((COLON_IN_NAME, 1));
     }
 }
 

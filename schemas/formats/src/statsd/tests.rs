@@ -52,9 +52,6 @@ impl Lines for Recorder {
         assert!(!line.is_empty() && !line.contains(&b'\n'));
         self.results.push(reason.reason().to_owned());
     }
-    fn colon_in_name(&mut self, _: &[u8]) {
-        self.results.push(COLON_IN_NAME.to_owned());
-    }
 }
 
 /// Checks that parsing the datagram gives the `expected` results.
@@ -308,7 +305,7 @@ proptest! {
             line += &format!("|{type}{}", section(rate));
         }
         if has_colon_in_name {
-            expected.push(COLON_IN_NAME.to_owned());
+            expected.push("colon_in_name".to_owned());
         }
         line += &format!("{ignored}{}", section(&tags));
         check(&line, &expected.iter().map(String::as_str).collect::<Vec<_>>());

@@ -44,7 +44,7 @@ impl<'a> Line<'a> {
             self.report(&counted, lines);
         }
         if has_colon_in_name {
-            lines.colon_in_name(self.text);
+            lines.bad(self.text, Reason::ColonInName);
         }
     }
 

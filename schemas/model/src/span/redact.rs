@@ -14,7 +14,7 @@
 use super::copies::Copies;
 use super::proto::{AnyValue, KeyValue, Resource, TracesData, any_value};
 use super::{Value, probability_of_trace_state, text};
-use crate::privacy::{Redactor, UNREADABLE, with_stored_type};
+use crate::privacy::{Redactor, UNREADABLE};
 use crate::wire::Message;
 use prost::Message as _;
 use std::collections::HashMap;
@@ -44,9 +44,10 @@ type RedactedValues = HashMap<(String, String), Option<String>>;
 pub fn redact_fields(
     rules: &dyn Redactor,
     mut message: Message,
+    stored_type: &str,
 ) -> Result<impl Iterator<Item = ((String, String), Option<String>)> + use<>, &'static str> {
     let original = message.fields.clone();
-    rules.message(&mut message)?;
+    rules.stand_in(&mut message, stored_type)?;
     // Rules keep the order of fields, and remove either all fields with a given key or none.
     let mut redacted = message.fields.into_iter().peekable();
     Ok(original.into_iter().map(move |field| {
@@ -94,7 +95,6 @@ impl<'r> SpanRules<'r> {
     /// Creates the rules for a service's spans.
     pub fn new(rules: &'r dyn Redactor, service: &str) -> SpanRules<'r> {
         let message = Message { r#type: TYPE.to_owned(), logger: service.to_owned(), ..Message::default() };
-        let message = with_stored_type(message, TYPE);
         SpanRules { rules, message, redacted: RedactedValues::new(), copies: Copies::default() }
     }
 
@@ -115,7 +115,7 @@ impl<'r> SpanRules<'r> {
     /// values must be replaced in the span's free-form text.
     fn begin_with(&mut self, name: &str, fields: Vec<(String, String)>) -> Result<(), &'static str> {
         let message = Message { payload: name.to_owned(), fields, ..self.message.clone() };
-        self.redacted = redact_fields(self.rules, message)?.collect();
+        self.redacted = redact_fields(self.rules, message, TYPE)?.collect();
         let values = self.redacted.iter().map(|((_, original), redacted)| (original.as_str(), redacted.as_deref()));
         self.copies = Copies::of(values)?;
         Ok(())
@@ -132,7 +132,7 @@ impl<'r> SpanRules<'r> {
             Some(redacted) => redacted.clone(),
             None => {
                 let mut message = Message { fields: vec![field], ..self.message.clone() };
-                self.rules.message(&mut message)?;
+                self.rules.stand_in(&mut message, TYPE)?;
                 message.fields.pop().map(|(_, text)| text)
             }
         };
@@ -157,7 +157,7 @@ impl<'r> SpanRules<'r> {
     /// Why the whole span must be refused.
     pub fn text(&mut self, text: &str) -> Result<String, &'static str> {
         let mut message = Message { payload: self.copies.replace(text).into_owned(), ..self.message.clone() };
-        self.rules.message(&mut message)?;
+        self.rules.stand_in(&mut message, TYPE)?;
         Ok(message.payload)
     }
 

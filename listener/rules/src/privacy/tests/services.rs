@@ -21,7 +21,7 @@ fn a_rule_for_a_logger_masks_in_its_service_and_only_one_for_the_service_drops()
         (rule(Target::Message, Action::Drop), is(ADDRESS), Err(DROPPED)),
     ] {
         let for_logger = Rule { logger: Some("shop".into()), ..rule.clone() };
-        for (rule, expected) in [(for_logger, by_logger), (rule.for_service("shop"), by_service)] {
+        for (rule, expected) in [(for_logger, by_logger), (Rule { service: Some("shop".into()), ..rule }, by_service)] {
             assert_eq!(address_left(rule.clone(), "shop"), expected, "{rule:?}");
             assert_eq!(address_left(rule, "billing"), is(ADDRESS));
         }

@@ -94,7 +94,7 @@ fn a_data_point_that_only_a_loose_match_would_refuse_is_kept_with_a_warning() {
         (by_key("token"), true, true),
         (card(mask()), true, true),
         (Rule { logger: Some("shop".into()), ..card(mask()) }, true, true),
-        (by_key(r"gen_ai\.token\.type").for_service("shop"), true, true),
+        (Rule { service: Some("shop".into()), ..by_key(r"gen_ai\.token\.type") }, true, true),
         (Rule { r#type: Some("login".into()), ..card(mask()) }, true, false),
         (by_key("password"), true, false),
         (by_key(r"gen_ai\.token\.type"), false, false),

@@ -16,7 +16,7 @@ pub(super) fn card(request: &RequestContext, status: &Snapshot) -> Markup {
     let loss = |name, count, unit, meaning, link: String| Loss { name, count, unit, meaning, link, is_wait: false };
     // Messages that leave the flow without being lost, because they are waiting or were filtered out on purpose.
     let wait = |name, count, meaning, link| Loss { is_wait: true, ..loss(name, count, "messages", meaning, link) };
-    let accepted = ledger.received.saturating_sub(ledger.rejected + ledger.filtered() + ledger.dropped);
+    let accepted = ledger.received.saturating_sub(ledger.rejected + ledger.filtered + ledger.dropped);
     let stages = [
         Stage {
             name: "Created",
@@ -51,7 +51,7 @@ pub(super) fn card(request: &RequestContext, status: &Snapshot) -> Markup {
                 ),
                 wait(
                     "filtered",
-                    ledger.filtered(),
+                    ledger.filtered,
                     "left out by rules; not lost",
                     request.link(super::volume::PATH, &[]),
                 ),

@@ -226,7 +226,7 @@ async fn rejected(request: RequestContext) -> Page {
         return page;
     };
     let ledger = live.snapshot().ledger;
-    let reasons = Vec::from_iter(ledger.rejections());
+    let reasons = Vec::from_iter(ledger.rejected_by_reason.iter().map(|(reason, count)| (reason.as_str(), *count)));
     let sample = live.rejected();
     page.now(html! {
         p.note { "Invalid input is rejected and counted by reason. The most recent inputs are sampled here, up to 256 bytes each." }

@@ -285,7 +285,7 @@ mod tests {
     async fn a_peers_loss_shows_only_while_it_is_recent() {
         let ledger = |recent| {
             let mut ledger = Ledger { lost: 9, ..Ledger::default() };
-            losses::set_run(&mut ledger, "lost", losses::Run { count: recent, last_at: 0 });
+            ledger.recent_losses.insert("lost".to_owned(), losses::Run { count: recent, last_at: 0 });
             ledger
         };
         let shown = with_peer(Peer::Up, ledger(2)).await;

@@ -37,11 +37,11 @@ pub(super) async fn show(request: RequestContext) -> Page {
 }
 
 fn filtered(ledger: &Ledger) -> Markup {
-    html! { @if ledger.filtered() > 0 { section.card #filtered {
+    html! { @if ledger.filtered > 0 { section.card #filtered {
         div.card-head { h2 { "Filtered by rules" } span.note { "at this listener, since the data directory was created" } }
         table.data {
             thead { tr { th scope="col" { "rule" } th.n scope="col" { "messages and spans" } } }
-            tbody { @for (rule, count) in ledger.filtered_by_rule() { tr { td { code { (visible(rule)) } } td.n { (grouped(count)) } } } }
+            tbody { @for (rule, count) in &ledger.filtered_by_rule { tr { td { code { (visible(rule)) } } td.n { (grouped(*count)) } } } }
         }
     } } }
 }
