@@ -19,7 +19,6 @@ pub mod aggregate;
 mod checkpoint;
 mod clock;
 pub mod config;
-mod copies;
 mod crowding;
 mod delivery;
 mod files;

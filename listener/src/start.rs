@@ -24,7 +24,7 @@ use crate::threads::Threads;
 use crate::{Inner, Listener, StartError, TICK, intake};
 use metlog_net::PortTls;
 use metlog_net::inherited::unused_sockets;
-use metlog_sink::{Role, Sink};
+use metlog_sink::{AnySink, Role};
 use parking_lot::Mutex;
 use std::fs::File;
 use std::net::SocketAddr;
@@ -41,18 +41,20 @@ impl Listener {
     pub fn start(
         config: Config,
         options: Options,
-        mut sinks: Vec<Box<dyn Sink>>,
+        mut sinks: Vec<AnySink>,
         runtime: &Handle,
     ) -> Result<Listener, StartError> {
         let store = find_store(&sinks)?;
-        // A gateway needs an HTTP port, and a store that can take other listeners' data, which `relay` tells. The
-        // gateway starts without tokens; `replace_tokens` sets them below.
-        let gateway = match store.relay() {
-            Some(relay) if !config.http.is_empty() => Some(Gateway::new(relay, Vec::new(), &config.budget)),
+        // A gateway needs an HTTP port, and a store that can take other listeners' data. The gateway
+        // starts without tokens; `replace_tokens` sets them below.
+        let gateway = match store {
+            AnySink::Parquet(store) if !config.http.is_empty() => {
+                Some(Gateway::new(store.relay(), Vec::new(), &config.budget))
+            }
             _ => None,
         };
         let store_name = store.name();
-        let sink_names: Vec<&'static str> = sinks.iter().map(|sink| sink.name()).collect();
+        let sink_names: Vec<&'static str> = sinks.iter().map(AnySink::name).collect();
         let data_error = |source| StartError::Data { folder: config.data.clone(), source };
 
         // Acquire the files and sockets before any thread starts.
@@ -72,7 +74,7 @@ impl Listener {
         let mut pipeline = Pipeline::new(config, workers.count, recovered, Arc::new(SystemClock::default()));
         pipeline.outbox.set_queues(queues);
         apply_options(&mut pipeline, &options);
-        let has_copy_sink = sinks.iter().any(|sink| sink.role() == Role::Copy && !sink.takes_compact_rows());
+        let has_copy_sink = sinks.iter().any(|sink| sink.role() == Role::Copy && sink.needs_copies());
         pipeline.ingest.has_copy_sink.store(has_copy_sink, Ordering::Relaxed);
         let pipeline = Arc::new(pipeline);
         // Install the checks and rules that input must pass before it is journaled.
@@ -97,10 +99,10 @@ impl Listener {
 }
 
 /// The one sink that is the store.
-fn find_store(sinks: &[Box<dyn Sink>]) -> Result<&dyn Sink, StartError> {
+fn find_store(sinks: &[AnySink]) -> Result<&AnySink, StartError> {
     let mut stores = sinks.iter().filter(|sink| sink.role() == Role::Store);
     match (stores.next(), stores.next()) {
-        (Some(store), None) => Ok(&**store),
+        (Some(store), None) => Ok(store),
         _ => Err(StartError::Store),
     }
 }
@@ -237,10 +239,12 @@ impl Inner {
     }
 
     /// Starts one delivery task for each sink. A sink that forwards to gateways also starts the status reports.
-    fn start_deliveries(&self, sinks: Vec<Box<dyn Sink>>, runtime: &Handle) {
+    fn start_deliveries(&self, sinks: Vec<AnySink>, runtime: &Handle) {
         let pipeline = &self.pipeline;
-        for mut sink in sinks {
-            if let Some(reporter) = sink.as_forward().and_then(|forward| forward.reporter()) {
+        for sink in sinks {
+            if let AnySink::Gateways(gateways) = &sink
+                && let Some(reporter) = gateways.reporter()
+            {
                 *self.reports.lock() = Some(Reports::start(reporter, pipeline.clone(), self.losses.clone(), runtime));
             }
             let delivering =

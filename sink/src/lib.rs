@@ -1,9 +1,8 @@
 //! Sinks: the destinations of a listener's data. A sink knows its own destination and the numbers of the journal's
 //! segments, but nothing of SQL. The forward sink also sends segments in the journal's encoding, and shares names and
-//! announcements with the Parquet sink. [`Sink`] names three types of particular sinks, for what only those can do:
-//! Graphite's queue, forwarding, and a gateway's relay.
+//! announcements with the Parquet sink. A listener holds each of its sinks as an [`AnySink`].
 //!
-//! `parquet`, `forward`, `graphite`, `http` and `kafka` are sinks; `probe` checks them before the first batch; `fail`
+//! `parquet`, `forward`, `graphite`, `http` and `kafka` are sinks; `fail`
 //! injects failures; `conformance` checks that a sink keeps the contract of [`Sink`].
 //!
 //! A listener gives each sink one segment of its journal at a time, as a [`Batch`], and keeps the segment until the
@@ -24,6 +23,7 @@
 //! and 7 into each of the two hours, and the second upload fails. The listener later offers the batch again. The sink
 //! writes both objects under the same keys, so the first is overwritten, and each row is stored once.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
+mod any;
 pub mod conformance;
 pub mod fail;
 pub mod forward;
@@ -31,8 +31,9 @@ pub mod graphite;
 pub mod http;
 pub mod kafka;
 pub mod parquet;
-pub mod probe;
 pub mod set_aside;
+
+pub use any::AnySink;
 
 use arrow::array::RecordBatch;
 use futures::future::BoxFuture;
@@ -41,14 +42,15 @@ use metlog_model::window::Window;
 use metlog_store::secret::redact;
 use set_aside::Redelivery;
 use std::fmt::Display;
-use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The names of the sinks that can be a listener's store. If the configuration switches between these sinks, the new
 /// store continues where the old one left off.
 pub const STORES: &[&str] = &["parquet", forward::NAME];
+
+/// The longest that the check of a destination may take.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The content of one journal segment. The same listener and segment always give the same content.
 #[derive(Debug, Clone)]
@@ -141,17 +143,6 @@ pub enum Role {
     Windows,
 }
 
-/// The kind of destination that a sink has, which decides what the sink needs besides a segment's rows.
-#[derive(Debug)]
-pub enum Destination<'s> {
-    /// The sink takes segments in the journal's encoding, instead of batches.
-    Gateways(&'s mut forward::Forward),
-    /// The sink is a data directory's store, and checks each segment against those already stored under its name.
-    Parquet(&'s mut parquet::Parquet),
-    /// The sink only needs batches.
-    Other,
-}
-
 /// A destination for batches.
 ///
 /// * `Ok`: the whole batch is delivered, or what was refused for good is set aside; the caller may forget it.
@@ -171,34 +162,13 @@ pub trait Sink: Send {
     /// Delivers a batch.
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<Receipt, SinkError>>;
     /// Checks that the destination is reachable and grants the permissions that writing needs. Leaves nothing there
-    /// that a reader would see. The check may take long if there is no response; [`probe::probe`] adds a time limit.
+    /// that a reader would see. The check may take long if there is no response; [`AnySink::probe`] adds a time limit.
     fn probe(&mut self) -> BoxFuture<'_, Result<(), SinkError>> {
         Box::pin(std::future::ready(Ok(())))
     }
     /// Resends the documents that this sink set aside for `listener`, and removes the ones that are delivered.
     fn redeliver<'a>(&'a mut self, _listener: &'a str) -> BoxFuture<'a, Result<Vec<Redelivery>, SinkError>> {
         Box::pin(std::future::ready(Ok(Vec::new())))
-    }
-    /// Lets the sink keep up to `bytes_max` of undelivered windows in a data directory. If a queue is returned, the
-    /// caller must run [`graphite::Queue::deliver`]. From then on, `write` only waits until the batch is safe in that
-    /// queue.
-    ///
-    /// # Errors
-    /// If the queue that an earlier process left cannot be listed.
-    fn open_queue(&mut self, _data: &Path, _bytes_max: u64) -> io::Result<Option<Arc<graphite::Queue>>> {
-        Ok(None)
-    }
-    /// Returns `Some` for the forward sink, which takes segments in the journal's encoding instead of batches.
-    fn as_forward(&mut self) -> Option<&mut forward::Forward> {
-        None
-    }
-    /// How the sink must be given segments.
-    fn destination(&mut self) -> Destination<'_> {
-        self.as_forward().map_or(Destination::Other, Destination::Gateways)
-    }
-    /// Returns `Some` for a store that can also take the batches of other listeners, as a gateway's store does.
-    fn relay(&self) -> Option<parquet::Relay> {
-        None
     }
 }
 
@@ -224,22 +194,6 @@ impl<S: Sink + ?Sized> Sink for Box<S> {
 
     fn redeliver<'a>(&'a mut self, listener: &'a str) -> BoxFuture<'a, Result<Vec<Redelivery>, SinkError>> {
         (**self).redeliver(listener)
-    }
-
-    fn open_queue(&mut self, data: &Path, bytes_max: u64) -> io::Result<Option<Arc<graphite::Queue>>> {
-        (**self).open_queue(data, bytes_max)
-    }
-
-    fn as_forward(&mut self) -> Option<&mut forward::Forward> {
-        (**self).as_forward()
-    }
-
-    fn destination(&mut self) -> Destination<'_> {
-        (**self).destination()
-    }
-
-    fn relay(&self) -> Option<parquet::Relay> {
-        (**self).relay()
     }
 }
 

@@ -10,7 +10,9 @@
 //! `send` packs the envelope, and `offer` retries that envelope. The envelope includes the host's name and the number
 //! of messages, so `send` packs it again if either changes.
 use super::store::history;
-use super::{BACKOFF, SinkStates, blocking, handle_read_error, record_attempt, set_aside, set_aside_unreadable, wait};
+use super::{
+    BACKOFF, Delivery, SinkStates, blocking, handle_read_error, record_attempt, set_aside, set_aside_unreadable, wait,
+};
 use crate::journal::envelope;
 use crate::pipeline::{Outbox, Syncer};
 use bytes::Bytes;
@@ -23,14 +25,14 @@ use metlog_sink::{Receipt, SinkError};
 use std::io;
 use std::sync::Arc;
 
-/// Forwards the next sealed segment; false if there is none.
+/// Forwards the next sealed segment.
 pub async fn segment(
     outbox: &Arc<Outbox>,
     syncer: &Arc<Syncer>,
     sink: &mut Forward,
     states: &SinkStates,
-) -> io::Result<bool> {
-    let Some(number) = outbox.next_segment(NAME) else { return Ok(false) };
+) -> io::Result<Delivery> {
+    let Some(number) = outbox.next_segment(NAME) else { return Ok(Delivery::Idle) };
     let expected = outbox.expected(number);
     let (is_refused, unreadable) = match send(outbox, syncer, number, sink, states).await {
         Ok(Ok(stored)) => (false, expected.saturating_sub(stored)),
@@ -42,7 +44,7 @@ pub async fn segment(
     };
     set_aside_unreadable(outbox, number, NAME, unreadable, states)?;
     blocking(outbox, move |outbox| outbox.acknowledge(NAME, number, is_refused, unreadable)).await?;
-    Ok(true)
+    Ok(Delivery::Progressed)
 }
 
 /// Retries until a gateway has stored the segment, and returns the number of messages stored. The outer error means

@@ -25,14 +25,14 @@ pub use reports::Reports;
 
 use crate::config::Config;
 use crate::config::scale::replayed_bytes_max;
-use crate::copies::needs_copies;
 use crate::journal::set_aside::Note;
-use crate::pipeline::{ClosedWindows, Outbox, Queues, Syncer};
+use crate::pipeline::{ClosedWindows, Outbox, Queues, Syncer, WindowCursor};
 use metlog_model::table::{Table, TableMap};
 use metlog_runtime::backoff::Backoff;
 use metlog_runtime::budget::Use;
 use metlog_runtime::outage::Outage;
-use metlog_sink::{Batch, Destination, Next, Receipt, Role, Sink, SinkError};
+use metlog_sink::parquet::Parquet;
+use metlog_sink::{AnySink, Batch, Next, Receipt, Role, Sink, SinkError};
 use parking_lot::Mutex;
 use probe::Probe;
 use std::collections::BTreeMap;
@@ -44,8 +44,8 @@ use tokio::time::Instant;
 const WAIT_MIN: Duration = Duration::from_millis(100);
 const BACKOFF: Backoff = Backoff::new(WAIT_MIN, Duration::from_secs(30));
 /// Delay before the next attempt while `set_aside` has no room.
-const NO_ROOM_WAIT: Duration = Duration::from_secs(5);
-const NO_ROOM: &str = "set_aside has used up its half of journal.budget, so delivery waits until there is room";
+const SET_ASIDE_FULL_WAIT: Duration = Duration::from_secs(5);
+const SET_ASIDE_FULL: &str = "set_aside has used up its half of journal.budget, so delivery waits until there is room";
 
 /// A sink's queue may take 1/n of `journal.budget`, in addition to the budget, so that a queue never takes
 /// the journal's room.
@@ -85,12 +85,22 @@ impl SinkState {
 /// The state of all sinks, by name.
 pub type SinkStates = Arc<Mutex<BTreeMap<&'static str, SinkState>>>;
 
+/// What one step of a sink's task has done.
+#[derive(Debug, Clone, Copy)]
+enum Delivery {
+    /// A segment or some windows were delivered or set aside, and more may be waiting.
+    Progressed,
+    /// Nothing was waiting.
+    Idle,
+}
+
 /// Opens the queues of the sinks that have one. The data directory must be locked.
-pub fn open_queues(config: &Config, sinks: &mut [Box<dyn Sink>]) -> std::io::Result<Queues> {
+pub fn open_queues(config: &Config, sinks: &mut [AnySink]) -> std::io::Result<Queues> {
     let mut queues = Queues::new();
     for sink in sinks {
-        if let Some(queue) = sink.open_queue(&config.data, config.journal.budget_bytes / QUEUE_FRACTION)? {
-            queues.insert(sink.name(), queue);
+        if let AnySink::Graphite(graphite) = sink {
+            let queue = graphite.open_queue(&config.data, config.journal.budget_bytes / QUEUE_FRACTION)?;
+            queues.insert(graphite.name(), queue);
         }
     }
     Ok(queues)
@@ -98,7 +108,7 @@ pub fn open_queues(config: &Config, sinks: &mut [Box<dyn Sink>]) -> std::io::Res
 
 /// Serves a sink until its task is aborted: feeds it from the journal and, if it has a queue, sends what is queued.
 /// `syncer` syncs the journal to disk.
-pub async fn deliver(outbox: Arc<Outbox>, syncer: Arc<Syncer>, sink: Box<dyn Sink>, states: SinkStates) {
+pub async fn deliver(outbox: Arc<Outbox>, syncer: Arc<Syncer>, sink: AnySink, states: SinkStates) {
     let name = sink.name();
     let from_queue = async {
         if let Some(queue) = outbox.queue(name) {
@@ -109,45 +119,42 @@ pub async fn deliver(outbox: Arc<Outbox>, syncer: Arc<Syncer>, sink: Box<dyn Sin
 }
 
 /// Delivers the journal's segments or windows to one sink, and waits whenever there are none.
-async fn from_journal(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: Box<dyn Sink>, states: SinkStates) {
+async fn from_journal(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: AnySink, states: SinkStates) {
     let mut progress = outbox.watch();
-    // For a sink of windows: a segment's number, and how many of that segment's windows the sink has taken.
-    let mut cursor = (0, 0);
+    let mut cursor = WindowCursor::default();
     let mut probe = Probe::new();
     let mut disk_outage = Outage::default();
     // An idle store regularly looks for a twin: see `store`.
-    let twin_check_interval = match sink.destination() {
-        Destination::Parquet(store) => Some(store::twin_check_interval(store)),
-        Destination::Gateways(_) | Destination::Other => None,
+    let twin_check_interval = match &sink {
+        AnySink::Parquet(store) => Some(store::twin_check_interval(store)),
+        AnySink::Gateways(_) | AnySink::Graphite(_) | AnySink::Other(_) => None,
     };
     let mut twin_check_at = Instant::now();
+
     // Before the first write, find out whether the data directory or the warehouse was restored from a backup.
     if sink.role() == Role::Store {
-        resume::compare_with_store(&outbox, &mut *sink).await;
+        resume::compare_with_store(&outbox, &mut sink).await;
     }
+
     loop {
         // The probe is the start-up check of the destination, which is repeated until it passes.
-        probe.run(&mut *sink, &states).await;
+        probe.run(&mut sink, &states).await;
+
         // Mark the signal as seen before looking for work, so that work which arrives later ends the wait below.
         progress.borrow_and_update();
-        let had_work = match (sink.role(), sink.destination()) {
-            (Role::Windows, _) => deliver_windows(&outbox, &mut *sink, &states, &mut cursor).await,
-            (_, Destination::Gateways(gateways)) => forward::segment(&outbox, &syncer, gateways, &states).await,
-            (_, Destination::Parquet(_) | Destination::Other) => {
-                deliver_segment(&outbox, &syncer, &mut *sink, &states).await
-            }
-        };
-        if had_work.is_ok() {
+        let delivery = deliver_next(&outbox, &syncer, &mut sink, &states, &mut cursor).await;
+        if delivery.is_ok() {
             disk_outage.end(format_args!("{}: the data directory works again", sink.name()));
         }
-        match had_work {
-            Ok(true) => (),
-            // With nothing to deliver, wait for new work, the next probe or the next look for a twin.
-            Ok(false) => tokio::select! {
+
+        match delivery {
+            Ok(Delivery::Progressed) => (),
+            // Wait for new work, the next probe or the next look for a twin.
+            Ok(Delivery::Idle) => tokio::select! {
                 changed = progress.changed() => if changed.is_err() { return },
                 () = probe.due() => (),
                 () = tokio::time::sleep_until(twin_check_at), if twin_check_interval.is_some() => {
-                    if let Destination::Parquet(store) = sink.destination()
+                    if let AnySink::Parquet(store) = &mut sink
                         && outbox.next_segment(store.name()).is_none()
                     {
                         store::look_for_twin(&outbox, store).await;
@@ -155,7 +162,7 @@ async fn from_journal(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: Box<dy
                     twin_check_at = Instant::now() + twin_check_interval.unwrap_or_default();
                 }
             },
-            // `require_room` returns this error if a segment must be set aside, and does not fit.
+            // `require_capacity` returns this error if a segment must be set aside, and does not fit.
             Err(error) if error.kind() == std::io::ErrorKind::QuotaExceeded => pause(sink.name(), &states, error).await,
             Err(error) => {
                 disk_outage.fail(format_args!("{}: {error}", sink.name()));
@@ -165,53 +172,87 @@ async fn from_journal(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: Box<dy
     }
 }
 
-/// Delivers the next sealed segment; false if there is none.
-async fn deliver_segment(
+/// Delivers the next segment or windows, in the form that the sink takes.
+async fn deliver_next(
     outbox: &Arc<Outbox>,
     syncer: &Arc<Syncer>,
-    sink: &mut dyn Sink,
+    sink: &mut AnySink,
     states: &SinkStates,
-) -> std::io::Result<bool> {
-    let Some(number) = outbox.next_segment(sink.name()) else { return Ok(false) };
+    cursor: &mut WindowCursor,
+) -> std::io::Result<Delivery> {
+    let name = sink.name();
+    let role = sink.role();
+    let segments = Segments { outbox, states, name, role, needs_copies: sink.needs_copies() };
+    match sink {
+        AnySink::Gateways(gateways) => forward::segment(outbox, syncer, gateways, states).await,
+        AnySink::Graphite(graphite) => deliver_windows(outbox, &mut **graphite, states, cursor).await,
+        AnySink::Other(other) if role == Role::Windows => deliver_windows(outbox, &mut **other, states, cursor).await,
+        AnySink::Other(other) => deliver_segment(segments, Writer::Batches(&mut **other)).await,
+        AnySink::Parquet(store) => deliver_segment(segments, Writer::Warehouse(store, syncer)).await,
+    }
+}
+
+/// The segments that wait for one sink, and how that sink takes them.
+struct Segments<'s> {
+    outbox: &'s Arc<Outbox>,
+    states: &'s SinkStates,
+    name: &'static str,
+    role: Role,
+    needs_copies: bool,
+}
+
+/// What takes a segment's rows.
+enum Writer<'w> {
+    Warehouse(&'w mut Parquet, &'w Arc<Syncer>),
+    Batches(&'w mut dyn Sink),
+}
+
+/// Delivers the next sealed segment as rows.
+async fn deliver_segment(segments: Segments<'_>, writer: Writer<'_>) -> std::io::Result<Delivery> {
+    let Segments { outbox, states, name, role, needs_copies } = segments;
+    let Some(number) = outbox.next_segment(name) else { return Ok(Delivery::Idle) };
+
     // A copy sink (HTTP or Kafka) identifies what it has already delivered by content or position, so each attempt must
     // give it the rows in the same order.
-    let in_order = sink.role() == Role::Copy;
-    let read = if needs_copies(sink) { Outbox::batch } else { Outbox::compact_batch };
+    let in_order = role == Role::Copy;
+    let read = if needs_copies { Outbox::batch } else { Outbox::compact_batch };
     let batch = match blocking(outbox, move |outbox| read(outbox, number, in_order)).await {
         Ok(batch) => batch,
-        Err(error) => return handle_read_error(outbox, sink.name(), number, error).await,
+        Err(error) => return handle_read_error(outbox, name, number, error).await,
     };
+
     // Messages that were counted on arrival, but are not in the batch, were in damaged records. In the batch, a message
     // is either a row (`fact_rows`) or a value in a window (`value_count`).
     let unreadable = outbox.expected(number).saturating_sub(batch.fact_rows() + batch.value_count());
-    set_aside_unreadable(outbox, number, sink.name(), unreadable, states)?;
+    set_aside_unreadable(outbox, number, name, unreadable, states)?;
+
     // Count the rows against the memory budget for as long as the write takes, with all its retries.
     let bytes = metlog_model::streams::memory_bytes(batch.rows.iter().flat_map(|(_, rows)| rows)) as u64;
     let charged = outbox.config().budget.charge(Use::Sinks, bytes);
     let began = Instant::now();
-    let written = match sink.destination() {
-        Destination::Parquet(store) => store::write(outbox, syncer, store, &batch, states).await,
-        Destination::Gateways(_) | Destination::Other => write(sink, &batch, states).await,
+    let written = match writer {
+        Writer::Warehouse(store, syncer) => store::write(outbox, syncer, store, &batch, states).await,
+        Writer::Batches(sink) => write(sink, &batch, states).await,
     };
     if let Ok(Receipt { written, set_aside }) = &written {
         let took = began.elapsed();
-        tracing::info!(sink = sink.name(), segment = number, written, set_aside, rows = ?rows_by_table(&batch), ?took, "delivered");
+        tracing::info!(sink = name, segment = number, written, set_aside, rows = ?rows_by_table(&batch), ?took, "delivered");
     }
     drop((batch, charged));
+
     if let Err(error) = &written {
         let messages = outbox.expected(number);
-        set_aside(outbox, number, sink.name(), messages, &format!("{} refused it: {error}", sink.name()))?;
+        set_aside(outbox, number, name, messages, &format!("{name} refused it: {error}"))?;
     }
-    let name = sink.name();
-    let has_set_messages_aside =
-        written.as_ref().is_ok_and(|receipt| receipt.set_aside > 0) && sink.role() == Role::Copy;
+    let has_set_messages_aside = written.as_ref().is_ok_and(|receipt| receipt.set_aside > 0) && role == Role::Copy;
     blocking(outbox, move |outbox| outbox.acknowledge(name, number, written.is_err(), unreadable)).await?;
+
     // A copy sink writes refused messages into `set_aside` by itself, and might write more for the next segment. So
     // wait until that directory has room.
     if has_set_messages_aside {
-        wait_for_room(outbox, name, states).await?;
+        wait_for_capacity(outbox, name, states).await?;
     }
-    Ok(true)
+    Ok(Delivery::Progressed)
 }
 
 fn rows_by_table(batch: &Batch) -> BTreeMap<&'static str, u64> {
@@ -220,12 +261,12 @@ fn rows_by_table(batch: &Batch) -> BTreeMap<&'static str, u64> {
 }
 
 /// Pauses a sink until the directory `set_aside` has room.
-async fn wait_for_room(outbox: &Arc<Outbox>, sink: &'static str, states: &SinkStates) -> std::io::Result<()> {
+async fn wait_for_capacity(outbox: &Arc<Outbox>, sink: &'static str, states: &SinkStates) -> std::io::Result<()> {
     let mut has_paused = false;
     // Asking for 0 further bytes tells whether the directory is within its quota now.
     let has_room = |outbox: &Outbox| -> std::io::Result<bool> { Ok(outbox.quota.has_room(0)) };
     while !blocking(outbox, has_room).await? {
-        pause(sink, states, NO_ROOM).await;
+        pause(sink, states, SET_ASIDE_FULL).await;
         has_paused = true;
     }
     if has_paused {
@@ -237,14 +278,13 @@ async fn wait_for_room(outbox: &Arc<Outbox>, sink: &'static str, states: &SinkSt
     Ok(())
 }
 
-/// Delivers windows closed since the last call; false if there are none. `cursor` holds a segment's number, and how
-/// many of that segment's windows the sink has taken.
+/// Delivers the windows that have closed since the last call.
 async fn deliver_windows(
     outbox: &Arc<Outbox>,
     sink: &mut dyn Sink,
     states: &SinkStates,
-    cursor: &mut (u64, usize),
-) -> std::io::Result<bool> {
+    cursor: &mut WindowCursor,
+) -> std::io::Result<Delivery> {
     let name = sink.name();
     let mut advanced = *cursor;
     // The cursor is returned even on error, because it identifies the segment that cannot be read.
@@ -253,14 +293,14 @@ async fn deliver_windows(
         Ok((next, advanced))
     };
     let (next, advanced) = blocking(outbox, read).await?;
-    let (current_segment, _) = advanced;
     // `last` is true for the last windows of a sealed segment. Only those come with `metrics`, the statsd values that
     // have their own timestamp.
     let ClosedWindows { segment, windows, metrics, last } = match next {
         Ok(Some(next)) => next,
-        Ok(None) => return Ok(false),
-        Err(error) => return handle_read_error(outbox, name, current_segment, error).await,
+        Ok(None) => return Ok(Delivery::Idle),
+        Err(error) => return handle_read_error(outbox, name, advanced.segment, error).await,
     };
+
     if !windows.is_empty() || !metrics.is_empty() {
         let listener = outbox.config().name.as_str().into();
         let mut batch = Batch { listener, segment, rows: TableMap::default(), windows };
@@ -273,23 +313,24 @@ async fn deliver_windows(
             tracing::error!("{name} permanently refused metric windows: {error}");
         }
     }
+
     *cursor = advanced;
     if last {
         let is_set_aside = false;
         let unreadable = 0;
         blocking(outbox, move |outbox| outbox.acknowledge(name, segment, is_set_aside, unreadable)).await?;
     }
-    Ok(true)
+    Ok(Delivery::Progressed)
 }
 
 /// Handles an `error` in reading a segment back. A corrupt or missing segment is set aside, since it would block all
-/// later ones; the result is then true, as after a delivery. Other errors may be temporary, and are returned.
+/// later ones; that counts as progress. Other errors may be temporary, and are returned.
 async fn handle_read_error(
     outbox: &Arc<Outbox>,
     sink: &'static str,
     number: u64,
     error: std::io::Error,
-) -> std::io::Result<bool> {
+) -> std::io::Result<Delivery> {
     if !matches!(error.kind(), std::io::ErrorKind::InvalidData | std::io::ErrorKind::NotFound) {
         return Err(error);
     }
@@ -300,16 +341,16 @@ async fn handle_read_error(
         outbox.acknowledge(sink, number, is_set_aside, 0)
     };
     blocking(outbox, work).await?;
-    Ok(true)
+    Ok(Delivery::Progressed)
 }
 
 /// Fails if a segment that is not in `set_aside` yet does not fit there.
-fn require_room(outbox: &Outbox, number: u64, why: &str) -> std::io::Result<()> {
+fn require_capacity(outbox: &Outbox, number: u64, why: &str) -> std::io::Result<()> {
     let is_there = Note::read(&outbox.config().data.join("set_aside"), number).is_some();
     if is_there || outbox.quota.has_room(outbox.bytes(number)) {
         return Ok(());
     }
-    let stays = format!("{NO_ROOM}; segment {number} stays in the journal: {why}");
+    let stays = format!("{SET_ASIDE_FULL}; segment {number} stays in the journal: {why}");
     Err(std::io::Error::new(std::io::ErrorKind::QuotaExceeded, stays))
 }
 
@@ -322,7 +363,7 @@ async fn pause(sink: &'static str, states: &SinkStates, why: impl ToString) {
         state.outage.fail(format_args!("{sink}: {why}"));
         state.failing = Some(why);
     }
-    tokio::time::sleep(NO_ROOM_WAIT).await;
+    tokio::time::sleep(SET_ASIDE_FULL_WAIT).await;
 }
 
 /// Retries a batch until the sink has it; an error means a permanent refusal.
@@ -389,7 +430,7 @@ fn set_aside_unreadable(
 /// messages that `sink` does not get. If `set_aside` has no room, this returns an error, and the segment stays in the
 /// journal.
 fn set_aside(outbox: &Outbox, number: u64, sink: &str, messages: u64, why: &str) -> std::io::Result<()> {
-    require_room(outbox, number, why)?;
+    require_capacity(outbox, number, why)?;
     let Some(sealed) = outbox.sealed(number) else { return Ok(()) };
     let folder = outbox.config().data.join("set_aside");
     tracing::error!(

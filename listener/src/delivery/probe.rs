@@ -2,7 +2,7 @@
 //! and is repeated until it passes. A wrong address or a missing permission is thus reported even before there is data
 //! to deliver.
 use super::SinkStates;
-use metlog_sink::{Sink, probe};
+use metlog_sink::AnySink;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -30,12 +30,12 @@ impl Probe {
     }
 
     /// Runs the check if it is due, and reports the result.
-    pub async fn run(&mut self, sink: &mut dyn Sink, states: &SinkStates) {
+    pub async fn run(&mut self, sink: &mut AnySink, states: &SinkStates) {
         if self.next.is_none_or(|next| next > Instant::now()) {
             return;
         }
         let name = sink.name();
-        let result = probe::probe(sink).await;
+        let result = sink.probe().await;
         self.next = if result.is_ok() { None } else { Some(Instant::now() + RETRY_INTERVAL) };
         let mut states = states.lock();
         let state = states.entry(name).or_default();

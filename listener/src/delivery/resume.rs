@@ -1,7 +1,7 @@
 //! Compares the data directory with the store at start-up, since either may have been restored from a backup.
 use crate::pipeline::Outbox;
 use metlog_sink::parquet::Owner;
-use metlog_sink::{Destination, Sink, SinkError};
+use metlog_sink::{AnySink, SinkError};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -11,18 +11,19 @@ use tokio::time::timeout;
 const REMOTE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longer timeout for a local store, which is never unreachable, and for a data directory that is known to be
 /// restored.
-const PATIENT_TIMEOUT: Duration = Duration::from_secs(30);
+const LONG_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Fetches the stored checkpoints (read positions in logs) for the threads that follow logs, and reports the objects
 /// that this directory has stored but that the warehouse lacks.
-pub async fn compare_with_store(outbox: &Outbox, sink: &mut dyn Sink) {
-    let (owner, is_local) = match sink.destination() {
-        Destination::Gateways(gateways) => (gateways.owner(), false),
-        Destination::Parquet(store) => (store.owner(), store.is_local()),
-        Destination::Other => (None, false),
+pub async fn compare_with_store(outbox: &Outbox, sink: &mut AnySink) {
+    let (owner, is_local) = match sink {
+        AnySink::Gateways(gateways) => (gateways.owner(), false),
+        AnySink::Parquet(store) => (store.owner(), store.is_local()),
+        AnySink::Graphite(_) | AnySink::Other(_) => (None, false),
     };
     let is_restored = owner.is_some_and(Owner::is_restored);
-    let limit = if is_restored || is_local { PATIENT_TIMEOUT } else { REMOTE_TIMEOUT };
+    let limit = if is_restored || is_local { LONG_TIMEOUT } else { REMOTE_TIMEOUT };
+
     let mut has_checkpoint = false;
     if outbox.checkpoints.is_awaited() {
         let response = timeout(limit, checkpoints(sink)).await.map_err(SinkError::retry);
@@ -38,16 +39,17 @@ pub async fn compare_with_store(outbox: &Outbox, sink: &mut dyn Sink) {
     if is_restored && !has_checkpoint {
         outbox.checkpoints.may_repeat_lines.store(true, Ordering::Relaxed);
     }
-    if let Destination::Parquet(store) = sink.destination() {
+
+    if let AnySink::Parquet(store) = sink {
         // If this times out, the sink finishes the search before it stores the first segment.
         let _ = timeout(limit, store.report_missing()).await;
     }
 }
 
-async fn checkpoints(sink: &mut dyn Sink) -> Result<Vec<String>, SinkError> {
-    match sink.destination() {
-        Destination::Gateways(gateways) => gateways.checkpoints().await,
-        Destination::Parquet(store) => store.checkpoints().await,
-        Destination::Other => Ok(Vec::new()),
+async fn checkpoints(sink: &mut AnySink) -> Result<Vec<String>, SinkError> {
+    match sink {
+        AnySink::Gateways(gateways) => gateways.checkpoints().await,
+        AnySink::Parquet(store) => store.checkpoints().await,
+        AnySink::Graphite(_) | AnySink::Other(_) => Ok(Vec::new()),
     }
 }

@@ -41,7 +41,7 @@ mod writer;
 pub use admission::{Inlet, Trust};
 pub use ingest::{Contents, Ingest, IngestOutcome};
 pub use memory::CacheAccount;
-pub use outbox::{ClosedWindows, Outbox, Queues};
+pub use outbox::{ClosedWindows, Outbox, Queues, WindowCursor};
 pub use rejects::{Rejected, Source};
 pub use sync::Syncer;
 

@@ -56,6 +56,15 @@ pub struct SinkBacklog {
 /// The queues of the sinks that have one, by name. Such a sink's receipt only says that a segment is in its queue.
 pub type Queues = BTreeMap<&'static str, Arc<Queue>>;
 
+/// How far a sink of windows has come.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct WindowCursor {
+    /// The number of the segment that the sink is at.
+    pub segment: u64,
+    /// How many of that segment's windows the sink has taken.
+    pub taken: usize,
+}
+
 /// Holds each segment until every sink has it.
 #[derive(Debug)]
 pub struct Outbox {
@@ -177,7 +186,7 @@ impl Outbox {
     ///
     /// # Errors
     /// If a segment must be read back from the journal and cannot be. `cursor` then holds that segment's number.
-    pub fn next_windows(&self, sink: &str, cursor: &mut (u64, usize)) -> io::Result<Option<ClosedWindows>> {
+    pub fn next_windows(&self, sink: &str, cursor: &mut WindowCursor) -> io::Result<Option<ClosedWindows>> {
         let segments = self.segments.lock();
         let first = segments.first_without(sink);
         let Some(segment) = segments.list.iter().find(|segment| segment.number >= first) else { return Ok(None) };
@@ -186,11 +195,11 @@ impl Outbox {
         // `None` if the windows were evicted from memory.
         let windows = segment.content.windows.clone();
         drop(segments);
-        let (cursor_segment, windows_taken) = cursor;
-        if *cursor_segment != number {
-            *cursor_segment = number;
-            *windows_taken = 0;
+
+        if cursor.segment != number {
+            *cursor = WindowCursor { segment: number, taken: 0 };
         }
+
         // Timestamped values are handed over only once, when the segment is whole.
         let mut metrics = Vec::new();
         let windows = match windows {
@@ -204,8 +213,9 @@ impl Outbox {
                 windows
             }
         };
-        let new_windows = windows.get(*windows_taken..).unwrap_or_default().to_vec();
-        *windows_taken = windows.len();
+
+        let new_windows = windows.get(cursor.taken..).unwrap_or_default().to_vec();
+        cursor.taken = windows.len();
         if new_windows.is_empty() && !is_whole {
             return Ok(None);
         }

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use metlog_model::table::samples;
 use metlog_model::time::SECOND;
 use metlog_runtime::budget::Use;
-use metlog_sink::{Batch, Receipt, Role, Sink, SinkError};
+use metlog_sink::{AnySink, Batch, Receipt, Role, Sink, SinkError};
 use std::fs::File;
 use std::path::Path;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -198,7 +198,8 @@ async fn a_running_listener_syncs_by_itself() {
     let folder = tempfile::tempdir().unwrap();
     let runtime = tokio::runtime::Handle::current();
     let listener =
-        Listener::start(config(folder.path()), Default::default(), vec![Box::new(DiscardingStore)], &runtime).unwrap();
+        Listener::start(config(folder.path()), Default::default(), vec![AnySink::other(DiscardingStore)], &runtime)
+            .unwrap();
     let pipeline = &listener.inner.pipeline;
     add_unsyncable_file(pipeline);
     // The listener's next sync fails on that file, and reports a problem.

@@ -13,7 +13,6 @@
 //! stored part the compactor has since merged, and a segment whose number a copy of the data directory may have used.
 use super::lock;
 use crate::config::Config;
-use crate::copies::needs_copies;
 use crate::journal::cold::Cold;
 use crate::journal::set_aside::Note;
 use crate::journal::{self, envelope, receipts, replay, state_file};
@@ -23,7 +22,7 @@ use metlog_runtime::boxed;
 use metlog_sink::forward::protocol::Kind;
 use metlog_sink::parquet::{History, Unstored};
 use metlog_sink::set_aside::Redelivery;
-use metlog_sink::{Batch, Destination, Role, Sink, SinkError};
+use metlog_sink::{AnySink, Batch, Role, Sink, SinkError};
 use std::collections::HashSet;
 use std::fs;
 use std::io;
@@ -52,13 +51,13 @@ pub struct Redelivered {
 pub async fn redeliver(
     config: &Config,
     configured_name: &str,
-    store: &mut dyn Sink,
-    others: &mut [Box<dyn Sink>],
+    store: &mut AnySink,
+    others: &mut [AnySink],
 ) -> io::Result<Vec<Redelivered>> {
     let _lock = lock(&config.data)?;
     let mut outcomes = redeliver_segments(config, configured_name, store, others).await?;
     // Each of the other sinks delivers the documents that it has set aside itself.
-    for sink in others {
+    for sink in others.iter_mut().filter_map(AnySink::as_sink_mut) {
         for Redelivery { file, result } in sink.redeliver(&config.name).await.map_err(io::Error::other)? {
             outcomes.push(match result {
                 Ok(stored) => Redelivered { file, stored, left: None },
@@ -102,8 +101,8 @@ fn files(directory: &Path) -> io::Result<Vec<PathBuf>> {
 async fn redeliver_segments(
     config: &Config,
     configured_name: &str,
-    store: &mut dyn Sink,
-    others: &mut [Box<dyn Sink>],
+    store: &mut AnySink,
+    others: &mut [AnySink],
 ) -> io::Result<Vec<Redelivered>> {
     let folder = config.data.join("set_aside");
     let mut receipts = receipts::read_receipts(&config.data)?.unwrap_or_default();
@@ -147,8 +146,8 @@ async fn redeliver_segment(
     config: &Config,
     configured_name: &str,
     number: u64,
-    store: &mut dyn Sink,
-    others: &mut [Box<dyn Sink>],
+    store: &mut AnySink,
+    others: &mut [AnySink],
     receipts: &mut Receipts,
 ) -> io::Result<Redelivered> {
     let folder = config.data.join("set_aside");
@@ -161,7 +160,7 @@ async fn redeliver_segment(
         Err(error) => return Ok(undelivered(error)),
     };
     let readable = replayed.facts;
-    if needs_copies(store) || others.iter_mut().any(|sink| sink.role() != Role::Windows && needs_copies(&mut **sink)) {
+    if store.needs_copies() || others.iter().any(|sink| sink.role() != Role::Windows && sink.needs_copies()) {
         collected.expand()?;
     }
     // Use the name that the listener had when the segment was set aside, so that any part that was already stored is
@@ -224,7 +223,7 @@ fn rejected_if_intact(folder: &Path, number: u64, replayed: &replay::Replayed) -
 /// number (`Unstored::Reused`), the segment is stored under the name for recovered data.
 async fn write_set_aside(
     config: &Config,
-    store: &mut dyn Sink,
+    store: &mut AnySink,
     batch: &Batch,
     segment_files: &Cold,
     messages: u64,
@@ -244,7 +243,7 @@ async fn offer_to_other_sinks(
     batch: &Batch,
     note: &mut Note,
     folder: &Path,
-    sinks: &mut [Box<dyn Sink>],
+    sinks: &mut [AnySink],
 ) -> io::Result<Option<String>> {
     while let Some(name) = note.other_sinks.pop() {
         if let Some(failure) = offer_to_sink(batch, &name, sinks).await {
@@ -280,32 +279,33 @@ fn remove_segment_files(folder: &Path, number: u64) -> io::Result<()> {
 /// rows in `batch`. `history` tells the store whether the segment goes under its usual name or the name for recovered
 /// data.
 async fn write_to_store(
-    store: &mut dyn Sink,
+    store: &mut AnySink,
     batch: &Batch,
     segment_files: &Cold,
     messages: u64,
     history: History,
 ) -> Result<(), Unstored> {
-    match store.destination() {
-        Destination::Gateways(gateways) => {
+    match store {
+        AnySink::Gateways(gateways) => {
             let envelope =
                 envelope::pack(segment_files, &batch.listener, messages, history).map_err(SinkError::retry)?;
             gateways.send(envelope.into(), messages).await.map_err(|refused| {
                 if refused.kinds.contains(&Kind::Reused) { Unstored::Reused } else { SinkError::retry(refused).into() }
             })
         }
-        Destination::Parquet(store) => {
+        AnySink::Parquet(store) => {
             // The origin identifies the segment's content, so that the store can tell a retry from other rows.
             let origin = segment_files.origin(messages, history).map_err(SinkError::retry)?;
             store.store(batch, &origin).await.map(drop)
         }
-        Destination::Other => store.write(batch).await.map(drop).map_err(Unstored::from),
+        AnySink::Graphite(store) => store.write(batch).await.map(drop).map_err(Unstored::from),
+        AnySink::Other(store) => store.write(batch).await.map(drop).map_err(Unstored::from),
     }
 }
 
 /// Writes a segment to the sink with this name. Returns `None` on success, and otherwise describes the failure.
-async fn offer_to_sink(batch: &Batch, name: &str, sinks: &mut [Box<dyn Sink>]) -> Option<String> {
-    let reason = match sinks.iter_mut().find(|sink| sink.name() == name) {
+async fn offer_to_sink(batch: &Batch, name: &str, sinks: &mut [AnySink]) -> Option<String> {
+    let reason = match sinks.iter_mut().find(|sink| sink.name() == name).and_then(AnySink::as_sink_mut) {
         Some(sink) => match sink.write(batch).await {
             Ok(_) => return None,
             Err(error) => error.message,
@@ -321,7 +321,7 @@ async fn redeliver_newer_records(
     config: &Config,
     number: u64,
     file: &Path,
-    store: &mut dyn Sink,
+    store: &mut AnySink,
     receipts: &mut Receipts,
 ) -> io::Result<Redelivered> {
     let segment = fs::File::open(file)?;

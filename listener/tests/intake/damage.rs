@@ -3,6 +3,7 @@
 //!
 //! A segment's checkpoint is its first record.
 use super::*;
+use metlog_sink::AnySink;
 use std::io::Write;
 use std::net::TcpStream;
 use std::sync::atomic::AtomicU64;
@@ -355,7 +356,7 @@ async fn a_busy_sink_gets_the_delay_it_asks_for_and_removing_the_sink_frees_the_
     let store = Store::default();
     let busy = Busy::default();
     let data = folder.path().join("data");
-    let sinks: Vec<Box<dyn Sink>> = vec![Box::new(store.clone()), Box::new(busy.clone())];
+    let sinks: Vec<AnySink> = vec![AnySink::other(store.clone()), AnySink::other(busy.clone())];
     let listener =
         Listener::start(config(&data), Default::default(), sinks, &tokio::runtime::Handle::current()).unwrap();
     for n in 1..=3 {
@@ -415,7 +416,7 @@ async fn a_windows_sink_skips_corrupt_segments() {
     let store = Store::default();
     let windows = Windows::default();
     let data = folder.path().join("data");
-    let sinks: Vec<Box<dyn Sink>> = vec![Box::new(store.clone()), Box::new(windows.clone())];
+    let sinks: Vec<AnySink> = vec![AnySink::other(store.clone()), AnySink::other(windows.clone())];
     // Nothing sealed stays in memory, so undelivered data is read back.
     let forgetful = Config { memory_bytes: 0, ..config(&data) };
     let listener = Listener::start(forgetful, Default::default(), sinks, &tokio::runtime::Handle::current()).unwrap();
@@ -469,7 +470,7 @@ async fn a_corrupt_record_that_a_copy_sink_misses_is_counted() {
     let mirror = Store::default();
     let data = folder.path().join("data");
     mirror.down.store(true, Ordering::Relaxed);
-    let sinks: Vec<Box<dyn Sink>> = vec![Box::new(Store::default()), Box::new(Mirror(mirror.clone()))];
+    let sinks: Vec<AnySink> = vec![AnySink::other(Store::default()), AnySink::other(Mirror(mirror.clone()))];
     let listener =
         Listener::start(config(&data), Default::default(), sinks, &tokio::runtime::Handle::current()).unwrap();
     for n in 0..2 {

@@ -8,6 +8,7 @@ use metlog_logs::pack::{Origin, Packer};
 use metlog_logs::parse::{self, Format};
 use metlog_logs::record::Record;
 use metlog_rules::privacy::{Action, Rule, Target};
+use metlog_sink::AnySink;
 use std::io::Write;
 
 /// Starts a listener that follows the `.log` files in the folder of `log`.
@@ -15,7 +16,7 @@ fn follow(config: Config, log: &Path, store: &Store) -> Listener {
     let mut options = Options::default();
     let parse = parse::Options { format: Format::Auto, ..Default::default() };
     options.files = vec![Input { paths: vec![log.with_file_name("*.log")], parse, ..Input::default() }];
-    Listener::start(config, options, vec![Box::new(store.clone())], &tokio::runtime::Handle::current()).unwrap()
+    Listener::start(config, options, vec![AnySink::other(store.clone())], &tokio::runtime::Handle::current()).unwrap()
 }
 
 /// Appends a line of JSON for each message.

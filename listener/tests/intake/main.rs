@@ -35,7 +35,7 @@ use metlog_listener::metric::Metric;
 use metlog_listener::{ColdSegment, Listener};
 use metlog_model::table::{Table, metrics_rows};
 use metlog_model::wire::v1::{Draft, Encoder, SigningKey};
-use metlog_sink::{Batch, Next, Receipt, Role, Sink, SinkError};
+use metlog_sink::{AnySink, Batch, Next, Receipt, Role, Sink, SinkError};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::UdpSocket;
@@ -168,7 +168,7 @@ fn config(data: &Path) -> Config {
 }
 
 fn start(config: Config, store: &Store) -> Listener {
-    Listener::start(config, Default::default(), vec![Box::new(store.clone())], &tokio::runtime::Handle::current())
+    Listener::start(config, Default::default(), vec![AnySink::other(store.clone())], &tokio::runtime::Handle::current())
         .unwrap()
 }
 
@@ -332,9 +332,9 @@ fn messages_in_cold_segment(segment: &dyn ColdSegment) -> usize {
 /// Offers everything that is set aside to a store, without other sinks.
 async fn redeliver_to(
     config: &Config,
-    mut store: impl Sink + 'static,
+    store: impl Sink + 'static,
 ) -> std::io::Result<Vec<metlog_listener::Redelivered>> {
-    metlog_listener::redeliver(config, &config.name, &mut store, &mut []).await
+    metlog_listener::redeliver(config, &config.name, &mut AnySink::other(store), &mut []).await
 }
 
 /// The number of messages that a query would see: the listener's hot rows, which it still holds in memory or in cold

@@ -3,6 +3,7 @@ use super::otlp::{JSON, post, with_otlp};
 use super::*;
 use metlog_listener::StartError;
 use metlog_listener::config::{Options, UnixPermissions};
+use metlog_sink::AnySink;
 use std::io::{Read, Write};
 use std::os::unix::fs::MetadataExt;
 
@@ -17,7 +18,7 @@ const UNIX_SOCKETS: usize = 5;
 fn start_with(config: Config, set: impl FnOnce(&mut Options)) -> Result<Listener, StartError> {
     let mut options = Options::default();
     set(&mut options);
-    Listener::start(config, options, vec![Box::new(Store::default())], &tokio::runtime::Handle::current())
+    Listener::start(config, options, vec![AnySink::other(Store::default())], &tokio::runtime::Handle::current())
 }
 
 /// The lower-cased response to a request without a body.

@@ -5,6 +5,7 @@ use super::*;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use metlog_listener::config::Serve;
+use metlog_sink::AnySink;
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -208,7 +209,7 @@ async fn a_taken_port_is_a_warning_if_it_is_the_default_and_an_error_if_it_is_co
     config.servers[0].is_default = false;
     config.data = folder.path().join("other");
     let refused =
-        Listener::start(config, Default::default(), vec![Box::new(store)], &tokio::runtime::Handle::current())
+        Listener::start(config, Default::default(), vec![AnySink::other(store)], &tokio::runtime::Handle::current())
             .unwrap_err();
     let why = std::error::Error::source(&refused).unwrap().to_string();
     assert!(why.starts_with(&format!("TCP {taken}: ")), "{why}");

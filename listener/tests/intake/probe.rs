@@ -42,7 +42,7 @@ async fn check(probe: Probe, problems: &[&str]) {
     let store = Store::default();
     let copies = Store::default();
     let checked = Checked { store: copies.clone(), probe };
-    let sinks: Vec<Box<dyn Sink>> = vec![Box::new(store.clone()), Box::new(checked)];
+    let sinks: Vec<AnySink> = vec![AnySink::other(store.clone()), AnySink::other(checked)];
     let listener = Listener::start(
         config(&folder.path().join("data")),
         Default::default(),

@@ -6,6 +6,7 @@
 use super::*;
 use metlog_listener::Redelivered;
 use metlog_listener::journal::record::{Builder, Framing};
+use metlog_sink::AnySink;
 use std::io::Write;
 
 /// A record code that this version does not know.
@@ -41,7 +42,8 @@ async fn a_refused_segment_is_offered_again() {
     let fussy = Fussy::default();
     let data = folder.path().join("data");
     let runtime = tokio::runtime::Handle::current();
-    let listener = Listener::start(config(&data), Default::default(), vec![Box::new(fussy.clone())], &runtime).unwrap();
+    let listener =
+        Listener::start(config(&data), Default::default(), vec![AnySink::other(fussy.clone())], &runtime).unwrap();
     send(&address(&listener, "metlog"), (0..30).map(json));
     send(&address(&listener, "statsd"), ["hits:3|c"]);
     until("all input is set aside", || listener.ledger().set_aside == 31).await;
@@ -137,8 +139,11 @@ async fn refused_segment_is_redelivered_to_every_sink_that_lacks_it() {
         let [store, a, b] = std::array::from_fn(|_| Fussy::default());
         store.takes.store(!store_refuses, Ordering::Relaxed);
         // The copy sinks `a` and `b` both refuse at first.
-        let copies = || -> Vec<Box<dyn Sink>> {
-            vec![Box::new(FussyCopy { name: "a", sink: a.clone() }), Box::new(FussyCopy { name: "b", sink: b.clone() })]
+        let copies = || -> Vec<AnySink> {
+            vec![
+                AnySink::other(FussyCopy { name: "a", sink: a.clone() }),
+                AnySink::other(FussyCopy { name: "b", sink: b.clone() }),
+            ]
         };
         let mut sinks = copies();
         sinks.push(Box::new(store.clone()));
@@ -151,7 +156,9 @@ async fn refused_segment_is_redelivered_to_every_sink_that_lacks_it() {
         // Returns a reason for each file that is still set aside afterwards.
         let redeliver = async || {
             let outcomes =
-                metlog_listener::redeliver(&config(&data), "unused", &mut store.clone(), &mut copies()).await.unwrap();
+                metlog_listener::redeliver(&config(&data), "unused", &mut AnySink::other(store.clone()), &mut copies())
+                    .await
+                    .unwrap();
             outcomes.into_iter().filter_map(|outcome| outcome.left).collect::<Vec<_>>()
         };
         store.takes.store(true, Ordering::Relaxed);
@@ -193,7 +200,7 @@ async fn a_segment_is_redelivered_under_the_earlier_name_of_its_listener() {
         config.name = "before".to_owned();
         let runtime = tokio::runtime::Handle::current();
         let listener =
-            Listener::start(config.clone(), Default::default(), vec![Box::new(fussy.clone())], &runtime).unwrap();
+            Listener::start(config.clone(), Default::default(), vec![AnySink::other(fussy.clone())], &runtime).unwrap();
         send(&address(&listener, "metlog"), (0..1).map(json));
         until("the message is set aside", || listener.ledger().set_aside == 1).await;
         stop(&listener).await;
@@ -203,7 +210,7 @@ async fn a_segment_is_redelivered_under_the_earlier_name_of_its_listener() {
         }
         config.name = "after".to_owned();
         fussy.takes.store(true, Ordering::Relaxed);
-        metlog_listener::redeliver(&config, "configured", &mut fussy, &mut []).await.unwrap();
+        metlog_listener::redeliver(&config, "configured", &mut AnySink::other(fussy), &mut []).await.unwrap();
         let batch = fussy.store.segments.lock().values().find(|batch| batch.fact_rows() == 1).cloned();
         assert_eq!(&*batch.unwrap().listener, if has_old_note { "configured" } else { "before" });
     }

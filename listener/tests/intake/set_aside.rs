@@ -4,6 +4,7 @@
 //! in the listener's health.
 use super::redeliver::Fussy;
 use super::*;
+use metlog_sink::AnySink;
 use std::sync::atomic::AtomicU64;
 
 const BUDGET_BYTES: u64 = 1 << 20;
@@ -14,7 +15,7 @@ fn with_small_budget(data: &Path) -> Config {
     config
 }
 
-fn start_with_sinks(data: &Path, sinks: Vec<Box<dyn Sink>>) -> Listener {
+fn start_with_sinks(data: &Path, sinks: Vec<AnySink>) -> Listener {
     Listener::start(with_small_budget(data), Default::default(), sinks, &tokio::runtime::Handle::current()).unwrap()
 }
 
@@ -33,7 +34,7 @@ async fn rejected_segments_wait_in_the_journal_once_set_aside_is_full() {
     // This store refuses every segment for good, until `takes` is set.
     let refusing = Fussy::default();
     let data = folder.path().join("data");
-    let listener = start_with_sinks(&data, vec![Box::new(refusing.clone())]);
+    let listener = start_with_sinks(&data, vec![AnySink::other(refusing.clone())]);
     let large = format!(r#"{{"type":"t","payload":"{}"}}"#, "x".repeat(60_000));
     let is_waiting = || has_problem(&listener, "stays in the journal");
     // Each message gets a segment of its own. Eight segments fit into half of the budget, so the ninth must wait.
@@ -98,7 +99,7 @@ async fn copy_sink_that_fills_set_aside_pauses_until_there_is_room() {
     let batches = Arc::new(AtomicU64::new(0));
     let file = data.join("set_aside/rejected");
     let copy = RejectingSink { file: file.clone(), batches: batches.clone() };
-    let listener = start_with_sinks(&data, vec![Box::new(Store::default()), Box::new(copy)]);
+    let listener = start_with_sinks(&data, vec![AnySink::other(Store::default()), AnySink::other(copy)]);
     for sent in 1..=2 {
         send(&address(&listener, "metlog"), [json(0)]);
         until("the message is stored", || listener.ledger().stored == sent).await;

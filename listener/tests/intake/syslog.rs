@@ -7,6 +7,7 @@ use super::privacy::objects;
 use super::*;
 use metlog_listener::config::Options;
 use metlog_rules::privacy::{Action, Rule, Target};
+use metlog_sink::AnySink;
 use regex::Regex;
 use serde_json::{Value, json};
 use std::io::Write;
@@ -17,7 +18,7 @@ use std::os::unix::net::UnixDatagram;
 fn start_in_zone(config: Config, zone: &str, store: &Store) -> Listener {
     let mut options = Options::default();
     options.syslog_time_zone = Some(zone.to_owned());
-    Listener::start(config, options, vec![Box::new(store.clone())], &tokio::runtime::Handle::current()).unwrap()
+    Listener::start(config, options, vec![AnySink::other(store.clone())], &tokio::runtime::Handle::current()).unwrap()
 }
 
 /// The stored messages as JSON objects, sorted by payload.

@@ -3,6 +3,7 @@ use super::*;
 use metlog_listener::SERVERS;
 use metlog_listener::config::Serve;
 use metlog_net::TlsConfig;
+use metlog_sink::AnySink;
 use rcgen::{CertifiedKey, KeyPair};
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -153,7 +154,7 @@ async fn a_certificate_that_cannot_be_used_is_named() {
     let data = folder.path().join("data");
     let mut wrong = with_tls(&data, &[]);
     wrong.tls.as_mut().unwrap().key = folder.path().join("nothing.pem");
-    let sinks: Vec<Box<dyn Sink>> = vec![Box::new(Store::default())];
+    let sinks: Vec<AnySink> = vec![AnySink::other(Store::default())];
     let error =
         Listener::start(wrong, Default::default(), sinks, &tokio::runtime::Handle::current()).unwrap_err().to_string();
     assert!(error.starts_with("listener.tls: ") && error.contains("nothing.pem"), "{error}");

@@ -14,9 +14,9 @@ pub mod protocol;
 
 pub use gateways::{Checked, Refused, Token};
 
+use crate::SinkError;
 use crate::parquet::owner::{REMOTE_TIMEOUT, Registry};
 use crate::parquet::{Owner, Presence, checkpoint};
-use crate::{Batch, Receipt, Role, Sink, SinkError};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use gateways::Gateways;
@@ -216,23 +216,9 @@ impl Forward {
             interval,
         })
     }
-}
 
-impl Sink for Forward {
-    fn name(&self) -> &'static str {
-        NAME
-    }
-
-    fn role(&self) -> Role {
-        Role::Store
-    }
-
-    /// Always fails. A listener must get this sink from `as_forward`, and call [`Forward::send`] instead.
-    fn write<'a>(&'a mut self, _: &'a Batch) -> BoxFuture<'a, Result<Receipt, SinkError>> {
-        Box::pin(std::future::ready(Err(SinkError::retry("gateways take journal segments, not rows"))))
-    }
-
-    fn probe(&mut self) -> BoxFuture<'_, Result<(), SinkError>> {
+    /// Checks that a gateway is reachable, and that this host may use its name.
+    pub(crate) fn probe(&mut self) -> BoxFuture<'_, Result<(), SinkError>> {
         Box::pin(async {
             self.gateways.check().await.map_err(SinkError::retry)?;
             match &mut self.owner {
@@ -240,10 +226,6 @@ impl Sink for Forward {
                 None => Ok(()),
             }
         })
-    }
-
-    fn as_forward(&mut self) -> Option<&mut Forward> {
-        Some(self)
     }
 }
 

@@ -135,6 +135,17 @@ impl Graphite {
         Sender::new(Config { write_timeout, ..self.config.clone() }, self.confirm_after)
     }
 
+    /// Lets the sink keep up to `bytes_max` of undelivered windows in a data directory, which must be locked. The
+    /// caller must run [`Queue::deliver`]. From then on, `write` only waits until the batch is safe in the queue.
+    ///
+    /// # Errors
+    /// If the queue that an earlier process left cannot be listed.
+    pub fn open_queue(&mut self, data: &Path, bytes_max: u64) -> io::Result<Arc<Queue>> {
+        let arguments = self.resend_arguments.clone();
+        let queue = Queue::open(data.join(self.name()), bytes_max, self.patient_sender(), self.receiver, arguments)?;
+        Ok(Arc::clone(self.queue.insert(Arc::new(queue))))
+    }
+
     /// Queues or sends the points that `make_points` returns, and returns their size in bytes. `values` is the number
     /// of statsd values that the points were made from, and `segment` is the journal segment that held those values.
     ///
@@ -223,12 +234,5 @@ impl Sink for Graphite {
 
     fn probe(&mut self) -> BoxFuture<'_, Result<(), SinkError>> {
         Box::pin(async { Connection::open(&self.config).await.map(drop) })
-    }
-
-    fn open_queue(&mut self, data: &Path, bytes_max: u64) -> io::Result<Option<Arc<Queue>>> {
-        let arguments = self.resend_arguments.clone();
-        let queue = Queue::open(data.join(self.name()), bytes_max, self.patient_sender(), self.receiver, arguments)?;
-        self.queue = Some(Arc::new(queue));
-        Ok(self.queue.clone())
     }
 }

@@ -38,7 +38,7 @@ pub use owner::{ClaimError, Stored};
 pub use register::Fingerprint;
 pub use relay::{Host, Presence, Relay};
 
-use crate::{Batch, Destination, Receipt, Role, Sink, SinkError, in_background};
+use crate::{Batch, Receipt, Role, Sink, SinkError, in_background};
 use admit::Admitted;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -72,6 +72,11 @@ pub struct Parquet {
 }
 
 impl Parquet {
+    /// Lets a gateway store the batches of other hosts in this sink's warehouse.
+    pub fn relay(&self) -> Relay {
+        Relay::new(self.config.clone(), self.writer.store().clone(), self.marks_new_warehouse)
+    }
+
     /// Creates a sink that writes into `store`.
     pub fn new(config: Config, store: Store) -> Parquet {
         Parquet {
@@ -396,15 +401,5 @@ impl Sink for Parquet {
             self.probe.run(&self.writer).await?;
             self.confirm_owner().await
         })
-    }
-
-    /// Tells a listener to call [`Parquet::store`], if the sink has an owner.
-    fn destination(&mut self) -> Destination<'_> {
-        if self.owner.is_some() { Destination::Parquet(self) } else { Destination::Other }
-    }
-
-    /// Lets a gateway store the batches of other hosts in this sink's warehouse.
-    fn relay(&self) -> Option<Relay> {
-        Some(Relay::new(self.config.clone(), self.writer.store().clone(), self.marks_new_warehouse))
     }
 }

@@ -11,7 +11,7 @@ use metlog_http::certificate::Validity;
 use metlog_listener::SERVERS;
 use metlog_listener::config::At;
 use metlog_net::Tls;
-use metlog_sink::probe::probe_all;
+use metlog_sink::AnySink;
 use metlog_store::Store;
 
 /// Tells the user what can only be checked when the server starts.
@@ -92,7 +92,7 @@ fn online(config: &Config, mut broken: Vec<String>) -> Result<(), Failure> {
     let warehouse = sinks::open_warehouse_if_any(config)?;
     let mut sinks = sinks::open(config, warehouse.clone())?;
     let runtime = runtime()?;
-    let mut tried = runtime.block_on(probe_all(&mut sinks));
+    let mut tried = runtime.block_on(AnySink::probe_all(&mut sinks));
     // Unless the listener forwards its rows, the first sink writes to the store. A store can pass its probe and still
     // lack something that metlog relies on, such as conditional writes. Look for such *quirks*, and count the store as
     // unusable if it has any.
@@ -103,7 +103,7 @@ fn online(config: &Config, mut broken: Vec<String>) -> Result<(), Failure> {
             *usable = Err(metlog_sink::SinkError::retry(quirks.join("; ")));
         }
     }
-    if let Some(forward) = sinks.first_mut().and_then(|store| store.as_forward()) {
+    if let Some(AnySink::Gateways(forward)) = sinks.first_mut() {
         let known = broken.len();
         for (url, checked) in runtime.block_on(forward.check_each()) {
             match checked.is_fault() {

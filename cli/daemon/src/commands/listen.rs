@@ -22,6 +22,7 @@ use metlog_listener::{Listener, StartError, Stopped};
 use metlog_runtime::boxed;
 use metlog_runtime::budget::Budget;
 use metlog_runtime::error::with_causes;
+use metlog_sink::AnySink;
 use metlog_store::Store;
 use std::any::Any;
 use std::net::SocketAddr;
@@ -96,9 +97,12 @@ pub fn run<Bound>(
     let reloader = &runtime.block_on(async { Reloader::new(&config) })?;
     let warehouse = reload::store::open_warehouse_if_any(&config, reloader)?;
     let bound = runtime.block_on(bind(&config, &warehouse))?;
-    let mut sinks = runtime.block_on(sinks::open_for_writing(&mut config, warehouse.clone()))?;
+    let sinks = runtime.block_on(sinks::open_for_writing(&mut config, warehouse.clone()))?;
     // A host may forward its journal to gateways. This is the host's token for them, which a reload can replace.
-    let token = sinks.iter_mut().find_map(|sink| Some(sink.as_forward()?.token()));
+    let token = match sinks.first() {
+        Some(AnySink::Gateways(gateways)) => Some(gateways.token()),
+        _ => None,
+    };
     let peer_port = runtime.block_on(fleet::bind(&config))?;
     let listener = Listener::start(config.listener.clone(), config.intake.clone(), sinks, runtime.handle())
         .map_err(|error| not_started(&config, &error))?;

@@ -31,7 +31,7 @@ pub fn run(program: Program, options: &ConfigOptions) -> Result<(), Failure> {
     let configured_name = config.listener.name.clone();
     let mut others = runtime.block_on(sinks::open_for_writing(&mut config, warehouse))?;
     let mut store = others.remove(0);
-    let offered = runtime.block_on(redeliver(&config.listener, &configured_name, &mut *store, &mut others));
+    let offered = runtime.block_on(redeliver(&config.listener, &configured_name, &mut store, &mut others));
     let offered = offered.map_err(Failure::failed)?;
     if offered.is_empty() {
         return print(NOTHING);

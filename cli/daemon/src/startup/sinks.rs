@@ -7,7 +7,7 @@ use crate::failure::Failure;
 use metlog_listener::config::scale::is_small;
 use metlog_listener::{StartError, last_segment, lock_data};
 use metlog_runtime::boxed;
-use metlog_sink::Sink;
+use metlog_sink::AnySink;
 use metlog_sink::forward::{self, Forward};
 use metlog_sink::parquet::{Owner, Parquet};
 use metlog_store::{Store, open_store, warnings};
@@ -55,19 +55,21 @@ pub fn report_ignored_credentials(url: &str, options: &[(String, String)]) {
 /// # Errors
 /// If the data directory cannot be used, or a sink refuses its configuration.
 #[boxed(?Send)]
-pub async fn open_for_writing(config: &mut Config, warehouse: Store) -> Result<Vec<Box<dyn Sink>>, Failure> {
+pub async fn open_for_writing(config: &mut Config, warehouse: Store) -> Result<Vec<AnySink>, Failure> {
     let others = open_optional(config)?;
     let profile = super::fleet::profile(config);
     let listener = &mut config.listener;
     let unusable = |source| Failure::failed(StartError::Data { folder: listener.data.clone(), source });
     let _lock = lock_data(&listener.data).map_err(unusable)?;
     let last_segment = last_segment(&listener.data).map_err(unusable)?;
+
     if let Some(forward) = &config.sinks.forward {
         let profile = profile.follow_carbon(|profile| serde_json::json!(profile)).await;
         let mut store = open_forward(forward, &listener.name)?.with_profile(profile);
         listener.name = store.settle(&listener.data, last_segment).await.map_err(unusable)?.to_owned();
-        return Ok(with_others(store, others));
+        return Ok(with_others(AnySink::Gateways(Box::new(store)), others));
     }
+
     let owner = Owner::settle(&listener.name, &listener.data, last_segment, &warehouse).await.map_err(unusable)?;
     listener.name = owner.name().to_owned();
     let mut store = Parquet::new(config.sinks.parquet.objects.clone(), warehouse).owned_by(owner);
@@ -76,26 +78,30 @@ pub async fn open_for_writing(config: &mut Config, warehouse: Store) -> Result<V
     }
     // Unless `warehouse.replace_after` is set, a new warehouse gets a mark that allows small objects to be deleted once
     // they have been merged into large ones.
-    Ok(with_others(if config.warehouse.follows_default { store.marking_new_warehouse() } else { store }, others))
+    if config.warehouse.follows_default {
+        store = store.marking_new_warehouse();
+    }
+    Ok(with_others(AnySink::Parquet(Box::new(store)), others))
 }
 
 /// Opens all configured sinks, the store first, for probing only. The data directory is not touched.
 ///
 /// # Errors
 /// If a sink refuses its configuration.
-pub fn open(config: &Config, warehouse: Store) -> Result<Vec<Box<dyn Sink>>, Failure> {
+pub fn open(config: &Config, warehouse: Store) -> Result<Vec<AnySink>, Failure> {
     let others = open_optional(config)?;
-    Ok(match &config.sinks.forward {
-        Some(forward) => with_others(open_forward(forward, &config.listener.name)?, others),
-        None => with_others(Parquet::new(config.sinks.parquet.objects.clone(), warehouse), others),
-    })
+    let store = match &config.sinks.forward {
+        Some(forward) => AnySink::Gateways(Box::new(open_forward(forward, &config.listener.name)?)),
+        None => AnySink::Parquet(Box::new(Parquet::new(config.sinks.parquet.objects.clone(), warehouse))),
+    };
+    Ok(with_others(store, others))
 }
 
 fn open_forward(config: &forward::Config, name: &str) -> Result<Forward, Failure> {
     Forward::new(config, name).map_err(|error| Failure::usage(format!("sink.forward: {error}")))
 }
 
-fn open_optional(config: &Config) -> Result<Vec<Box<dyn Sink>>, Failure> {
+fn open_optional(config: &Config) -> Result<Vec<AnySink>, Failure> {
     let mut sinks = Vec::new();
     for (name, sink) in config.sinks.optional() {
         sinks.push(sink.open(&config.listener).map_err(|error| Failure::usage(format!("sink.{name}: {error}")))?);
@@ -103,7 +109,7 @@ fn open_optional(config: &Config) -> Result<Vec<Box<dyn Sink>>, Failure> {
     Ok(sinks)
 }
 
-fn with_others(store: impl Sink + 'static, mut others: Vec<Box<dyn Sink>>) -> Vec<Box<dyn Sink>> {
-    others.insert(0, Box::new(store));
+fn with_others(store: AnySink, mut others: Vec<AnySink>) -> Vec<AnySink> {
+    others.insert(0, store);
     others
 }

@@ -47,7 +47,7 @@ impl Gateways {
         let store = open_store(&format!("file://{}", warehouse.display()), &[], []).unwrap();
         let relay = |(compression_level, row_group_rows)| {
             let config = Config { compression_level, row_group_rows, ..Config::default() };
-            Parquet::new(config, store.clone()).relay().unwrap()
+            Parquet::new(config, store.clone()).relay()
         };
         // The host claims its name in the warehouse before it sends any segment.
         runtime.block_on(relay(SETTINGS[0]).claim(&host, sink::Stored::Nothing)).unwrap();

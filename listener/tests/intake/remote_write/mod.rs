@@ -12,6 +12,7 @@ use super::*;
 use metlog_formats::otlp::proto::{put_bytes, put_fixed64, put_number};
 use metlog_listener::config::Options;
 use metlog_rules::privacy::{Action, Rule, Target};
+use metlog_sink::AnySink;
 use serde_json::{Value, json};
 
 /// The headers of a request of version 1.0.
@@ -139,7 +140,7 @@ async fn valid_samples_are_kept_and_the_response_names_the_rest() {
     options.remote_write_series_max = Some(2);
     let config = with_http(&folder.path().join("data"));
     let runtime = tokio::runtime::Handle::current();
-    let listener = Listener::start(config, options, vec![Box::new(store.clone())], &runtime).unwrap();
+    let listener = Listener::start(config, options, vec![AnySink::other(store.clone())], &runtime).unwrap();
     // Only recent samples count towards the limit.
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
     let named = |name| series(&[("__name__", name)], &[(now, 1.0)]);

@@ -55,7 +55,7 @@ const TOO_OLD: &str = "they were too old for the aggregator (after an outage, or
 const FOR_AGGREGATOR: &str = ", whose address is the carbon-cache behind the aggregator. Run it only if all hosts \
      that feed the aggregator share one warehouse, since it replaces their sums";
 
-/// The queue of a listener's Graphite sink; see [`Sink::open_queue`](crate::Sink::open_queue).
+/// The queue of a listener's Graphite sink; see [`Graphite::open_queue`](super::Graphite::open_queue).
 #[derive(Debug)]
 pub struct Queue {
     directory: PathBuf,

@@ -12,9 +12,9 @@
 use super::progress::Progress;
 use super::properties;
 use super::records::Record;
+use crate::PROBE_TIMEOUT;
 use crate::SinkError;
 use crate::kafka::Config;
-use crate::probe::PROBE_TIMEOUT;
 use parking_lot::Mutex;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext, ConsumerGroupMetadata};

@@ -9,6 +9,7 @@ use metlog_fleet::CarbonTarget;
 use metlog_listener::rules;
 use metlog_model::carbon::Naming;
 use metlog_model::omitted_tags::OmittedTags;
+use metlog_sink::AnySink;
 use metlog_sink::graphite::{CONFIRM_AFTER, Config, FINEST_RETENTION, Graphite, Protocol};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -180,7 +181,7 @@ impl OptionalSink for Settings {
     }
 
     fn open(&self, listener: &metlog_listener::config::Config) -> Opened {
-        Ok(Box::new(self.sink(listener)))
+        Ok(AnySink::Graphite(Box::new(self.sink(listener))))
     }
 }
 

@@ -2,6 +2,7 @@
 use super::optional::{Opened, OptionalSink};
 use crate::config::document::{Section, ValueError};
 use crate::config::values;
+use metlog_sink::AnySink;
 use metlog_sink::http::{Config, Http, UrlTemplate};
 use metlog_store::secret::register_url;
 use std::path::Path;
@@ -56,6 +57,6 @@ impl OptionalSink for Settings {
         // Fill in the listener's configured name, because the receiver's routes expect that one. The name under which
         // the listener writes to the warehouse can differ.
         config.url = config.url.with_listener(&listener.name);
-        Ok(Box::new(Http::new(config)?))
+        Ok(AnySink::other(Http::new(config)?))
     }
 }

@@ -3,6 +3,7 @@ use super::optional::{Opened, OptionalSink};
 use crate::config::document::{Section, ValueError, VariableError};
 use crate::config::values;
 use metlog_model::table::Table;
+use metlog_sink::AnySink;
 use metlog_sink::kafka::{Config, Format, Topic, check_name, check_property};
 use metlog_store::secret::register_option;
 use std::path::Path;
@@ -62,7 +63,7 @@ impl OptionalSink for Config {
     }
 
     fn open(&self, _listener: &metlog_listener::config::Config) -> Opened {
-        Ok(metlog_sink::kafka::open(self.clone())?)
+        Ok(AnySink::Other(metlog_sink::kafka::open(self.clone())?))
     }
 }
 

@@ -2,12 +2,12 @@
 //!
 //! Only the store is not optional.
 use crate::config::document::{Section, for_each_text};
-use metlog_sink::Sink;
+use metlog_sink::AnySink;
 use std::error::Error;
 use std::path::Path;
 
 /// An opened sink, or the reason why the sink refuses its configuration.
-pub type Opened = Result<Box<dyn Sink>, Box<dyn Error>>;
+pub type Opened = Result<AnySink, Box<dyn Error>>;
 
 /// The settings of a sink other than the store. No method has a default, so that a new sink cannot overlook one.
 pub trait OptionalSink {
