@@ -46,7 +46,7 @@ const LOSSES: [(&str, &str); 3] = [
 
 const NO_LEDGER: &str =
     "receives no messages, so it has no ledger; `metlog status --fleet` shows those of the listeners";
-const NO_FLEET: &str = "is not part of a fleet: it has `fleet.enabled = false`, or is an older release";
+const NO_FLEET: &str = "is not part of a fleet: it has `fleet.enabled = false`";
 
 /// Fetches and prints the status.
 ///
@@ -84,9 +84,9 @@ pub fn run(options: &StatusOptions) -> Result<(), Failure> {
             print(&if options.json { format!("{status}\n") } else { in_warehouse })?;
             return loss.map_or(Ok(()), |loss| Err(Failure::failed(loss)));
         };
-        // An older server lacks these routes, so errors are ignored.
+        // Only admins may see rejected input. Other readers get the status without it.
         let rejected: Value = json(&server, "/api/rejected", false).await.unwrap_or_default();
-        let files: Value = json(&server, "/api/files", false).await.unwrap_or_default();
+        let files: Value = json(&server, "/api/files", false).await?;
         let counts: Ledger = serde_json::from_value(ledger.clone()).map_err(Failure::failed)?;
         let lost = if options.since_start { since_start(&counts, &health) } else { recent(&counts) };
         let wrong = wrong(&health, &ledger, &lost).or(loss);
@@ -143,7 +143,7 @@ async fn show_fleet(server: &ApiClient, as_json: bool) -> Result<(), Failure> {
     let now = chrono::Utc::now().timestamp_micros();
     let lost = Vec::from_iter(recent_in_fleet(&status, now).into_iter().map(|(_, loss)| loss));
     let wrong = wrong.or_else(|| self::wrong(&json!({"ok": true}), &value["total"], &lost));
-    // A process that does not serve SQL, or an older release, lacks this route.
+    // A process that does not serve SQL lacks this route.
     let servers = optional(server, "/api/fleet/servers").await?.unwrap_or_else(|| json!({}));
     let servers: ServersStatus = serde_json::from_value(servers).map_err(Failure::failed)?;
     let wrong = wrong.or_else(|| (!servers.warnings().is_empty()).then(|| "some servers need attention".to_owned()));
