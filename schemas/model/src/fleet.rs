@@ -27,8 +27,8 @@ pub fn announcement_key(listener: &str) -> String {
 /// messages.
 pub type Count = fn(&Ledger) -> u64;
 
-/// The name and reader of each count that is a field of the ledger. [`counts`] adds `filtered`, which is computed.
-pub const COUNTS: [(&str, Count); 9] = [
+/// The name and reader of each count that is shown for a listener.
+pub const COUNTS: [(&str, Count); 10] = [
     ("received", |ledger| ledger.received),
     ("stored", |ledger| ledger.stored),
     ("held", |ledger| ledger.held),
@@ -38,12 +38,8 @@ pub const COUNTS: [(&str, Count); 9] = [
     ("lost", |ledger| ledger.lost),
     ("dropped_by_clients", |ledger| ledger.dropped_by_clients),
     ("dropped_by_kernel", |ledger| ledger.dropped_by_kernel),
+    ("filtered", |ledger| ledger.filtered),
 ];
-
-/// The counts that are shown for each listener, with their names.
-pub fn counts() -> impl Iterator<Item = (&'static str, Count)> {
-    COUNTS.into_iter().chain([("filtered", Ledger::filtered as Count)])
-}
 
 /// What a listener says about itself.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -246,7 +242,7 @@ impl FleetStatus {
             ("stored_segment", self.number_column(|report| report.stored_segment)),
             ("problem", self.text_column(|row| row.problem.as_deref())),
         ];
-        for (name, count) in counts() {
+        for (name, count) in COUNTS {
             columns.push((name, self.number_column(|report| Some(count(&report.ledger)))));
         }
         RecordBatch::try_from_iter_with_nullable(columns.into_iter().map(|(name, column)| (name, column, true)))

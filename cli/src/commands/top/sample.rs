@@ -37,7 +37,7 @@ pub const LINES: [Line; 10] = [
     line("+ held", |ledger| ledger.held, false, false),
     line("+ set aside", |ledger| ledger.set_aside, true, true),
     line("+ rejected", |ledger| ledger.rejected, true, true),
-    line("+ filtered", Ledger::filtered, false, true),
+    line("+ filtered", |ledger| ledger.filtered, false, true),
     line("+ dropped", |ledger| ledger.dropped, true, true),
     line("lost", |ledger| ledger.lost, true, true),
     line("dropped by clients", |ledger| ledger.dropped_by_clients, true, true),

@@ -48,7 +48,7 @@ fn table(request: &RequestContext, mut status: FleetStatus) -> Markup {
             @for warning in warnings.iter().take(WARNINGS_MAX) { p { span.badge.warn { "attention" } " " (visible(warning)) } }
             @let table = ScrollTable::new("Listeners and their ledgers", "data")
                 .texts(["listener", "state", "version", "last contact"]).numbers(["lag"]);
-            (table.numbers(fleet::counts().map(|(name, _)| name.replace('_', " "))).show(html! {
+            (table.numbers(fleet::COUNTS.map(|(name, _)| name.replace('_', " "))).show(html! {
                 @for row in status.listeners.iter().take(LISTENERS_MAX) { tr {
                     td { (visible(&row.name)) }
                     td { span class=(badge(row)) { (row.state.name()) } }
@@ -72,5 +72,5 @@ fn badge(row: &ListenerRow) -> &'static str {
 }
 
 fn counts(ledger: &Ledger) -> Markup {
-    html! { @for (_, count) in fleet::counts() { td.n { (grouped(count(ledger))) } } }
+    html! { @for (_, count) in fleet::COUNTS { td.n { (grouped(count(ledger))) } } }
 }
