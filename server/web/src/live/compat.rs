@@ -35,7 +35,7 @@ pub struct Ledger {
 
 impl Ledger {
     pub fn rejected_sum(&self) -> u64 {
-        self.rejected.iter().filter(|(reason, _)| !reason.starts_with(status::FILTERED)).map(|(_, count)| count).sum()
+        self.rejected.values().sum()
     }
 
     pub fn losses(&self) -> [u64; 5] {
@@ -88,7 +88,8 @@ convert!(from: Snapshot => Status, [ok problems journal addresses kernel_drops s
     ledger: from.ledger.into(), sinks: from.sinks.into_iter().map(Into::into).collect());
 convert!(from: Ledger => status::Ledger,
     [received dropped stored set_aside missing held lost dropped_by_clients dropped_by_kernel],
-    rejected: from.rejected_sum(), rejected_by_reason: from.rejected);
+    rejected: from.rejected_sum(), rejected_by_reason: from.rejected,
+    filtered: 0, filtered_by_rule: BTreeMap::new(), recent_losses: BTreeMap::new());
 convert!(from: status::Ledger => Ledger,
     [received dropped stored set_aside missing held lost dropped_by_clients dropped_by_kernel],
     rejected: from.rejected_by_reason);
