@@ -16,7 +16,7 @@ use crate::kubernetes::Pods;
 use crate::pipeline::{Inlet, Pipeline};
 use crate::positions::Positions;
 use crate::undated::Undated;
-use crate::{clock, config, intake};
+use crate::{clock, config};
 use metlog_logs::files::{Changes, Follower, Input, Lag, LogPlan, Options, Summary};
 use metlog_logs::pack::Bulk;
 use metlog_logs::parse::{Parsed, Throttle};

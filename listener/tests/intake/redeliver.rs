@@ -146,7 +146,7 @@ async fn refused_segment_is_redelivered_to_every_sink_that_lacks_it() {
             ]
         };
         let mut sinks = copies();
-        sinks.push(Box::new(store.clone()));
+        sinks.push(AnySink::other(store.clone()));
         let listener =
             Listener::start(config(&data), Default::default(), sinks, &tokio::runtime::Handle::current()).unwrap();
         send(&address(&listener, "metlog"), (0..30).map(json));
@@ -195,7 +195,7 @@ fn make_notes_old(data: &Path) {
 async fn a_segment_is_redelivered_under_the_earlier_name_of_its_listener() {
     for has_old_note in [false, true] {
         let folder = tempfile::tempdir().unwrap();
-        let mut fussy = Fussy::default();
+        let fussy = Fussy::default();
         let mut config = config(&folder.path().join("data"));
         config.name = "before".to_owned();
         let runtime = tokio::runtime::Handle::current();
@@ -210,7 +210,7 @@ async fn a_segment_is_redelivered_under_the_earlier_name_of_its_listener() {
         }
         config.name = "after".to_owned();
         fussy.takes.store(true, Ordering::Relaxed);
-        metlog_listener::redeliver(&config, "configured", &mut AnySink::other(fussy), &mut []).await.unwrap();
+        metlog_listener::redeliver(&config, "configured", &mut AnySink::other(fussy.clone()), &mut []).await.unwrap();
         let batch = fussy.store.segments.lock().values().find(|batch| batch.fact_rows() == 1).cloned();
         assert_eq!(&*batch.unwrap().listener, if has_old_note { "configured" } else { "before" });
     }

@@ -33,7 +33,7 @@ fn new_encoder(logger: &str) -> Encoder {
 
 /// A rule for the messages of every type and logger.
 fn rule(target: Target, action: Action) -> Rule {
-    Rule { r#type: None, logger: None, service: None, service: None, target, action }
+    Rule { r#type: None, logger: None, service: None, target, action }
 }
 
 fn pattern(text: &str) -> Regex {

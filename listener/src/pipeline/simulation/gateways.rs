@@ -15,7 +15,6 @@ use arrow::array::RecordBatch;
 use metlog_model::object_path::ObjectPath;
 use metlog_model::table::TableMap;
 use metlog_runtime::budget::Budget;
-use metlog_sink::Sink;
 use metlog_sink::parquet::{self as sink, Config, History, Host, Parquet};
 use metlog_store::open_store;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReader;
