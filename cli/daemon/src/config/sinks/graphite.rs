@@ -6,7 +6,6 @@ use super::optional::{Opened, OptionalSink};
 use crate::config::document::{Section, ValueError};
 use crate::config::values;
 use metlog_fleet::CarbonTarget;
-use metlog_listener::rules;
 use metlog_model::carbon::Naming;
 use metlog_model::omitted_tags::OmittedTags;
 use metlog_sink::AnySink;
@@ -98,7 +97,7 @@ impl Settings {
     }
 
     /// Returns a warning if constant fields become tags of Graphite's paths, and no setting says that this is wanted.
-    pub fn fields_warning(&self, constants: &rules::Settings) -> Option<String> {
+    pub fn fields_warning(&self, constants: &metlog_rules::Settings) -> Option<String> {
         let of_inputs = constants.input_fields.iter().filter(|(input, _)| may_have_metrics(input));
         let of_inputs = of_inputs.map(|(_, fields)| ("listener.input_fields", fields));
         let mut tables = BTreeSet::new();
