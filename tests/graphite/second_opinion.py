@@ -9,6 +9,8 @@ import statsd as pystatsd
 from metlog_process import Carbon, balanced, free_port, run, running, until
 
 NODE_MODULES = pathlib.Path(sys.argv[2])
+# statsd calls `util.log`, which Node.js 23 removed.
+RESTORE_LOG = "data:text/javascript,import util from 'node:util'; util.log = console.log;"
 FLUSH_SECONDS = 2
 PERCENTILES = "[90, -10, 99.9]"
 WANTED = "stats.timers.one.count"
@@ -23,7 +25,7 @@ def etsy(carbon, legacy):
             f"{{ port: {port}, address: '127.0.0.1', mgmt_port: {free_port()}, mgmt_address: '127.0.0.1', graphiteHost: '127.0.0.1', "
             f"graphitePort: {carbon.port}, flushInterval: {FLUSH_SECONDS * 1000}, percentThreshold: {PERCENTILES}, "
             f"backends: ['./backends/graphite'], graphite: {{ legacyNamespace: {str(legacy).lower()} }} }}")
-        process = subprocess.Popen(["node", str(NODE_MODULES / "statsd" / "stats.js"), str(config)],
+        process = subprocess.Popen(["node", "--import", RESTORE_LOG, str(NODE_MODULES / "statsd" / "stats.js"), str(config)],
                                    stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         try:
             until("statsd listens", lambda: f":{port:04X} " in pathlib.Path("/proc/net/udp").read_text())

@@ -167,7 +167,8 @@ def checks_of(binary, jar):
         source = pathlib.Path(__file__).with_name("Jdbc.java")
         with running(binary, **server.options) as metlog:
             fill(metlog, server)
-            command = ["java", "--add-opens=java.base/java.nio=ALL-UNNAMED", "-cp", jar, source, f"127.0.0.1:{server.port}", server.token]
+            options = ["--add-opens=java.base/java.nio=ALL-UNNAMED", "--sun-misc-unsafe-memory-access=allow"]
+            command = ["java", *options, "-cp", jar, source, f"127.0.0.1:{server.port}", server.token]
             result = subprocess.run(command, capture_output=True, text=True, timeout=300)
             assert result.returncode == 0, result.stderr[-2000:]
             return "queries, prepared statements, lists and every question without parameters"

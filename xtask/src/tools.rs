@@ -170,13 +170,15 @@ fn go_programs(directory: &Path, source: &Path) -> TaskResult {
     })
 }
 
-/// The Python of an environment, as uv's `--python` takes it: the version in `.python-version`, or a program.
+/// The Python of an environment, as uv's `--python` takes it: the version in a `.python-version`, or a program.
 fn interpreter(environment: &str) -> Result<String, String> {
     if OLD_ENVIRONMENTS.contains(&environment) {
         OLD_PYTHON.install()?;
         return Ok(OLD_PYTHON.path().join("bin/python3").display().to_string());
     }
-    Ok(read(".python-version")?.trim().to_owned())
+    // The requirements of `iceberg` say why it has a version of its own.
+    let file = if environment == "iceberg" { "tests/engines/.python-version" } else { ".python-version" };
+    Ok(read(file)?.trim().to_owned())
 }
 
 /// Creates a Python environment with the packages of a requirements file.
