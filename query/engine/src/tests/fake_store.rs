@@ -23,6 +23,7 @@ pub(super) enum Behavior {
     /// Never answers.
     Silent,
     /// Never answers, and blocks the calling thread.
+    #[allow(dead_code, reason = "the tests of `metlog-api` include this file")]
     Stuck,
 }
 
