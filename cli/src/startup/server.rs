@@ -189,12 +189,12 @@ fn start_alerts(
 ) -> Option<Arc<Alerts>> {
     saved.set_incident_rule(config.alert.incidents);
     let AlertConfig { receivers, labels, .. } = config.alert.clone();
-    let started = Alerts::start_with_labels(alert_config(config, &state), pool, saved, &receivers, labels, store);
+    let started = Alerts::start(alert_config(config, &state), pool, saved, &receivers, labels, store);
     let alerts = started.inspect_err(|error| tracing::error!(%error, "alerts are not evaluated")).ok()?;
     let running = Arc::downgrade(&alerts);
     reloader.add(move |change| {
         let Some(alerts) = running.upgrade().filter(|_| change.has("alert")) else { return Ok(None) };
-        let receivers = Receivers::new(&alert_config(change.config, &state), &change.config.alert.receivers);
+        let receivers = Receivers::new(&change.config.alert.url, &change.config.alert.receivers);
         let receivers = receivers.map_err(|error| Failure::usage(format!("alert: {error}")))?;
         let AlertConfig { incidents, labels, .. } = change.config.alert.clone();
         Ok(Some(Box::new(move || {
@@ -209,7 +209,7 @@ fn start_alerts(
 fn alert_config(config: &Config, state: &Path) -> metlog_reports::alert::Config {
     let url = config.alert.url.clone();
     let rules = config.web.reports.clone().unwrap_or_default();
-    metlog_reports::alert::Config { rules, webhook: None, headers: Vec::new(), url, state: state.to_owned() }
+    metlog_reports::alert::Config { rules, url, state: state.to_owned() }
 }
 
 #[cfg(test)]

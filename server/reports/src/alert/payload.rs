@@ -1,8 +1,7 @@
 //! Formats alerts for each kind of receiver: as Alertmanager's webhook body (version 4), as a request to Alertmanager's
 //! API, as a message for Slack, Teams or mail, and as an event for PagerDuty.
 use super::instances::shortened;
-use super::recording::is_of_recording;
-use super::state::{Alert, Context, Group, OUTAGE, Phase, Tracked};
+use super::state::{Alert, Context, Group, OUTAGE, Phase, Tracked, is_of_recording};
 use super::urgency::Urgency;
 use crate::exceptions::PAGE;
 use crate::number::iso;

@@ -7,13 +7,11 @@ mod mail;
 mod smtp;
 
 use super::payload::{for_alertmanager, for_pagerduty, for_slack, for_teams, for_webhook};
-use super::runner::Config;
-use super::silence::Silence;
 use super::state::Group;
 use crate::range::Micros;
 use chrono::{DateTime, Utc};
 use mail::{MailError, Mailer};
-use metlog_model::time::{HOUR, SECOND, rfc3339};
+use metlog_model::time::{HOUR, SECOND};
 pub use metlog_read::receiver::{DEFAULT_RECEIVER, ReceiverConfig, ReceiverKind};
 use metlog_runtime::error::with_causes;
 use metlog_store::secret::{redact, register_header, register_url};
@@ -21,7 +19,7 @@ use parking_lot::Mutex;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 use reqwest::{RequestBuilder, Response, StatusCode, Url};
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -203,20 +201,16 @@ pub struct UnusableReceiver {
 pub struct Receivers(pub(super) Vec<Arc<Receiver>>);
 
 impl Receivers {
-    /// Sets up the default webhook from `config`, and the `named` receivers.
+    /// Sets up the receivers. `url` is this server's URL, for links.
     ///
     /// # Errors
     /// If a URL or a header is invalid, or TLS cannot be set up.
-    pub fn new(config: &Config, named: &[ReceiverConfig]) -> Result<Receivers, UnusableReceiver> {
-        let name = DEFAULT_RECEIVER.to_owned();
-        let headers = config.headers.clone();
-        let default =
-            config.webhook.clone().map(|url| ReceiverConfig { name, url, headers, ..ReceiverConfig::default() });
+    pub fn new(url: &str, configs: &[ReceiverConfig]) -> Result<Receivers, UnusableReceiver> {
         let open = |it: &ReceiverConfig| {
             let unusable = |cause| UnusableReceiver { name: it.name.clone(), cause };
-            Receiver::new(it, &config.url).map(Arc::new).map_err(unusable)
+            Receiver::new(it, url).map(Arc::new).map_err(unusable)
         };
-        default.iter().chain(named).map(open).collect::<Result<_, _>>().map(Receivers)
+        configs.iter().map(open).collect::<Result<_, _>>().map(Receivers)
     }
 }
 
@@ -395,9 +389,9 @@ impl Receiver {
     }
 
     /// Creates a silence in an Alertmanager, and returns the ID that the Alertmanager assigned.
-    pub(super) async fn create_silence(&self, silence: &Silence, now: Micros) -> Result<String, ReceiverError> {
+    pub(super) async fn create_silence(&self, silence: &Value) -> Result<String, ReceiverError> {
         let api = self.endpoint()?;
-        let request = api.client.post(api.beside_alerts(&["silences"])).json(&silence_for_alertmanager(silence, now));
+        let request = api.client.post(api.beside_alerts(&["silences"])).json(silence);
         let created: Value = api.send(request).await?.json().await?;
         Ok(created["silenceID"].as_str().unwrap_or_default().to_owned())
     }
@@ -407,17 +401,6 @@ impl Receiver {
         let api = self.endpoint()?;
         api.send(api.client.delete(api.beside_alerts(&["silence", id]))).await.map(drop)
     }
-}
-
-/// Returns the body for Alertmanager's `/api/v2/silences`.
-fn silence_for_alertmanager(silence: &Silence, now: Micros) -> Value {
-    let labels = silence.labels.iter().map(|(name, value)| (name.as_str(), value)).chain([("rule", &silence.rule)]);
-    let matchers: Vec<Value> =
-        labels.map(|(name, value)| json!({ "name": name, "value": value, "isRegex": false })).collect();
-    json!({
-        "matchers": matchers, "startsAt": rfc3339(now), "endsAt": rfc3339(silence.until),
-        "createdBy": silence.author, "comment": silence.reason,
-    })
 }
 
 /// Parses a `Retry-After` header, which has either seconds or a date.

@@ -35,33 +35,20 @@ use tokio::sync::watch;
 /// How often to check for due rules, changed rule files and notifications to send.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A function that runs SQL, and returns either all rows or an error message.
-pub type RunQuery = Arc<dyn Fn(String) -> Rows + Send + Sync>;
 /// A function that runs a query with a rule's permissions. If some rows could not be read, one batch is marked with
 /// [`MaybePartial::into_marked`].
 pub(super) type RunQueryAs = Box<dyn Fn(Prepared, Permissions) -> Rows + Send + Sync>;
 type Rows = BoxFuture<'static, Result<Vec<RecordBatch>, String>>;
 
-/// Where rules and state are kept, and whom to notify.
-#[derive(Clone)]
+/// Where rules and state are kept, and where links lead.
+#[derive(Debug, Clone)]
 pub struct Config {
     /// The reports folder, or an empty path if there is none.
     pub rules: PathBuf,
-    /// The webhook to notify, if any.
-    pub webhook: Option<String>,
-    /// The HTTP headers that are sent with each request to the webhook.
-    pub headers: Vec<(String, String)>,
     /// This server's URL for links in alerts, without a trailing slash.
     pub url: String,
     /// The file in which alerts persist across restarts.
     pub state: PathBuf,
-}
-
-/// Omits the webhook and its headers, which are secrets.
-impl std::fmt::Debug for Config {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Config").field("rules", &self.rules).field("state", &self.state).finish_non_exhaustive()
-    }
 }
 
 /// A rule and its state, for the web UI.
@@ -98,7 +85,7 @@ pub struct Alerts {
     pub(super) run_query: RunQueryAs,
     pub(super) schedule: Schedule,
     /// True if `run_query` can run a query as if the present were an earlier moment, to check a period that a rule
-    /// missed. False after [`Alerts::new`], whose function is given only the SQL text.
+    /// missed. The stand-ins of tests cannot.
     pub(super) can_rewind: bool,
     /// The state as it was last written to the state file. The lock is held during a write, since the tasks that
     /// evaluate and the tasks that notify both write the file.
@@ -134,21 +121,13 @@ impl std::fmt::Debug for Alerts {
 
 impl Alerts {
     /// Creates the alerts from the state file, without starting any background task.
-    ///
-    /// # Errors
-    /// Returns a description if a header or TLS cannot be set up.
-    pub fn new(config: Config, run_query: RunQuery) -> Result<Alerts, String> {
-        Alerts::resume(config, Box::new(move |query, _| run_query(query.filled.sql)), SavedRules::default(), &[])
-            .map_err(|error| error.to_string())
-    }
-
     pub(super) fn resume(
         config: Config,
         run_query: RunQueryAs,
         saved_rules: SavedRules,
         receivers: &[ReceiverConfig],
     ) -> Result<Alerts, UnusableReceiver> {
-        let receivers = Receivers::new(&config, receivers)?;
+        let receivers = Receivers::new(&config.url, receivers)?;
         let saved = state_file::read(&config.state).unwrap_or_else(State::new);
         let files = Arc::new(ParsedFiles::default());
         let rules = files.read(&config.rules).unwrap_or_default().valid;
@@ -178,48 +157,24 @@ impl Alerts {
     /// Starts the background tasks, which evaluate rules and notify receivers until the last reference to the result is
     /// dropped. Needs a Tokio runtime.
     ///
-    /// # Errors
-    /// Same as [`Alerts::new`].
-    pub fn start(config: Config, pool: Arc<Pool>) -> Result<Arc<Alerts>, String> {
-        Alerts::start_with(config, pool, SavedRules::default())
-    }
-
-    /// Like [`Alerts::start`], with saved rules besides the files.
+    /// All alerts get the `labels`, and the results of recording rules go to `store`.
     ///
     /// # Errors
-    /// Same as [`Alerts::new`].
-    pub fn start_with(config: Config, pool: Arc<Pool>, saved_rules: SavedRules) -> Result<Arc<Alerts>, String> {
-        Alerts::start_with_receivers(config, pool, saved_rules, &[])
-    }
-
-    /// Like [`Alerts::start_with`], with more receivers than the webhook.
-    ///
-    /// # Errors
-    /// Same as [`Alerts::new`].
-    pub fn start_with_receivers(
-        config: Config,
-        pool: Arc<Pool>,
-        saved_rules: SavedRules,
-        receivers: &[ReceiverConfig],
-    ) -> Result<Arc<Alerts>, String> {
-        Alerts::start_with_labels(config, pool, saved_rules, receivers, Labels::new(), None)
-    }
-
-    /// Like [`Alerts::start_with_receivers`], with labels for all alerts, and a place for the results of recording rules.
-    pub fn start_with_labels(
+    /// If a receiver cannot be set up.
+    pub fn start(
         config: Config,
         pool: Arc<Pool>,
         saved_rules: SavedRules,
         receivers: &[ReceiverConfig],
         labels: Labels,
         store: Option<StoreSamples>,
-    ) -> Result<Arc<Alerts>, String> {
+    ) -> Result<Arc<Alerts>, UnusableReceiver> {
         let schedule = Schedule::new(rules_at_once(pool.config()));
         let peers = pool.peers().cloned();
         let progress = config.state.with_extension("recorded.json");
         let recorder = store.map(|store| Recorder::new(Arc::clone(&pool), store, progress));
         let run_query: RunQueryAs = Box::new(move |query, user| Box::pin(rows_at_hand(Arc::clone(&pool), query, user)));
-        let alerts = Alerts::resume(config, run_query, saved_rules, receivers).map_err(|error| error.to_string())?;
+        let alerts = Alerts::resume(config, run_query, saved_rules, receivers)?;
         let alerts = Arc::new(Alerts { schedule, can_rewind: true, labels: Mutex::new(labels), recorder, ..alerts });
         if !alerts.skipped_for(&Permissions::everything()).is_empty() {
             tracing::warn!("web.reports: {CANNOT_RECORD}");

@@ -11,10 +11,11 @@ use super::state::{Audience, RuleState, Scope};
 use crate::range::Micros;
 use crate::saved::{self, Item, Kind, Origin};
 use metlog_engine::Permissions;
-use metlog_model::time::HOUR;
+use metlog_model::time::{HOUR, rfc3339};
 use metlog_read::receiver::is_default;
 use metlog_runtime::boxed;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
 /// The longest that a silence may last.
@@ -252,7 +253,7 @@ impl Alerts {
         let candidates = if is_cluster { &alertmanagers[..] } else { &alertmanagers[..1] };
         let mut warning = None;
         for alertmanager in candidates {
-            match alertmanager.create_silence(&silence, now).await {
+            match alertmanager.create_silence(&silence_for_alertmanager(&silence, now)).await {
                 Ok(id) => {
                     copy = Some((alertmanager.name.clone(), id));
                     warning = (candidates.len() < alertmanagers.len()).then(|| {
@@ -307,4 +308,15 @@ impl Alerts {
         }
         Some(format!("The Alertmanager {name} still has the silence: end it there too."))
     }
+}
+
+/// Returns the body for Alertmanager's `/api/v2/silences`.
+fn silence_for_alertmanager(silence: &Silence, now: Micros) -> Value {
+    let labels = silence.labels.iter().map(|(name, value)| (name.as_str(), value)).chain([("rule", &silence.rule)]);
+    let matchers: Vec<Value> =
+        labels.map(|(name, value)| json!({ "name": name, "value": value, "isRegex": false })).collect();
+    json!({
+        "matchers": matchers, "startsAt": rfc3339(now), "endsAt": rfc3339(silence.until),
+        "createdBy": silence.author, "comment": silence.reason,
+    })
 }

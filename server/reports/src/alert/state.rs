@@ -45,6 +45,13 @@ const BROKEN: &str = "broken";
 /// The rule name of the built-in alert "rules cannot read all rows", which belongs to no real rule. No file or saved
 /// rule can have this name.
 pub const OUTAGE: &str = "metlog/outage";
+/// The rule name under which an obstacle to recording is reported. No file or saved rule can have it.
+pub(super) const RECORDING_OBSTACLE: &str = "metlog/recording";
+
+/// True for the name of an error about recording.
+pub(super) fn is_of_recording(name: &str) -> bool {
+    name == RECORDING_OBSTACLE || name.contains(":record:")
+}
 
 /// An alert's lifecycle phase.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

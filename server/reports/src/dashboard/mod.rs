@@ -3,7 +3,6 @@ mod picker;
 
 pub use picker::Picked;
 
-use crate::alert::Rule;
 use crate::report::{Parameter, Problem, Report, range_problem};
 use crate::saved::Item;
 use metlog_model::duration::millis;
@@ -86,8 +85,8 @@ impl Panel {
     /// Returns a copy that does not change with a saved report. A file stays shared, since its keeper expects changes
     /// to show. So does an alert, whose panel must show what the rule counts.
     #[must_use]
-    pub fn independent(&self, shared: &[Report]) -> Panel {
-        let is_saved = |it: &Report| it.saved.is_some() && Rule::read(&it.name, &it.text) == Ok(None);
+    pub fn independent(&self, shared: &[Report], is_alert: impl Fn(&Report) -> bool) -> Panel {
+        let is_saved = |it: &Report| it.saved.is_some() && !is_alert(it);
         match self.shown(shared).filter(|it| self.text.is_some() || is_saved(it)) {
             Some(report) => Panel { report: String::new(), text: Some(report.text), replaces: None, ..self.clone() },
             None => self.clone(),

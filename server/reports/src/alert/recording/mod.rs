@@ -13,6 +13,7 @@ use super::evaluation::arrival::Arrivals;
 use super::instances::Labels;
 use super::rule::{PROMQL_MARK, Rule, RuleError};
 use super::runner::Alerts;
+use super::state::RECORDING_OBSTACLE;
 use crate::range::Micros;
 use crate::report::{RuleGroup, promql_words};
 use crate::state_file;
@@ -41,8 +42,6 @@ const ALERT_WAIT: Duration = Duration::from_secs(30);
 const RETRY_WAIT_MAX: Micros = 10 * SECOND;
 /// An obstacle that lasts this long raises an alert.
 const OBSTACLE_TOLD: Micros = MINUTE;
-/// The name under which an obstacle is reported. No file or saved rule can have it.
-const OBSTACLE: &str = "metlog/recording";
 
 /// A series' labels, a time in ms, and a value or `None` for a staleness marker.
 type Sample = (Labels, i64, Option<f64>);
@@ -87,11 +86,6 @@ pub(super) struct Recorder {
     /// For a group's first rule and a silent sender that its steps went on without, the time by which later steps
     /// replace those results.
     left_behind: Mutex<BTreeMap<(String, Labels), Micros>>,
-}
-
-/// True for the name of an error about recording.
-pub(super) fn is_of_recording(name: &str) -> bool {
-    name == OBSTACLE || name.contains(":record:")
 }
 
 impl Recorder {
@@ -241,7 +235,8 @@ impl Alerts {
         let Progress { rules, obstacle, .. } = &*recorder.progress.lock();
         let now = chrono::Utc::now().timestamp_micros();
         let failed = rules.iter().filter_map(|(name, state)| Some((name.as_str(), state.error.as_ref()?)));
-        let lasting = obstacle.iter().filter(|(since, _)| now - since >= OBSTACLE_TOLD).map(|(_, why)| (OBSTACLE, why));
+        let lasting =
+            obstacle.iter().filter(|(since, _)| now - since >= OBSTACLE_TOLD).map(|(_, why)| (RECORDING_OBSTACLE, why));
         failed.chain(lasting).map(|(name, why)| RuleError { name: name.to_owned(), message: why.clone() }).collect()
     }
 

@@ -46,15 +46,15 @@ impl Server {
         let receiver = Receiver::new().await;
         let world = Arc::<Mutex<World>>::default();
         let seen = Arc::clone(&world);
-        let run_query: RunQuery = Arc::new(move |sql| Box::pin(std::future::ready(Ok(vec![seen.lock().count(&sql)]))));
+        let run_query: RunQueryAs =
+            Box::new(move |query, _| Box::pin(std::future::ready(Ok(vec![seen.lock().count(&query.filled.sql)]))));
         let config = Config {
             rules: folder.path().join("reports"),
-            webhook: Some(format!("{}/hook", receiver.url)),
-            headers: Vec::new(),
             url: String::new(),
             state: folder.path().join("alerts.json"),
         };
-        Server { alerts: Alerts::new(config, run_query).unwrap(), world, receiver, folder }
+        let alerts = Alerts::resume(config, run_query, SavedRules::default(), &[receiver.as_default()]).unwrap();
+        Server { alerts, world, receiver, folder }
     }
 
     fn add(&self, seconds: impl IntoIterator<Item = i64>) {

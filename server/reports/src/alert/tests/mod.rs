@@ -10,8 +10,10 @@ mod week;
 
 use super::details::Details;
 use super::instances::{Evaluation, instances};
+use super::receiver::{DEFAULT_RECEIVER, ReceiverConfig};
 use super::rule::Rule;
-use super::runner::{Alerts, Config, RunQuery};
+use super::runner::{Alerts, Config, RunQueryAs};
+use super::saved::SavedRules;
 use super::state::{Audience, Finding, Phase, State};
 use arrow::array::{ArrayRef, Float64Array, RecordBatch, StringArray};
 use axum::Router;
@@ -129,6 +131,15 @@ struct Receiver {
 }
 
 impl Receiver {
+    /// Returns the settings that make this webhook the default receiver.
+    fn as_default(&self) -> ReceiverConfig {
+        ReceiverConfig {
+            name: DEFAULT_RECEIVER.to_owned(),
+            url: format!("{}/hook", self.url),
+            ..ReceiverConfig::default()
+        }
+    }
+
     async fn new() -> Receiver {
         let status = Arc::new(AtomicU16::new(200));
         let bodies = Arc::new(Mutex::new(Vec::new()));
@@ -169,19 +180,21 @@ type QueryOutcome = Result<Vec<RecordBatch>, String>;
 /// Creates alerts whose queries all return `outcome`, which the test can change.
 fn alerts(folder: &std::path::Path, webhook: &str, outcome: &Arc<Mutex<QueryOutcome>>) -> Alerts {
     let outcome = Arc::clone(outcome);
-    let run_query: RunQuery = Arc::new(move |sql| {
+    let run_query: RunQueryAs = Box::new(move |query, _| {
+        let sql = query.filled.sql;
         assert!(sql.contains("timestamp '"), "{sql}");
         let outcome = outcome.lock().clone();
         Box::pin(async move { outcome })
     });
-    let config = Config {
-        rules: folder.join("reports"),
-        webhook: Some(webhook.to_owned()),
+    let config =
+        Config { rules: folder.join("reports"), url: "https://logs.example".into(), state: folder.join("alerts.json") };
+    let webhook = ReceiverConfig {
+        name: DEFAULT_RECEIVER.to_owned(),
+        url: webhook.to_owned(),
         headers: vec![("authorization".into(), "Bearer x".into())],
-        url: "https://logs.example".into(),
-        state: folder.join("alerts.json"),
+        ..ReceiverConfig::default()
     };
-    Alerts::new(config, run_query).unwrap()
+    Alerts::resume(config, run_query, SavedRules::default(), &[webhook]).unwrap()
 }
 
 fn write_rule(folder: &std::path::Path, text: &str) {

@@ -1,8 +1,7 @@
 //! Tests of named receivers, test notifications and silences.
 use super::*;
 use crate::alert::pacing::Pacing;
-use crate::alert::runner::RunQueryAs;
-use crate::alert::{ReceiverConfig, ReceiverKind, SavedRules, Silence, SilenceError, TestError};
+use crate::alert::{ReceiverKind, Silence, SilenceError, TestError};
 use crate::saved::{self, Kind, Library};
 use metlog_engine::Permissions;
 use object_store::memory::InMemory;
@@ -38,13 +37,14 @@ impl Server {
         });
         let config = Config {
             rules: directory.path().join("reports"),
-            webhook: Some(format!("{}/hook", default.url)),
-            headers: Vec::new(),
             url: "https://logs.example".into(),
             state: directory.path().join("alerts.json"),
         };
         let url = format!("{}{path}", team.url);
-        let receivers = [ReceiverConfig { name: "team".into(), kind: Some(kind), url, ..ReceiverConfig::default() }];
+        let receivers = [
+            default.as_default(),
+            ReceiverConfig { name: "team".into(), kind: Some(kind), url, ..ReceiverConfig::default() },
+        ];
         let saved = SavedRules::new(library.clone(), |name| Some(editor(name, "sync")));
         Server {
             alerts: Alerts::resume(config, run_query, saved, &receivers).unwrap(),

@@ -1,7 +1,5 @@
 //! Tests of rules that users saved: what reaches the webhook, and what the rules' authors can see.
 use super::*;
-use crate::alert::SavedRules;
-use crate::alert::runner::RunQueryAs;
 use crate::saved::{Kind, Library};
 use metlog_engine::Permissions;
 use object_store::memory::InMemory;
@@ -19,14 +17,10 @@ fn start(folder: &std::path::Path, receiver: &Receiver, library: &Library) -> Al
         let outcome: QueryOutcome = Ok(vec![rows(&visible)]);
         Box::pin(async move { outcome })
     });
-    let config = Config {
-        rules: folder.join("reports"),
-        webhook: Some(format!("{}/hook", receiver.url)),
-        headers: Vec::new(),
-        url: "https://logs.example".into(),
-        state: folder.join("alerts.json"),
-    };
-    Alerts::resume(config, run_query, SavedRules::new(library.clone(), |_| Some(ann())), &[]).unwrap()
+    let config =
+        Config { rules: folder.join("reports"), url: "https://logs.example".into(), state: folder.join("alerts.json") };
+    Alerts::resume(config, run_query, SavedRules::new(library.clone(), |_| Some(ann())), &[receiver.as_default()])
+        .unwrap()
 }
 
 /// Evaluates and notifies. Returns what the webhook got.

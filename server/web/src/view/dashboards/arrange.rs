@@ -5,6 +5,7 @@
 use super::edit::{fields_of, panels_in};
 use crate::request::RequestContext;
 use crate::text::visible_plain;
+use crate::view::reports::alert::is_rule;
 use crate::view::reports::dashboard::{ADD_COPY, showing};
 use crate::view::reports::draft::{Draft, Fields, KEEP_RANGE};
 use crate::view::reports::edit::{as_meant, automatic_title, show, text_to_save};
@@ -46,10 +47,10 @@ pub(super) async fn apply(
         return panel_form(asked, request.here_with(&[]), library, shared, dashboard, at, posted).await;
     }
     if let Some(at) = asked.get(DUPLICATE).and_then(position).filter(|_| has_room) {
-        let copy = dashboard.panels[at].independent(shared);
+        let copy = dashboard.panels[at].independent(shared, is_rule);
         dashboard.panels.insert(at + 1, copy);
     } else if let Some(name) = posted.text(ADD_COPY).filter(|_| has_room) {
-        dashboard.panels.push(Panel::from_name(&name).independent(shared));
+        dashboard.panels.push(Panel::from_name(&name).independent(shared, is_rule));
     }
     None
 }

@@ -1,6 +1,7 @@
 //! The form for a dashboard's settings. Its handler also saves the panels, which `arrange` edits.
 use crate::request::RequestContext;
 use crate::text::visible;
+use crate::view::reports::alert::is_rule;
 use crate::view::reports::catalog::ReportCatalog;
 use crate::view::reports::dashboard::{ADD_COPY, CHOSEN, add_to_chosen, added};
 use crate::view::reports::draft::{Draft, Fields, RESTORE, not_found, refusal};
@@ -33,7 +34,7 @@ pub(super) async fn open(name: Option<Path<String>>, library: Library, request: 
         (None, Some(original)) => match library.get(Kind::Dashboard, original).await {
             Ok(item) => match item.and_then(|item| Dashboard::from_item(&item).ok()) {
                 Some(it) => {
-                    let panels = it.panels.iter().map(|panel| panel.independent(&shared)).collect();
+                    let panels = it.panels.iter().map(|panel| panel.independent(&shared, is_rule)).collect();
                     let copy = Dashboard { title: format!("{} (copy)", it.title), panels, ..it };
                     Draft::new(Kind::Dashboard, None, fields_of(&copy))
                 }
@@ -85,7 +86,9 @@ pub(super) async fn submit(
     }
     let mut dashboard = dashboard_of(&draft.fields);
     // Add the report that is selected in the menu, even if Add was not pressed.
-    dashboard.panels.extend(draft.fields.text(ADD_COPY).map(|name| Panel::from_name(&name).independent(&shared)));
+    dashboard
+        .panels
+        .extend(draft.fields.text(ADD_COPY).map(|name| Panel::from_name(&name).independent(&shared, is_rule)));
     // A script's report stays shared.
     dashboard.panels.extend(draft.fields.text("add").as_deref().map(Panel::from_name));
     // Keep only the defaults that differ from the panels' own, so that later changes to those apply. A default for an

@@ -21,7 +21,7 @@ pub(super) fn rule_of(report: &Report) -> Option<Rule> {
 }
 
 /// Returns true if the report has a rule, even an invalid one.
-pub(super) fn is_rule(report: &Report) -> bool {
+pub(in crate::view) fn is_rule(report: &Report) -> bool {
     !report.is_built_in && Rule::read(&report.name, &report.text) != Ok(None)
 }
 

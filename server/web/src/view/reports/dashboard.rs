@@ -1,4 +1,5 @@
 //! Adds a panel to a saved dashboard, from the report form or from the menu of dashboards.
+use super::alert::is_rule;
 use super::draft::{Fields, KEEP_RANGE, path, refusal};
 use crate::part::save::{FOR_DASHBOARD, NEW_REPORT};
 use crate::request::RequestContext;
@@ -33,7 +34,7 @@ pub(in crate::view) fn new_chart(request: &RequestContext, dashboard: &Dashboard
 /// Returns the panel that the URL asks to add.
 pub(in crate::view) fn added(request: &RequestContext, shared: &[Report]) -> Option<Panel> {
     let parameters = serde_json::from_str(request.get(ADD_WITH).unwrap_or_default()).unwrap_or_default();
-    let copy = request.get(ADD_COPY).map(|report| Panel::from_name(report).independent(shared));
+    let copy = request.get(ADD_COPY).map(|report| Panel::from_name(report).independent(shared, is_rule));
     let own = request.get(ADD_TEXT).map(|text| Panel::from_text(text.to_owned()));
     Some(Panel { parameters, ..request.get("add").map(Panel::from_name).or(copy).or(own)? })
 }

@@ -8,7 +8,7 @@
 //! | `edit`, `form`, `pasted` | the report form, which also takes a pasted Prometheus rule |
 //! | `draft`, `dashboard`, `owner` | the code that is shared with dashboards |
 //! | `alert`, `compared`, `threshold` | show a report's rule and its value, and suggest a threshold |
-mod alert;
+pub(super) mod alert;
 mod annotations;
 pub(super) mod catalog;
 pub(super) mod choices;
