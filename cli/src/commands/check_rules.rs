@@ -2,7 +2,7 @@
 use crate::config::Config;
 use crate::failure::Failure;
 use metlog_read::escape;
-use metlog_reports::alert::{CANNOT_RECORD, DEFAULT_RECEIVER, RuleError, read_folder};
+use metlog_alerts::{CANNOT_RECORD, DEFAULT_RECEIVER, RuleError, read_folder};
 use metlog_reports::report::{files_in, is_from_rule_file, is_other_yaml, is_rule_file};
 use metlog_reports::statement::Language;
 use std::path::Path;

@@ -1,11 +1,11 @@
 //! Builds the HTTP server, its query pool and its alerts from the configuration.
 use crate::config::{AlertConfig, CompactorHost, Config};
 use crate::failure::Failure;
+use metlog_alerts::{Alerts, NotificationLog, Receivers, SavedRules, StoreSamples};
 use metlog_daemon::startup::ports;
 use metlog_daemon::startup::reload::Reloader;
 use metlog_engine::{Pool, PoolConfig, Spill, memory_within};
 use metlog_listener::Listener;
-use metlog_reports::alert::{Alerts, NotificationLog, Receivers, SavedRules, StoreSamples};
 use metlog_server::{HiddenRoute, Server};
 use metlog_store::Store;
 use metlog_web::{Library, Site};
@@ -206,10 +206,10 @@ fn start_alerts(
     Some(alerts)
 }
 
-fn alert_config(config: &Config, state: &Path) -> metlog_reports::alert::Config {
+fn alert_config(config: &Config, state: &Path) -> metlog_alerts::Config {
     let url = config.alert.url.clone();
     let rules = config.web.reports.clone().unwrap_or_default();
-    metlog_reports::alert::Config { rules, url, state: state.to_owned() }
+    metlog_alerts::Config { rules, url, state: state.to_owned() }
 }
 
 #[cfg(test)]

@@ -68,13 +68,13 @@ pub fn gaps(times: &[i64]) -> impl Iterator<Item = i64> {
 }
 
 /// Returns the start of the bucket that contains `at`. Like SQL's `time_bucket`, this counts buckets from a Monday.
-pub(crate) fn start(at: i64, length: i64) -> i64 {
+pub fn start(at: i64, length: i64) -> i64 {
     const FIRST_MONDAY: i64 = 4 * DAY;
     at - (at - FIRST_MONDAY).rem_euclid(length)
 }
 
 /// Returns the bucket lengths that `sql` names. The SQL must be in lower case.
-pub(crate) fn named(sql: &str) -> impl Iterator<Item = i64> {
+pub fn named(sql: &str) -> impl Iterator<Item = i64> {
     CALL.captures_iter(sql).filter_map(|call| {
         let length = |group: usize| interval(call.get(group)?.as_str(), call.get(group + 1)?.as_str());
         length(1).max(length(3))
@@ -82,7 +82,7 @@ pub(crate) fn named(sql: &str) -> impl Iterator<Item = i64> {
 }
 
 /// Converts the count and unit of an SQL interval, such as `5` and `minutes`, to µs.
-pub(crate) fn interval(count: &str, unit: &str) -> Option<i64> {
+pub fn interval(count: &str, unit: &str) -> Option<i64> {
     let singular = unit.strip_suffix('s').filter(|rest| rest.len() > 1).unwrap_or(unit);
     let (_, micros) = UNITS.iter().find(|(name, _)| name.starts_with(singular))?;
     count.parse().unwrap_or(1_i64).checked_mul(*micros).filter(|length| *length > 0)

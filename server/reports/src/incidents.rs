@@ -69,7 +69,7 @@ impl File {
 }
 
 impl Baselines {
-    pub(crate) fn from_file(path: PathBuf) -> Baselines {
+    pub fn from_file(path: PathBuf) -> Baselines {
         let memory: Memory = state_file::read(&path).unwrap_or_default();
         let content = serde_json::to_vec(&memory).unwrap_or_default();
         Baselines {
@@ -80,7 +80,7 @@ impl Baselines {
     }
 
     /// Returns the end of the time range that the last judgement analysed. Judgements of past ranges do not count.
-    pub(crate) fn judged(&self) -> Micros {
+    pub fn judged(&self) -> Micros {
         self.latest.lock().judged
     }
 

@@ -1,12 +1,11 @@
-//! The logic of reports, without their web pages: what users save, the parameters and time range of a report, the
-//! queries of charts, and alerts.
+//! The logic of reports, without their web pages: what users save, the parameters and time range of a report, and
+//! the queries of charts.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
-pub mod alert;
 pub mod bucket;
 pub mod calendar;
 pub mod chart;
 pub mod dashboard;
-mod distinct;
+pub mod distinct;
 pub mod exceptions;
 pub mod incidents;
 pub mod lists;
@@ -16,7 +15,7 @@ pub mod period;
 pub mod range;
 pub mod report;
 pub mod saved;
-mod state_file;
+pub mod state_file;
 pub mod statement;
 pub mod telling;
 pub mod unit;

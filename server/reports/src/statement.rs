@@ -105,7 +105,7 @@ impl Statement {
     }
 
     /// Prepares PromQL for evaluation every `step` ms, from the start of `ends` up to and including its end.
-    pub(crate) fn in_steps(&self, ends: &Range, step: i64) -> Prepared {
+    pub fn in_steps(&self, ends: &Range, step: i64) -> Prepared {
         self.prepare(ends, Timing::range(ends.start / 1_000, ends.end / 1_000, step))
     }
 
@@ -121,13 +121,13 @@ pub struct Prepared {
     /// The text with the time range filled in, in either language.
     pub filled: Filled,
     /// The times at which PromQL is evaluated. `None` for SQL.
-    pub(crate) timing: Option<Result<Timing, Error>>,
-    pub(crate) range: Range,
+    pub timing: Option<Result<Timing, Error>>,
+    pub range: Range,
     /// Set for an alert rule. Rules that are due at the same time share this, so that the data files are listed only
     /// once.
-    pub(crate) round: Option<Arc<Round>>,
+    pub round: Option<Arc<Round>>,
     /// For an alert rule, the moment that SQL takes as `now()`, and whether later rows are hidden.
-    pub(crate) as_of: Option<AsOf>,
+    pub as_of: Option<AsOf>,
 }
 
 impl Prepared {
@@ -168,7 +168,7 @@ impl Prepared {
     }
 
     /// Returns a query with the same settings and different SQL, which must have no parameters.
-    pub(crate) fn with_sql(&self, sql: &str) -> Prepared {
+    pub fn with_sql(&self, sql: &str) -> Prepared {
         Prepared { filled: parameter::fill(sql, &[]), timing: None, ..self.clone() }
     }
 

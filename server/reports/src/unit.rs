@@ -89,7 +89,7 @@ pub(crate) fn is_of_time(unit: &str) -> bool {
 
 /// Returns the unit in which `value` reads best: how many of `unit` it is, and its name. Milliseconds and seconds stay
 /// as they are, as in tables.
-pub(crate) fn fitting(value: f64, unit: &str) -> (f64, String) {
+pub fn fitting(value: f64, unit: &str) -> (f64, String) {
     match unit {
         "bytes" => largest(value, unit, &BYTE_UNITS),
         "bytes/s" => {
@@ -110,7 +110,7 @@ fn largest(value: f64, unit: &str, names: &[&str]) -> (f64, String) {
 }
 
 /// Joins a number and a unit that may be empty.
-pub(crate) fn joined(number: &str, unit: &str) -> String {
+pub fn joined(number: &str, unit: &str) -> String {
     format!("{number} {unit}").trim_end().to_owned()
 }
 

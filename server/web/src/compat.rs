@@ -12,7 +12,7 @@ pub mod visit {
 
 /// Alerts: reports with a threshold.
 pub mod alert {
-    pub use metlog_reports::alert::{Alert, Alerts, Config, NotificationLog, Phase, Rule, RuleError, SavedRules, Seen};
+    pub use metlog_alerts::{Alert, Alerts, Config, NotificationLog, Phase, Rule, RuleError, SavedRules, Seen};
 }
 
 /// Human-readable numbers, sizes and times.

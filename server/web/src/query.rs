@@ -42,8 +42,8 @@ impl IntoResponse for ViewError {
     }
 }
 
-impl From<metlog_reports::alert::EvaluationError> for ViewError {
-    fn from(error: metlog_reports::alert::EvaluationError) -> ViewError {
+impl From<metlog_alerts::EvaluationError> for ViewError {
+    fn from(error: metlog_alerts::EvaluationError) -> ViewError {
         ViewError::new(error.to_string())
     }
 }

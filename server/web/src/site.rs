@@ -1,8 +1,8 @@
 //! The state that all pages share: the query workers, the running listener, reports and alerts.
 use crate::live::Live;
 use crate::watch::Watch;
+use metlog_alerts::Alerts;
 use metlog_engine::Pool;
-use metlog_reports::alert::Alerts;
 use std::path::PathBuf;
 use std::sync::Arc;
 

@@ -37,8 +37,9 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("http", "model runtime store listener read fleet net"),
     ("incidents", "model filter"),
     ("reports", "model runtime document store read engine promql incidents"),
-    ("web", "model read engine api traces promql incidents reports"),
-    ("server", "model runtime store listener engine api graphite traces promql fleet http incidents reports web"),
+    ("alerts", "model runtime document store read engine promql incidents reports"),
+    ("web", "model read engine api traces promql incidents reports alerts"),
+    ("server", "model runtime store listener engine api graphite traces promql fleet http incidents reports alerts web"),
     ("mesh", "metlog runtime"),
     (
         "daemon",

@@ -114,7 +114,7 @@ pub fn history_start(range: &Range) -> Micros {
 ///
 /// # Errors
 /// If rows or marks cannot be read. Without the history and the marks, any exception might look new.
-pub(crate) async fn news(
+pub async fn news(
     run: Run<'_>,
     library: &Library,
     range: &Range,

@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 /// Maximum size of a report's file.
 pub const FILE_BYTES_MAX: u64 = 256 * 1024;
 /// Maximum size of a rule file, which a generator may fill with thousands of rules.
-pub(crate) const RULE_FILE_BYTES_MAX: u64 = 2 << 20;
+pub const RULE_FILE_BYTES_MAX: u64 = 2 << 20;
 
 /// Matches the keys that tell a rule file from other YAML in the folder, even if the file has a syntax error.
 static RULE_KEYS: LazyLock<Regex> = LazyLock::new(|| {

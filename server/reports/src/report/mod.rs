@@ -5,11 +5,11 @@ mod parameter;
 mod prometheus;
 
 pub use chart::{CHART_KINDS, Chart, ChartKind, SUMMARIES, Summary};
-pub(crate) use folder::RULE_FILE_BYTES_MAX;
+pub use folder::RULE_FILE_BYTES_MAX;
 pub use folder::{FILE_BYTES_MAX, ReportFile, files_in, is_from_rule_file, is_other_yaml, is_rule_file, name_of};
 pub use metlog_document::Problem;
 pub use parameter::{InvalidInput, Parameter, ParameterType, chosen};
-pub(crate) use prometheus::promql_words;
+pub use prometheus::promql_words;
 pub use prometheus::{Recording, RecordingRule, RuleFile, RuleGroup, TranslatedRule};
 
 use crate::chart::{Keys, TABLE, Template};
@@ -80,7 +80,7 @@ impl Report {
 
     /// Parses as much as is valid, and records the problems in `document`. Returns `None` if the report has no usable
     /// query.
-    pub(crate) fn from_document(name: &str, text: &str, document: &Document<'_>) -> Option<Report> {
+    pub fn from_document(name: &str, text: &str, document: &Document<'_>) -> Option<Report> {
         let mut root = document.root();
         root.require("title");
         let title = root.read("title", metlog_document::value::text).unwrap_or_else(|| name.to_owned());

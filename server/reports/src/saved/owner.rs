@@ -27,7 +27,7 @@ impl Library {
     }
 
     /// Returns the loggers that an item has now. `None` means all.
-    pub(crate) fn loggers(&self, origin: &Origin) -> Option<BTreeSet<String>> {
+    pub fn loggers(&self, origin: &Origin) -> Option<BTreeSet<String>> {
         match self.owners_permissions(origin) {
             Some(owner) => owner.loggers().cloned(),
             None => origin.loggers.clone(),
@@ -42,7 +42,7 @@ impl Library {
 
     /// Returns the permissions that an item's rule runs with, or why it does not run. The rule of an item without an
     /// owner reads no more than the item's author may, whose permissions `of_author` returns.
-    pub(crate) fn permissions_of_rule(
+    pub fn permissions_of_rule(
         &self,
         origin: &Origin,
         of_author: impl Fn(&str) -> Option<Permissions>,

@@ -5,9 +5,7 @@ use crate::part::scroll::ScrollTable;
 use crate::request::{RequestContext, segment};
 use crate::text::{visible, visible_lines};
 use maud::{Markup, html};
-use metlog_reports::alert::{
-    Alert, Labels, OUTAGE, Phase, Rule, RuleState, SavedSilence, Tracked, shortened, value_in_unit,
-};
+use metlog_alerts::{Alert, Labels, OUTAGE, Phase, Rule, RuleState, SavedSilence, Tracked, shortened, value_in_unit};
 use metlog_reports::exceptions::PAGE;
 use metlog_reports::number::rounded;
 use std::cmp::Reverse;

@@ -12,7 +12,7 @@ use crate::cell::to_the_second;
 use crate::query::ResultSet;
 use crate::text::visible;
 use maud::{Markup, html};
-use metlog_reports::alert::{Rule, compared_column};
+use metlog_alerts::{Rule, compared_column};
 use metlog_reports::number::{counted, span};
 use metlog_reports::range::{Micros, Range};
 use metlog_reports::statement::Language;

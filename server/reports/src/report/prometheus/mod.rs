@@ -234,7 +234,7 @@ fn check_instant_vector(expression: &Node) -> Result<&str, Problem> {
 }
 
 /// Returns the words of an expression that could be the names of metrics.
-pub(crate) fn promql_words(expression: &str) -> impl Iterator<Item = &str> {
+pub fn promql_words(expression: &str) -> impl Iterator<Item = &str> {
     expression.split(|letter: char| letter.is_whitespace() || "(){}[],+-*/%^<>=!~@\"'`".contains(letter))
 }
 

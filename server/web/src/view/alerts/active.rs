@@ -4,7 +4,7 @@ use crate::part::block;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
-use metlog_reports::alert::{Alerts, Phase};
+use metlog_alerts::{Alerts, Phase};
 use metlog_reports::number::counted;
 
 /// Returns true if an unsilenced alert is firing, or if notifications are not being delivered. Restricted users are not

@@ -16,7 +16,7 @@ use crate::view::route::Route;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
-use metlog_reports::alert::{Alerts, CANNOT_RECORD, DEFAULT_RECEIVER, Labels, OUTAGE, Phase, SavedSilence};
+use metlog_alerts::{Alerts, CANNOT_RECORD, DEFAULT_RECEIVER, Labels, OUTAGE, Phase, SavedSilence};
 use metlog_reports::number::{counted, span};
 use metlog_reports::saved::Kind;
 use metlog_reports::unit;

@@ -8,7 +8,7 @@ use crate::view::reports::draft::Fields;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
-use metlog_reports::alert::{Alerts, DEFAULT_RECEIVER, ReceiverKind, Route, TestError};
+use metlog_alerts::{Alerts, DEFAULT_RECEIVER, ReceiverKind, Route, TestError};
 
 pub(super) const TEST: &str = "/alerts/test";
 

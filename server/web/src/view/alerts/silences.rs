@@ -7,7 +7,7 @@ use crate::view::reports::draft::{Fields, status};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::html;
-use metlog_reports::alert::{AUTHOR_MAX, Labels, REASON_MAX, Silence, SilenceError};
+use metlog_alerts::{AUTHOR_MAX, Labels, REASON_MAX, Silence, SilenceError};
 use metlog_reports::calendar::Calendar;
 use metlog_reports::range::{Micros, moment, moment_in};
 use metlog_reports::saved::Error;

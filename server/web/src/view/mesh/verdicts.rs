@@ -11,7 +11,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
-use metlog_reports::alert::Rule;
+use metlog_alerts::Rule;
 use metlog_reports::number::rounded;
 use metlog_reports::parameter::{Value, fill, of_range};
 use std::collections::BTreeMap;

@@ -9,9 +9,9 @@ use crate::live::Snapshot;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Markup, html};
+use metlog_alerts::{Phase, Seen};
 use metlog_model::fleet::FleetStatus;
 use metlog_model::losses::{self, Kind, Loss};
-use metlog_reports::alert::{Phase, Seen};
 use metlog_reports::number::counted;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -239,10 +239,10 @@ mod tests {
     use super::*;
     use crate::site::Site;
     use futures::FutureExt;
+    use metlog_alerts::Alert;
     use metlog_engine::Permissions;
     use metlog_model::fleet::{ListenerRow, Report, State as Peer};
     use metlog_model::status::{Ledger, SinkRow};
-    use metlog_reports::alert::Alert;
 
     fn judged(status: &Snapshot) -> (State, Vec<Wrong>) {
         let site = Site::new(None, None, None, String::new());

@@ -6,7 +6,7 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use arrow::array::RecordBatch;
 use maud::{Markup, html};
-use metlog_reports::alert::{Definition, Details, Labels, Phase, Rule};
+use metlog_alerts::{Definition, Details, Labels, Phase, Rule};
 use metlog_reports::calendar::Calendar;
 use metlog_reports::chart::POINTS_MAX;
 use metlog_reports::parameter::{Value, time_zone};

@@ -6,7 +6,7 @@
 //! share one field of `name=value` lines, except that a label whose value has several lines also gets its own field.
 use super::draft::Fields;
 use maud::{Markup, html};
-use metlog_reports::alert::Definition;
+use metlog_alerts::Definition;
 use metlog_reports::incidents;
 use toml::{Table, Value};
 

@@ -15,7 +15,7 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use futures::{StreamExt, stream};
 use maud::{Markup, html};
-use metlog_reports::alert::{Labels, Rule, compared_value, values};
+use metlog_alerts::{Labels, Rule, compared_value, values};
 use metlog_reports::chart::{Column, Kind};
 use metlog_reports::number::span;
 use metlog_reports::range::Micros;

@@ -21,11 +21,11 @@ use crate::text::visible;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
-use metlog_model::duration::millis;
-use metlog_model::time::DAY;
-use metlog_reports::alert::{
+use metlog_alerts::{
     DEFAULT_RECEIVER, Definition, Evaluation, RULES_MAX, Rule, compared_column, instances, value_in_unit,
 };
+use metlog_model::duration::millis;
+use metlog_model::time::DAY;
 use metlog_reports::chart::{Column, Description, is_search};
 use metlog_reports::dashboard::Panel;
 use metlog_reports::number::counted;

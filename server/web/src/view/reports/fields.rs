@@ -170,7 +170,7 @@ pub(in crate::view) fn field(parameter: &Parameter, name: &str, text: &str) -> M
 #[cfg(test)]
 mod tests {
     use super::*;
-    use metlog_reports::alert::Rule;
+    use metlog_alerts::Rule;
     use metlog_reports::statement::Language;
 
     /// A parameter's `type` line, and three values as written in a file, each with the expected SQL literal.

@@ -8,7 +8,7 @@ use super::draft::{Fields, KEEP_RANGE};
 use crate::part::chart_kinds::controls::{self, Place};
 use crate::part::save::described::PREFIX;
 use maud::{Markup, html};
-use metlog_reports::alert::{DEFAULT_RECEIVER, Definition};
+use metlog_alerts::{DEFAULT_RECEIVER, Definition};
 use metlog_reports::chart::{Keys, Template};
 use metlog_reports::report::{CHART_KINDS, Parameter, ParameterType, Problem, Report, SUMMARIES, is_built_in};
 use metlog_reports::statement::Language;

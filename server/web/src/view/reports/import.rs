@@ -6,7 +6,7 @@ use crate::text::visible;
 use crate::view::page::Page;
 use axum::http::StatusCode;
 use maud::{Markup, html};
-use metlog_reports::alert::{DEFAULT_RECEIVER, Definition, RULES_MAX};
+use metlog_alerts::{DEFAULT_RECEIVER, Definition, RULES_MAX};
 use metlog_reports::report::{FILE_BYTES_MAX, Problem, Report, RuleFile, TranslatedRule};
 use metlog_reports::saved::{Error, Kind, Library, Origin};
 use toml::{Table, Value};

@@ -45,7 +45,7 @@ use compared::Values;
 use dashboard::{ADD_COPY, ADD_WITH};
 use fields::ReportQuery;
 use maud::{Markup, html};
-use metlog_reports::alert::{Details, Rule};
+use metlog_alerts::{Details, Rule};
 use metlog_reports::chart::{self, Column, Description};
 use metlog_reports::dashboard::Panel;
 use metlog_reports::exceptions;

@@ -119,7 +119,7 @@ labels: {empty: "", tier: "{{ if $labels.a }}\na=b{{ end }}"}
 annotations: {summary: S, description: "one\ntwo", dashboard: "three\nfour\n"}
 "#;
         let translated = RuleFile::read(text).unwrap().alerts.remove(0).text.unwrap();
-        let expected = metlog_reports::alert::Definition::read("", &translated).unwrap();
+        let expected = metlog_alerts::Definition::read("", &translated).unwrap();
         let (report, pasted) = form::read(&adopted(text).unwrap().unwrap()).unwrap();
         let (_, edited) = form::read(&form::fields_of(&report.text).unwrap()).unwrap();
         assert_eq!([&pasted, &edited], [&expected; 2]);

@@ -9,8 +9,8 @@ use super::draft::Fields;
 use super::form;
 use crate::request::RequestContext;
 use futures::{StreamExt, stream};
+use metlog_alerts::instances;
 use metlog_model::time::HOUR;
-use metlog_reports::alert::instances;
 use metlog_reports::number::rounded;
 use serde::{Deserialize, Serialize};
 

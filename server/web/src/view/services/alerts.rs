@@ -8,9 +8,9 @@ use crate::part::alert::{self, labels};
 use crate::query::ViewError;
 use crate::text::visible;
 use maud::{Markup, html};
+use metlog_alerts::{Alert, Phase, Rule};
 use metlog_model::sql::string;
 use metlog_read::service::{OWNER_TAGS, rules};
-use metlog_reports::alert::{Alert, Phase, Rule};
 use metlog_reports::parameter::Value;
 
 pub(super) async fn card(service: Service) -> Result<Markup, ViewError> {

@@ -1,0 +1,226 @@
+//! Applies the result of one window to the rule's alerts. A partial result changes only what it can prove:
+//!
+//! | result | starts alerts | resolves alerts |
+//! |---|---|---|
+//! | complete | yes | yes |
+//! | partial, for a count `> 5` | yes, since more rows only raise the count | no |
+//! | partial, for a count `< 5` | no, since the missing rows may be the reason | no |
+//!
+//! If only some senders' samples are missing, the result is partial only for the alerts that may be theirs.
+use super::incidents::{named, remarks};
+use super::{BROKEN, Context, Phase, RuleState, Tracked};
+use crate::rule::details::{DESCRIPTION, Described, Details, RUNBOOK, SUMMARY};
+use crate::rule::instances::{Evaluation, Labels, shortened};
+use crate::rule::units::value_in_unit;
+use crate::rule::{Comparison, Rule};
+use metlog_engine::Measure;
+use metlog_incidents::Incident;
+use metlog_model::time::MINUTE;
+use metlog_reports::range::Micros;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How long an alert keeps firing if its breach was found only when it was over. Without this wait, the alert would
+/// resolve before anyone is notified. The alert resolves sooner if the receiver has accepted the notification.
+const LATE_ALERT_TIME: Micros = MINUTE;
+
+/// How much a result proves, given that rows may be missing.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Certainty {
+    /// The result proves its breaches, and that there are no others.
+    #[default]
+    Complete,
+    /// The result proves only its breaches. Rows are missing, but more rows could not undo a breach.
+    Breaches,
+    /// The result proves nothing, since the missing rows could be the very cause of a breach.
+    Nothing,
+}
+
+/// The result of one window.
+#[derive(Debug, Default)]
+pub struct Finding {
+    /// The end of the window.
+    pub end: Micros,
+    /// The breaches, and the worst value.
+    pub evaluation: Evaluation,
+    pub certainty: Certainty,
+    /// The labels of each sender whose data the window lacks.
+    pub lacking: Vec<Labels>,
+    /// True if the rule can fire although rows are missing.
+    pub withstands_gaps: bool,
+    /// True if this is a past window that the rule missed, as during a restart, and evaluates only now.
+    pub was_missed: bool,
+    /// Why the result is partial.
+    pub gap: Option<String>,
+    /// What kind of value was compared, which decides the time range of the alert's link.
+    pub measure: Measure,
+    /// The name of the compared column, if the result has one.
+    pub column: String,
+    /// The incidents, if the rule's query read the table `:incidents`.
+    pub incidents: Vec<Incident>,
+    /// The query engine's remarks on the result, such as that numbers were compared as text.
+    pub notes: Vec<String>,
+}
+
+impl RuleState {
+    /// Starts, continues and ends alerts, as far as the finding's certainty allows.
+    pub(crate) fn record(&mut self, rule: &Rule, details: &Details, finding: Finding, now: Micros) {
+        let Finding { end, evaluation, certainty, lacking, was_missed, incidents, .. } = finding;
+        self.title.clone_from(&rule.title);
+        self.evaluated = Some(now);
+        self.error = None;
+        self.notes = finding.notes;
+        self.value = evaluation.worst;
+        let compared = rule.with_own_threshold().unwrap_or_else(|| rule.clone());
+        let threshold = (compared.comparison != Comparison::Any).then(|| compared.condition());
+        let time_in_question = rule.time_in_question(finding.measure, end);
+        let caveat = finding.gap.map(|why| format!(" (partial result: {why})")).unwrap_or_default();
+        // The keys of the alerts that stay open. All other alerts are ended at the bottom of this function.
+        let mut kept = BTreeSet::new();
+        let receivers = Vec::from_iter(self.route.receivers().cloned());
+        let mut breaches = details.describe(evaluation.breaches, &mut self.notes);
+        self.continue_shortened(&mut breaches);
+        // An alert may stem from a sender unless one of its labels says otherwise.
+        let lacks_data = |labels: &Labels| {
+            lacking.iter().any(|sender| sender.iter().all(|(name, it)| labels.get(name).is_none_or(|own| own == it)))
+        };
+        // PromQL repeats the last sample for minutes, which inside a hole must not count towards `for`.
+        let can_fire = finding.withstands_gaps && !(was_missed && rule.hold > 0);
+        breaches.retain(|labels, _| can_fire || !lacks_data(labels));
+        let copies = breaches.iter().flat_map(|breach| receivers.iter().map(move |to| (breach, to.clone())));
+        // `pages` is true for the rule that alerts on incidents. Its rows are labelled with the suspected cause, and
+        // the next evaluation may blame another cause for the same fault. New labels would normally start a new alert,
+        // so for this rule `alert_for` looks for the fault's existing alert instead.
+        let pages = details.pages(&rule.sql);
+        self.notes.extend(remarks(rule, details, breaches.keys().next(), end));
+        for ((labels, &Described { value, ref annotations }), receiver) in copies {
+            let mut new = Tracked { receiver, ..Tracked::new(labels.clone(), &rule.title, &rule.severity, end) };
+            let incident = named(&incidents, labels);
+            if let Some(incident) = incident.filter(|_| pages) {
+                let Some(own) = self.alert_for(new, rule, incident, &incidents) else { continue };
+                new = own;
+            }
+            kept.insert(new.key());
+            let course = new.course.take();
+            let tracked = self.alerts.entry(new.key()).or_insert(new);
+            // Overwrite the incident's history (`course`). An existing entry may be the resolved alert of an earlier
+            // incident with the same labels, whose resolution the receiver has not accepted yet.
+            tracked.course = course;
+            if tracked.is_newer_than(end, now) {
+                continue;
+            }
+            // As in Prometheus, `for` goes on where it was, and does not count the time without data.
+            if tracked.absent_since.take().is_some() && tracked.alert.phase == Phase::Pending {
+                tracked.alert.since += end - tracked.seen_until;
+            }
+            tracked.seen_until = end;
+            // An incident's alert may keep the labels of an earlier result.
+            tracked.is_stale &= tracked.alert.labels != *labels;
+            let mut annotations = annotations.clone();
+            annotations.retain(|_, text| !text.is_empty());
+            let summary = annotations.remove(SUMMARY);
+            let summary =
+                summary.unwrap_or_else(|| format!("{}: {}", rule.title, value_in_unit(rule, value, &self.unit)));
+            let alert = &mut tracked.alert;
+            alert.value = Some(value);
+            alert.summary = incident.map_or(summary, Incident::text) + &caveat;
+            tracked.context = Some(Context {
+                description: annotations.remove(DESCRIPTION).unwrap_or_default(),
+                threshold: threshold.clone(),
+                unit: self.unit.clone(),
+                range: time_in_question(alert.since),
+                runbook: annotations.remove(RUNBOOK),
+                annotations,
+                exception: None,
+                is_incident: incident.is_some(),
+            });
+            // A resolved alert fires again at once. The receiver has not accepted the resolution yet, and may still see
+            // the alert as firing.
+            if alert.phase == Phase::Resolved || (alert.phase == Phase::Pending && end - alert.since >= rule.hold) {
+                tracked.found_late = Some(now);
+                tracked.fired.get_or_insert(end);
+                tracked.enter(Phase::Firing, now, &mut self.history);
+            }
+            tracked.found_late.take_if(|_| !was_missed);
+        }
+        for (key, tracked) in &mut self.alerts {
+            let is_held = !is_of_failure(key, tracked) && lacks_data(&tracked.alert.labels);
+            if is_held && kept.insert(key.clone()) && tracked.alert.phase == Phase::Pending && end > tracked.seen_until
+            {
+                tracked.absent_since.get_or_insert(end);
+            }
+        }
+        if pages && certainty == Certainty::Complete && lacking.is_empty() {
+            self.await_calm(&mut kept, &incidents, end);
+        }
+        let lasting =
+            self.alerts.iter().filter(|(key, it)| !is_of_failure(key, it) && it.outlasts(certainty, end, now));
+        kept.extend(lasting.map(|(key, _)| key.clone()));
+        if details.keep_firing_for > 0 {
+            self.keep_firing(&mut kept, details.keep_firing_for, end);
+        }
+        self.keep_predecessors(&mut kept);
+        self.resolve_all_but(&kept, now);
+    }
+
+    /// Keeps an alert firing, by adding its key to `kept`, until its breach has been over for `length`. As in
+    /// Prometheus, that time counts from the first evaluation without the breach.
+    fn keep_firing(&mut self, kept: &mut BTreeSet<String>, length: Micros, end: Micros) {
+        for (key, tracked) in &mut self.alerts {
+            let would_resolve = tracked.alert.phase == Phase::Firing && !kept.contains(key);
+            if would_resolve && !is_of_failure(key, tracked) && end - *tracked.absent_since.get_or_insert(end) < length
+            {
+                kept.insert(key.clone());
+            }
+        }
+    }
+
+    /// Shortens a breach's labels if an open alert has them in the short form, as earlier releases stored them. The
+    /// breach would otherwise not match that alert, which would be sent as resolved while the breach lasts.
+    fn continue_shortened(&self, breaches: &mut BTreeMap<Labels, Described>) {
+        let open = self.alerts.values().filter(|tracked| tracked.alert.phase != Phase::Resolved);
+        let open = BTreeSet::from_iter(open.map(|tracked| &tracked.alert.labels));
+        for labels in Vec::from_iter(breaches.keys().filter(|labels| !open.contains(labels)).cloned()) {
+            let short: Labels =
+                labels.iter().map(|(name, value)| (name.clone(), shortened(value).to_owned())).collect();
+            if open.contains(&short)
+                && !breaches.contains_key(&short)
+                && let Some(breach) = breaches.remove(&labels)
+            {
+                breaches.insert(short, breach);
+            }
+        }
+    }
+}
+
+/// Returns true for the alert which says that the rule itself cannot be evaluated.
+fn is_of_failure(key: &str, tracked: &Tracked) -> bool {
+    key.starts_with(BROKEN) && tracked.alert.value.is_none()
+}
+
+impl Tracked {
+    /// Returns true if the alert was seen in a later window than `end`. A time in the future is ignored, since it comes
+    /// from a clock that has since been set back.
+    fn is_newer_than(&self, end: Micros, now: Micros) -> bool {
+        end < self.seen_until && self.seen_until <= now
+    }
+
+    /// Returns true if the alert stays open although the window that ends at `end` shows no breach.
+    fn outlasts(&self, certainty: Certainty, end: Micros, now: Micros) -> bool {
+        let is_untold = self.alert.told.is_none();
+        let awaits_receiver = is_untold && self.found_late.is_some_and(|at| (0..LATE_ALERT_TIME).contains(&(now - at)));
+        match certainty {
+            _ if self.is_newer_than(end, now) => true,
+            Certainty::Complete => awaits_receiver,
+            // Rows are missing, so a firing alert must stay. But a pending alert is dropped. Otherwise two short
+            // breaches, with only partial results between them, would count as one long breach.
+            Certainty::Breaches => self.alert.phase != Phase::Pending,
+            Certainty::Nothing => true,
+        }
+    }
+
+    /// Returns true if this server found the breach only in a past window, and the breach had ended by `resolved_at`,
+    /// when another server resolved the same alert.
+    pub(crate) fn is_old_news(&self, resolved_at: Micros) -> bool {
+        self.found_late.is_some() && self.alert.told.is_none() && self.seen_until <= resolved_at
+    }
+}
