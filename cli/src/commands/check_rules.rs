@@ -4,7 +4,6 @@ use crate::failure::Failure;
 use metlog_read::escape;
 use metlog_alerts::{CANNOT_RECORD, DEFAULT_RECEIVER, RuleError, read_folder};
 use metlog_reports::report::{files_in, is_from_rule_file, is_other_yaml, is_rule_file};
-use metlog_reports::statement::Language;
 use std::path::Path;
 
 /// Returns lines with the numbers of valid rules.
@@ -22,13 +21,13 @@ pub fn run(config: &Config) -> Result<String, Failure> {
     if !config.alert.has_default_receiver() && rules.names().any(is_from_rule_file) {
         tracing::warn!("web.reports: the rule files notify nobody, because no receiver is named `{DEFAULT_RECEIVER}`");
     }
-    for (name, details) in &rules.details {
-        for note in details.template_notes() {
-            tracing::warn!("web.reports: {}: {}", escape(name), escape(&note));
+    for rule in &rules.valid {
+        for note in rule.details.template_notes() {
+            tracing::warn!("web.reports: {}: {}", escape(&rule.name), escape(&note));
         }
     }
     let mut valid = rules.valid.len();
-    for rule in rules.valid.iter().filter(|rule| rule.statement().language == Language::Promql) {
+    for rule in rules.valid.iter().filter(|rule| rule.is_promql()) {
         if let Err(error) = metlog_promql::check(&rule.sql_at(0)) {
             rules.errors.push(RuleError { name: rule.name.clone(), message: error.message });
             valid -= 1;

@@ -5,18 +5,16 @@
 //!
 //! The pure parts take the time as an argument:
 //!
-//! - `definition` makes a `rule` and its `details` from a report's `[alert]` table.
-//! - `window` chooses the time range that a rule reads, and `instances` finds the threshold breaches in the rows.
+//! - `rule` reads a report's `[alert]` table, chooses the time range to read, and finds the breaches in the rows.
+//!   `rules` has those of the reports folder, and `saved` adds those that users saved.
 //! - `template` fills in the labels and annotations of each alert.
-//! - `units` finds the unit of the value.
-//! - `state` decides which alerts are pending, firing or resolved.
-//! - `payload` formats alerts for each kind of receiver, and `listing` for Prometheus's API.
+//! - `state` decides which alerts are pending, firing or resolved, and `route` names their receivers.
+//! - `payload` formats alerts for each kind of `receiver`, and `pacing` spaces the requests to it.
 //!
 //! The background tasks in `runner` drive the rest:
 //!
-//! - `evaluation` runs the rules according to the `schedule`. `saved` adds the rules that users saved.
-//! - `notify` sends each `receiver` the alerts that are due, unless a `silence` holds them back.
-//! - `route` names a rule's receivers, and `pacing` spaces the requests to each receiver.
+//! - `evaluation` runs the rules according to the `schedule`, and `listing` shows them in Prometheus's API.
+//! - `notify` sends each receiver the alerts that are due, unless a `silence` holds them back.
 //! - `recording` stores the results of recording rules, and the metric `ALERTS`.
 //! - `erasure` clears the history after rows were erased.
 //!
@@ -46,7 +44,6 @@ mod urgency;
 
 pub use receiver::{DEFAULT_RECEIVER, ReceiverConfig, ReceiverKind, ReceiverStatus, Receivers, UnusableReceiver};
 pub use route::Route;
-pub use rule::definition::Definition;
 pub use rule::details::Details;
 pub use rule::instances::{Evaluation, EvaluationError, Labels, compared_column, instances, shortened, values};
 pub use rule::units::{compared_value, implied_unit, value_in_unit};

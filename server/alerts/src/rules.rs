@@ -1,8 +1,6 @@
 //! Holds the alert rules that are in force at one moment, and reads the rules in the reports folder.
 //!
 //! A rule comes either from a report with an `[alert]` table, or from a rule file, which can hold many rules.
-use crate::rule::definition::Definition;
-use crate::rule::details::Details;
 use crate::rule::{Rule, RuleError};
 use metlog_reports::report::{RULE_FILE_BYTES_MAX, ReportFile, RuleGroup, files_in, is_rule_file, name_of};
 use parking_lot::Mutex;
@@ -21,21 +19,11 @@ pub struct Rules {
     pub valid: Vec<Rule>,
     /// The rules that cannot be read, each with the reason.
     pub errors: Vec<RuleError>,
-    /// The receivers that rules name, by rule.
-    pub receivers: BTreeMap<String, Vec<String>>,
-    /// The description, runbook and labels of each rule, by the rule's name.
-    pub details: BTreeMap<String, Details>,
     /// The groups of the rule files.
     pub groups: Vec<Arc<RuleGroup>>,
 }
 
 impl Rules {
-    pub(crate) fn add(&mut self, Definition { rule, details, receivers }: Definition) {
-        self.receivers.insert(rule.name.clone(), receivers);
-        self.details.insert(rule.name.clone(), details);
-        self.valid.push(rule);
-    }
-
     /// If the rule called `name` came from a rule file that is now invalid as a whole, returns the file's error.
     pub(crate) fn error_of_file(&self, name: &str) -> Option<&RuleError> {
         let mut of_files = self.errors.iter().filter(|error| is_rule_file(Path::new(&error.name)));
@@ -48,13 +36,12 @@ impl Rules {
             .unwrap_or_else(|problem| ReportFile { reports: vec![(name_of(path), Err(problem))], groups: Vec::new() });
         for (name, text) in reports {
             let read = match text {
-                Ok(text) if is_rule_file(path) => Definition::from_translated(&name, &text).map(Some),
-                Ok(text) => Definition::read(&name, &text).map_err(|all| RuleError::from_problems(&name, &all)),
+                Ok(text) if is_rule_file(path) => Rule::from_translated(&name, &text).map(Some),
+                Ok(text) => Rule::read(&name, &text),
                 Err(problem) => Err(RuleError::from_problems(&name, &[problem])),
             };
             match read {
-                Ok(Some(definition)) => rules.add(definition),
-                Ok(None) => (),
+                Ok(rule) => rules.valid.extend(rule),
                 Err(error) => rules.errors.push(error),
             }
         }
@@ -62,11 +49,9 @@ impl Rules {
         rules
     }
 
-    fn append(&mut self, Rules { valid, errors, receivers, details, groups }: Rules) {
+    fn append(&mut self, Rules { valid, errors, groups }: Rules) {
         self.valid.extend(valid);
         self.errors.extend(errors);
-        self.receivers.extend(receivers);
-        self.details.extend(details);
         self.groups.extend(groups);
     }
 

@@ -1,7 +1,6 @@
 //! Loads the rules among saved reports, and decides whose permissions each rule runs with and who may see its alerts.
 //!
 //! A saved report is one that a user stored in the warehouse's [`Library`]. Its rule reads what its owner may read now.
-use crate::rule::definition::Definition;
 use crate::rule::{Rule, RuleError};
 use crate::rules::{RULES_MAX, Rules};
 use crate::state::{PresentScope, Scope};
@@ -124,7 +123,7 @@ impl SavedRules {
             let origin = item.text.is_ok().then(|| item.origin.clone());
             grants.insert(item.name.clone(), Grant { origin, permissions });
             match read {
-                Ok((definition, _)) => rules.add(definition),
+                Ok((rule, _)) => rules.valid.push(rule),
                 Err(error) => rules.errors.push(error),
             }
         }
@@ -153,16 +152,15 @@ impl SavedRules {
 
     /// Parses the rule in a saved report, if there is one, and finds the rule's permissions. `count` is the number of
     /// rules that were accepted before this one.
-    fn read(&self, item: &Item, count: usize) -> Result<Option<(Definition, Permissions)>, RuleError> {
+    fn read(&self, item: &Item, count: usize) -> Result<Option<(Rule, Permissions)>, RuleError> {
         let error = |message: String| RuleError { name: item.name.clone(), message };
         let text = item.text.as_ref().map_err(|damage| error(damage.to_string()))?;
-        let read = Definition::read(&item.name, text).map_err(|all| RuleError::from_problems(&item.name, &all))?;
-        let Some(definition) = read else { return Ok(None) };
+        let Some(rule) = Rule::read(&item.name, text)? else { return Ok(None) };
         if count >= RULES_MAX {
             return Err(error(format!("there are more than {RULES_MAX} rules")));
         }
         let permissions = self.library.permissions_of_rule(&item.origin, &self.users).map_err(error)?;
-        Ok(Some((definition, permissions)))
+        Ok(Some((rule, permissions)))
     }
 
     /// Counts the valid rules.

@@ -122,6 +122,7 @@ pub struct Prepared {
     pub filled: Filled,
     /// The times at which PromQL is evaluated. `None` for SQL.
     pub timing: Option<Result<Timing, Error>>,
+    /// The time range that was filled in.
     pub range: Range,
     /// Set for an alert rule. Rules that are due at the same time share this, so that the data files are listed only
     /// once.

@@ -2,7 +2,7 @@
 use crate::rule::details::{DESCRIPTION, Details, PREFIXED, RUNBOOK};
 use crate::rule::instances::{Labels, label_name};
 use crate::rule::units::Units;
-use crate::rule::{BUCKET, Comparison, DEFAULT_SEVERITY, PROMQL_MARK, Rule, RuleError};
+use crate::rule::{BUCKET, Comparison, DEFAULT_SEVERITY, Rule, RuleError};
 use crate::template::Template;
 use metlog_document::value::{ValueError, any_text, boolean, list, scalar};
 use metlog_document::{Document, Section};
@@ -22,63 +22,48 @@ const TIME_MAX: Micros = 366 * DAY;
 /// The default length of the time from `:from` to `:to`.
 const WINDOW: Micros = HOUR;
 
-/// Everything that a report says about its alert.
-///
-/// New settings go here and not into [`Rule`]. Other programs build a `Rule` with a struct literal, which would no
-/// longer compile if `Rule` got another field.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Definition {
-    /// The query, the threshold and the timing.
-    pub rule: Rule,
-    /// What a notification says besides the value.
-    pub details: Details,
-    /// The names of the receivers to notify, from `alert.receiver`.
-    pub receivers: Vec<String>,
-}
-
 impl Rule {
     /// Parses the rule in a report's text. Returns `None` if the report has no `[alert]`.
     ///
     /// # Errors
     /// If a problem in the text keeps the rule from being evaluated.
     pub fn read(name: &str, text: &str) -> Result<Option<Rule>, RuleError> {
-        let definition = Definition::read(name, text).map_err(|problems| RuleError::from_problems(name, &problems))?;
-        Ok(definition.map(|definition| definition.rule))
+        Rule::parse(name, text).map_err(|problems| RuleError::from_problems(name, &problems))
     }
-}
 
-impl Definition {
-    /// Parses the alert in a report's text. Returns `None` if the report has no `[alert]`.
+    /// Like [`Rule::read`], but keeps the problems apart, for a form to show them.
     ///
     /// # Errors
     /// The problems that keep the rule from being evaluated.
-    pub fn read(name: &str, text: &str) -> Result<Option<Definition>, Vec<Problem>> {
+    pub fn parse(name: &str, text: &str) -> Result<Option<Rule>, Vec<Problem>> {
         let document = Document::parse(text).map_err(|problem| vec![problem])?;
         if !document.root().has("alert") {
             return Ok(None);
         }
+
         let report = Report::from_document(name, text, &document);
         let problems = document.take_problems();
         // If a report could be built, its problems only spoil its page, as a missing title does. They are dropped,
         // since such a mistake must not silence the alert.
         let Some(report) = report else { return Err(problems) };
-        let definition = Definition::from_report(&report, &mut document.root());
+
+        let rule = Rule::from_report(&report, &mut document.root());
         let problems = document.take_problems();
-        if problems.is_empty() { Ok(Some(definition)) } else { Err(problems) }
+        if problems.is_empty() { Ok(Some(rule)) } else { Err(problems) }
     }
 
     /// Parses a report that was translated from a rule of Prometheus.
     ///
     /// # Errors
     /// Why the rule is refused. The message has no line numbers, since the user never sees the translated text.
-    pub fn from_translated(name: &str, text: &str) -> Result<Definition, RuleError> {
-        Definition::read(name, text).and_then(|found| found.ok_or_else(Vec::new)).map_err(|problems| RuleError {
+    pub fn from_translated(name: &str, text: &str) -> Result<Rule, RuleError> {
+        Rule::parse(name, text).and_then(|found| found.ok_or_else(Vec::new)).map_err(|problems| RuleError {
             name: name.to_owned(),
             message: Vec::from_iter(problems.iter().map(Problem::without_line)).join("; "),
         })
     }
 
-    fn from_report(report: &Report, root: &mut Section<'_>) -> Definition {
+    fn from_report(report: &Report, root: &mut Section<'_>) -> Rule {
         let mut alert = root.section("alert");
         // A PromQL expression needs no threshold. As in Prometheus, every series in the result is then an alert.
         if report.query.language == Language::Sql || report.description.is_some() {
@@ -86,6 +71,7 @@ impl Definition {
         }
         let (comparison, threshold) = alert.read("threshold", threshold).unwrap_or((Comparison::Any, 0.0));
         let is_zero_a_breach = comparison != Comparison::Any && comparison.holds(0.0, threshold);
+
         let (parameters, lists) = default_values(report, root);
         let statement = statement(report, &parameters, &lists, is_zero_a_breach).unwrap_or_else(|error| {
             if root.has(&error.key) {
@@ -95,12 +81,12 @@ impl Definition {
             }
             report.query.clone()
         });
+
         let shown = report.from.as_deref().and_then(usual_length).unwrap_or(WINDOW);
-        let mark = if statement.language == Language::Promql { PROMQL_MARK } else { "" };
         let mut rule = Rule {
             name: report.name.clone(),
             title: report.title.clone(),
-            sql: format!("{mark}{}", statement.text),
+            statement,
             parameters,
             comparison,
             threshold,
@@ -109,25 +95,30 @@ impl Definition {
             every: alert.read("every", duration).unwrap_or(EVERY),
             window: alert.read("window", duration).unwrap_or(shown),
             severity: alert.read("severity", any_text).unwrap_or_else(|| DEFAULT_SEVERITY.to_owned()),
+            details: Details::default(),
+            receivers: Vec::new(),
         };
         if rule.every < SECOND {
             alert.problem("every", "must be at least 1s");
         }
+
         // A value such as a count depends on the length of a chart's time buckets. Users choose the threshold while
         // looking at the report's default time range, so the rule uses the bucket length of that range.
-        if statement.language.names(&statement.text).iter().any(|name| [BUCKET, INTERVAL, RATE_INTERVAL].contains(name))
-        {
+        let names = rule.statement.language.names(&rule.statement.text);
+        if names.iter().any(|name| [BUCKET, INTERVAL, RATE_INTERVAL].contains(name)) {
             let seconds = bucket_seconds(&Range::from_instants(0, shown));
             rule.parameters.push((BUCKET.to_owned(), Literal::Seconds(seconds)));
         }
-        let receivers = alert.read("receiver", |value| list(value, any_text)).unwrap_or_default();
+
+        rule.receivers = alert.read("receiver", |value| list(value, any_text)).unwrap_or_default();
         let chart = report.description.as_ref().and_then(|template| template.fill(&rule.parameters, &lists).ok());
-        let details = details(report, Units::new(report, chart), &mut alert);
-        if details.paging == Some(true) && !metlog_reports::incidents::is_read_by(&rule.sql) {
+        rule.details = details(report, Units::new(report, chart), &mut alert);
+        if rule.details.paging == Some(true) && !metlog_reports::incidents::is_read_by(&rule.statement.text) {
             alert.problem("paging", "needs a query that reads `:incidents`");
         }
+
         alert.finish();
-        Definition { rule, details, receivers }
+        rule
     }
 }
 
@@ -136,6 +127,7 @@ fn details(report: &Report, units: Units, alert: &mut Section<'_>) -> Details {
     let mut annotations =
         Labels::from([(DESCRIPTION.to_owned(), report.answers.clone()), (RUNBOOK.to_owned(), runbook)]);
     annotations.extend(alert.texts("annotations", annotation));
+
     let mut labels = Labels::from_iter(alert.texts("labels", label));
     let is_from_prometheus = alert.read("prometheus", boolean).unwrap_or_default();
     // In Prometheus, a rule's severity is a label, and so overrides the label `severity` of a series.
@@ -148,6 +140,7 @@ fn details(report: &Report, units: Units, alert: &mut Section<'_>) -> Details {
             alert.problem_in("labels", name, why.to_string());
         }
     }
+
     let words = || report.text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
     let has_prefix = |name: &&str| words().any(|word| word.strip_prefix("exported_") == Some(name));
     Details {
@@ -275,7 +268,7 @@ mod tests {
     fn promql_needs_no_threshold() {
         let text = "promql = 'up{job=$job} == 0'\n[[parameters]]\nname = 'job'\ndefault = 'node'\n[alert]\n";
         let rule = Rule::read("down", text).unwrap().unwrap();
-        assert_eq!((rule.statement().language, rule.condition().as_str()), (Language::Promql, "any"));
+        assert_eq!((rule.statement.language, rule.condition().as_str()), (Language::Promql, "any"));
         assert_eq!(rule.prepare(0).filled.sql, "up{job=\"node\"} == 0");
         assert_eq!(Rule::read("down", &format!("{text}threshold = 1")).unwrap().unwrap().condition(), "> 1");
         assert!(Rule::read("down", &format!("sql = 'select 1'\n{text}")).unwrap_err().message.contains("either"));

@@ -12,7 +12,6 @@
 use crate::rule::instances::{Labels, label_name};
 use crate::rule::units::Units;
 use crate::template::{Error, OUTPUT_BYTES_MAX, Server, Style, Template};
-use metlog_reports::incidents::RULE_SQL;
 use metlog_reports::range::Micros;
 use regex::{Captures, Regex};
 use std::collections::BTreeMap;
@@ -48,7 +47,7 @@ pub struct Details {
     pub(crate) query_offset: Micros,
     /// The most alerts, beyond which the rule fails, or 0 for any number.
     pub(crate) limit: usize,
-    /// The setting `paging` of a rule on `:incidents`. See [`Details::pages`].
+    /// The setting `paging` of a rule on `:incidents`. See [`Rule::pages`](super::Rule::pages).
     pub(crate) paging: Option<bool>,
     /// True if the rule has `prometheus = true`.
     pub(crate) is_from_prometheus: bool,
@@ -70,14 +69,6 @@ pub(crate) struct Described {
 }
 
 impl Details {
-    /// Returns true if the rule with this query alerts only on the incidents that justify calling someone, and not on
-    /// every row. Without the setting, a rule does so if it begins like the built-in one, as it did before the setting
-    /// existed.
-    pub fn pages(&self, sql: &str) -> bool {
-        let mut words = sql.split_whitespace();
-        self.paging.unwrap_or_else(|| RULE_SQL.split_whitespace().all(|word| words.next() == Some(word)))
-    }
-
     /// Returns the URL of the rule's runbook, unless a template makes the URL differ between alerts.
     pub fn runbook(&self) -> Option<&str> {
         self.annotations.get(RUNBOOK).map(String::as_str).filter(|url| !url.is_empty() && !url.contains("{{"))

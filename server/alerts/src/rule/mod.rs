@@ -1,11 +1,12 @@
-//! An alert rule: a report's title, query and parameter defaults, with the threshold and timing from its `[alert]`
-//! table.
-pub(crate) mod definition;
+//! An alert rule: a report's title, query and parameter defaults, with the settings from its `[alert]` table.
+mod definition;
 pub(crate) mod details;
 pub(crate) mod instances;
 pub(crate) mod units;
 pub(crate) mod window;
 
+use details::Details;
+use metlog_reports::incidents::RULE_SQL;
 use metlog_reports::number::rounded;
 use metlog_reports::parameter::Value as Literal;
 use metlog_reports::range::Micros;
@@ -17,10 +18,6 @@ pub const DEFAULT_SEVERITY: &str = "warning";
 
 /// The parameter for the length of a chart's buckets.
 pub(crate) const BUCKET: &str = "bucket";
-
-/// The prefix that marks [`Rule::sql`] as PromQL. A field for the language would break other programs, which build a
-/// `Rule` with a struct literal.
-pub(crate) const PROMQL_MARK: &str = "# PromQL\n";
 
 /// The comparison under which a value breaches the threshold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,8 +80,8 @@ pub struct Rule {
     pub name: String,
     /// The report's title.
     pub title: String,
-    /// The query, with parameters such as `:from`. See [`Rule::statement`] for PromQL.
-    pub sql: String,
+    /// The query as it was written, with parameters such as `:from`.
+    pub statement: Statement,
     /// Values of the report's parameters.
     pub parameters: Vec<(String, Literal)>,
     /// How values are compared with `threshold`.
@@ -101,6 +98,10 @@ pub struct Rule {
     pub window: Micros,
     /// The `severity` label.
     pub severity: String,
+    /// What a notification says besides the value.
+    pub details: Details,
+    /// The names of the receivers to notify, from `alert.receiver`.
+    pub receivers: Vec<String>,
 }
 
 /// Why a file is not a valid rule.
@@ -129,7 +130,7 @@ impl Rule {
 
     /// Returns a copy of the rule with another PromQL expression as the query.
     pub fn with_promql(&self, promql: &str) -> Rule {
-        Rule { sql: format!("{PROMQL_MARK}{promql}"), ..self.clone() }
+        Rule { statement: Statement { language: Language::Promql, text: promql.to_owned() }, ..self.clone() }
     }
 
     /// Returns the SQL for the window that ends at `now`, with all parameters filled in.
@@ -137,11 +138,41 @@ impl Rule {
         self.prepare(now).filled.sql
     }
 
-    /// Returns the query as it was written, together with its language.
-    pub fn statement(&self) -> Statement {
-        let promql = self.sql.strip_prefix(PROMQL_MARK);
-        let (language, text) = promql.map_or((Language::Sql, &*self.sql), |promql| (Language::Promql, promql));
-        Statement { language, text: text.to_owned() }
+    /// Returns true if the query is in PromQL.
+    pub fn is_promql(&self) -> bool {
+        self.statement.language == Language::Promql
+    }
+
+    /// Returns true if the rule alerts only on the incidents that justify calling someone, and not on every row.
+    /// Without the setting `paging`, a rule does so if its query begins like that of the built-in rule.
+    pub fn pages(&self) -> bool {
+        let mut words = self.statement.text.split_whitespace();
+        self.details.paging.unwrap_or_else(|| RULE_SQL.split_whitespace().all(|word| words.next() == Some(word)))
+    }
+
+    /// Returns true if the rules differ at most in their details and receivers. A result of one then holds for the
+    /// other too.
+    pub(crate) fn is_same_check(&self, other: &Rule) -> bool {
+        let Rule {
+            name,
+            title,
+            statement,
+            parameters,
+            comparison,
+            threshold,
+            column,
+            hold,
+            every,
+            window,
+            severity,
+            details: _,
+            receivers: _,
+        } = self;
+
+        (name, title, severity) == (&other.name, &other.title, &other.severity)
+            && (statement, parameters) == (&other.statement, &other.parameters)
+            && (comparison, threshold, column) == (&other.comparison, &other.threshold, &other.column)
+            && (hold, every, window) == (&other.hold, &other.every, &other.window)
     }
 
     /// Returns the query for the window that ends at `now`, ready to run.

@@ -22,7 +22,8 @@ const KEEP_UNIT: [&str; 10] = ["sum", "min", "max", "avg", "last", "quantile", "
 /// Returns the unit that names imply for a query that was written by hand, or the empty string. In SQL, that is the name
 /// of the compared `column`. In PromQL it is that of the only metric, if the query does no arithmetic.
 pub fn implied_unit(rule: &Rule, column: &str) -> String {
-    let Statement { language, text } = rule.with_own_threshold().as_ref().unwrap_or(rule).statement();
+    let Statement { language, text } =
+        rule.with_own_threshold().map_or_else(|| rule.statement.clone(), |it| it.statement);
     if language == Language::Sql {
         // `requests_per_sec` and `slower_than_500_ms` are not durations.
         let is_plain = column.rsplit('_').nth(1).is_none_or(|word| word != "per" && word.parse::<f64>().is_err());

@@ -72,7 +72,7 @@ impl Rule {
     pub(crate) fn prepare_between(&self, start: Micros, end: Micros) -> Prepared {
         let range = Range::from_instants(start, end);
         // A chart uses the time zone of the person who views it. A rule has no viewer, so days begin at midnight UTC.
-        self.statement().with(&self.parameters).with(&[time_zone(Calendar::default())]).at_end_of(&range)
+        self.statement.with(&self.parameters).with(&[time_zone(Calendar::default())]).at_end_of(&range)
     }
 
     /// Returns true if the rule ignores the last, unfinished bucket for this kind of value. A count that is still
@@ -97,7 +97,7 @@ impl Rule {
     /// both sides: `up < 1` becomes the query `up` with the threshold `< 1`. Returns `None` if there is no such
     /// comparison, or if that comparison is not the only condition.
     pub fn with_own_threshold(&self) -> Option<Rule> {
-        let statement = self.statement().with(&self.parameters);
+        let statement = self.statement.with(&self.parameters);
         let (expression, comparison, threshold) = split_condition(&statement.text)?;
         let is_plain = statement.language == Language::Promql && self.comparison == Comparison::Any;
         is_plain.then(|| Rule { comparison, threshold, ..self.with_promql(expression) })
@@ -109,13 +109,13 @@ impl Rule {
     /// the range is exactly the window that ends at `now`, so that the report shows the value that the rule has found.
     pub(crate) fn time_in_question(&self, measure: Measure, now: Micros) -> impl Fn(Micros) -> [Micros; 2] {
         let is_by_bucket = !measure.is_total && !self.bucket_lengths().is_empty();
-        let is_chart = self.statement().language == Language::Promql || is_by_bucket;
+        let is_chart = self.is_promql() || is_by_bucket;
         move |since| [if is_chart { since - self.window - LEAD } else { now - self.window }, now]
     }
 
     /// Returns the bucket lengths that the rule's SQL names, with the longest first.
     fn bucket_lengths(&self) -> Vec<Micros> {
-        if self.statement().language == Language::Promql {
+        if self.is_promql() {
             return Vec::new();
         }
         let sql = self.sql_at(0).to_lowercase();

@@ -55,10 +55,9 @@ fn alert(rule: &str, tracked: &Tracked) -> Value {
 impl Alerts {
     /// Returns the groups with the rules that this user may see.
     pub fn prometheus_groups(&self, user: &Permissions) -> Vec<Value> {
-        let details = self.details.lock().clone();
         let mut alerting = BTreeMap::new();
         for (name, state, rule) in self.snapshot_for(user) {
-            let listed = self.alerting_rule(&name, &state, rule.as_ref(), details.get(&name));
+            let listed = self.alerting_rule(&name, &state, rule.as_ref());
             alerting.insert(name, (listed, rule.map_or(MINUTE, |rule| rule.every)));
         }
         let mut groups = Vec::new();
@@ -85,15 +84,16 @@ impl Alerts {
         listed
     }
 
-    fn alerting_rule(&self, name: &str, state: &RuleState, rule: Option<&Rule>, details: Option<&Details>) -> Value {
+    fn alerting_rule(&self, name: &str, state: &RuleState, rule: Option<&Rule>) -> Value {
         let open = Vec::from_iter(state.alerts.values().filter(|tracked| tracked.alert.phase != Phase::Resolved));
         let is_firing = open.iter().any(|tracked| tracked.alert.phase == Phase::Firing);
-        let Details { labels, mut annotations, keep_firing_for, .. } = details.cloned().unwrap_or_default();
+        let Details { labels, mut annotations, keep_firing_for, .. } =
+            rule.map(|rule| rule.details.clone()).unwrap_or_default();
         annotations.retain(|_, text| !text.is_empty());
         let mut listed = health(state.evaluated, self.schedule.lateness(name).as_secs_f64(), state.error.as_deref());
         listed["type"] = "alerting".into();
         listed["name"] = json!(state.title);
-        listed["query"] = json!(rule.map(|rule| rule.statement().text).unwrap_or_default());
+        listed["query"] = json!(rule.map(|rule| rule.statement.text.as_str()).unwrap_or_default());
         listed["duration"] = json!(seconds(rule.map_or(0, |rule| rule.hold)));
         listed["keepFiringFor"] = json!(seconds(keep_firing_for));
         listed["labels"] = json!(labels);

@@ -14,7 +14,6 @@ pub(crate) mod silence;
 use crate::pacing::Pacing;
 use crate::receiver::{ReceiverConfig, Receivers, UnusableReceiver};
 use crate::rule::Rule;
-use crate::rule::details::Details;
 use crate::rule::instances::Labels;
 use crate::rules::ParsedFiles;
 use crate::runner::listing::CANNOT_RECORD;
@@ -35,7 +34,7 @@ use metlog_reports::saved::Library;
 use metlog_reports::state_file;
 use metlog_reports::statement::Prepared;
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -110,8 +109,6 @@ pub struct Alerts {
     pub(crate) files: Arc<ParsedFiles>,
     /// The rules that were valid when they were last read.
     pub(crate) rules: Mutex<Vec<Rule>>,
-    /// The labels and annotations of those rules, by name.
-    pub(crate) details: Mutex<BTreeMap<String, Details>>,
     /// `None` on a server that cannot store samples.
     pub(crate) recorder: Option<Recorder>,
     /// The silences as they were last read. To avoid a deadlock, lock this before `state`.
@@ -156,7 +153,6 @@ impl Alerts {
             state: Mutex::new(state),
             files,
             rules: Mutex::new(rules),
-            details: Mutex::default(),
             recorder: None,
             silences: Mutex::default(),
             log: OnceLock::new(),
@@ -234,7 +230,7 @@ impl Alerts {
         all
     }
 
-    /// Returns each rule's name, full state and definition. The definition is `None` if the file is invalid or gone.
+    /// Returns each rule's name and full state, and the rule itself, which is `None` if the file is invalid or gone.
     pub fn snapshot(&self) -> Vec<(String, RuleState, Option<Rule>)> {
         let states = self.state.lock().rules.clone();
         let rules = self.rules.lock();

@@ -9,7 +9,7 @@
 //! If only some senders' samples are missing, the result is partial only for the alerts that may be theirs.
 use super::incidents::{named, remarks};
 use super::{BROKEN, Context, Phase, RuleState, Tracked};
-use crate::rule::details::{DESCRIPTION, Described, Details, RUNBOOK, SUMMARY};
+use crate::rule::details::{DESCRIPTION, Described, RUNBOOK, SUMMARY};
 use crate::rule::instances::{Evaluation, Labels, shortened};
 use crate::rule::units::value_in_unit;
 use crate::rule::{Comparison, Rule};
@@ -63,7 +63,8 @@ pub struct Finding {
 
 impl RuleState {
     /// Starts, continues and ends alerts, as far as the finding's certainty allows.
-    pub(crate) fn record(&mut self, rule: &Rule, details: &Details, finding: Finding, now: Micros) {
+    pub(crate) fn record(&mut self, rule: &Rule, finding: Finding, now: Micros) {
+        let details = &rule.details;
         let Finding { end, evaluation, certainty, lacking, was_missed, incidents, .. } = finding;
         self.title.clone_from(&rule.title);
         self.evaluated = Some(now);
@@ -90,8 +91,8 @@ impl RuleState {
         // `pages` is true for the rule that alerts on incidents. Its rows are labelled with the suspected cause, and
         // the next evaluation may blame another cause for the same fault. New labels would normally start a new alert,
         // so for this rule `alert_for` looks for the fault's existing alert instead.
-        let pages = details.pages(&rule.sql);
-        self.notes.extend(remarks(rule, details, breaches.keys().next(), end));
+        let pages = rule.pages();
+        self.notes.extend(remarks(rule, breaches.keys().next(), end));
         for ((labels, &Described { value, ref annotations }), receiver) in copies {
             let mut new = Tracked { receiver, ..Tracked::new(labels.clone(), &rule.title, &rule.severity, end) };
             let incident = named(&incidents, labels);

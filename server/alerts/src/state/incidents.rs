@@ -15,7 +15,6 @@
 //! | 11 | the last harm is seen | none |
 //! | 26 | no harm for 15 minutes | both alerts resolve |
 use super::{Phase, RuleState, Tracked};
-use crate::rule::details::Details;
 use crate::rule::instances::Labels;
 use crate::rule::{DEFAULT_SEVERITY, Rule};
 use metlog_incidents::{Harm, Incident, Severity, left_out, time_of_day};
@@ -114,15 +113,15 @@ impl Course {
 
 /// Returns the notes for a rule on `:incidents` that may not do what its author expects. `row` has the labels of one of
 /// its alerts, and `end` is the end of its window.
-pub(super) fn remarks(rule: &Rule, details: &Details, row: Option<&Labels>, end: Micros) -> Vec<String> {
-    if !metlog_reports::incidents::is_read_by(&rule.sql) {
+pub(super) fn remarks(rule: &Rule, row: Option<&Labels>, end: Micros) -> Vec<String> {
+    if !metlog_reports::incidents::is_read_by(&rule.statement.text) {
         return Vec::new();
     }
     let mut notes = Vec::from_iter(left_out(&(end - rule.window..end), end));
     let at_once = "Each row fires at once, also for an incident that should wake nobody";
-    if !details.pages(&rule.sql) && details.paging.is_none() {
+    if !rule.pages() && rule.details.paging.is_none() {
         notes.push(format!("{at_once}. Set `paging` to true to change that, or to false to keep it."));
-    } else if details.pages(&rule.sql) && row.is_some_and(|labels| !labels.contains_key("cause")) {
+    } else if rule.pages() && row.is_some_and(|labels| !labels.contains_key("cause")) {
         notes.push(format!("{at_once}, because `paging` needs the column `cause`."));
     }
     notes

@@ -1,8 +1,6 @@
 //! Tests of the rule for incidents: which notifications a receiver gets for a sequence of made-up incidents.
 use crate::payload::news;
 use crate::rule::Rule;
-use crate::rule::definition::Definition;
-use crate::rule::details::Details;
 use crate::rule::instances::{Evaluation, Labels};
 use crate::runner::shared::{Notification, NotificationLog, Turn};
 use crate::saved::incident_rule;
@@ -38,7 +36,7 @@ impl Pager {
         let evaluation = Evaluation { breaches, worst: None };
         let finding = Finding { end: now, evaluation, incidents, ..Finding::default() };
         let name = &self.rule.name;
-        self.state.rules.entry(name.clone()).or_default().record(&self.rule, &Details::default(), finding, now);
+        self.state.rules.entry(name.clone()).or_default().record(&self.rule, finding, now);
         self.state.silence(|_, _, _| false);
     }
 
@@ -216,7 +214,8 @@ fn a_rule_keeps_its_own_severity_and_another_query_alerts_on_each_row() {
     assert_eq!(pager.open(), 1);
 
     let mut pager = Pager::new();
-    pager.rule.sql = "select cause, environment, affected from :incidents where state = 'failing'".to_owned();
+    pager.rule.statement.text =
+        "select cause, environment, affected from :incidents where state = 'failing'".to_owned();
     assert_eq!(pager.news(1, &[incident(&["Redis"], 0, None)]), ["Firing warning: Redis suffers."]);
     assert_eq!(pager.news(2, &[]), ["Resolved warning: Redis suffers."]);
 }
@@ -236,13 +235,13 @@ fn an_alert_that_was_raised_without_its_environment_goes_on() {
 fn paging_is_a_setting_and_a_rule_without_it_keeps_its_released_behaviour() {
     let outcome = |sql: &str, setting: &str| {
         let text = format!("title = 't'\nsql = {sql:?}\n[alert]\nthreshold = 'any'\n{setting}");
-        let Definition { rule, details, .. } = Definition::read("own", &text).ok()?.unwrap();
+        let rule = Rule::read("own", &text).ok()?.unwrap();
         let breaches = [(Labels::from([("cause".to_owned(), "web".to_owned())]), 1.0)].into();
         let evaluation = Evaluation { breaches, worst: None };
         let harmless = vec![incident(&["web"], 0, None)];
         let mut state = State::new();
         let known = state.rules.entry(rule.name.clone()).or_default();
-        known.record(&rule, &details, Finding { evaluation, incidents: harmless, ..Finding::default() }, 0);
+        known.record(&rule, Finding { evaluation, incidents: harmless, ..Finding::default() }, 0);
         Some((known.alerts.len(), known.notes.len()))
     };
     let other = "SELECT cause, affected FROM :incidents";

@@ -10,7 +10,6 @@ mod week;
 
 use crate::receiver::{DEFAULT_RECEIVER, ReceiverConfig};
 use crate::rule::Rule;
-use crate::rule::details::Details;
 use crate::rule::instances::{Evaluation, instances};
 use crate::runner::{Alerts, Config, RunQueryAs};
 use crate::saved::SavedRules;
@@ -31,7 +30,7 @@ impl State {
     /// Records a complete result for the window that ends now.
     pub(crate) fn evaluated(&mut self, rule: &Rule, evaluation: Evaluation, now: i64) {
         let finding = Finding { end: now, evaluation, ..Finding::default() };
-        self.rules.entry(rule.name.clone()).or_default().record(rule, &Details::default(), finding, now);
+        self.rules.entry(rule.name.clone()).or_default().record(rule, finding, now);
     }
 }
 

@@ -3,19 +3,19 @@
 use super::{SECOND, found, rows};
 use crate::rule::instances::Labels;
 use crate::state::{Certainty, Finding};
-use crate::{Definition, Details, Phase, RULES_MAX, RuleState, read_folder};
+use crate::{Details, Phase, RULES_MAX, RuleState, read_folder};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-fn definition(alert: &str) -> Definition {
-    Definition::read("r", &format!("title = 'T'\npromql = 'up'\n[alert]\n{alert}")).unwrap().unwrap()
+fn promql_rule(alert: &str) -> Rule {
+    Rule::read("r", &format!("title = 'T'\npromql = 'up'\n[alert]\n{alert}")).unwrap().unwrap()
 }
 
 /// Records an evaluation, and then passes the state through its file format, as a restart does.
-fn record(state: &mut RuleState, definition: &Definition, result: &[(&str, f64)], second: i64) {
+fn record(state: &mut RuleState, rule: &Rule, result: &[(&str, f64)], second: i64) {
     let end = second * SECOND;
-    let finding = Finding { end, evaluation: found(&definition.rule, &rows(result)), ..Finding::default() };
-    state.record(&definition.rule, &definition.details, finding, end);
+    let finding = Finding { end, evaluation: found(&rule.rule, &rows(result)), ..Finding::default() };
+    state.record(rule, finding, end);
     *state = serde_json::from_str(&serde_json::to_string(state).unwrap()).unwrap();
 }
 
@@ -29,7 +29,7 @@ fn an_alert_fires_after_a_run_of_breaches_and_ends_after_a_run_without() {
         let mut random = StdRng::seed_from_u64(seed);
         let hold: usize = random.random_range(0..4);
         let keep: usize = random.random_range(0..4);
-        let definition = definition(&format!("for = '{hold}s'\nkeep_firing_for = '{keep}s'"));
+        let rule = promql_rule(&format!("for = '{hold}s'\nkeep_firing_for = '{keep}s'"));
         let mut state = RuleState::default();
         let mut breaches = Vec::new();
         let mut is_firing = false;
@@ -38,7 +38,7 @@ fn an_alert_fires_after_a_run_of_breaches_and_ends_after_a_run_without() {
             breaches.push(is_breach);
             is_firing |= breaches.ends_with(&vec![true; hold + 1]);
             is_firing &= !breaches.ends_with(&vec![false; keep + 1]);
-            record(&mut state, &definition, is_breach.then_some(("a", 1.0)).as_slice(), second);
+            record(&mut state, &rule, is_breach.then_some(("a", 1.0)).as_slice(), second);
             let expected = if is_firing { Some(Phase::Firing) } else { is_breach.then_some(Phase::Pending) };
             assert_eq!(phases(&state), expected.as_slice(), "seed {seed}: {breaches:?}");
         }
@@ -47,14 +47,14 @@ fn an_alert_fires_after_a_run_of_breaches_and_ends_after_a_run_without() {
 
 #[test]
 fn a_partial_result_does_not_start_the_time_to_keep_firing() {
-    let definition = definition("keep_firing_for = '10s'");
+    let rule = promql_rule("keep_firing_for = '10s'");
     let mut state = RuleState::default();
-    record(&mut state, &definition, &[("a", 1.0)], 0);
+    record(&mut state, &rule, &[("a", 1.0)], 0);
     let partial = Finding { end: SECOND, certainty: Certainty::Breaches, ..Finding::default() };
-    state.record(&definition.rule, &definition.details, partial, SECOND);
-    record(&mut state, &definition, &[], 20);
+    state.record(&rule, partial, SECOND);
+    record(&mut state, &rule, &[], 20);
     assert_eq!(phases(&state), [Phase::Firing]);
-    record(&mut state, &definition, &[], 30);
+    record(&mut state, &rule, &[], 30);
     assert_eq!(phases(&state), []);
 }
 
@@ -63,7 +63,7 @@ fn labels_of_any_length_tell_alerts_apart() {
     for length in [199, 200, 2_048, 100_000] {
         let [one, two] = ["1", "2"].map(|end| "é".repeat(length) + end);
         let mut state = RuleState::default();
-        record(&mut state, &definition(""), &[(&one, 1.0), (&two, 2.0)], 0);
+        record(&mut state, &promql_rule(""), &[(&one, 1.0), (&two, 2.0)], 0);
         assert_eq!(state.alerts.len(), 2, "{length}");
         assert!(state.alerts.values().all(|tracked| tracked.alert.labels["logger"].len() < 5_000));
     }
@@ -71,11 +71,11 @@ fn labels_of_any_length_tell_alerts_apart() {
 
 #[test]
 fn an_alert_that_a_release_stored_with_a_cut_label_keeps_firing() {
-    let definition = definition("for = '10s'");
+    let rule = promql_rule("for = '10s'");
     let long = "x".repeat(300);
     let mut state = RuleState::default();
     for (second, label) in [(0, &long[..200]), (10, &long[..200]), (11, &long), (12, &long)] {
-        record(&mut state, &definition, &[(label, 1.0)], second);
+        record(&mut state, &rule, &[(label, 1.0)], second);
     }
     assert_eq!((phases(&state), state.history.len()), (vec![Phase::Firing], 1));
 }
@@ -84,7 +84,7 @@ fn an_alert_that_a_release_stored_with_a_cut_label_keeps_firing() {
 fn an_invalid_template_in_another_rule_stays_as_written_and_is_noted() {
     let text = "{{$labels.team}}|{{ $labels.no }}|{{ $value | humanizePercentage }}|{{ $value }}|{{ x }}";
     let mut state = RuleState::default();
-    record(&mut state, &definition(&format!("labels.team = 'a'\nannotations.summary = '{text}'")), &[("", 0.25)], 0);
+    record(&mut state, &promql_rule(&format!("labels.team = 'a'\nannotations.summary = '{text}'")), &[("", 0.25)], 0);
     let alert = &state.alerts.values().next().unwrap().alert;
     assert_eq!([&alert.summary, &alert.labels["logger"]], ["a||25%|0.25|{{ x }}", ""]);
     assert_eq!(
@@ -98,7 +98,7 @@ fn an_invalid_template_in_another_rule_stays_as_written_and_is_noted() {
 fn a_label_with_the_prefix_exported_keeps_it_if_the_rule_names_that_label() {
     let labels = |pairs: &[(&str, &str)]| Labels::from_iter(pairs.iter().map(|it| (it.0.to_owned(), it.1.to_owned())));
     let alert = |label: &str, row: &[(&str, &str)]| {
-        let details = definition(&format!("prometheus = true\nlabels.copy = '{{{{ $labels.{label} }}}}'")).details;
+        let details = promql_rule(&format!("prometheus = true\nlabels.copy = '{{{{ $labels.{label} }}}}'")).details;
         details.describe([(labels(row), 1.0)].into(), &mut Vec::new()).into_keys().next().unwrap()
     };
     assert_eq!(alert("value", &[("exported_value", "a")]), labels(&[("copy", "a"), ("value", "a")]));

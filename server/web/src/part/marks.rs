@@ -71,7 +71,7 @@ impl Marks {
         }
         // A SQL rule sees every bucket in its window, so one breaching bucket keeps the alert going until the bucket
         // has left the window.
-        let is_sql = rule.statement().language == Language::Sql;
+        let is_sql = rule.statement.language == Language::Sql;
         let window = if is_sql { rule.window } else { 0 };
         // A rule such as `count < 10` ignores an incomplete bucket, whose count is too low. Its breach begins only when
         // the bucket ends, and a bucket that starts before the time range is skipped.

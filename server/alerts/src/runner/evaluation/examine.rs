@@ -95,7 +95,7 @@ impl<'e> Examination<'e> {
         occasion: &'e Occasion,
         latest: Micros,
     ) -> Examination<'e> {
-        let promql = if rule.statement().language == Language::Promql { rule.sql_at(latest) } else { String::new() };
+        let promql = if rule.is_promql() { rule.sql_at(latest) } else { String::new() };
         let (promql, recorded_until) = alerts.with_recording_rules(&promql, occasion.now);
         let mut arrivals = occasion.arrivals.for_query(&promql, user, latest);
         arrivals.doubt_results(&alerts.left_behind_by_results(&promql));
@@ -147,7 +147,7 @@ impl<'e> Examination<'e> {
         // A rule with `for` (here `hold`) fires only after an unbroken series of breaches. An early window may show no
         // breach merely because its rows have not arrived, which would break the series. Such a rule skips the early
         // windows.
-        let looks_ahead = rule.hold == 0 && present.withstands_gaps && !incidents::is_read_by(&rule.sql);
+        let looks_ahead = rule.hold == 0 && present.withstands_gaps && !incidents::is_read_by(&rule.statement.text);
         findings.push(present);
         let early = (0..EARLY_WINDOWS_MAX).rev().map(|back| self.latest.saturating_sub(window.saturating_mul(back)));
         let early: Vec<Micros> = early.filter(|early| looks_ahead && *early > end).collect();
@@ -169,7 +169,7 @@ impl<'e> Examination<'e> {
         let rule = self.rule;
         let window = self.window();
         let first = after.max(before - rule.every - CATCH_UP_MAX);
-        let (step, last) = match rule.statement().language {
+        let (step, last) = match rule.statement.language {
             // Windows overlap by half, so that a short burst lies wholly within one window. If the rule's interval is
             // longer than half a window, they overlap less.
             Language::Sql => (rule.every.clamp(window / 2, window).max(SECOND), before - 1),
@@ -241,7 +241,7 @@ impl<'e> Examination<'e> {
     }
 
     fn reports_absence(&self) -> bool {
-        self.rule.sql.contains("absent(") || self.rule.sql.contains("absent_over_time(")
+        self.rule.statement.text.contains("absent(") || self.rule.statement.text.contains("absent_over_time(")
     }
 
     /// Returns the length of the time that one query reads.
@@ -324,7 +324,7 @@ impl Alerts {
 }
 
 fn reads_exceptions(rule: &Rule) -> bool {
-    parameter::names(&rule.sql).contains(&exceptions::PARAMETER)
+    parameter::names(&rule.statement.text).contains(&exceptions::PARAMETER)
 }
 
 /// Returns true if a breach in `rows` would remain a breach whatever rows are missing.

@@ -11,7 +11,6 @@ mod senders;
 
 use crate::receiver::DEFAULT_RECEIVER;
 use crate::route::Route;
-use crate::rule::details::Details;
 use crate::rule::{Rule, RuleError};
 use crate::rules::Rules;
 use crate::runner::Alerts;
@@ -23,7 +22,6 @@ use futures::future::join_all;
 use metlog_engine::{Error, Permissions};
 use metlog_model::time::{MINUTE, SECOND, rfc3339};
 use metlog_reports::range::Micros;
-use metlog_reports::statement::Language;
 use metlog_runtime::boxed;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,7 +34,6 @@ const RETRY_INTERVAL: Micros = MINUTE;
 /// A rule that is due, with everything needed to evaluate the rule and route its alerts.
 pub(crate) struct Job {
     pub rule: Rule,
-    details: Details,
     user: Permissions,
     route: Route,
 }
@@ -137,29 +134,29 @@ impl Alerts {
             let previous = before.iter().find(|previous| previous.name == rule.name);
             // A rule normally also evaluates the time since its last evaluation. An edited rule forgets that time, so
             // that it is not applied to rows from before the edit.
-            if let Some(own) = state.rules.get_mut(&rule.name).filter(|_| previous.is_some_and(|it| it != rule)) {
+            if let Some(own) =
+                state.rules.get_mut(&rule.name).filter(|_| previous.is_some_and(|it| !it.is_same_check(rule)))
+            {
                 own.examined = None;
                 own.unit.clear();
             }
             // Evaluate a newly saved or edited rule at once, since the author expects to see the effect.
-            if self.saved_rules.contains(&rule.name) && previous != Some(rule) {
+            if self.saved_rules.contains(&rule.name) && previous.is_none_or(|it| !it.is_same_check(rule)) {
                 self.schedule.request(&rule.name);
             }
-            let named = found.receivers.get(&rule.name).map_or(&[][..], Vec::as_slice);
-            let route = Route::new(named, |name| self.receiver(name).is_some());
+
+            let route = Route::new(&rule.receivers, |name| self.receiver(name).is_some());
             // Rules in one round share a single listing of the store. A rule therefore runs up to half an interval
             // early to join other rules with the same interval.
             let interval = if due_intervals.contains(&rule.every) { rule.every / 2 } else { rule.every };
             let own = state.rules.get(&rule.name);
             let is_due = own.is_none_or(|own| is_due(interval, own, now) || own.route != route);
             if self.schedule.begin(&rule.name, is_due) {
-                let mut details = found.details.get(&rule.name).cloned().unwrap_or_default();
-                details.server = Server { labels: self.labels.lock().clone(), url: self.config.url.clone() };
-                jobs.push(Job { rule: rule.clone(), details, user, route });
+                let mut rule = rule.clone();
+                rule.details.server = Server { labels: self.labels.lock().clone(), url: self.config.url.clone() };
+                jobs.push(Job { rule, user, route });
             }
         }
-        drop(state);
-        *self.details.lock() = found.details;
         jobs
     }
 
@@ -179,7 +176,7 @@ impl Alerts {
     pub(crate) async fn evaluate(&self, jobs: Vec<Job>, now: Micros, stored_until: Option<Micros>) {
         let began = Instant::now();
         let round = Arc::default();
-        let reads_samples = jobs.iter().any(|job| job.rule.statement().language == Language::Promql);
+        let reads_samples = jobs.iter().any(|job| job.rule.is_promql());
         let arrivals = self.arrivals(now, stored_until, reads_samples, &round).await;
         let occasion = Occasion { now, began, arrivals, round };
         // The schedule runs rules one after another, but starts the next one anyway if a rule takes too long. The first
@@ -197,15 +194,15 @@ impl Alerts {
 
     async fn evaluate_one(&self, job: &Job, occasion: &Occasion, served: usize) {
         let now = occasion.now;
-        let Job { rule, user, details, .. } = job;
+        let Job { rule, user, .. } = job;
         let _running = Running(&self.schedule, &rule.name);
         let before = self.state.lock().rules.get(&rule.name).and_then(|known| known.examined);
-        let examination = Examination::new(self, rule, user, occasion, now - details.query_offset);
+        let examination = Examination::new(self, rule, user, occasion, now - rule.details.query_offset);
         let read = async {
             let outcome = examination.run(before).await;
             let Some(found) = outcome.as_ref().ok().and_then(|it| it.findings.last()) else { return (outcome, None) };
             let run = |query| examination.rows(query, Arc::default());
-            let unit = details.units.read(rule, &found.column, found.end, run).await;
+            let unit = rule.details.units.read(rule, &found.column, found.end, run).await;
             (outcome, unit)
         };
         let span = tracing::info_span!("rule", name = rule.name);
@@ -214,14 +211,14 @@ impl Alerts {
         // Discard the result if, while the query ran, the rule was edited or its permissions changed. The permissions
         // decide who may see the rule's alerts, so the result could otherwise reach the wrong users.
         let has_same_access = self.saved_rules.permissions(&rule.name).is_some_and(|it| it.loggers() == user.loggers());
-        if has_same_access && self.rules.lock().contains(rule) {
+        if has_same_access && self.rules.lock().iter().any(|it| it.is_same_check(rule)) {
             self.record(job, outcome, unit, now);
         }
     }
 
     fn record(
         &self,
-        Job { rule, details, route, user }: &Job,
+        Job { rule, route, user }: &Job,
         outcome: Result<Outcome, Error>,
         unit: Option<String>,
         now: Micros,
@@ -237,17 +234,19 @@ impl Alerts {
         if self.saved_rules.origin(&rule.name).is_some_and(|origin| origin.owner.is_some()) {
             own.follow(&PresentScope { scope: Scope { loggers: user.loggers().cloned() }, is_unowned: false });
         }
-        let is_over_limit = |it: &Finding| details.limit > 0 && it.evaluation.breaches.len() > details.limit;
+
+        let limit = rule.details.limit;
+        let is_over_limit = |it: &Finding| limit > 0 && it.evaluation.breaches.len() > limit;
         match outcome {
             Ok(Outcome { findings, .. }) if findings.iter().filter(|it| !it.was_missed).any(is_over_limit) => {
-                let why = format!("there are more alerts than the `limit` of {}", details.limit);
+                let why = format!("there are more alerts than the `limit` of {limit}");
                 state.failed(&rule.name, Some(rule), &why, now);
             }
             Ok(Outcome { findings, gap, examined, skipped, exceptions }) => {
                 own.gap = gap;
                 own.examined = Some(examined);
                 for finding in findings {
-                    own.record(rule, details, finding, now);
+                    own.record(rule, finding, now);
                 }
                 own.describe_exceptions(&exceptions);
                 if skipped > 0 {

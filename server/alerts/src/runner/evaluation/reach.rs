@@ -12,7 +12,6 @@ use crate::rule::Rule;
 use metlog_model::duration::promql_millis;
 use metlog_model::time::{MINUTE, SECOND};
 use metlog_reports::range::Micros;
-use metlog_reports::statement::Language;
 use metlog_reports::{bucket, exceptions, incidents, parameter};
 use regex::Regex;
 use std::sync::LazyLock;
@@ -40,9 +39,9 @@ pub(super) enum Reach {
 
 impl Reach {
     pub(super) fn from_rule(rule: &Rule) -> Reach {
-        let names = parameter::names(&rule.sql);
+        let names = parameter::names(&rule.statement.text);
         let has_end = ["to", exceptions::PARAMETER, incidents::PARAMETER].iter().any(|name| names.contains(name));
-        if has_end || rule.statement().language == Language::Promql {
+        if has_end || rule.is_promql() {
             return Reach::Window;
         }
         let sql = rule.sql_at(0).to_lowercase();

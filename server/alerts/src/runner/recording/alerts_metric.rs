@@ -2,7 +2,6 @@
 //!
 //! Rules in SQL are left out. Their labels may be texts of messages, which must not outlive the messages' retention.
 use super::result::stored_as;
-use crate::rule::PROMQL_MARK;
 use crate::rule::instances::Labels;
 use crate::runner::Alerts;
 use crate::state::Phase;
@@ -41,7 +40,7 @@ impl Alerts {
 /// Returns the series of the open alerts, each with the time between its samples.
 fn open_alerts(alerts: &Alerts) -> BTreeMap<Labels, Micros> {
     let mut intervals = Vec::new();
-    for rule in alerts.rules.lock().iter().filter(|rule| rule.sql.starts_with(PROMQL_MARK)) {
+    for rule in alerts.rules.lock().iter().filter(|rule| rule.is_promql()) {
         intervals.push((rule.name.clone(), rule.every.min(MINUTE)));
     }
     let mut series = BTreeMap::new();

@@ -10,7 +10,7 @@ mod result;
 mod step;
 
 use crate::rule::instances::Labels;
-use crate::rule::{PROMQL_MARK, Rule, RuleError};
+use crate::rule::{Rule, RuleError};
 use crate::runner::Alerts;
 use crate::runner::evaluation::arrival::Arrivals;
 use crate::state::RECORDING_OBSTACLE;
@@ -277,7 +277,7 @@ impl Alerts {
     }
 
     pub(crate) fn reads_results(&self, rule: &Rule) -> bool {
-        rule.sql.strip_prefix(PROMQL_MARK).is_some_and(|promql| !self.groups_read_by(promql).is_empty())
+        rule.is_promql() && !self.groups_read_by(&rule.statement.text).is_empty()
     }
 
     /// Waits for the end of a pass that began at `now` or later.

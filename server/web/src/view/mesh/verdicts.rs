@@ -162,7 +162,7 @@ fn sql(request: &RequestContext, start: i64, window: i64) -> Result<String, View
     let mut values = of_range(&range);
     values.push(("window".to_owned(), Value::Seconds(window)));
     values.extend(rule.parameters.into_iter().filter(|(name, _)| name != "window"));
-    Ok(fill(&rule.sql, &values).sql)
+    Ok(fill(&rule.statement.text, &values).sql)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use arrow::array::RecordBatch;
 use maud::{Markup, html};
-use metlog_alerts::{Definition, Details, Labels, Phase, Rule};
+use metlog_alerts::{Details, Labels, Phase, Rule};
 use metlog_reports::calendar::Calendar;
 use metlog_reports::chart::POINTS_MAX;
 use metlog_reports::parameter::{Value, time_zone};
@@ -28,8 +28,8 @@ pub(in crate::view) fn is_rule(report: &Report) -> bool {
 /// Renders a link to the rule's runbook (instructions for responding), if all alerts of the rule share one. For a
 /// report without a description, the rule's summary comes first.
 pub(super) fn runbook(report: &Report) -> Markup {
-    let definition = Definition::read(&report.name, &report.text).ok().flatten();
-    let details = definition.map(|it| it.details).unwrap_or_default();
+    let rule = Rule::read(&report.name, &report.text).ok().flatten();
+    let details = rule.map(|it| it.details).unwrap_or_default();
     html! {
         @if let Some(summary) = details.summary().filter(|_| report.answers.is_empty()) {
             (visible(&Details::in_general(summary)))
@@ -63,7 +63,7 @@ pub(super) fn charted(report: &Report, query: &Statement, range: &Range) -> Opti
     // In PromQL the threshold can be part of the query: `a > 100` is charted as `a`, with a line at 100. Take the
     // threshold from the filled-in query and not from the saved rule, since the user might have changed the parameters.
     let split = (query.language == Language::Promql).then(|| rule.with_promql(&query.text).with_own_threshold());
-    Some(split.flatten().map_or((query, rule), |rule| (rule.statement(), rule)))
+    Some(split.flatten().map_or((query, rule), |rule| (rule.statement.clone(), rule)))
 }
 
 /// Renders the value, notes, current alerts and silences of the rule `name`. `description` is the text at the top of the

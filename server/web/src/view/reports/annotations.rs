@@ -6,7 +6,7 @@
 //! share one field of `name=value` lines, except that a label whose value has several lines also gets its own field.
 use super::draft::Fields;
 use maud::{Markup, html};
-use metlog_alerts::Definition;
+use metlog_alerts::Rule;
 use metlog_reports::incidents;
 use toml::{Table, Value};
 
@@ -49,10 +49,10 @@ pub(super) fn add_fields(text: &str, fields: &mut Fields) {
     fields.set(KEEP_FIRING, alert.get("keep_firing_for").and_then(Value::as_str).unwrap_or_default());
     fields.set(OFFSET, alert.get("query_offset").and_then(Value::as_str).unwrap_or_default());
     fields.set(PROMETHEUS, if alert.get("prometheus") == Some(&true.into()) { "true" } else { "" });
-    if let Ok(Some(Definition { rule, details, .. })) = Definition::read("", text)
-        && incidents::is_read_by(&rule.sql)
+    if let Ok(Some(rule)) = Rule::read("", text)
+        && incidents::is_read_by(&rule.statement.text)
     {
-        fields.set(PAGING, details.pages(&rule.sql).to_string());
+        fields.set(PAGING, rule.pages().to_string());
     }
     let mut lines = Vec::new();
     for table in ["labels", "annotations"] {

@@ -111,7 +111,7 @@ impl Values {
 /// Describes in words when a rule fires.
 pub(super) fn condition(rule: &Rule, value: &Column) -> Markup {
     let rule = &rule.with_own_threshold().unwrap_or_else(|| rule.clone());
-    let Statement { language, text } = rule.statement();
+    let Statement { language, text } = rule.statement.clone();
     html! {
         "the " (visible(&value.name)) " is "
         @if rule.condition() == "any" { "returned at all" } @else { code { (visible(&unit::condition(&rule.condition(), &value.unit))) } }
@@ -129,7 +129,7 @@ fn seconds(length: Micros) -> String {
 /// or the table `:new_exceptions`, which both end at the time of the evaluation. Otherwise every evaluation would read
 /// up to the present.
 pub(super) fn has_past(rule: &Rule) -> bool {
-    let Statement { language, text } = rule.statement();
+    let Statement { language, text } = rule.statement.clone();
     language == Language::Promql
         || language.names(&text).iter().any(|name| ["to", exceptions::PARAMETER].contains(name))
 }

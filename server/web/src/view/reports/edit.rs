@@ -21,9 +21,7 @@ use crate::text::visible;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Markup, html};
-use metlog_alerts::{
-    DEFAULT_RECEIVER, Definition, Evaluation, RULES_MAX, Rule, compared_column, instances, value_in_unit,
-};
+use metlog_alerts::{DEFAULT_RECEIVER, Evaluation, RULES_MAX, Rule, compared_column, instances, value_in_unit};
 use metlog_model::duration::millis;
 use metlog_model::time::DAY;
 use metlog_reports::chart::{Column, Description, is_search};
@@ -259,16 +257,18 @@ pub(in crate::view) async fn text_to_save(
     let title = draft.fields.text("title").or_else(|| automatic_title(&draft.fields));
     draft.fields.set("title", title.unwrap_or_default());
     let values = Values::from_fields(request, &draft.fields).await;
-    let (report, definition) = form::read(&values.in_numbers(&draft.fields)?)?;
+    let (report, rule) = form::read(&values.in_numbers(&draft.fields)?)?;
     range_of(request, &draft.fields).map_err(|error| vec![error.to_string()])?;
-    let Some(Definition { rule, receivers: named, .. }) = definition else {
+    let Some(rule) = rule else {
         return if request.path == NEW_ALERT {
             Err(vec!["alert.threshold: is required".to_owned()])
         } else {
             Ok(report.text)
         };
     };
-    if let Some(name) = named.into_iter().find(|name| name != DEFAULT_RECEIVER && !receivers(request).contains(name)) {
+    if let Some(name) =
+        rule.receivers.iter().find(|&name| name != DEFAULT_RECEIVER && !receivers(request).contains(name))
+    {
         return Err(vec![format!("alert.receiver: `{name}` is not in this server's configuration")]);
     }
     let rules = request.site.alerts.as_ref().map(|alerts| alerts.seen()).unwrap_or_default();
@@ -358,8 +358,8 @@ pub(in crate::view) async fn show(mut request: RequestContext, library: Library,
     page.now(html! { @for missing in warned { (missing.banner()) } });
     page.when_ready(names::missing_metric(request.clone(), form::keys(&draft.fields).unwrap_or_default()));
     match missing.and(read) {
-        Ok((mut report, definition)) => {
-            let rule = definition.map(|it| it.rule).filter(|_| purpose == Purpose::Alert);
+        Ok((mut report, rule)) => {
+            let rule = rule.filter(|_| purpose == Purpose::Alert);
             let has_chart = rule.as_ref().is_some_and(compared::has_past);
             if let Some(rule) = rule {
                 let value = values.compared(rule.column.as_deref());

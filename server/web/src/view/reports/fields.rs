@@ -216,7 +216,7 @@ mod tests {
         let rule = Rule::read("r", text).unwrap().unwrap();
         [
             read(&report.parameters, &[]).fill(&report).unwrap().statement.text,
-            rule.statement().with(&rule.parameters).text,
+            rule.statement.with(&rule.parameters).text,
         ]
     }
 

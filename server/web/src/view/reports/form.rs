@@ -8,7 +8,7 @@ use super::draft::{Fields, KEEP_RANGE};
 use crate::part::chart_kinds::controls::{self, Place};
 use crate::part::save::described::PREFIX;
 use maud::{Markup, html};
-use metlog_alerts::{DEFAULT_RECEIVER, Definition};
+use metlog_alerts::{DEFAULT_RECEIVER, Rule};
 use metlog_reports::chart::{Keys, Template};
 use metlog_reports::report::{CHART_KINDS, Parameter, ParameterType, Problem, Report, SUMMARIES, is_built_in};
 use metlog_reports::statement::Language;
@@ -106,7 +106,7 @@ fn table<'k>(entries: impl IntoIterator<Item = (&'k str, Option<Value>)>) -> Tab
 ///
 /// # Errors
 /// A message for each problem found.
-pub(super) fn read(fields: &Fields) -> Result<(Report, Option<Definition>), Vec<String>> {
+pub(super) fn read(fields: &Fields) -> Result<(Report, Option<Rule>), Vec<String>> {
     // Only report the errors of a pasted Prometheus rule. The caller has already expanded a valid one into fields.
     super::pasted::adopt(fields).map_err(|error| vec![error.to_string()])?;
     let labels = labels(fields)?;
@@ -185,10 +185,10 @@ fn labels(fields: &Fields) -> Result<Option<Value>, Vec<String>> {
 }
 
 /// Parses a report and its rule. The problems omit line numbers, since the form's user does not see the TOML.
-fn parse(text: &str) -> Result<(Report, Option<Definition>), Vec<String>> {
+fn parse(text: &str) -> Result<(Report, Option<Rule>), Vec<String>> {
     let without_lines = |problems: Vec<Problem>| Vec::from_iter(problems.iter().map(Problem::without_line));
     let report = Report::read("", text).map_err(without_lines)?;
-    Ok((report, Definition::read("", text).map_err(without_lines)?))
+    Ok((report, Rule::parse("", text).map_err(without_lines)?))
 }
 
 /// Converts a report's TOML into the fields of the form.
@@ -196,7 +196,7 @@ fn parse(text: &str) -> Result<(Report, Option<Definition>), Vec<String>> {
 /// # Errors
 /// A message for each problem found.
 pub(in crate::view) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
-    let (report, definition) = parse(text)?;
+    let (report, rule) = parse(text)?;
     let mut fields = Fields::default();
     fields.set("title", report.title);
     fields.set("answers", report.answers);
@@ -228,12 +228,12 @@ pub(in crate::view) fn fields_of(text: &str) -> Result<Fields, Vec<String>> {
             fields.set(&format!("chart.{key}"), value);
         }
     }
-    if let Some(Definition { rule, receivers, .. }) = definition {
+    if let Some(rule) = rule {
         fields.set("alert.comparison", rule.comparison.symbol());
         if rule.comparison.symbol() != ANY {
             fields.set("alert.threshold", rule.threshold.to_string());
         }
-        let mut receivers = receivers.into_iter();
+        let mut receivers = rule.receivers.into_iter();
         fields.set(RECEIVER, receivers.next().unwrap_or_default());
         fields.0.extend(receivers.map(|name| (ALSO.to_owned(), name)));
         // Take these keys from the raw TOML, so that durations keep the user's spelling.

@@ -6,7 +6,7 @@ use crate::text::visible;
 use crate::view::page::Page;
 use axum::http::StatusCode;
 use maud::{Markup, html};
-use metlog_alerts::{DEFAULT_RECEIVER, Definition, RULES_MAX};
+use metlog_alerts::{DEFAULT_RECEIVER, RULES_MAX, Rule};
 use metlog_reports::report::{FILE_BYTES_MAX, Problem, Report, RuleFile, TranslatedRule};
 use metlog_reports::saved::{Error, Kind, Library, Origin};
 use toml::{Table, Value};
@@ -101,10 +101,10 @@ impl Import<'_> {
         if self.room == 0 {
             return Err(format!("there are already {RULES_MAX} rules, which is the limit"));
         }
-        let definition = Definition::from_translated("", &text).map_err(|error| error.message)?;
+        let rule = Rule::from_translated("", &text).map_err(|error| error.message)?;
         // Check the PromQL by running it, because only the processes that run queries may parse it. An evaluation for
         // 1970 finds any syntax error without reading samples.
-        if let Err(error) = alert::rows(self.request, &definition.rule, 0).await
+        if let Err(error) = alert::rows(self.request, &rule, 0).await
             && !error.is_temporary
         {
             return Err(error.message);

@@ -119,11 +119,11 @@ labels: {empty: "", tier: "{{ if $labels.a }}\na=b{{ end }}"}
 annotations: {summary: S, description: "one\ntwo", dashboard: "three\nfour\n"}
 "#;
         let translated = RuleFile::read(text).unwrap().alerts.remove(0).text.unwrap();
-        let expected = metlog_alerts::Definition::read("", &translated).unwrap();
+        let expected = metlog_alerts::Rule::read("", &translated).unwrap();
         let (report, pasted) = form::read(&adopted(text).unwrap().unwrap()).unwrap();
         let (_, edited) = form::read(&form::fields_of(&report.text).unwrap()).unwrap();
         assert_eq!([&pasted, &edited], [&expected; 2]);
-        assert_eq!(pasted.unwrap().rule.sql_at(0), r#"up{a="mssql$sales", b="x\x24to", c="\x24{y}"} == 0"#);
+        assert_eq!(pasted.unwrap().sql_at(0), r#"up{a="mssql$sales", b="x\x24to", c="\x24{y}"} == 0"#);
     }
 
     #[test]
@@ -131,7 +131,7 @@ annotations: {summary: S, description: "one\ntwo", dashboard: "three\nfour\n"}
         let query = |more: &str| {
             let fields =
                 Fields::posted(&format!("title=T&language=promql&sql=up{{a%3D'x$y'}}&alert.threshold=1{more}"));
-            form::read(&fields).unwrap().1.unwrap().rule.sql_at(0)
+            form::read(&fields).unwrap().1.unwrap().sql_at(0)
         };
         assert_eq!([query(""), query("&parameters.y.default=z")], ["up{a='x$y'}", "up{a='xz'}"]);
     }

@@ -43,7 +43,9 @@ fn rule_names(rule: &Rule, service: &str) -> bool {
     let is_parameter =
         rule.parameters.iter().any(|(_, value)| matches!(value, Value::Text(text) if is_under(text, service)));
     let metric = string(&format!("{service}."));
-    is_parameter || rule.sql.contains(&string(service)) || rule.sql.contains(metric.trim_end_matches('\''))
+    is_parameter
+        || rule.statement.text.contains(&string(service))
+        || rule.statement.text.contains(metric.trim_end_matches('\''))
 }
 
 /// Returns whether an alert is about the service, or `None` if the alert's labels name no service at all.
