@@ -18,6 +18,7 @@ use metlog_incidents::Incident;
 use metlog_model::time::MINUTE;
 use metlog_reports::range::Micros;
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 
 /// How long an alert keeps firing if its breach was found only when it was over. Without this wait, the alert would
 /// resolve before anyone is notified. The alert resolves sooner if the receiver has accepted the notification.
@@ -61,106 +62,145 @@ pub struct Finding {
     pub notes: Vec<String>,
 }
 
+impl Finding {
+    /// Returns true if the alert with these labels may stem from a sender whose data is missing. It may unless one of
+    /// its labels says otherwise.
+    fn lacks_data(&self, labels: &Labels) -> bool {
+        self.lacking.iter().any(|sender| sender.iter().all(|(name, it)| labels.get(name).is_none_or(|own| own == it)))
+    }
+}
+
+/// A breach, with the alert that stands for it at one receiver.
+struct Assigned<'b> {
+    /// The key of the alert, whose labels may be those of an earlier result.
+    key: String,
+    labels: &'b Labels,
+    described: &'b Described,
+}
+
 impl RuleState {
     /// Starts, continues and ends alerts, as far as the finding's certainty allows.
-    pub(crate) fn record(&mut self, rule: &Rule, finding: Finding, now: Micros) {
-        let details = &rule.details;
-        let Finding { end, evaluation, certainty, lacking, was_missed, incidents, .. } = finding;
+    pub(crate) fn record(&mut self, rule: &Rule, mut finding: Finding, now: Micros) {
         self.title.clone_from(&rule.title);
         self.evaluated = Some(now);
         self.error = None;
-        self.notes = finding.notes;
-        self.value = evaluation.worst;
+        self.notes = take(&mut finding.notes);
+        self.value = finding.evaluation.worst;
+
+        let breaches = self.take_breaches_with_data(rule, &mut finding);
+        self.notes.extend(remarks(rule, breaches.keys().next(), finding.end));
+
+        let assigned = self.assign_alerts(rule, &breaches, &finding);
+        self.start_or_continue(rule, &assigned, &finding, now);
+
+        // The keys of the alerts that stay open.
+        let mut kept = BTreeSet::from_iter(assigned.into_iter().map(|breach| breach.key));
+        self.keep_while_data_is_missing(&mut kept, &finding);
+        self.await_calm(&mut kept, rule, &finding);
+        self.keep_outlasting(&mut kept, &finding, now);
+        if rule.details.keep_firing_for > 0 {
+            self.keep_firing(&mut kept, rule.details.keep_firing_for, finding.end);
+        }
+        self.keep_predecessors(&mut kept);
+
+        self.resolve_all_but(&kept, now);
+    }
+
+    /// Takes the breaches out of `finding`, gives them their alerts' labels, and drops those that missing data may explain.
+    fn take_breaches_with_data(&mut self, rule: &Rule, finding: &mut Finding) -> BTreeMap<Labels, Described> {
+        let mut breaches = rule.details.describe(take(&mut finding.evaluation.breaches), &mut self.notes);
+        self.continue_shortened(&mut breaches);
+
+        // PromQL repeats the last sample for minutes, which inside a hole must not count towards `for`.
+        let can_fire = finding.withstands_gaps && !(finding.was_missed && rule.hold > 0);
+        breaches.retain(|labels, _| can_fire || !finding.lacks_data(labels));
+        breaches
+    }
+
+    /// Finds the alert for each breach and receiver, and adds those that are new as pending.
+    fn assign_alerts<'b>(
+        &mut self,
+        rule: &Rule,
+        breaches: &'b BTreeMap<Labels, Described>,
+        finding: &Finding,
+    ) -> Vec<Assigned<'b>> {
+        let receivers = Vec::from_iter(self.route.receivers().cloned());
+        let copies = breaches.iter().flat_map(|breach| receivers.iter().map(move |to| (breach, to.clone())));
+
+        let mut assigned = Vec::new();
+        for ((labels, described), receiver) in copies {
+            let new = Tracked { receiver, ..Tracked::new(labels.clone(), &rule.title, &rule.severity, finding.end) };
+            let Some(mut alert) = self.alert_for(new, rule, &finding.incidents) else { continue };
+
+            // An existing entry may be the resolved alert of an earlier incident with the same labels, whose resolution
+            // the receiver has not accepted yet. So its course is overwritten.
+            let key = alert.key();
+            let course = alert.course.take();
+            self.alerts.entry(key.clone()).or_insert(alert).course = course;
+            assigned.push(Assigned { key, labels, described });
+        }
+        assigned
+    }
+
+    /// Updates the alert of each breach, and lets it fire once the breach has lasted for the rule's `for`.
+    fn start_or_continue(&mut self, rule: &Rule, assigned: &[Assigned<'_>], finding: &Finding, now: Micros) {
+        let end = finding.end;
         let compared = rule.with_own_threshold().unwrap_or_else(|| rule.clone());
         let threshold = (compared.comparison != Comparison::Any).then(|| compared.condition());
         let time_in_question = rule.time_in_question(finding.measure, end);
-        let caveat = finding.gap.map(|why| format!(" (partial result: {why})")).unwrap_or_default();
-        // The keys of the alerts that stay open. All other alerts are ended at the bottom of this function.
-        let mut kept = BTreeSet::new();
-        let receivers = Vec::from_iter(self.route.receivers().cloned());
-        let mut breaches = details.describe(evaluation.breaches, &mut self.notes);
-        self.continue_shortened(&mut breaches);
-        // An alert may stem from a sender unless one of its labels says otherwise.
-        let lacks_data = |labels: &Labels| {
-            lacking.iter().any(|sender| sender.iter().all(|(name, it)| labels.get(name).is_none_or(|own| own == it)))
-        };
-        // PromQL repeats the last sample for minutes, which inside a hole must not count towards `for`.
-        let can_fire = finding.withstands_gaps && !(was_missed && rule.hold > 0);
-        breaches.retain(|labels, _| can_fire || !lacks_data(labels));
-        let copies = breaches.iter().flat_map(|breach| receivers.iter().map(move |to| (breach, to.clone())));
-        // `pages` is true for the rule that alerts on incidents. Its rows are labelled with the suspected cause, and
-        // the next evaluation may blame another cause for the same fault. New labels would normally start a new alert,
-        // so for this rule `alert_for` looks for the fault's existing alert instead.
-        let pages = rule.pages();
-        self.notes.extend(remarks(rule, breaches.keys().next(), end));
-        for ((labels, &Described { value, ref annotations }), receiver) in copies {
-            let mut new = Tracked { receiver, ..Tracked::new(labels.clone(), &rule.title, &rule.severity, end) };
-            let incident = named(&incidents, labels);
-            if let Some(incident) = incident.filter(|_| pages) {
-                let Some(own) = self.alert_for(new, rule, incident, &incidents) else { continue };
-                new = own;
-            }
-            kept.insert(new.key());
-            let course = new.course.take();
-            let tracked = self.alerts.entry(new.key()).or_insert(new);
-            // Overwrite the incident's history (`course`). An existing entry may be the resolved alert of an earlier
-            // incident with the same labels, whose resolution the receiver has not accepted yet.
-            tracked.course = course;
-            if tracked.is_newer_than(end, now) {
-                continue;
-            }
-            // As in Prometheus, `for` goes on where it was, and does not count the time without data.
-            if tracked.absent_since.take().is_some() && tracked.alert.phase == Phase::Pending {
-                tracked.alert.since += end - tracked.seen_until;
-            }
-            tracked.seen_until = end;
-            // An incident's alert may keep the labels of an earlier result.
-            tracked.is_stale &= tracked.alert.labels != *labels;
-            let mut annotations = annotations.clone();
+        let caveat = finding.gap.as_ref().map(|why| format!(" (partial result: {why})")).unwrap_or_default();
+
+        for Assigned { key, labels, described } in assigned {
+            let Some(tracked) = self.alerts.get_mut(key).filter(|it| !it.is_newer_than(end, now)) else { continue };
+            tracked.extend_to(end);
+            tracked.is_stale &= tracked.alert.labels != **labels;
+
+            let incident = named(&finding.incidents, labels);
+            let mut annotations = described.annotations.clone();
             annotations.retain(|_, text| !text.is_empty());
             let summary = annotations.remove(SUMMARY);
-            let summary =
-                summary.unwrap_or_else(|| format!("{}: {}", rule.title, value_in_unit(rule, value, &self.unit)));
-            let alert = &mut tracked.alert;
-            alert.value = Some(value);
-            alert.summary = incident.map_or(summary, Incident::text) + &caveat;
+            let summary = summary
+                .unwrap_or_else(|| format!("{}: {}", rule.title, value_in_unit(rule, described.value, &self.unit)));
+            tracked.alert.value = Some(described.value);
+            tracked.alert.summary = incident.map_or(summary, Incident::text) + &caveat;
             tracked.context = Some(Context {
                 description: annotations.remove(DESCRIPTION).unwrap_or_default(),
                 threshold: threshold.clone(),
                 unit: self.unit.clone(),
-                range: time_in_question(alert.since),
+                range: time_in_question(tracked.alert.since),
                 runbook: annotations.remove(RUNBOOK),
                 annotations,
                 exception: None,
                 is_incident: incident.is_some(),
             });
-            // A resolved alert fires again at once. The receiver has not accepted the resolution yet, and may still see
-            // the alert as firing.
-            if alert.phase == Phase::Resolved || (alert.phase == Phase::Pending && end - alert.since >= rule.hold) {
+
+            if tracked.is_due_to_fire(rule.hold, end) {
                 tracked.found_late = Some(now);
                 tracked.fired.get_or_insert(end);
                 tracked.enter(Phase::Firing, now, &mut self.history);
             }
-            tracked.found_late.take_if(|_| !was_missed);
+            tracked.found_late.take_if(|_| !finding.was_missed);
         }
+    }
+
+    /// Keeps the alerts that may stem from a sender whose data is missing, and pauses the `for` of the pending ones.
+    fn keep_while_data_is_missing(&mut self, kept: &mut BTreeSet<String>, finding: &Finding) {
         for (key, tracked) in &mut self.alerts {
-            let is_held = !is_of_failure(key, tracked) && lacks_data(&tracked.alert.labels);
-            if is_held && kept.insert(key.clone()) && tracked.alert.phase == Phase::Pending && end > tracked.seen_until
-            {
-                tracked.absent_since.get_or_insert(end);
+            let is_held = !is_of_failure(key, tracked) && finding.lacks_data(&tracked.alert.labels);
+            let is_waiting = tracked.alert.phase == Phase::Pending && finding.end > tracked.seen_until;
+            if is_held && kept.insert(key.clone()) && is_waiting {
+                tracked.absent_since.get_or_insert(finding.end);
             }
         }
-        if pages && certainty == Certainty::Complete && lacking.is_empty() {
-            self.await_calm(&mut kept, &incidents, end);
+    }
+
+    /// Keeps the alerts that [outlast](Tracked::outlasts) the finding.
+    fn keep_outlasting(&self, kept: &mut BTreeSet<String>, finding: &Finding, now: Micros) {
+        for (key, tracked) in &self.alerts {
+            if !is_of_failure(key, tracked) && tracked.outlasts(finding.certainty, finding.end, now) {
+                kept.insert(key.clone());
+            }
         }
-        let lasting =
-            self.alerts.iter().filter(|(key, it)| !is_of_failure(key, it) && it.outlasts(certainty, end, now));
-        kept.extend(lasting.map(|(key, _)| key.clone()));
-        if details.keep_firing_for > 0 {
-            self.keep_firing(&mut kept, details.keep_firing_for, end);
-        }
-        self.keep_predecessors(&mut kept);
-        self.resolve_all_but(&kept, now);
     }
 
     /// Keeps an alert firing, by adding its key to `kept`, until its breach has been over for `length`. As in
@@ -199,6 +239,25 @@ fn is_of_failure(key: &str, tracked: &Tracked) -> bool {
 }
 
 impl Tracked {
+    /// Notes that the breach lasted until `end`. As in Prometheus, `for` goes on where it was, and does not count the
+    /// time without data.
+    fn extend_to(&mut self, end: Micros) {
+        if self.absent_since.take().is_some() && self.alert.phase == Phase::Pending {
+            self.alert.since += end - self.seen_until;
+        }
+        self.seen_until = end;
+    }
+
+    /// Returns true if a breach at `end` makes the alert fire. A resolved alert fires again at once: the receiver has
+    /// not accepted the resolution yet, and may still see the alert as firing.
+    fn is_due_to_fire(&self, hold: Micros, end: Micros) -> bool {
+        match self.alert.phase {
+            Phase::Pending => end - self.alert.since >= hold,
+            Phase::Firing => false,
+            Phase::Resolved => true,
+        }
+    }
+
     /// Returns true if the alert was seen in a later window than `end`. A time in the future is ignored, since it comes
     /// from a clock that has since been set back.
     fn is_newer_than(&self, end: Micros, now: Micros) -> bool {

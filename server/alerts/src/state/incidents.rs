@@ -14,6 +14,7 @@
 //! | 10 | all requests fail | a critical alert fires |
 //! | 11 | the last harm is seen | none |
 //! | 26 | no harm for 15 minutes | both alerts resolve |
+use super::findings::{Certainty, Finding};
 use super::{Phase, RuleState, Tracked};
 use crate::rule::instances::Labels;
 use crate::rule::{DEFAULT_SEVERITY, Rule};
@@ -188,13 +189,24 @@ impl Tracked {
 }
 
 impl RuleState {
+    /// Returns the alert that stands for a row, or `None` if the row should raise none. `new` has the row's labels.
+    ///
+    /// New labels normally start a new alert. But the rows of a rule that [pages](Rule::pages) are labelled with the
+    /// suspected cause, and the next evaluation may blame another cause for the same fault.
+    pub(super) fn alert_for(&mut self, new: Tracked, rule: &Rule, incidents: &[Incident]) -> Option<Tracked> {
+        match named(incidents, &new.alert.labels).filter(|_| rule.pages()) {
+            Some(incident) => self.alert_for_incident(new, rule, incident, incidents),
+            None => Some(new),
+        }
+    }
+
     /// Returns the alert that stands for `incident`, or `None` if the incident should not page. `new` is the alert that
     /// the incident would get if it had none.
     ///
     /// - If no open alert is about the incident's fault, the result is `new`, with the incident's severity.
     /// - If the fault has got clearly worse and has reached a higher severity, `new` takes over from the open alert.
     /// - Otherwise the result is the open alert, which is made due again if the fault has got clearly worse.
-    pub(super) fn alert_for(
+    fn alert_for_incident(
         &mut self,
         mut new: Tracked,
         rule: &Rule,
@@ -206,6 +218,7 @@ impl RuleState {
             it.is_leading() && it.receiver == new.receiver && it.title == new.title && is_its_fault
         });
         let open = candidates.max_by_key(|it| it.alert.labels == new.alert.labels);
+
         let Some(harm) = incident.harm else {
             // An earlier release raised an alert for any incident, even a harmless one. Such an alert lasts as long as
             // the incident.
@@ -214,11 +227,13 @@ impl RuleState {
         if rule.severity == DEFAULT_SEVERITY {
             new.severity = Some(harm.severity.name().to_owned());
         }
+
         let now = new.seen_until;
         let Some(open) = open else {
             new.course.insert(Course::new(incident, harm, now)).follow(incident);
             return harm.pages.then_some(new);
         };
+
         let has_other_label = new.severity() != open.severity();
         let course = open.course.get_or_insert_with(|| Course::new(incident, harm, now));
         course.follow(incident);
@@ -235,9 +250,14 @@ impl RuleState {
         Some(open.clone())
     }
 
-    /// Keeps an alert open, by adding its key to `kept`, if its fault last did harm less than [`CALM`] before the time
-    /// `end`. Also rewrites the summary of an ended fault in the past tense.
-    pub(super) fn await_calm(&mut self, kept: &mut BTreeSet<String>, incidents: &[Incident], end: Micros) {
+    /// Keeps an alert open, by adding its key to `kept`, if its fault last did harm less than [`CALM`] before the end
+    /// of a complete `finding`. Also rewrites the summary of an ended fault in the past tense.
+    pub(super) fn await_calm(&mut self, kept: &mut BTreeSet<String>, rule: &Rule, finding: &Finding) {
+        if !rule.pages() || finding.certainty != Certainty::Complete || !finding.lacking.is_empty() {
+            return;
+        }
+
+        let Finding { ref incidents, end, .. } = *finding;
         let receivers = Vec::from_iter(self.route.receivers().cloned());
         for (key, tracked) in &mut self.alerts {
             let is_current = tracked.title == self.title && receivers.contains(&tracked.receiver);
