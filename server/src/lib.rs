@@ -1,10 +1,9 @@
 //! The HTTP server, which combines the routes of `metlog-http` with the query APIs, alerts and the web UI.
 //!
-//! **Invariant.** Every route on an address that exposes data is behind [`access`].
+//! **Invariant.** Every route on an address that exposes data is behind [`metlog_http::access`].
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod alerts;
-mod compat;
 mod incidents;
 mod live;
 mod openapi;
@@ -13,7 +12,6 @@ mod routes;
 mod server;
 mod servers;
 
-pub use compat::*;
 pub use live::live_state;
 pub use openapi::openapi_document;
 pub use server::{HiddenRoute, Server};

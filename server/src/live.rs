@@ -4,7 +4,7 @@ use futures::stream::{self, BoxStream};
 use metlog_listener::config::Config;
 use metlog_listener::{Listener, LiveEvent};
 use metlog_model::status::SenderRow;
-use metlog_web::{Live, LiveRows, Rejected, Sender, Snapshot, Status};
+use metlog_web::{Live, LiveRows, Rejected, Snapshot};
 use std::sync::Arc;
 
 /// Returns the interface through which the web UI reads a listener's state and live rows.
@@ -21,10 +21,6 @@ struct LiveListener {
 }
 
 impl Live for LiveListener {
-    fn status(&self) -> Status {
-        Snapshot { ledger: self.listener.ledger(), ..self.snapshot() }.into()
-    }
-
     fn snapshot(&self) -> Snapshot {
         let health = self.listener.health();
         Snapshot {
@@ -39,10 +35,6 @@ impl Live for LiveListener {
             kernel_drops: self.listener.kernel_drops(),
             series: self.listener.series(),
         }
-    }
-
-    fn senders(&self) -> Vec<Sender> {
-        self.sender_rows().into_iter().map(Into::into).collect()
     }
 
     fn sender_rows(&self) -> Vec<SenderRow> {

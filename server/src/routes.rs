@@ -14,8 +14,9 @@ use metlog_model::merge_status::MergeStatus;
 use metlog_model::omitted_tags::OmittedTags;
 use metlog_model::warehouse_status::WarehouseStatus;
 use metlog_store::Store;
-use metlog_web::{Site, Watch};
+use metlog_web::Site;
 use std::sync::Arc;
+use tokio::sync::watch::Receiver;
 use tower_http::compression::predicate::SizeAbove;
 use tower_http::compression::{CompressionLayer, CompressionLevel};
 
@@ -37,8 +38,12 @@ pub fn router(
 ) -> Router {
     // On a host that cannot run queries, the live tail shows only local messages, and none from the other listeners.
     let peers = fleet.clone().filter(|_| site.pool.is_some());
-    let process =
-        Arc::new(Monitored { pool: site.pool.clone(), alerts: site.alerts.clone(), watch: Arc::clone(&site.watch) });
+    let process = Arc::new(Monitored {
+        pool: site.pool.clone(),
+        alerts: site.alerts.clone(),
+        warehouse_status: site.warehouse_status.clone(),
+        merge_status: site.merge_status.clone(),
+    });
     let mut api = metlog_http::router(listener, fleet, peers, process);
     api = api.merge(openapi::routes(openapi_document)).merge(alerts::routes(site.alerts.clone()));
     if let Some(warehouse) = warehouse {
@@ -53,7 +58,7 @@ pub fn router(
         api = api.merge(gate.guard(queries)).merge(crate::servers::routes(Arc::clone(pool)));
         api = api.layer(axum::middleware::from_fn(allow_on_request));
     }
-    let api = api.fallback(not_found).layer(axum::middleware::map_response(metlog_web::headers::of_api));
+    let api = api.fallback(not_found).layer(axum::middleware::map_response(metlog_read::headers::of_api));
     let results = site.pool.as_ref().map(|pool| pool.results().clone()).unwrap_or_default();
     let has_sql = site.pool.is_some();
     let pages = metlog_web::router(site);
@@ -73,12 +78,13 @@ fn prometheus_routes(pool: &Arc<Pool>) -> Router {
 struct Monitored {
     pool: Option<Arc<Pool>>,
     alerts: Option<Arc<Alerts>>,
-    watch: Arc<Watch>,
+    warehouse_status: Receiver<WarehouseStatus>,
+    merge_status: Receiver<MergeStatus>,
 }
 
 impl Process for Monitored {
     fn warehouse(&self) -> (WarehouseStatus, MergeStatus) {
-        (self.watch.warehouse().borrow().clone(), self.watch.merging())
+        (self.warehouse_status.borrow().clone(), self.merge_status.borrow().clone())
     }
 
     fn metrics_text(&self) -> Option<String> {

@@ -2,7 +2,7 @@
 use super::print;
 use crate::failure::Failure;
 use console::Term;
-use metlog_server::access::password::{PASSWORD_BYTES_MAX, hash};
+use metlog_http::access::password::{PASSWORD_BYTES_MAX, hash};
 use std::io::{IsTerminal, stdin};
 
 /// Reads a password (twice if interactive) and prints the line.

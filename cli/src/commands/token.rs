@@ -2,7 +2,7 @@
 use super::print;
 use crate::arguments::TokenOptions;
 use crate::failure::Failure;
-use metlog_server::access::token::{generate, hash, parse_time};
+use metlog_http::access::token::{generate, hash, parse_time};
 use toml::Value;
 
 /// Generates a token, and prints it with its configuration lines. The token itself is not stored anywhere.

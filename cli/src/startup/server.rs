@@ -6,9 +6,10 @@ use metlog_daemon::startup::ports;
 use metlog_daemon::startup::reload::Reloader;
 use metlog_engine::{Pool, PoolConfig, Spill, memory_within};
 use metlog_listener::Listener;
+use metlog_reports::saved::Library;
 use metlog_server::{HiddenRoute, Server};
 use metlog_store::Store;
-use metlog_web::{Library, Site};
+use metlog_web::Site;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -156,15 +157,16 @@ pub fn serve(
         alerts.follow_erasures(warehouse);
         alerts.watch_incidents(peers, move || Some(own.as_ref()?.upgrade()?.snapshot().ledger.received));
     }
-    let site = Site::new(pool, live, config.web.reports.clone(), config.sinks.parquet.place().to_owned());
+    let site = Site {
+        alerts,
+        warehouse_status: merging.warehouse,
+        merge_status: merging.progress,
+        has_only_logs: config.intake.reads_files_once,
+        ..Site::new(pool, live, config.web.reports.clone(), config.sinks.parquet.place().to_owned())
+    };
     let idle_after = config.listener.statsd_windows.idle_after;
     let graphite = metlog_graphite::Config { naming: config.sinks.naming.clone(), idle_after };
-    site.watch.follow_warehouse(merging.warehouse);
-    site.watch.follow_merging(merging.progress);
-    if config.intake.reads_files_once {
-        site.watch.offer_only_logs();
-    }
-    Ok(server.serve(listener, Site { alerts, ..site }, library, graphite))
+    Ok(server.serve(listener, site, library, graphite))
 }
 
 /// Returns a name that distinguishes this server from all others, even from a replica with the same

@@ -17,7 +17,7 @@ use std::time::Instant;
 /// body of the response.
 ///
 /// # Errors
-/// [`ErrorKind::Request`] for an expression that does not parse, `UNEVALUABLE` for one that cannot be
+/// [`ErrorKind::Request`] for an expression that does not parse, [`ErrorKind::Sql`] for one that cannot be
 /// evaluated, and the errors of storage and of the limits.
 pub(crate) fn respond(
     request: &Request,

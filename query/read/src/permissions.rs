@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What a user may do beyond reading.
+/// How much a user may read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
@@ -39,8 +39,8 @@ pub struct Permissions {
     role: Role,
     /// `None` means all loggers.
     loggers: Option<BTreeSet<String>>,
-    /// Whether the user may save reports and dashboards. This is not a [`Role`], because a new variant would break the
-    /// programs that use this library and match on all roles.
+    /// Whether the user may save reports and dashboards. This is independent of the [`Role`], since an admin can be
+    /// [read-only](Permissions::read_only) too.
     #[serde(default)]
     can_edit: bool,
     /// The rules for services of the server that the user is asking, if that is not this process.

@@ -227,11 +227,11 @@ mod tests {
         let other_server = library();
         assert_eq!(count_after(&saved, Duration::ZERO).await, 0);
 
-        other_server.create(Kind::Report, "first", RULE, &ann).await.unwrap();
+        other_server.create(Kind::Report, "first", RULE, None, &ann).await.unwrap();
         assert_eq!(count_after(&saved, REMOTE_INTERVAL).await, 0);
         assert_eq!(count_after(&saved, REMOTE_INTERVAL_WITHOUT_RULES).await, 1);
 
-        other_server.create(Kind::Report, "second", RULE, &ann).await.unwrap();
+        other_server.create(Kind::Report, "second", RULE, None, &ann).await.unwrap();
         assert_eq!(count_after(&saved, Duration::ZERO).await, 1);
         assert_eq!(count_after(&saved, REMOTE_INTERVAL).await, 2);
     }

@@ -124,14 +124,6 @@ impl Fleet {
         Box::pin(self.survey(|_| true))
     }
 
-    /// Like [`Fleet::shared_paths`] without `is_for_all`, but returns only the descriptions of the problems.
-    ///
-    /// # Errors
-    /// If the listener of this process cannot report.
-    pub fn overwriting(&self) -> BoxFuture<'_, Result<Vec<String>, ArrowError>> {
-        Box::pin(async { Ok(self.shared_paths(false).await?.problems) })
-    }
-
     /// Finds listeners that send metrics under the same names to one carbon, and so overwrite each other's points.
     ///
     /// With `is_for_all`, or if this process has no listener, reports the problems of all listeners. Otherwise reports

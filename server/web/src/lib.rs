@@ -10,7 +10,6 @@
 
 mod assets;
 pub mod cell;
-mod compat;
 mod live;
 pub mod part;
 mod partial;
@@ -26,8 +25,6 @@ mod vendored;
 mod view;
 mod watch;
 
-pub use compat::*;
-pub use live::compat::{Journal, Ledger, Sender, Sink, Status};
 pub use live::{Live, LiveRows, Rejected, Snapshot};
 pub use query::{ResultSet, ViewError};
 pub use request::{RequestContext, Session};
@@ -37,6 +34,7 @@ pub use view::page::Page;
 pub use watch::{Sample, Watch};
 
 use axum::Router;
+use metlog_read::headers;
 
 /// Returns all routes of the web UI, to merge into the server's router.
 pub fn router(site: Site) -> Router {

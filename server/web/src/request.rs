@@ -290,11 +290,6 @@ impl RequestContext {
         };
         Ok(ResultSet { schema, batches, partial })
     }
-
-    /// The former name of [`RequestContext::query`].
-    pub async fn ask(&self, sql: &str) -> Result<ResultSet, ViewError> {
-        self.query(sql).await
-    }
 }
 
 /// Builds a URL, omitting parameters without a value.

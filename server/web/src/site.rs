@@ -3,8 +3,11 @@ use crate::live::Live;
 use crate::watch::Watch;
 use metlog_alerts::Alerts;
 use metlog_engine::Pool;
+use metlog_model::merge_status::MergeStatus;
+use metlog_model::warehouse_status::WarehouseStatus;
 use std::path::PathBuf;
 use std::sync::Arc;
+use tokio::sync::watch::{Receiver, channel};
 
 /// The page's data sources. Clones share the same state.
 #[derive(Clone)]
@@ -22,6 +25,13 @@ pub struct Site {
     pub warehouse: String,
     /// The alert rules and their state, or `None` if this server does not evaluate rules.
     pub alerts: Option<Arc<Alerts>>,
+    /// What the compactor, which merges stored files, found when it last examined the warehouse.
+    pub warehouse_status: Receiver<WarehouseStatus>,
+    /// The progress of merging.
+    pub merge_status: Receiver<MergeStatus>,
+    /// True for a server that only shows some log files. Its navigation has only Logs, but the other views can still be
+    /// reached by their URLs.
+    pub has_only_logs: bool,
 }
 
 impl Site {
@@ -34,7 +44,17 @@ impl Site {
         warehouse: String,
     ) -> Site {
         let watch = live.as_ref().map(Watch::start).unwrap_or_default();
-        Site { pool, live, watch, reports, warehouse, alerts: None }
+        Site {
+            pool,
+            live,
+            watch,
+            reports,
+            warehouse,
+            alerts: None,
+            warehouse_status: channel(WarehouseStatus::default()).1,
+            merge_status: channel(MergeStatus::default()).1,
+            has_only_logs: false,
+        }
     }
 
     /// Returns true if live rows are available, from this process's listener or from the warehouse's other listeners.

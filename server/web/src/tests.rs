@@ -1,28 +1,29 @@
 //! Tests the UI over a fake listener: what everyone sees, what is hidden from restricted users, and what an empty
 //! installation shows. Tests that need SQL run in a browser; see `tests/page`.
-use crate::{Ledger, Live, LiveRows, Rejected, Sender, Sink, Site, Status, router};
+use crate::{Live, LiveRows, Rejected, Site, Snapshot, router};
 use axum::Extension;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode};
 use futures::stream::{self, BoxStream, StreamExt};
 use metlog_engine::Permissions;
+use metlog_model::status::{Ledger, SenderRow, SinkRow};
 use std::sync::Arc;
 use tower::ServiceExt;
 
 /// A listener with a fixed state.
-struct Fake(Status);
+struct Fake(Snapshot);
 
 impl Live for Fake {
-    fn status(&self) -> Status {
+    fn snapshot(&self) -> Snapshot {
         self.0.clone()
     }
 
-    fn senders(&self) -> Vec<Sender> {
-        let of = |logger: &str| Sender {
-            logger: logger.to_owned(),
-            hostname: format!("host-of-{logger}"),
+    fn sender_rows(&self) -> Vec<SenderRow> {
+        let of = |logger: &str| SenderRow {
+            logger: logger.into(),
+            hostname: format!("host-of-{logger}").into(),
             lost: 3,
-            ..Sender::default()
+            ..SenderRow::default()
         };
         vec![of("sync"), of("browserid")]
     }
@@ -36,20 +37,21 @@ impl Live for Fake {
     }
 }
 
-fn busy() -> Status {
+fn busy() -> Snapshot {
     let ledger = Ledger {
         received: 1_234_567,
         stored: 1_234_000,
         held: 560,
-        rejected: [("not_json".to_owned(), 7)].into(),
+        rejected: 7,
+        rejected_by_reason: [("not_json".to_owned(), 7)].into(),
         ..Ledger::default()
     };
-    let sinks = vec![Sink { name: "parquet".to_owned(), ..Sink::default() }];
-    Status { ok: true, ledger, sinks, ..Status::default() }
+    let sinks = vec![SinkRow { sink: "parquet".to_owned(), ..SinkRow::default() }];
+    Snapshot { ok: true, ledger, sinks, ..Snapshot::default() }
 }
 
 /// Requests `path` as a user, and returns the status, the content security policy and the body.
-async fn get(status: Status, rights: Option<Permissions>, path: &str) -> (StatusCode, String, String) {
+async fn get(status: Snapshot, rights: Option<Permissions>, path: &str) -> (StatusCode, String, String) {
     let live = Arc::new(Fake(status)) as Arc<dyn Live>;
     let site = Site::new(None, Some(live), None, "file:///warehouse".to_owned());
     let router = router(site);
@@ -67,7 +69,7 @@ async fn get(status: Status, rights: Option<Permissions>, path: &str) -> (Status
 #[tokio::test]
 async fn the_overview_says_where_every_message_is() {
     let (status, policy, page) = get(busy(), Some(Permissions::everything()), "/").await;
-    assert_eq!((status, policy.as_str()), (StatusCode::OK, crate::headers::PAGE_POLICY));
+    assert_eq!((status, policy.as_str()), (StatusCode::OK, metlog_read::headers::PAGE_POLICY));
     for text in ["Good", "1,234,567", "1,234,560", "1,234,000", "560", "parquet", "host-of-browserid"] {
         assert!(page.contains(text), "{text}: {page}");
     }
@@ -81,7 +83,7 @@ async fn an_empty_installation_shows_commands_for_its_addresses() {
     let addresses = [("metlog", "127.0.0.1:5565"), ("statsd", "127.0.0.1:8125")];
     let addresses = addresses.map(|(name, address)| (name.to_owned(), address.to_owned())).into();
     let (_, _, page) =
-        get(Status { ok: true, addresses, ..Status::default() }, Some(Permissions::everything()), "/").await;
+        get(Snapshot { ok: true, addresses, ..Snapshot::default() }, Some(Permissions::everything()), "/").await;
     for text in ["metlog send --to 127.0.0.1:5565", "&gt; /dev/udp/127.0.0.1/8125", "metlog::init", "metlog replay"] {
         assert!(page.contains(text), "{text}: {page}");
     }
@@ -135,6 +137,9 @@ async fn assets_are_compressed_and_kept() {
     assert!(packed.headers()["cache-control"].to_str().unwrap().contains("immutable"));
     let plain = router().oneshot(ask("identity")).await.unwrap();
     assert!(plain.headers().get("content-encoding").is_none());
+    let refused = router().oneshot(ask("gzip;q=0")).await.unwrap();
+    assert!(refused.headers().get("content-encoding").is_none());
+    assert_eq!(refused.headers()["vary"], "accept-encoding");
     let missing =
         router().oneshot(Request::get("/assets/0/..%2fCargo.toml").body(Body::empty()).unwrap()).await.unwrap();
     assert_eq!(missing.status(), StatusCode::NOT_FOUND);

@@ -1,15 +1,12 @@
 //! Samples the state of the listener, and keeps the last hour: when each problem began, and how the counts changed.
 //!
-//! The history lives only in this process, so a freshly started server has none. [`Watch`] also holds other state that
-//! all pages share: the status of the warehouse, and whether a mesh is reporting.
-use crate::live::{Live, Snapshot, compat};
-use metlog_model::merge_status::MergeStatus;
-use metlog_model::warehouse_status::WarehouseStatus;
+//! The history lives only in this process, so a freshly started server has none. [`Watch`] also remembers whether a
+//! mesh is reporting.
+use crate::live::{Live, Snapshot};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::sync::watch::{Receiver, channel};
 
 /// How often the state is sampled.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
@@ -49,8 +46,6 @@ struct Seen {
     last_loss: Option<i64>,
     /// True if probers have reported recently.
     has_mesh: bool,
-    /// True after [`Watch::offer_only_logs`].
-    has_only_logs: bool,
     /// When the last check for probers began.
     mesh_asked_at: Option<i64>,
     /// When a check last found that no prober has reported.
@@ -61,10 +56,6 @@ struct Seen {
 #[derive(Debug, Default)]
 pub struct Watch {
     seen: Mutex<Seen>,
-    /// Receives the warehouse's status. This and `merging` would fit better in `Site`, the web server's settings. But
-    /// other programs build `Site` with a struct literal, so a new field there would break them.
-    warehouse: OnceLock<Receiver<WarehouseStatus>>,
-    merging: OnceLock<Receiver<MergeStatus>>,
 }
 
 impl Watch {
@@ -72,46 +63,11 @@ impl Watch {
     /// runtime.
     pub fn start(live: &Arc<dyn Live>) -> Arc<Watch> {
         let watch = Arc::new(Watch::default());
-        tokio::spawn(look_again_and_again(Arc::downgrade(&watch), Arc::downgrade(live)));
+        tokio::spawn(sample_periodically(Arc::downgrade(&watch), Arc::downgrade(live)));
         watch
     }
 
-    /// Sets the source of [`Watch::warehouse`]. Only the first call has an effect.
-    pub fn follow_warehouse(&self, status: Receiver<WarehouseStatus>) {
-        self.warehouse.get_or_init(|| status);
-    }
-
-    /// Returns a receiver of what the compactor, which merges stored files, found when it last examined the warehouse.
-    /// The status is empty if no source is set.
-    pub fn warehouse(&self) -> Receiver<WarehouseStatus> {
-        self.warehouse.get().cloned().unwrap_or_else(|| channel(WarehouseStatus::default()).1)
-    }
-
-    /// Sets the source of [`Watch::merging`]. Only the first call has an effect.
-    pub fn follow_merging(&self, status: Receiver<MergeStatus>) {
-        self.merging.get_or_init(|| status);
-    }
-
-    /// Returns the progress of merging, which is empty if no source is set.
-    pub fn merging(&self) -> MergeStatus {
-        self.merging.get().map(|status| status.borrow().clone()).unwrap_or_default()
-    }
-
-    /// Reduces the navigation to Logs, for a server that only shows some log files. The other views can still be
-    /// reached by their URLs.
-    pub fn offer_only_logs(&self) {
-        self.seen.lock().has_only_logs = true;
-    }
-
-    pub(crate) fn has_only_logs(&self) -> bool {
-        self.seen.lock().has_only_logs
-    }
-
     /// Adds a sample of the listener's `status`, taken at `now`, in µs since 1970 UTC.
-    pub fn note(&self, status: &compat::Status, now: i64) {
-        self.record(&status.clone().into(), now);
-    }
-
     pub(crate) fn record(&self, status: &Snapshot, now: i64) {
         let mut seen = self.seen.lock();
         let keys: Vec<String> = status.problems.iter().map(|problem| key(problem)).collect();
@@ -180,13 +136,13 @@ impl Watch {
 }
 
 /// Takes a sample every [`SAMPLE_INTERVAL`], until the watch or the listener is dropped.
-async fn look_again_and_again(watch: Weak<Watch>, live: Weak<dyn Live>) {
+async fn sample_periodically(watch: Weak<Watch>, live: Weak<dyn Live>) {
     loop {
         let (Some(watch), Some(live)) = (watch.upgrade(), live.upgrade()) else { return };
         // Taking a snapshot blocks on the pipeline's locks, so keep it off the threads that serve connections.
-        let looked =
+        let sampled =
             tokio::task::spawn_blocking(move || watch.record(&live.snapshot(), chrono::Utc::now().timestamp_micros()));
-        if let Err(error) = looked.await {
+        if let Err(error) = sampled.await {
             tracing::error!(%error, "cannot read the server's state");
         }
         tokio::time::sleep(SAMPLE_INTERVAL).await;

@@ -39,7 +39,10 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("reports", "model runtime document store read engine promql incidents"),
     ("alerts", "model runtime document store read engine promql incidents reports"),
     ("web", "model read engine api traces promql incidents reports alerts"),
-    ("server", "model runtime store listener engine api graphite traces promql fleet http incidents reports alerts web"),
+    (
+        "server",
+        "model runtime store listener read engine api graphite traces promql fleet http incidents reports alerts web",
+    ),
     ("mesh", "metlog runtime"),
     (
         "daemon",

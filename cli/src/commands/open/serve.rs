@@ -65,7 +65,7 @@ pub fn run(options: &OpenOptions) -> Result<(), Failure> {
     let address = server.addresses().first().copied().unwrap_or(options.http);
     let session = Session::start(config, &runtime)?;
     let listener = session.listener.clone();
-    let rows = Arc::new(Rows { hot: metlog_server::hot_rows(&listener), listener, read: SetOnce::new() });
+    let rows = Arc::new(Rows { hot: metlog_http::hot_rows(&listener), listener, read: SetOnce::new() });
     let awaited = Arc::clone(&rows);
     server.ports().hold_queries_until(async move {
         awaited.read.wait().await;

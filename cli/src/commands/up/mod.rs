@@ -58,7 +58,7 @@ fn serve_until_stopped(
         let Started { config, listener, warehouse, fleet, reloader } = started;
         let server = server.with_fleet(fleet.clone());
         let directory = warehouse.folder.clone();
-        let hot = metlog_server::hot_rows(listener);
+        let hot = metlog_http::hot_rows(listener);
         let pool = has_sql.then(|| query_worker::pool(config, directory, Some(hot), fleet, None)).transpose()?;
         if let Some(pool) = &pool {
             query_worker::follow_credentials(pool, config, reloader)?;

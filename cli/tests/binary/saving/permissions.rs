@@ -1,7 +1,7 @@
 //! Tests who is allowed to save, and what saved reports and alerts show to whom.
 use super::{NEW, User, assert_shows};
 use crate::running::{Running, until};
-use metlog_server::access::token::hash;
+use metlog_http::access::token::hash;
 
 const REPORT: [(&str, &str); 2] = [("title", "T"), ("sql", "select 1")];
 const SECRET: &str = "hunter2";

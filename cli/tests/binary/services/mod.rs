@@ -210,8 +210,8 @@ fn list_finds_loggers_span_services_tags_and_prefixes() {
     let short = quantile(100);
     let long = quantile(9_000);
     assert!((short - 100.0).abs() <= 1.0 && (long - 9_000.0).abs() <= 90.0);
-    let short = metlog_web::number::rounded(short);
-    let long = metlog_web::number::grouped(long.round() as u64);
+    let short = metlog_reports::number::rounded(short);
+    let long = metlog_reports::number::grouped(long.round() as u64);
     let (services, prefixes) = card(&list, "all-services").split_once("These metrics name no service").unwrap();
     assert_eq!(
         rows(services),

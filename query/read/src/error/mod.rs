@@ -20,7 +20,7 @@ use std::time::Duration;
 /// The class of a query's error, which tells the caller what to do about it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ErrorKind {
-    /// The SQL is wrong, or fails on the values that it computes with.
+    /// The query, in SQL or PromQL, is wrong, or fails on the values that it computes with.
     Sql,
     /// The statement would change or open something, and queries are read-only.
     ReadOnly,

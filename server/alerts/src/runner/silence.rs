@@ -242,7 +242,7 @@ impl Alerts {
         let all = library.list(Kind::Silence).await?.into_iter().filter_map(SavedSilence::from_item);
         let expired: Vec<Item> = all.filter(|it| it.silence.until <= now).take(DELETES_MAX).map(|it| it.item).collect();
         for item in expired {
-            library.change(Kind::Silence, &item.name, item.version, None, &Permissions::everything()).await?;
+            library.change(Kind::Silence, &item.name, item.version, None, None, &Permissions::everything()).await?;
         }
         let mut copy = None;
         // An Alertmanager needs a copy, or it would keep sending reminders for the alerts that it already has.
@@ -278,7 +278,7 @@ impl Alerts {
         let record = Record { silence, copy, scope };
         let text = toml::to_string(&record).map_err(|error| SilenceError::Invalid(error.to_string()))?;
         let origin = Origin { author: by.user().map(str::to_owned), owner: None, loggers: by.loggers().cloned() };
-        if let Err(error) = library.create_from(Kind::Silence, "silence", &text, &origin, by).await {
+        if let Err(error) = library.create(Kind::Silence, "silence", &text, Some(&origin), by).await {
             self.end_copy(record.copy.as_ref()).await;
             return Err(error.into());
         }
@@ -296,7 +296,7 @@ impl Alerts {
         }
         let found = self.silences_for(by, now).await.0.into_iter().find(|it| it.item.name == name);
         let SavedSilence { item, copy, .. } = found.ok_or(SilenceError::NotFound)?;
-        self.library().change(Kind::Silence, name, item.version, None, &Permissions::everything()).await?;
+        self.library().change(Kind::Silence, name, item.version, None, None, &Permissions::everything()).await?;
         Ok(self.end_copy(copy.as_ref()).await)
     }
 

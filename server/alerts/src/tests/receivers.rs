@@ -111,7 +111,7 @@ async fn failing_receiver_is_named_and_holds_up_no_other() {
     let library = library();
     let server = Server::webhooks(&library).await;
     server.route_to("team");
-    library.create(Kind::Report, "t", RULE, &ROOT).await.unwrap();
+    library.create(Kind::Report, "t", RULE, None, &ROOT).await.unwrap();
     server.team.status.store(503, Ordering::SeqCst);
     assert_eq!(server.step(0, &["a"]).await, ["default firing: a firing"]);
     assert_eq!(server.alerts.webhook_error().unwrap(), "team: it returned 503 Service Unavailable");
@@ -186,7 +186,7 @@ async fn restricted_users_reach_only_the_silences_of_their_rules() {
     let ann = editor("ann", "sync");
     let bob = editor("bob", "push");
     let server = Server::webhooks(&library).await;
-    let own = library.create(Kind::Report, "t", RULE, &ann).await.unwrap();
+    let own = library.create(Kind::Report, "t", RULE, None, &ann).await.unwrap();
     server.route_to("team");
     server.run(0, &[]).await;
     let alerts = &server.alerts;

@@ -36,9 +36,9 @@ async fn saved_rule_notifies_the_webhook_within_its_authors_loggers() {
     let receiver = Receiver::new().await;
     let library = Library::new(Arc::new(InMemory::new()), "warehouse".into(), None);
     let alerts = start(folder.path(), &receiver, &library);
-    let name = library.create(Kind::Report, "t", RULE, &ann()).await.unwrap();
+    let name = library.create(Kind::Report, "t", RULE, None, &ann()).await.unwrap();
     assert_eq!(step(&alerts, &receiver, 0).await, ["firing: sync firing"]);
-    library.change(Kind::Report, &name, 1, None, &ann()).await.unwrap();
+    library.change(Kind::Report, &name, 1, None, None, &ann()).await.unwrap();
     assert_eq!(step(&alerts, &receiver, 1).await, ["resolved: sync resolved"]);
 }
 
@@ -48,8 +48,9 @@ async fn damaged_report_raises_an_alert_only_if_it_was_a_rule() {
     let receiver = Receiver::new().await;
     let store = Arc::new(InMemory::new());
     let library = Library::new(store.clone(), "warehouse".into(), None);
-    let rule = library.create(Kind::Report, "rule", RULE, &ann()).await.unwrap();
-    let plain = library.create(Kind::Report, "plain", "title = \"T\"\nsql = \"select 1\"\n", &ann()).await.unwrap();
+    let rule = library.create(Kind::Report, "rule", RULE, None, &ann()).await.unwrap();
+    let plain =
+        library.create(Kind::Report, "plain", "title = \"T\"\nsql = \"select 1\"\n", None, &ann()).await.unwrap();
     assert_eq!(step(&start(folder.path(), &receiver, &library), &receiver, 0).await, ["firing: sync firing"]);
     for name in [&rule, &plain] {
         let path = object_store::path::Path::from(format!("warehouse/saved/reports/{name}.2.toml"));
@@ -66,7 +67,7 @@ async fn saved_rule_runs_after_a_restart_while_the_folder_cannot_be_listed() {
     let folder = tempfile::tempdir().unwrap();
     let receiver = Receiver::new().await;
     let library = Library::new(Arc::new(InMemory::new()), "warehouse".into(), None);
-    let name = library.create(Kind::Report, "t", RULE, &ann()).await.unwrap();
+    let name = library.create(Kind::Report, "t", RULE, None, &ann()).await.unwrap();
     let reports = folder.path().join("reports");
     std::fs::create_dir(&reports).unwrap();
     std::fs::write(reports.join("file.toml"), RULE).unwrap();
@@ -89,7 +90,7 @@ async fn author_sees_nothing_of_a_file_that_overrode_their_rule() {
     let folder = tempfile::tempdir().unwrap();
     let receiver = Receiver::new().await;
     let library = Library::new(Arc::new(InMemory::new()), "warehouse".into(), None);
-    let name = library.create(Kind::Report, "t", RULE, &ann()).await.unwrap();
+    let name = library.create(Kind::Report, "t", RULE, None, &ann()).await.unwrap();
     let for_ann = |alerts: &Alerts| format!("{:?}", alerts.snapshot_for(&ann()));
     let alerts = start(folder.path(), &receiver, &library);
     step(&alerts, &receiver, 0).await;

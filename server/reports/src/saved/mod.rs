@@ -211,22 +211,18 @@ impl Library {
         versions.create(kind, name, item.version.saturating_add(2), Some(origin.file(text)?)).await
     }
 
-    /// Saves a new item that belongs to the user or the user's groups, and returns its name.
+    /// Saves a new item, and returns its name. `origin` comes from [`Library::next_origin`]. Without one, the item
+    /// belongs to the user or the user's groups.
     #[boxed]
-    pub async fn create(&self, kind: Kind, title: &str, text: &str, by: &Permissions) -> Result<String, Error> {
-        self.create_from(kind, title, text, &self.next_origin(None, None, by)?, by).await
-    }
-
-    /// Like [`Library::create`], with an origin from [`Library::next_origin`].
-    #[boxed]
-    pub async fn create_from(
+    pub async fn create(
         &self,
         kind: Kind,
         title: &str,
         text: &str,
-        origin: &Origin,
+        origin: Option<&Origin>,
         by: &Permissions,
     ) -> Result<String, Error> {
+        let origin = origin.cloned().map_or_else(|| self.next_origin(None, None, by), Ok)?;
         let versions = self.writable(by)?;
         if self.list(kind).await?.len() >= ITEMS_MAX {
             return Err(Error::TooMany);
@@ -239,22 +235,9 @@ impl Library {
     }
 
     /// Replaces the text of version `base`, or deletes the item if `text` is `None`. Fails if `base` is no longer
-    /// current.
+    /// current. `owner` is the ID of the item's next owner, if the user has chosen one.
     #[boxed]
     pub async fn change(
-        &self,
-        kind: Kind,
-        name: &str,
-        base: u64,
-        text: Option<&str>,
-        by: &Permissions,
-    ) -> Result<(), Error> {
-        self.change_with_owner(kind, name, base, text, None, by).await
-    }
-
-    /// Like [`Library::change`]. `owner` is the ID of the item's next owner, if the user has chosen one.
-    #[boxed]
-    pub async fn change_with_owner(
         &self,
         kind: Kind,
         name: &str,

@@ -31,15 +31,15 @@ async fn second_server_sees_each_change() {
     let directory = tempfile::tempdir().unwrap();
     let one = open(&directory);
     let two = open(&directory);
-    let name = one.create(Kind::Report, "../Slow <pages>!", "a", &ROOT).await.unwrap();
+    let name = one.create(Kind::Report, "../Slow <pages>!", "a", None, &ROOT).await.unwrap();
     assert!(name.starts_with("slow-pages-"), "{name}");
     assert_eq!(current(&two, &name).await.text.unwrap(), "a");
     assert_eq!(two.list(Kind::Dashboard).await.unwrap(), []);
-    one.change(Kind::Report, &name, 1, Some("b"), &ROOT).await.unwrap();
+    one.change(Kind::Report, &name, 1, Some("b"), None, &ROOT).await.unwrap();
     assert_eq!(current(&two, &name).await.text.unwrap(), "b");
-    one.change(Kind::Report, &name, 2, None, &ROOT).await.unwrap();
+    one.change(Kind::Report, &name, 2, None, None, &ROOT).await.unwrap();
     assert_eq!(two.list(Kind::Report).await.unwrap(), []);
-    assert_eq!(two.change(Kind::Report, &name, 2, Some("c"), &ROOT).await, Err(Error::Deleted));
+    assert_eq!(two.change(Kind::Report, &name, 2, Some("c"), None, &ROOT).await, Err(Error::Deleted));
 }
 
 #[tokio::test]
@@ -47,11 +47,11 @@ async fn earlier_versions_are_read_and_a_deletion_is_undone() {
     let directory = tempfile::tempdir().unwrap();
     let library = open(&directory);
     let ann = editor("ann", &["sync"]);
-    let name = library.create(Kind::Report, "t", "first", &ann).await.unwrap();
-    library.change(Kind::Report, &name, 1, Some("second"), &ann).await.unwrap();
+    let name = library.create(Kind::Report, "t", "first", None, &ann).await.unwrap();
+    library.change(Kind::Report, &name, 1, Some("second"), None, &ann).await.unwrap();
     assert_eq!(library.version(Kind::Report, &name, 1).await.unwrap().unwrap().text.unwrap(), "first");
     assert_eq!(library.restore(Kind::Report, &name, &ann).await, Ok(false));
-    library.change(Kind::Report, &name, 2, None, &ann).await.unwrap();
+    library.change(Kind::Report, &name, 2, None, None, &ann).await.unwrap();
     assert_eq!(library.restore(Kind::Report, &name, &editor("bob", &["web"])).await, Err(Error::OtherLoggers));
     assert_eq!(library.restore(Kind::Report, &name, &ROOT).await, Ok(true));
     let restored = current(&library, &name).await;
@@ -63,9 +63,10 @@ async fn earlier_versions_are_read_and_a_deletion_is_undone() {
 #[tokio::test]
 async fn one_of_many_concurrent_edits_wins() {
     let directory = tempfile::tempdir().unwrap();
-    let name = open(&directory).create(Kind::Report, "t", "first", &ROOT).await.unwrap();
-    let edit =
-        async |number: usize| open(&directory).change(Kind::Report, &name, 1, Some(&number.to_string()), &ROOT).await;
+    let name = open(&directory).create(Kind::Report, "t", "first", None, &ROOT).await.unwrap();
+    let edit = async |number: usize| {
+        open(&directory).change(Kind::Report, &name, 1, Some(&number.to_string()), None, &ROOT).await
+    };
     let outcomes = futures::future::join_all((0..8).map(edit)).await;
     let saved = current(&open(&directory), &name).await;
     for (number, outcome) in outcomes.into_iter().enumerate() {
@@ -79,13 +80,13 @@ async fn one_of_many_concurrent_edits_wins() {
 async fn stale_edit_conflicts_after_its_successor_is_pruned() {
     let directory = tempfile::tempdir().unwrap();
     let library = open(&directory);
-    let name = library.create(Kind::Report, "t", "0", &ROOT).await.unwrap();
+    let name = library.create(Kind::Report, "t", "0", None, &ROOT).await.unwrap();
     for version in 1..VERSIONS_KEPT as u64 + 3 {
-        library.change(Kind::Report, &name, version, Some(&version.to_string()), &ROOT).await.unwrap();
+        library.change(Kind::Report, &name, version, Some(&version.to_string()), None, &ROOT).await.unwrap();
     }
     assert_eq!(files(&directory).len(), VERSIONS_KEPT);
     for text in [Some("stale"), None] {
-        assert!(matches!(library.change(Kind::Report, &name, 1, text, &ROOT).await, Err(Error::Changed(_))));
+        assert!(matches!(library.change(Kind::Report, &name, 1, text, None, &ROOT).await, Err(Error::Changed(_))));
     }
 }
 
@@ -93,21 +94,21 @@ async fn stale_edit_conflicts_after_its_successor_is_pruned() {
 async fn deleted_items_are_pruned_after_a_day() {
     let directory = tempfile::tempdir().unwrap();
     let library = open(&directory);
-    let name = library.create(Kind::Report, "gone", "a", &ROOT).await.unwrap();
-    library.change(Kind::Report, &name, 1, None, &ROOT).await.unwrap();
-    library.create(Kind::Report, "old", "a", &ROOT).await.unwrap();
+    let name = library.create(Kind::Report, "gone", "a", None, &ROOT).await.unwrap();
+    library.change(Kind::Report, &name, 1, None, None, &ROOT).await.unwrap();
+    library.create(Kind::Report, "old", "a", None, &ROOT).await.unwrap();
     assert_eq!(files(&directory).len(), 3);
     for file in files(&directory) {
         std::fs::File::open(file).unwrap().set_modified(SystemTime::now() - Duration::from_secs(90_000)).unwrap();
     }
-    library.create(Kind::Report, "new", "a", &ROOT).await.unwrap();
+    library.create(Kind::Report, "new", "a", None, &ROOT).await.unwrap();
     assert_eq!((files(&directory).len(), library.list(Kind::Report).await.unwrap().len()), (2, 2));
 }
 
 #[tokio::test]
 async fn editors_change_only_items_within_their_loggers() {
     let library = Library::new(Arc::new(InMemory::new()), Path::from("prefix"), None);
-    let create = async |by: &Permissions| library.create(Kind::Report, "t", "a", by).await;
+    let create = async |by: &Permissions| library.create(Kind::Report, "t", "a", None, by).await;
     assert_eq!(create(&Permissions::reader("jo", None)).await, Err(Error::NotAnEditor));
     let of_sync = create(&editor("ann", &["sync"])).await.unwrap();
     let of_all = create(&ROOT).await.unwrap();
@@ -119,9 +120,9 @@ async fn editors_change_only_items_within_their_loggers() {
         (&of_sync, Permissions::admin("root"), Ok(())),
     ] {
         let version = current(&library, name).await.version;
-        assert_eq!(library.change(Kind::Report, name, version, Some("b"), &by).await, expected, "{by:?}");
+        assert_eq!(library.change(Kind::Report, name, version, Some("b"), None, &by).await, expected, "{by:?}");
         if expected.is_err() {
-            assert_eq!(library.change(Kind::Report, name, version, None, &by).await, expected, "{by:?}");
+            assert_eq!(library.change(Kind::Report, name, version, None, None, &by).await, expected, "{by:?}");
         }
     }
     let expected = Origin { author: Some("root".to_owned()), owner: None, loggers: Some(["sync".to_owned()].into()) };
@@ -132,15 +133,18 @@ async fn editors_change_only_items_within_their_loggers() {
 async fn damaged_file_affects_only_itself_and_can_be_replaced() {
     let directory = tempfile::tempdir().unwrap();
     let library = open(&directory);
-    library.create(Kind::Report, "good", "a", &ROOT).await.unwrap();
+    library.create(Kind::Report, "good", "a", None, &ROOT).await.unwrap();
     let large = vec![b'#'; 1 << 20];
     for (file, bytes) in [("a.1.toml", &b"\xff"[..]), ("b.3.toml", b""), ("c.1.toml", &large), ("notes.txt", b"x")] {
         std::fs::write(directory.path().join("saved/reports").join(file), bytes).unwrap();
     }
     let texts: Vec<_> = library.list(Kind::Report).await.unwrap().into_iter().map(|item| item.text).collect();
     assert_eq!(texts, [Err(Damage::NotText), Err(Damage::Header), Err(Damage::TooLarge), Ok("a".to_owned())]);
-    assert_eq!(library.change(Kind::Report, "b", 3, None, &editor("ann", &["sync"])).await, Err(Error::OtherLoggers));
-    library.change(Kind::Report, "b", 3, Some("mended"), &ROOT).await.unwrap();
+    assert_eq!(
+        library.change(Kind::Report, "b", 3, None, None, &editor("ann", &["sync"])).await,
+        Err(Error::OtherLoggers)
+    );
+    library.change(Kind::Report, "b", 3, Some("mended"), None, &ROOT).await.unwrap();
     assert_eq!(current(&library, "b").await.text.unwrap(), "mended");
 }
 
@@ -149,13 +153,13 @@ async fn limits_size_and_number() {
     let store = Arc::new(InMemory::new());
     let library = Library::new(store.clone(), Path::default(), None);
     let large = "x".repeat(TEXT_BYTES_MAX + 1);
-    assert_eq!(library.create(Kind::Report, "t", &large, &ROOT).await, Err(Error::TooLarge(large.len())));
+    assert_eq!(library.create(Kind::Report, "t", &large, None, &ROOT).await, Err(Error::TooLarge(large.len())));
     for number in 1..ITEMS_MAX {
         let path = Path::from(format!("saved/reports/r{number}.1.toml"));
         store.put_opts(&path, Origin::default().file("a").unwrap().into(), Default::default()).await.unwrap();
     }
-    let last = library.create(Kind::Report, "t", &large[1..], &ROOT).await.unwrap();
-    assert_eq!(library.create(Kind::Report, "t", "a", &ROOT).await, Err(Error::TooMany));
-    library.change(Kind::Report, &last, 1, None, &ROOT).await.unwrap();
-    library.create(Kind::Report, "t", "a", &ROOT).await.unwrap();
+    let last = library.create(Kind::Report, "t", &large[1..], None, &ROOT).await.unwrap();
+    assert_eq!(library.create(Kind::Report, "t", "a", None, &ROOT).await, Err(Error::TooMany));
+    library.change(Kind::Report, &last, 1, None, None, &ROOT).await.unwrap();
+    library.create(Kind::Report, "t", "a", None, &ROOT).await.unwrap();
 }

@@ -79,8 +79,6 @@ pub fn error(error: &ViewError) -> Markup {
     }
 }
 
-pub use self::error as fault;
-
 /// The classes that identify a [`partial`] banner.
 const PARTIAL: &str = "banner warn partial";
 

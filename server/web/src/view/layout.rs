@@ -48,7 +48,7 @@ fn zone_name(request: &RequestContext) -> &str {
 /// Renders the start of the body, which comes before the page's own content: the navigation bar, the heading and any
 /// errors in the URL. `refresh_menu` takes the place of the link that loads the page again.
 pub(crate) fn open(request: &RequestContext, title: &str, refresh_menu: Option<Markup>) -> Markup {
-    let home = if request.site.watch.has_only_logs() { "/messages" } else { "/" };
+    let home = if request.site.has_only_logs { "/messages" } else { "/" };
     let overview = if view::services::home(request).is_some() { view::overview::PATH } else { "/" };
     let bar = html! {
         a.skip href="#main" { "Skip to content" }

@@ -45,7 +45,7 @@ fn entry_of(path: &str) -> &str {
 pub(super) fn entries(request: &RequestContext, overview: &str) -> Markup {
     let here = entry_of(&request.path);
     let has_mesh = is_under(here, MESH.path) || (request.site.watch.has_mesh() && !request.rights.is_restricted());
-    let offered: &[Link] = if request.site.watch.has_only_logs() { &[LOGS] } else { &ENTRIES };
+    let offered: &[Link] = if request.site.has_only_logs { &[LOGS] } else { &ENTRIES };
     html! { nav aria-label="Views" { @for &Link { title, path } in offered {
         @let path = if path == "/" { overview } else { path };
         @if has_mesh || path != MESH.path {
@@ -55,7 +55,7 @@ pub(super) fn entries(request: &RequestContext, overview: &str) -> Markup {
 }
 
 pub(super) fn tabs(request: &RequestContext) -> Markup {
-    html! { @if TABS.iter().any(|tab| tab.path == request.path) && !request.site.watch.has_only_logs() {
+    html! { @if TABS.iter().any(|tab| tab.path == request.path) && !request.site.has_only_logs {
         nav.tabs aria-label="Saved and new queries" { @for Link { title, path } in TABS {
             a href=(request.link(path, &[])) aria-current=[(path == request.path).then_some("page")] { (title) }
         } }

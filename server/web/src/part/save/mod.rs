@@ -15,7 +15,7 @@ pub(crate) const FOR_DASHBOARD: &str = "for-dashboard";
 /// log files, as under `metlog open`. With `has_menu`, `menus.js` shows the linked page as a drop-down menu instead of
 /// navigating to it.
 fn button(request: &RequestContext, label: &str, address: &str, has_menu: bool) -> Markup {
-    html! { @if request.rights.can_edit() && !request.site.watch.has_only_logs() {
+    html! { @if request.rights.can_edit() && !request.site.has_only_logs {
         a.button.save href=(address) data-menu[has_menu] { (label) } " "
     } }
 }

@@ -136,7 +136,7 @@ async fn final_text(
         let mut report = Draft::new(Kind::Report, Some(name.clone()), form::fields_of(&text)?);
         report.fields.set("version", version.to_string());
         let text = text_to_save(request, library, &mut report).await?;
-        let changed = library.change(Kind::Report, &name, version, Some(&text), &request.rights).await;
+        let changed = library.change(Kind::Report, &name, version, Some(&text), None, &request.rights).await;
         changed.map_err(|error| vec![format!("{name}: {error}"), "Save again to change it only here.".to_owned()])?;
         (panel.report, panel.text) = (name, None);
     }

@@ -114,7 +114,7 @@ async fn file(request: &RequestContext) -> Result<Response, ViewError> {
         (header::CONTENT_TYPE, format.media_type().to_owned()),
         (header::CONTENT_DISPOSITION, name),
         (header::CACHE_CONTROL, "no-store".to_owned()),
-        (header::CONTENT_SECURITY_POLICY, crate::headers::API_POLICY.to_owned()),
+        (header::CONTENT_SECURITY_POLICY, metlog_read::headers::API_POLICY.to_owned()),
     ];
     Ok((headers, explained(chunks)).into_response())
 }

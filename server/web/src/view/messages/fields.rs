@@ -44,7 +44,7 @@ pub(super) async fn lists(request: RequestContext, search: Search) -> Result<Mar
     // and fields, because filtering by them would change nothing.
     let total = services.as_ref().map_or(0, |all| all.total);
     let is_constant =
-        |facet: &Facet, rows: u64| request.site.watch.has_only_logs() && facet.distinct == 1 && facet.total == rows;
+        |facet: &Facet, rows: u64| request.site.has_only_logs && facet.distinct == 1 && facet.total == rows;
     let mut of_sender = Vec::new();
     let fields = fields.map(|(mut fields, count)| {
         let hidden = fields

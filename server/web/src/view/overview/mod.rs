@@ -203,9 +203,9 @@ fn add_pipeline(page: &mut Page, request: &RequestContext, listeners: fleet::Pen
     }
     page.end();
     if !request.rights.is_restricted() {
-        let watch = &request.site.watch;
+        let site = &request.site;
         let now = chrono::Utc::now().timestamp_micros();
-        page.now(warehouse::card(&watch.warehouse().borrow(), &watch.merging(), now));
+        page.now(warehouse::card(&site.warehouse_status.borrow(), &site.merge_status.borrow(), now));
     }
     if let Some(live) = &request.site.live {
         page.now(places::senders(request, live.sender_rows()));

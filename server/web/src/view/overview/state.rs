@@ -123,8 +123,8 @@ fn judge(request: &RequestContext, status: &Snapshot, fleet: &FleetStatus) -> (S
         .collect();
     wrong.extend(missing(fleet));
     let of_warehouse = |what| Wrong { what, since: None, read: ("#warehouse", "Warehouse") };
-    wrong.extend(watch.warehouse().borrow().warnings().into_iter().map(of_warehouse));
-    wrong.extend(watch.merging().loss_warning().map(of_warehouse));
+    wrong.extend(request.site.warehouse_status.borrow().warnings().into_iter().map(of_warehouse));
+    wrong.extend(request.site.merge_status.borrow().loss_warning().map(of_warehouse));
     wrong.extend(lost(request, status, fleet));
     if let Some(alerts) = &request.site.alerts {
         wrong.extend(firing(&alerts.unsilenced(), alerts.webhook_error().as_deref()));

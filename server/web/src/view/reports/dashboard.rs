@@ -105,7 +105,7 @@ pub(in crate::view) async fn add_to_chosen(
     {
         dashboard.panels.push(panel.clone());
         if let Ok(text) = dashboard.text()
-            && library.change(Kind::Dashboard, &name, item.version, Some(&text), &request.rights).await.is_ok()
+            && library.change(Kind::Dashboard, &name, item.version, Some(&text), None, &request.rights).await.is_ok()
         {
             return Redirect::to(&match fields.get("action") {
                 ANOTHER => new_chart(request, &dashboard, &name),

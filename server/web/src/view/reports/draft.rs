@@ -227,12 +227,11 @@ impl Draft {
         let saved = match self.base() {
             Some((name, base)) => {
                 let owner = self.fields.owner();
-                let changed =
-                    library.change_with_owner(self.kind, name, base, Some(&text), owner, &request.rights).await;
+                let changed = library.change(self.kind, name, base, Some(&text), owner, &request.rights).await;
                 changed.map(|()| name.to_owned())
             }
             None => match self.next_origin(request, library).await {
-                Ok(origin) => library.create_from(self.kind, title, &text, &origin, &request.rights).await,
+                Ok(origin) => library.create(self.kind, title, &text, Some(&origin), &request.rights).await,
                 Err(error) => Err(error),
             },
         };
@@ -243,7 +242,7 @@ impl Draft {
     /// Deletes the item, and returns the redirect to the list. Returns `None` if the form must be shown again.
     pub(in crate::view) async fn delete(&mut self, request: &RequestContext, library: &Library) -> Option<Redirect> {
         let (name, base) = self.base()?;
-        let deleted = library.change(self.kind, name, base, None, &request.rights).await;
+        let deleted = library.change(self.kind, name, base, None, None, &request.rights).await;
         self.finish(request, deleted.map(|()| format!("/{}", self.kind.plural())))
     }
 

@@ -109,7 +109,7 @@ impl Import<'_> {
         {
             return Err(error.message);
         }
-        let saved = self.library.create_from(Kind::Report, title, &text, &self.origin, &self.request.rights).await;
+        let saved = self.library.create(Kind::Report, title, &text, Some(&self.origin), &self.request.rights).await;
         let name = saved.map_err(|error| error.to_string())?;
         self.room -= 1;
         Ok(html! {

@@ -39,12 +39,12 @@ pub async fn create(library: &Library, has_alert: bool) -> Result<(), Error> {
     let by = Permissions::everything();
     let mut shop = panels(&SHOP_PANELS);
     if has_alert && let Some(text) = shop[0].text.take() {
-        shop[0].report = library.create(Kind::Report, "payment errors", &format!("{text}{ALERT}"), &by).await?;
+        shop[0].report = library.create(Kind::Report, "payment errors", &format!("{text}{ALERT}"), None, &by).await?;
     }
     for (name, head, panels) in [("demo shop", SHOP, shop), ("demo product", PRODUCT, panels(&PRODUCT_PANELS))] {
         let text = Dashboard::read(head).and_then(|it| Dashboard { panels, variables_filter_all: true, ..it }.text());
         library
-            .create(Kind::Dashboard, name, &text.map_err(|problems| Error::Write(problems.join("; ")))?, &by)
+            .create(Kind::Dashboard, name, &text.map_err(|problems| Error::Write(problems.join("; ")))?, None, &by)
             .await?;
     }
     Ok(())

@@ -1,8 +1,6 @@
 //! The interface through which the UI reads a running listener.
 //!
 //! The server implements [`Live`], so that this crate does not depend on the listener's crate.
-pub mod compat;
-
 use arrow::array::RecordBatch;
 use futures::stream::BoxStream;
 use metlog_model::status::{JournalRow, Ledger, SenderRow, SinkRow};
@@ -11,23 +9,13 @@ use std::collections::BTreeMap;
 /// A running listener, as the UI sees it. Each call must return within a few milliseconds.
 pub trait Live: Send + Sync {
     /// Returns a snapshot of the listener's state.
-    fn status(&self) -> compat::Status;
+    fn snapshot(&self) -> Snapshot;
     /// Returns the counters of each process that sends datagrams with sequence numbers.
-    fn senders(&self) -> Vec<compat::Sender>;
+    fn sender_rows(&self) -> Vec<SenderRow>;
     /// Returns a bounded sample of rejected input, newest first.
     fn rejected(&self) -> Vec<Rejected>;
     /// Streams the rows that arrive from now on.
     fn subscribe(&self) -> BoxStream<'static, LiveRows>;
-
-    /// Returns [`Live::status`] in the listener's own types. The UI calls this method.
-    fn snapshot(&self) -> Snapshot {
-        self.status().into()
-    }
-
-    /// Returns [`Live::senders`] in the listener's own type. The UI calls this method.
-    fn sender_rows(&self) -> Vec<SenderRow> {
-        self.senders().into_iter().map(Into::into).collect()
-    }
 
     /// Says which metrics fill which limit, if valid values found no room within the last day.
     fn lack_of_room(&self) -> Option<String> {
