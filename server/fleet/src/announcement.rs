@@ -29,8 +29,7 @@ pub(crate) struct Announcement {
     /// need not call the listener. The listener rewrites its announcement when an older row arrives.
     pub(crate) oldest: i64,
     pub(crate) stopped: bool,
-    /// Whether the listener accepts signed calls. Earlier releases must be sent the shared secret itself,
-    /// `fleet.token`.
+    /// Always written as true, and not consulted. Without it, a server of 0.1.1 may send the token itself.
     #[serde(default)]
     pub(crate) verifies_signatures: bool,
     /// Set only for a forwarding host. A gateway stores the rows and writes this announcement. The host counts as down

@@ -234,9 +234,6 @@ struct Snapshots {
 /// One peer's snapshot.
 struct Snapshot {
     tables: Vec<String>,
-    /// Whether the peer honours a [`Portion`], which asks for only the newest rows or only the rest. If not, it sends
-    /// all rows when asked for the newest, and so must not be asked for the rest.
-    knows_portions: bool,
     source: Arc<Source>,
 }
 
@@ -246,8 +243,7 @@ impl PeerRows for Snapshots {
     }
 
     fn read_portion(&self, selection: Selection, portion: Portion) -> BoxStream<'static, Result<Piece, ArrowError>> {
-        let has_sent_all = |peer: &Snapshot| matches!(portion, Portion::Rest(_)) && !peer.knows_portions;
-        let wanted = self.of_peers.iter().filter(|peer| peer.tables.contains(&selection.table) && !has_sent_all(peer));
+        let wanted = self.of_peers.iter().filter(|peer| peer.tables.contains(&selection.table));
         let sources: Vec<_> = wanted.map(|peer| Arc::clone(&peer.source)).collect();
         scan::read(sources, Wanted { selection, portion }, self.patience).map(Ok).boxed()
     }
@@ -262,7 +258,7 @@ impl Snapshot {
             let response = request(Arc::clone(&peer), Call::Rows { snapshot, selection, portion }, permissions.clone());
             stream::once(response).try_flatten().boxed()
         });
-        Snapshot { tables: summary.tables, knows_portions: summary.knows_portions, source }
+        Snapshot { tables: summary.tables, source }
     }
 }
 

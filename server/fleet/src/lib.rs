@@ -13,8 +13,7 @@
 //!
 //! - An announcement is untrusted input. `trust` alone decides which addresses are contacted, and which get signed
 //!   calls.
-//! - Calls are signed with the fleet's shared secret, the *token*. The token itself is sent only to a listener that
-//!   cannot verify signatures: see `client`.
+//! - Calls are signed with the fleet's shared secret, the *token*. The token itself is never sent.
 //! - Every wait for a peer or the store is bounded.
 //! - If a query's result may lack a peer's rows, the result names that peer.
 #![cfg_attr(test, allow(clippy::unwrap_used))]

@@ -29,7 +29,7 @@ use tonic::{Status, Streaming};
 
 /// If a peer is silent, or its last call timed out, it is unlikely to respond. The wait for it is then the timeout
 /// divided by this number. After the shorter wait, the call continues in the background.
-const IMPATIENCE: u32 = 8;
+const SHORT_WAIT_DIVISOR: u32 = 8;
 /// How often a peer that is gone is called again.
 const PROBE_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -110,14 +110,6 @@ impl Peer {
         };
         let name = announcement.name.clone();
         let announced_at = crate::announcement::written_at(&object);
-        // A new announcement shows that the process still runs, so no other program can have taken its port. It is then
-        // safe again for the client to send the secret `fleet.token` to that port.
-        let is_news = |old: &Peer| old.announced_at < announced_at || old.announcement.as_ref() != Some(&announcement);
-        if let Route::Call(link) = &route
-            && previous.is_some_and(is_news)
-        {
-            link.client.set_in_doubt(false);
-        }
         let mut progress = previous.map(|previous| previous.progress.clone()).unwrap_or_default();
         if announcement.overdue_seconds.is_some() {
             progress.advance(announced_at, &announcement.report);
@@ -215,23 +207,19 @@ impl Peer {
     pub(crate) async fn call(&self, call: &Call, permissions: &Permissions, config: &Config) -> Option<Reply> {
         let link = self.link()?;
         let is_silent = self.is_silent(config);
-        // The process has probably ended, and another program may have its port, so withhold the token.
-        if is_silent {
-            link.client.set_in_doubt(true);
-        }
-        let patience = match &mut link.history.lock().failure {
+        let wait_max = match &mut link.history.lock().failure {
             Some(failure) if is_silent && failure.at.elapsed() < PROBE_INTERVAL => return None,
             Some(failure) if is_silent => {
                 failure.at = Instant::now();
                 Duration::ZERO
             }
-            Some(Failure { is_timeout: true, .. }) => config.timeout / IMPATIENCE,
-            None if is_silent => config.timeout / IMPATIENCE,
+            Some(Failure { is_timeout: true, .. }) => config.timeout / SHORT_WAIT_DIVISOR,
+            None if is_silent => config.timeout / SHORT_WAIT_DIVISOR,
             // No extra limit is needed, because `attempt` applies the timeout.
             _ => Duration::MAX,
         };
         let attempt = tokio::spawn(Arc::clone(link).attempt(call.clone(), permissions.clone(), config.timeout));
-        timeout(patience, attempt).await.ok()?.ok()?
+        timeout(wait_max, attempt).await.ok()?.ok()?
     }
 
     /// Returns the peer's row in the fleet's status. `has_responded` is the outcome of the call that was just made.

@@ -28,8 +28,7 @@ pub(crate) struct Request {
     pub(crate) instance: String,
     /// The loggers that the reader may see; `None` for all loggers.
     pub(crate) loggers: Option<Vec<String>>,
-    /// The caller's rules for services, so that a listener needs none. Absent from calls that select no rows, and from
-    /// those of earlier releases.
+    /// The caller's rules for services, so that a listener needs none. Absent from calls that select no rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) services: Option<Arc<Rules>>,
     pub(crate) call: Call,
@@ -73,8 +72,8 @@ pub(crate) struct Summary {
     pub(crate) tables: Vec<String>,
     /// The number of segments whose rows are no longer in memory, and must be decoded before they can be sent.
     pub(crate) cold_segments: u32,
-    /// Whether the listener honours a [`Portion`], which asks for only the newest rows or only the rest. Earlier
-    /// releases always send all selected rows.
+    /// Always sent as true, and not consulted. Without it, a server of 0.1.1 would take the newest [`Portion`] for all
+    /// rows.
     #[serde(default)]
     pub(crate) knows_portions: bool,
     pub(crate) report: Report,

@@ -103,19 +103,15 @@ fn internal(error: impl std::fmt::Display) -> Status {
 
 /// The refusal message of a listener that is not set up to serve any peer. Callers recognise this exact text.
 pub(crate) const CLOSED: &str = "it requires authentication, and has no fleet.token";
-/// The refusal message for a wrong token. Earlier releases refuse a signed call with exactly this text, and the current
-/// release never does, so callers can tell the two apart.
-pub(crate) const OTHER_TOKEN: &str = "it has another fleet.token";
 
 impl Service {
     /// Checks the `authorization` header. A signature covers the ticket (the request's body), which has not been read
     /// yet. So a signed call passes here, and is verified in `respond`.
     fn authenticate(&self, headers: &HeaderMap) -> Result<(), Status> {
         let problem = match (&self.token, headers.get(header::AUTHORIZATION)) {
-            (Some(token), Some(given)) if token.is_bearer(given.as_bytes()) => return Ok(()),
             (Some(_), Some(given)) if given.as_bytes().starts_with(SIGNED.as_bytes()) => return Ok(()),
             (None, _) if self.is_open => return Ok(()),
-            (Some(_), Some(_)) => OTHER_TOKEN,
+            (Some(_), Some(_)) => "it accepts only calls that are signed with fleet.token",
             (Some(_), None) => "it requires fleet.token, which is used only for addresses in fleet.networks",
             (None, _) => CLOSED,
         };
@@ -131,7 +127,7 @@ impl Service {
         if let Some((token, signature)) = self.token.as_ref().zip(signature)
             && !token.is_signature(&signature, self.member.address, &ticket.ticket)
         {
-            return Err(Status::unauthenticated(format!("{OTHER_TOKEN}, or has announced another address")));
+            return Err(Status::unauthenticated("it has another fleet.token, or has announced another address"));
         }
         let permissions = request.permissions();
         let (rest, is_snapshot) = match request.call {

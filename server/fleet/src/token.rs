@@ -19,30 +19,15 @@ pub(crate) const SIGNED: &str = "Metlog-HMAC-SHA256 ";
 /// The secret that all hosts of a fleet share.
 #[derive(Clone, PartialEq)]
 pub struct Token {
-    bearer: AsciiMetadataValue,
-    may_be_sent: bool,
+    /// The key of signatures.
+    key: String,
 }
 
 impl Token {
     /// Creates the token. Returns `None` unless `secret` has at least 16 characters, all of them visible ASCII.
     pub fn new(secret: &str) -> Option<Token> {
-        let mut bearer: AsciiMetadataValue = format!("Bearer {secret}").parse().ok()?;
-        bearer.set_sensitive(true);
         let is_valid = secret.len() >= 16 && secret.bytes().all(|byte| byte.is_ascii_graphic());
-        is_valid.then_some(Token { bearer, may_be_sent: true })
-    }
-
-    /// Returns a token that only signs calls and is never sent itself, for a fleet whose listeners all verify
-    /// signatures.
-    #[must_use]
-    pub fn never_sent(self) -> Token {
-        Token { may_be_sent: false, ..self }
-    }
-
-    /// Returns the `authorization` header with the token itself, for a listener of an earlier release, which cannot
-    /// verify signatures. Returns `None` if the token must never be sent.
-    pub(crate) fn bearer(&self) -> Option<AsciiMetadataValue> {
-        self.may_be_sent.then(|| self.bearer.clone())
+        is_valid.then(|| Token { key: format!("Bearer {secret}") })
     }
 
     /// Returns the `authorization` header of one call. The ticket names the receiving process and what the caller may
@@ -52,17 +37,13 @@ impl Token {
     /// there could otherwise publish their own address under a real listener's name and ID, and replay the signed calls
     /// that arrive there to the real listener.
     pub(crate) fn sign(&self, address: SocketAddr, ticket: &[u8]) -> Option<AsciiMetadataValue> {
-        let mut mac = Hmac::<Sha256>::new_from_slice(self.bearer.as_encoded_bytes()).ok()?;
+        let mut mac = Hmac::<Sha256>::new_from_slice(self.key.as_bytes()).ok()?;
         mac.update(format!("{address}\n").as_bytes());
         mac.update(ticket);
         let mut header: AsciiMetadataValue =
             format!("{SIGNED}{}", hex::encode(mac.finalize().into_bytes())).parse().ok()?;
         header.set_sensitive(true);
         Some(header)
-    }
-
-    pub(crate) fn is_bearer(&self, header: &[u8]) -> bool {
-        equal(header, &self.bearer)
     }
 
     pub(crate) fn is_signature(&self, header: &[u8], address: SocketAddr, ticket: &[u8]) -> bool {

@@ -161,8 +161,7 @@ struct Counts {
     matched: u64,
     /// Matching messages that were sent.
     shown: u64,
-    /// Matching messages that the rate left out. A peer's count is computed, because older peers do not send one.
-    #[serde(skip_deserializing)]
+    /// Matching messages that the rate left out.
     skipped: u64,
     /// Messages that came too fast to be checked against the filter.
     missed: u64,
@@ -267,8 +266,7 @@ impl Tail {
         let mut shown = Vec::new();
         for text in lines.split_inclusive(|byte| *byte == b'\n').filter(|text| text.ends_with(b"}\n")) {
             match serde_json::from_slice(text) {
-                Ok(PeerLine { live: Some(mut now), .. }) => {
-                    now.skipped = now.matched.saturating_sub(now.shown);
+                Ok(PeerLine { live: Some(now), .. }) => {
                     let before = self.peer_counts.insert(peer.to_owned(), now).unwrap_or_default();
                     let add = |sum: &mut u64, now: u64, before| *sum = sum.saturating_add(now.saturating_sub(before));
                     add(&mut self.counts.received, now.received, before.received);
@@ -357,8 +355,11 @@ mod tests {
     #[tokio::test]
     async fn peers_share_the_rate_and_add_to_the_counts() {
         let mut tail = Tail::new(None, None, Permissions::everything(), Filter::all(Table::Messages), Some(2));
-        let counts =
-            |n: u64| line(&json!({ COUNTS: {"received": 2 * n, "matched": n, "shown": n.min(3), "missed": 0} }));
+        let counts = |n: u64| {
+            let counts =
+                Counts { received: 2 * n, matched: n, shown: n.min(3), skipped: n.saturating_sub(3), missed: 0 };
+            line(&json!({ COUNTS: counts }))
+        };
         assert_eq!(tail.peer_lines("a", b"not json}\n{\"pid\":1}\n{\"pid\":"), b"{\"pid\":1}\n");
         let more = b"{\"pid\":2}\n{\"pid\":3}\n{\"missed_batches\":1}\n";
         assert_eq!(tail.peer_lines("b", more), b"{\"pid\":2}\n{\"missed_batches\":1}\n");

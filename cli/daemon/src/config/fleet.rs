@@ -32,11 +32,10 @@ pub fn read(root: &mut Section<'_>) -> Option<FleetConfig> {
         }
         ca.map(|ca| TlsConfig { ca, name })
     });
-    let sends_token = section.read("send_token", values::boolean).unwrap_or(true);
     let peers = Config {
         listen: section.read("listen", values::address).unwrap_or(default.listen),
         advertise: section.read("advertise", values::address),
-        token: section.read("token", token).map(|token| if sends_token { token } else { token.never_sent() }),
+        token: section.read("token", token),
         networks: section.read("networks", networks).unwrap_or_default(),
         tls: verification,
         timeout: section.read("timeout", values::duration(SECOND / 10..=60 * SECOND)).unwrap_or(default.timeout),

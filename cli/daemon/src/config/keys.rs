@@ -69,8 +69,6 @@ mod tests {
             "access.tls.key",
             "fleet.tls.key",
             "listener.tls.key",
-            // A boolean.
-            "fleet.send_token",
             // Shown to every user.
             "alert.url",
             "web.url",

@@ -369,7 +369,7 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
         let message = "servers sign their calls, so enable the fleet, and set fleet.token and fleet.networks";
         document.conflict(&["query.distributed"], message);
     }
-    let fleet_token = fleet.as_ref().and_then(|fleet| Some(fleet.peers.token.clone()?.never_sent()));
+    let fleet_token = fleet.as_ref().and_then(|fleet| fleet.peers.token.clone());
     if query.token.is_some() && query.token == fleet_token {
         document.conflict(&["query.token"], "must differ from fleet.token, which every listener has");
     }

@@ -87,7 +87,7 @@ pub fn read(root: &mut Section<'_>, flags: &AddressOptions, default_ip: IpAddr) 
         object_cache_bytes: section.read("object_cache", values::size(0..=1024 * 1024 * MIB)).unwrap_or(64 * MIB),
         disk_cache_bytes: section.read("disk_cache", values::size(0..=1024 * 1024 * MIB)).unwrap_or(0),
         is_distributed: section.read("distributed", values::boolean).unwrap_or(false),
-        token: section.read("token", fleet::token).map(Token::never_sent),
+        token: section.read("token", fleet::token),
         distribute_from_bytes: section.read("distribute_from", values::size(0..=1 << 50)),
         replica_label: section.read("replica_label", replica_label),
     };

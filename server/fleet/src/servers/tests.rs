@@ -202,7 +202,7 @@ async fn a_signature_holds_only_for_its_token_process_path_and_body() {
     let valid = sign(SECRET, id, &path);
     for (signature, digested, body, expected) in [
         (None, "plan", "plan", StatusCode::UNAUTHORIZED),
-        (Token::new(SECRET).unwrap().bearer(), "plan", "plan", StatusCode::UNAUTHORIZED),
+        (format!("Bearer {SECRET}").parse().ok(), "plan", "plan", StatusCode::UNAUTHORIZED),
         (sign(OTHER_SECRET, id, &path), "plan", "plan", StatusCode::UNAUTHORIZED),
         (sign(SECRET, "another process", &path), "plan", "plan", StatusCode::UNAUTHORIZED),
         (sign(SECRET, id, &format!("{CALL}other")), "plan", "plan", StatusCode::UNAUTHORIZED),

@@ -1,18 +1,19 @@
 //! Tests that a *successor*, a program that takes over a dead listener's address, receives nothing that it could
-//! misuse. Also tests peers of the releases that did not sign calls.
+//! misuse.
 use super::access::{SECRET, refusal, with_token};
 use super::*;
-use crate::service::OTHER_TOKEN;
 use arrow_flight::Ticket;
 use arrow_flight::flight_service_client::FlightServiceClient;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
-use axum::middleware::{Next, from_fn};
 use std::net::SocketAddr;
 use tokio::task::JoinHandle;
 use tonic::Status;
 use tonic::transport::Endpoint;
+
+/// How a listener that knows no signatures rejects a signed call.
+const OTHER_TOKEN: &str = "it has another fleet.token";
 
 /// The `authorization` and the ticket of each call.
 type Calls = Arc<Mutex<Vec<(String, Vec<u8>)>>>;
@@ -96,7 +97,7 @@ async fn what_a_successor_receives_opens_no_listener() {
         String::from_utf8(ticket.clone()).unwrap().replace(&dead.instance, alive["instance"].as_str().unwrap());
     assert!(call(target, &signature, ticket).await.unwrap_err().contains("another process"));
     assert!(call(target, &signature, renamed.clone().into()).await.unwrap_err().contains("another fleet.token"));
-    assert_eq!(call(target, &bearer(), renamed.into()).await, Ok(()), "a server of the previous release");
+    assert!(call(target, &bearer(), renamed.into()).await.unwrap_err().contains("only calls that are signed"));
 
     // A false announcement puts the running process at the successor's address, to collect a signature for it.
     alive["address"] = address.to_string().into();
@@ -107,49 +108,11 @@ async fn what_a_successor_receives_opens_no_listener() {
 }
 
 #[tokio::test]
-async fn listener_that_knows_only_the_token_is_served_unless_that_is_turned_off() {
-    let warehouse = Warehouse::new();
-    let (socket, address) = free_socket().await;
-    let member = announce(&warehouse, address, false).await;
-    let only_bearer = |request: Request, next: Next| async move {
-        match request.headers()["authorization"] == bearer() {
-            true => next.run(request).await,
-            false => Status::unauthenticated(OTHER_TOKEN).into_http::<tonic::body::Body>().map(Body::new),
-        }
-    };
-    serve(socket, router(member, &own(), false, decoder(), Budget::default()).layer(from_fn(only_bearer)));
-    assert_eq!(complete(&warehouse.server(own()), ALL).await, ["a1"]);
-    let strict = Config { token: own().token.map(crate::Token::never_sent), ..own() };
-    assert!(refusal(&warehouse, strict).await.contains("upgrade it"));
-}
-
-#[tokio::test]
-async fn successor_of_such_a_listener_gets_no_token() {
+async fn token_is_not_sent_to_a_listener_that_claims_to_know_no_signatures() {
     let warehouse = Warehouse::new();
     let (socket, address) = free_socket().await;
     announce(&warehouse, address, false).await;
-    let calls = successor(socket, "some other service");
-    refusal(&warehouse, own()).await;
+    let calls = successor(socket, OTHER_TOKEN);
+    assert!(refusal(&warehouse, own()).await.contains(OTHER_TOKEN));
     assert!(!has_token(&calls));
-
-    // This successor answers exactly as an old listener would, but only after a connection has been refused.
-    let (socket, address) = free_socket().await;
-    announce(&warehouse, address, false).await;
-    drop(socket);
-    let server = warehouse.server(own());
-    assert!(query(&server, ALL).await.1.unwrap().contains("refused"));
-    let calls = successor(TcpListener::bind(address).await.unwrap(), OTHER_TOKEN);
-    assert!(query(&server, ALL).await.1.unwrap().contains("announces itself again"));
-    assert!(!has_token(&calls));
-
-    // A server that starts when the listener is gone must not send the token either.
-    calls.lock().clear();
-    complete(&warehouse.server(Config { gone_after: Duration::ZERO, ..own() }), ALL).await;
-    assert!(!has_token(&calls));
-
-    let mut announcement = warehouse.announcement("a").await;
-    announcement["oldest"] = 0.into();
-    warehouse.announce("a", announcement).await;
-    query(&server, ALL).await;
-    assert!(has_token(&calls), "a new announcement shows that the process is alive");
 }
