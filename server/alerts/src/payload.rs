@@ -3,6 +3,7 @@
 use crate::rule::instances::shortened;
 use crate::state::{Alert, Context, Group, OUTAGE, Phase, Tracked, is_of_recording};
 use crate::urgency::Urgency;
+use fnv::FnvHasher;
 use metlog_model::time::rfc3339;
 use metlog_reports::exceptions::PAGE;
 use metlog_reports::number::iso;
@@ -10,6 +11,7 @@ use metlog_reports::range::Micros;
 use metlog_reports::unit;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC};
 use serde_json::{Map, Value, json};
+use std::hash::Hasher;
 
 /// The characters that are percent-encoded when a rule's name or a label goes into a link.
 const PATH_SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
@@ -60,11 +62,9 @@ pub(crate) fn annotations(Tracked { alert, context, .. }: &Tracked) -> Value {
 
 /// Returns a hash of the labels (FNV-1a) that stays the same across releases.
 fn fingerprint(labels: &Map<String, Value>) -> String {
-    let bytes = Value::from(labels.clone()).to_string();
-    let hash = bytes
-        .bytes()
-        .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3));
-    format!("{hash:016x}")
+    let mut hasher = FnvHasher::default();
+    hasher.write(Value::from(labels.clone()).to_string().as_bytes());
+    format!("{:016x}", hasher.finish())
 }
 
 /// Returns a link to the rule's page at the time of `alerts`. The link for a single alert includes the alert's labels.
@@ -296,4 +296,18 @@ pub fn news(group: &Group) -> String {
         alerts.push((key, tracked.alert.phase, tracked.alert.since, tracked.alert.told, tracked.outdated()));
     }
     json!([group.rule, alerts]).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Receivers know an alert by its fingerprint, so these values from a release must never change.
+    #[test]
+    fn fingerprints_are_those_of_earlier_releases() {
+        for (logger, expected) in [("a", "12fcc0bbb63702dc"), ("b", "0555bbcb168d88dd")] {
+            let labels = json!({"alertname": "Error rate", "logger": logger, "rule": "errors", "severity": "page"});
+            assert_eq!(fingerprint(labels.as_object().unwrap()), expected);
+        }
+    }
 }

@@ -7,8 +7,10 @@
 //! | `200`, `404`, `5xx` | green, amber, red |
 //! | `payments_failed` | red |
 //! | anything else | chosen by a hash of the name, then adjusted so that neighbours differ |
+use fnv::FnvHasher;
 use metlog_model::wire::Severity;
 use regex::Regex;
+use std::hash::Hasher;
 use std::sync::LazyLock;
 
 /// The colours of series whose names have no special meaning. None is red, which would suggest errors.
@@ -111,9 +113,10 @@ pub(crate) fn colour(name: &str) -> &'static str {
 
 /// Hashes a name with FNV-1a to an index into [`PALETTE`].
 fn place(name: &str) -> usize {
-    let hash = name
-        .bytes()
-        .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
+    let mut hasher = FnvHasher::default();
+    hasher.write(name.as_bytes());
+    let hash = hasher.finish();
+
     // Mix in the high bits, because the low bits alone are nearly the same for similar names.
     ((hash ^ (hash >> 32) ^ (hash >> 43)) % PALETTE.len() as u64) as usize
 }
