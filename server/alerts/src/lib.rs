@@ -21,7 +21,7 @@
 //! # Invariants
 //!
 //! - An alert is recorded in the state file before it is sent. It is resent, even after a restart, until the receiver
-//!   accepts it or refuses it permanently.
+//!   accepts it or rejects it permanently.
 //! - An alert resolves with the same labels, and at the same receiver, as it fired.
 //! - A rule that cannot be read or evaluated raises an alert about that. The rule's other alerts stay unchanged.
 //! - A result that may lack rows, as when a host does not respond, resolves nothing, and fires only alerts that the

@@ -6,7 +6,7 @@
 //! |---|---|
 //! | an error about this notification, such as 413 from a webhook | that rule, with a growing backoff |
 //! | no response, or 429 | the whole receiver, with a growing backoff |
-//! | a final refusal | the refused alerts, until they change or a reminder is due |
+//! | a final rejection | the rejected alerts, until they change or a reminder is due |
 //!
 //! Alertmanager expects a resolved alert to be sent repeatedly for a few minutes. This module also schedules those
 //! repeats.
@@ -47,8 +47,8 @@ pub(crate) struct Pacing {
     of_rules: BTreeMap<String, Failure>,
     /// The groups of resolved alerts that must be repeated, each with the time of the next repeat.
     resolutions: Vec<(Micros, Group)>,
-    /// The alerts that were refused permanently, by rule and key. These alerts stay due, so that they are sent once the
-    /// configuration has been corrected.
+    /// The alerts that were rejected permanently, by rule and key. These alerts stay due, so that they are sent once
+    /// the configuration has been corrected.
     rejected: BTreeMap<(String, String), Rejection>,
     /// Why the last notification reached only some of its recipients.
     shortfall: Option<String>,
@@ -58,7 +58,7 @@ pub(crate) struct Pacing {
 
 struct Rejection {
     why: String,
-    /// The alert's phase, such as firing or resolved, when it was refused. In another phase, the alert is tried again.
+    /// The alert's phase, such as firing or resolved, when it was rejected. In another phase, the alert is tried again.
     phase: Phase,
     at: Micros,
 }
@@ -101,7 +101,7 @@ impl Pacing {
         }
     }
 
-    /// Returns true if a due alert may be sent now: the receiver has not refused it permanently, and the rate limit
+    /// Returns true if a due alert may be sent now: the receiver has not rejected it permanently, and the rate limit
     /// leaves room.
     pub(crate) fn admits(&self, rule: &str, key: &str, tracked: &Tracked) -> bool {
         let is_busy = self.busy_until.is_some_and(|end| Instant::now() < end);
@@ -233,16 +233,16 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_failing_rule_waits_alone_and_a_throttled_receiver_as_a_whole() {
-        let refusal = |status, retry_after| ReceiverError::Status { status, reason: String::new(), retry_after };
+        let rejection = |status, retry_after| ReceiverError::Status { status, reason: String::new(), retry_after };
         let state = firing(&[("large", "warning", 1), ("small", "warning", 1)]);
         let mut pacing = Pacing::default();
-        pacing.failed("large", &refusal(StatusCode::PAYLOAD_TOO_LARGE, None));
+        pacing.failed("large", &rejection(StatusCode::PAYLOAD_TOO_LARGE, None));
         assert!(!pacing.is_paused());
         assert_eq!(ready(&mut pacing, &state), ["small"]);
         tokio::time::advance(Duration::from_secs(2)).await;
         assert_eq!(ready(&mut pacing, &state), ["small", "large"]);
 
-        pacing.failed("small", &refusal(StatusCode::TOO_MANY_REQUESTS, Some(Duration::from_secs(90))));
+        pacing.failed("small", &rejection(StatusCode::TOO_MANY_REQUESTS, Some(Duration::from_secs(90))));
         for (seconds, is_paused) in [(89, true), (1, false)] {
             tokio::time::advance(Duration::from_secs(seconds)).await;
             assert_eq!(pacing.is_paused(), is_paused);

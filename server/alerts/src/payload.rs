@@ -23,7 +23,7 @@ const LINES_MAX: usize = 20;
 const CHARACTERS_MAX: usize = 350;
 /// The most characters of a description in a message.
 const DESCRIPTION_CHARACTERS_MAX: usize = 1_000;
-/// The most bytes of JSON for the lines of a message to Teams, which refuses a message of more than 28 KB.
+/// The most bytes of JSON for the lines of a message to Teams, which rejects a message of more than 28 KB.
 const TEAMS_BYTES_MAX: usize = 16_000;
 /// The longest subject. Mail programs do not show more.
 const SUBJECT_CHARACTERS_MAX: usize = 160;
@@ -75,10 +75,12 @@ fn link(url: &str, group: &Group, alerts: &[&Tracked]) -> String {
     if group.rule.is_empty() || group.rule == OUTAGE || is_of_recording(&group.rule) {
         return format!("{url}/alerts");
     }
+
     let escaped = |text: &str| percent_encoding::utf8_percent_encode(text, PATH_SEGMENT).to_string();
     if let [Tracked { context: Some(Context { exception: Some(key), range: [from, _], .. }), .. }] = alerts {
         return format!("{url}{PAGE}?service={}&id={}&from={}", escaped(&key.service), escaped(&key.id), iso(*from));
     }
+
     let of_incidents = alerts.iter().filter_map(|tracked| tracked.context.as_ref().filter(|it| it.is_incident));
     if let Some(from) = of_incidents.map(|context| context.range[0]).min() {
         // The page shows the state at the end of its range, so a link to incidents that are over needs an end time.
@@ -89,6 +91,7 @@ fn link(url: &str, group: &Group, alerts: &[&Tracked]) -> String {
     if group.rule == metlog_reports::incidents::RULE {
         return format!("{url}/alerts");
     }
+
     let mut link = format!("{url}/alerts/rules/{}", escaped(&group.rule));
     let ranges = alerts.iter().filter_map(|tracked| Some(tracked.context.as_ref()?.range));
     if let Some([from, to]) = ranges.reduce(|one, two| [one[0].min(two[0]), one[1].max(two[1])]) {
@@ -175,6 +178,7 @@ pub fn for_pagerduty(url: &str, group: &Group, routing_key: &str) -> Value {
     if tracked.alert.phase == Phase::Resolved {
         return json!({ "routing_key": routing_key, "dedup_key": dedup_key, "event_action": "resolve" });
     }
+
     let severity = match Urgency::from_severity(tracked.severity()) {
         Urgency::Page => "critical",
         Urgency::Error => "error",
@@ -184,6 +188,7 @@ pub fn for_pagerduty(url: &str, group: &Group, routing_key: &str) -> Value {
     let summary = headline(tracked);
     let named = ["hostname", "instance", "service"].iter().filter_map(|name| tracked.alert.labels.get(*name));
     let source = named.map(String::as_str).find(|name| !name.is_empty()).unwrap_or("metlog");
+
     json!({
         "routing_key": routing_key, "dedup_key": dedup_key, "event_action": "trigger",
         "client": "metlog", "client_url": link(url, group, &[tracked]),
@@ -220,11 +225,13 @@ fn lines_and_link(url: &str, group: &Group) -> (Vec<String>, String) {
         };
         format!("[{state}] {}", headline(tracked)).chars().take(CHARACTERS_MAX).collect::<String>()
     };
+
     let alerts = in_reading_order(group);
     let mut lines: Vec<String> = alerts.iter().take(LINES_MAX).map(line).collect();
     if alerts.len() > LINES_MAX {
         lines.push(format!("and {} more", alerts.len() - LINES_MAX));
     }
+
     for context in alerts.iter().take(LINES_MAX).filter_map(|tracked| tracked.context.as_ref()) {
         let runbook = context.runbook.as_ref().map(|url| format!("Runbook: {url}"));
         for text in [&context.description].into_iter().chain(&runbook) {
@@ -234,6 +241,7 @@ fn lines_and_link(url: &str, group: &Group) -> (Vec<String>, String) {
             }
         }
     }
+
     let changed = Vec::from_iter(alerts.iter().copied().filter(|tracked| tracked.alert.told.is_none()));
     (lines, link(url, group, if changed.is_empty() { &alerts } else { &changed }))
 }

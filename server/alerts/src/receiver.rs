@@ -33,8 +33,8 @@ const PAGERDUTY_WAIT: Duration = Duration::from_secs(30);
 const PAGERDUTY_SHARED_EVENTS: usize = 80;
 /// The pause between chat messages. Slack accepts one message a second, and Teams only a few more.
 const CHAT_PAUSE: Duration = Duration::from_secs(1);
-/// The wait after a mail server has permanently refused a login. Many attempts in a row can lock the account.
-const REFUSED_LOGIN_WAIT: Duration = Duration::from_mins(5);
+/// The wait after a mail server has permanently rejected a login. Many attempts in a row can lock the account.
+const REJECTED_LOGIN_WAIT: Duration = Duration::from_mins(5);
 /// The most characters of PagerDuty's explanation that an error repeats.
 const REASON_CHARACTERS_MAX: usize = 200;
 /// How often alerts that are still firing are resent.
@@ -69,12 +69,12 @@ pub(crate) struct Rate {
 #[derive(Debug, Clone, Copy, Default)]
 struct Habits {
     rate: Rate,
-    /// The statuses that refuse a notification for good, by the service's documentation.
+    /// The statuses that reject a notification for good, by the service's documentation.
     final_statuses: &'static [u16],
     /// The wait after status 429, unless the response names one.
     wait_when_throttled: Option<Duration>,
     /// True if the body of status 400 says what is wrong with an event, and may be shown.
-    explains_refusals: bool,
+    explains_rejections: bool,
     /// True if the receiver has Alertmanager's API. See [`Receiver::is_alertmanager`].
     is_alertmanager: bool,
 }
@@ -95,7 +95,7 @@ impl Habits {
                 rate: Rate { takes_single_alerts: true, shared_per_minute: Some(PAGERDUTY_SHARED_EVENTS), pause: None },
                 final_statuses: &[400],
                 wait_when_throttled: Some(PAGERDUTY_WAIT),
-                explains_refusals: true,
+                explains_rejections: true,
                 ..plain
             },
             ReceiverKind::Email => plain,
@@ -103,7 +103,7 @@ impl Habits {
     }
 }
 
-/// The facts about a receiver that users may see. The address is not among them.
+/// What users may see of a receiver, which excludes its address.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct ReceiverStatus {
     /// The name by which rules refer to the receiver.
@@ -145,7 +145,7 @@ impl ReceiverError {
     pub(crate) fn retry_after(&self) -> Option<Duration> {
         match self {
             ReceiverError::Status { retry_after, .. } => *retry_after,
-            ReceiverError::Mail(MailError::Session(refusal)) => refusal.is_permanent.then_some(REFUSED_LOGIN_WAIT),
+            ReceiverError::Mail(MailError::Session(rejection)) => rejection.is_permanent.then_some(REJECTED_LOGIN_WAIT),
             _ => None,
         }
     }
@@ -167,7 +167,7 @@ pub(crate) enum Outcome {
     Delivered,
     /// The notification should be tried again.
     Later,
-    /// The receiver has refused the notification permanently.
+    /// The receiver has rejected the notification permanently.
     Never,
 }
 
@@ -287,9 +287,9 @@ impl Endpoint {
             return Ok(response);
         }
         let header = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok());
-        let usual_wait = Habits::from_kind(self.kind).wait_when_throttled;
+        let default_wait = Habits::from_kind(self.kind).wait_when_throttled;
         let retry_after =
-            header.and_then(requested_wait).or(usual_wait.filter(|_| status == StatusCode::TOO_MANY_REQUESTS));
+            header.and_then(requested_wait).or(default_wait.filter(|_| status == StatusCode::TOO_MANY_REQUESTS));
         let body = response.chunk().await.ok().flatten().unwrap_or_default();
         let reason = self.reason(status, &String::from_utf8_lossy(&body));
         let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
@@ -300,7 +300,7 @@ impl Endpoint {
     /// complaint about an invalid event. Any other body is left out, because it may repeat the request with its
     /// secrets.
     fn reason(&self, status: StatusCode, body: &str) -> Option<String> {
-        if !Habits::from_kind(self.kind).explains_refusals || status != StatusCode::BAD_REQUEST {
+        if !Habits::from_kind(self.kind).explains_rejections || status != StatusCode::BAD_REQUEST {
             let is_code = body.contains('_') && body.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'_'));
             return (is_code && body.len() < 64).then(|| redact(body));
         }
@@ -350,8 +350,8 @@ impl Receiver {
     pub(crate) fn outcome(&self, error: &ReceiverError) -> Outcome {
         let is_final = match error {
             ReceiverError::Mail(MailError::Partly(_)) => return Outcome::Delivered,
-            ReceiverError::Mail(MailError::Session(refusal) | MailError::Refused { refusal, .. }) => {
-                refusal.is_permanent
+            ReceiverError::Mail(MailError::Session(rejection) | MailError::Rejected { rejection, .. }) => {
+                rejection.is_permanent
             }
             ReceiverError::Status { status, retry_after: None, .. } => {
                 self.habits.final_statuses.contains(&status.as_u16())

@@ -84,6 +84,7 @@ impl ParsedFiles {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
             paths => paths?,
         };
+
         let mut files = self.0.lock();
         let mut before = std::mem::take(&mut *files);
         for path in paths {

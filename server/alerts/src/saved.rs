@@ -112,6 +112,7 @@ impl SavedRules {
             let unknown = known.iter().filter(|name| !files.contains(*name));
             return rules.errors.extend(unknown.map(|name| RuleError { name: name.clone(), message: error.clone() }));
         };
+
         grants.clear();
         let of_files = rules.valid.len();
         // A rule that cannot be read raises an alert about that. But a damaged report's text cannot show whether the

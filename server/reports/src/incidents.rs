@@ -48,7 +48,7 @@ struct Latest {
     /// The baselines that the last judgement passes on to the next.
     memory: Arc<Memory>,
     /// The end of the time range that the last judgement analysed.
-    judged: Micros,
+    detected_at: Micros,
 }
 
 #[derive(Debug)]
@@ -73,25 +73,25 @@ impl Baselines {
         let memory: Memory = state_file::read(&path).unwrap_or_default();
         let content = serde_json::to_vec(&memory).unwrap_or_default();
         Baselines {
-            latest: Mutex::new(Latest { memory: Arc::new(memory), judged: 0 }),
+            latest: Mutex::new(Latest { memory: Arc::new(memory), detected_at: 0 }),
             file: Arc::new(tokio::sync::Mutex::new(File { path, content })),
             cache: Cache::default(),
         }
     }
 
     /// Returns the end of the time range that the last judgement analysed. Judgements of past ranges do not count.
-    pub fn judged(&self) -> Micros {
-        self.latest.lock().judged
+    pub fn detected_at(&self) -> Micros {
+        self.latest.lock().detected_at
     }
 
-    fn replace(&self, memory: Memory, judged: Micros) {
+    fn replace(&self, memory: Memory, detected_at: Micros) {
         let mut latest = self.latest.lock();
         // Keep the result of a later judgement that finished sooner. A time in the future does not count, since it
         // comes from a clock that has since been set back.
-        if judged < latest.judged && latest.judged <= chrono::Utc::now().timestamp_micros() {
+        if detected_at < latest.detected_at && latest.detected_at <= chrono::Utc::now().timestamp_micros() {
             return;
         }
-        *latest = Latest { memory: Arc::new(memory), judged };
+        *latest = Latest { memory: Arc::new(memory), detected_at };
     }
 
     /// Writes the file, unless another write is still running. Judgements must not queue up behind a slow disk, and the

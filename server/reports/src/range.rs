@@ -207,7 +207,7 @@ pub(crate) fn is_relative(typed: &str) -> bool {
 
 /// Returns the length of a range from `from` to now, if that length does not depend on the current time. `last week`
 /// counts as one week.
-pub fn usual_length(from: &str) -> Option<Micros> {
+pub fn default_length(from: &str) -> Option<Micros> {
     let length = match named(from) {
         Some((seconds, back)) => back * seconds * SECOND,
         None => -moment(from, 0).ok()?,

@@ -1,4 +1,4 @@
-//! Mails a notification so that a retry does not send a second copy, even if the server is slow or refuses some
+//! Mails a notification so that a retry does not send a second copy, even if the server is slow or rejects some
 //! recipients.
 //!
 //! The mailer remembers which recipients are still waiting, and a retry goes only to them:
@@ -11,7 +11,7 @@
 //!
 //! A *session* is one SMTP connection, in which one mail is sent. A slow session keeps running in the background, and a
 //! retry collects its result instead of sending again.
-use super::smtp::{Answers, Refusal, Server};
+use super::smtp::{Answers, Rejection, Server};
 use crate::payload::{Mail, for_mail, news};
 use crate::state::Group;
 use lettre::message::header::{HeaderName, HeaderValue};
@@ -31,7 +31,7 @@ use tokio::time::timeout;
 
 /// The longest that an SMTP session delays the receiver's other notifications. The session continues in the background
 /// afterwards.
-const PATIENCE: Duration = Duration::from_secs(20);
+const SESSION_TIMEOUT: Duration = Duration::from_secs(20);
 /// The most characters in one *encoded word*, the form `=?utf-8?q?TEXT?=` in which a header carries any text. Such a
 /// word is limited to 75 bytes, and one character takes up to 12 of them.
 const WORD_CHARACTERS_MAX: usize = 4;
@@ -43,14 +43,14 @@ pub enum MailError {
     Address(String),
     #[error("the mail cannot be written: {0}")]
     Message(#[from] lettre::error::Error),
-    /// The connection, TLS or the login failed, or the server refused the sender's address.
+    /// The connection, TLS or the login failed, or the server rejected the sender's address.
     #[error("{0}")]
-    Session(#[from] Refusal),
-    #[error("the mail server has not answered within {PATIENCE:?}, but may still accept the mail")]
+    Session(#[from] Rejection),
+    #[error("the mail server has not answered within {SESSION_TIMEOUT:?}, but may still accept the mail")]
     Unanswered,
-    #[error("the mail to {recipient} was refused: {refusal}")]
-    Refused { recipient: Address, refusal: Refusal },
-    /// Some recipients have the mail, and the others were refused permanently.
+    #[error("the mail to {recipient} was refused: {rejection}")]
+    Rejected { recipient: Address, rejection: Rejection },
+    /// Some recipients have the mail, and the others were rejected permanently.
     #[error("only some recipients were reached: {0}")]
     Partly(Box<MailError>),
 }
@@ -60,11 +60,11 @@ struct Progress {
     /// Identifies the notification across retries. See [`news`].
     news: String,
     message_id: String,
-    /// The recipients for whom the server has neither accepted nor permanently refused the mail.
+    /// The recipients for whom the server has neither accepted nor permanently rejected the mail.
     waiting: Vec<Address>,
     has_reached_anyone: bool,
     permanent_error: Option<MailError>,
-    /// A session that outlasted [`PATIENCE`].
+    /// A session that outlasted [`SESSION_TIMEOUT`].
     session: Option<oneshot::Receiver<Answers>>,
 }
 
@@ -73,15 +73,15 @@ impl Progress {
     fn record(&mut self, answers: Answers) -> Result<(), MailError> {
         let mut outcome = Ok(());
         for (recipient, answer) in answers? {
-            if answer.as_ref().err().is_none_or(|refusal| refusal.is_permanent) {
+            if answer.as_ref().err().is_none_or(|rejection| rejection.is_permanent) {
                 self.waiting.retain(|waiting| *waiting != recipient);
             }
             match answer {
                 Ok(()) => self.has_reached_anyone = true,
-                Err(refusal) if refusal.is_permanent => {
-                    self.permanent_error = Some(MailError::Refused { recipient, refusal });
+                Err(rejection) if rejection.is_permanent => {
+                    self.permanent_error = Some(MailError::Rejected { recipient, rejection });
                 }
-                Err(refusal) => outcome = Err(MailError::Refused { recipient, refusal }),
+                Err(rejection) => outcome = Err(MailError::Rejected { recipient, rejection }),
             }
         }
         outcome
@@ -145,11 +145,11 @@ impl Mailer {
 
     /// Starts a session and waits for the result. If a slow session is still running, only checks whether it has ended.
     async fn advance(&self, progress: &mut Progress, mail: Mail) -> Result<(), MailError> {
-        let (mut session, patience) = match progress.session.take() {
+        let (mut session, wait_max) = match progress.session.take() {
             Some(session) => (session, Duration::ZERO),
-            None => (self.start_session(progress, mail)?, PATIENCE),
+            None => (self.start_session(progress, mail)?, SESSION_TIMEOUT),
         };
-        let Ok(answers) = timeout(patience, &mut session).await else {
+        let Ok(answers) = timeout(wait_max, &mut session).await else {
             progress.session = Some(session);
             return Err(MailError::Unanswered);
         };
@@ -181,8 +181,8 @@ impl Mailer {
     }
 }
 
-fn local_failure(error: impl ToString) -> Refusal {
-    Refusal { why: error.to_string(), is_permanent: false }
+fn local_failure(error: impl ToString) -> Rejection {
+    Rejection { why: error.to_string(), is_permanent: false }
 }
 
 /// Builds the `Subject` header.

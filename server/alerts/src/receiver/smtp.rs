@@ -18,20 +18,20 @@ const SESSION_CODES: [u16; 6] = [421, 454, 530, 534, 535, 538];
 /// Why a mail was not accepted.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{why}")]
-pub struct Refusal {
+pub struct Rejection {
     pub why: String,
     /// True for a reply of 5xx, after which a client must not repeat the request.
     pub is_permanent: bool,
 }
 
-impl From<smtp::Error> for Refusal {
-    fn from(error: smtp::Error) -> Refusal {
-        Refusal { why: redact(&error.to_string()), is_permanent: error.is_permanent() }
+impl From<smtp::Error> for Rejection {
+    fn from(error: smtp::Error) -> Rejection {
+        Rejection { why: redact(&error.to_string()), is_permanent: error.is_permanent() }
     }
 }
 
 /// The server's answer for each recipient, or an error if the session itself failed.
-pub type Answers = Result<Vec<(Address, Result<(), Refusal>)>, Refusal>;
+pub type Answers = Result<Vec<(Address, Result<(), Rejection>)>, Rejection>;
 
 /// A mail server's address, TLS settings and credentials.
 pub struct Server {
@@ -46,7 +46,7 @@ pub struct Server {
 
 impl Server {
     /// Prepares the settings, without connecting. `own_name` is the domain with which this client greets the server.
-    pub fn new(config: &MailConfig, own_name: &str) -> Result<Server, Refusal> {
+    pub fn new(config: &MailConfig, own_name: &str) -> Result<Server, Rejection> {
         let tls = |mode| (config.tls == mode).then(|| TlsParameters::new(config.host.clone())).transpose();
         if let Some((_, password)) = &config.login {
             register(password);
@@ -74,7 +74,7 @@ impl Server {
         }
     }
 
-    fn log_in(&self, connection: &mut SmtpConnection) -> Result<(), Refusal> {
+    fn log_in(&self, connection: &mut SmtpConnection) -> Result<(), Rejection> {
         if let Some(tls) = &self.start_tls {
             connection.starttls(tls, &self.greeting)?;
         }
@@ -107,9 +107,9 @@ fn transact(connection: &mut SmtpConnection, from: &Address, to: &[Address], mes
 }
 
 /// Separates two kinds of failure. The inner error concerns one recipient or one mail, and the outer one the session.
-fn unless_session_failed<T>(reply: Result<T, smtp::Error>) -> Result<Result<(), Refusal>, Refusal> {
+fn unless_session_failed<T>(reply: Result<T, smtp::Error>) -> Result<Result<(), Rejection>, Rejection> {
     match reply {
         Err(error) if error.status().is_none_or(|code| SESSION_CODES.contains(&code.into())) => Err(error.into()),
-        reply => Ok(reply.map(drop).map_err(Refusal::from)),
+        reply => Ok(reply.map(drop).map_err(Rejection::from)),
     }
 }

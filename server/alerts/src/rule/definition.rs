@@ -10,7 +10,7 @@ use metlog_model::duration::millis;
 use metlog_model::time::{DAY, HOUR, MINUTE, SECOND};
 use metlog_reports::chart::{InvalidChart, TABLE};
 use metlog_reports::parameter::{INTERVAL, RATE_INTERVAL, Value as Literal, bucket_seconds};
-use metlog_reports::range::{Micros, Range, usual_length};
+use metlog_reports::range::{Micros, Range, default_length};
 use metlog_reports::report::{Problem, Report};
 use metlog_reports::statement::{Language, Statement};
 use toml::de::DeValue;
@@ -55,7 +55,7 @@ impl Rule {
     /// Parses a report that was translated from a rule of Prometheus.
     ///
     /// # Errors
-    /// Why the rule is refused. The message has no line numbers, since the user never sees the translated text.
+    /// Why the rule is rejected. The message has no line numbers, since the user never sees the translated text.
     pub fn from_translated(name: &str, text: &str) -> Result<Rule, RuleError> {
         Rule::parse(name, text).and_then(|found| found.ok_or_else(Vec::new)).map_err(|problems| RuleError {
             name: name.to_owned(),
@@ -82,7 +82,7 @@ impl Rule {
             report.query.clone()
         });
 
-        let shown = report.from.as_deref().and_then(usual_length).unwrap_or(WINDOW);
+        let shown = report.from.as_deref().and_then(default_length).unwrap_or(WINDOW);
         let mut rule = Rule {
             name: report.name.clone(),
             title: report.title.clone(),

@@ -106,6 +106,7 @@ impl Details {
     ) -> BTreeMap<Labels, Described> {
         let mut own_labels = Vec::from_iter(self.labels.iter().map(|entry| Text::new(entry, self)));
         let mut annotations = Vec::from_iter(self.annotations.iter().map(|entry| Text::new(entry, self)));
+
         let rows = breaches.len();
         let mut alerts = BTreeMap::new();
         for (row, value) in breaches {
@@ -119,6 +120,7 @@ impl Details {
             let annotations = annotations.iter_mut().map(|text| text.fill(visible, value)).collect();
             alerts.insert(labels, Described { value, annotations });
         }
+
         for Text { name, problem, .. } in own_labels.into_iter().chain(annotations) {
             notes.extend(problem.map(|why| format!("The template of `{name}` does not work: {why}.")));
         }

@@ -79,14 +79,15 @@ pub fn values(rule: &Rule, batches: &[RecordBatch]) -> Result<BTreeMap<Labels, f
     Ok(worst_of_each(rule, batches, |_| true)?.breaches)
 }
 
-/// Collects the worst wanted value of each label set. Stops at one label set more than [`INSTANCES_MAX`], so that the
-/// caller can detect the excess.
+/// Collects the worst value of each label set that passes `predicate`. Stops at one label set more than
+/// [`INSTANCES_MAX`], so that the caller can detect the excess.
 fn worst_of_each(
     rule: &Rule,
     batches: &[RecordBatch],
-    is_wanted: impl Fn(f64) -> bool,
+    predicate: impl Fn(f64) -> bool,
 ) -> Result<Evaluation, EvaluationError> {
     let worse = if rule.comparison.is_downward() { f64::min } else { f64::max };
+
     let mut found = Evaluation::default();
     for batch in batches.iter().filter(|batch| batch.num_rows() > 0) {
         let values = value_column(rule, batch)?;
@@ -94,9 +95,10 @@ fn worst_of_each(
         for row in (0..batch.num_rows()).filter(|row| values.is_valid(*row)) {
             let value = values.value(row);
             found.worst = Some(found.worst.map_or(value, |worst| worse(worst, value))).filter(|worst| !worst.is_nan());
-            if !is_wanted(value) {
+            if !predicate(value) {
                 continue;
             }
+
             let labels: Labels = texts
                 .iter()
                 .filter(|(_, column)| column.is_valid(row))

@@ -91,17 +91,19 @@ impl Units {
         if self.keys.is_none() && self.written.is_empty() {
             return Some(implied_unit(rule, column));
         }
+
         let chart = self.keys.as_ref().and_then(|keys| Description::from_keys(keys).ok());
         let mut columns = chart.as_ref().map(Description::columns).unwrap_or_default();
         if let Some(Kind::Metric(metric)) = chart.as_ref().map(|chart| &chart.kind) {
             let range = Range::from_instants(now - rule.window, now);
-            let survey = Statement { language: Language::Sql, text: metric.survey_sql(&range, now) };
-            let batches = run(survey.over(&range)).await.ok()?;
+            let units_query = Statement { language: Language::Sql, text: metric.survey_sql(&range, now) };
+            let batches = run(units_query.over(&range)).await.ok()?;
             let unit_of = |row: &Row<'_>| Ok(metric.sample_unit(&row.text("name")?, &row.text("unit")?));
             let mut units = BTreeSet::from_iter(read_rows(&batches, unit_of).ok()?);
             let first = units.pop_first()?;
             columns = metric.columns(if units.is_empty() { &first } else { "" });
         }
+
         Some(compared_value(&columns, rule.column.as_deref(), &self.written).unit)
     }
 }

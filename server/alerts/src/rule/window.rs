@@ -55,6 +55,7 @@ impl Rule {
             // if that was wrong.
             let guessed_end = if self.minds_low_values() { bucket::start(now, length) } else { now };
             let mut batches = until(guessed_end).await?;
+
             let measure = self.measure(&batches);
             if measure.is_total {
                 break;
@@ -66,6 +67,7 @@ impl Rule {
                 return Ok(batches);
             }
         }
+
         run(self.prepare(now)).await
     }
 

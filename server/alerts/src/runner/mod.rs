@@ -139,6 +139,7 @@ impl Alerts {
         let rules = files.read(&config.rules).unwrap_or_default().valid;
         let mut state = saved.clone();
         state.upgrade(&rules);
+
         Ok(Alerts {
             baselines: Baselines::from_file(config.state.with_extension("incidents.json")),
             config,
@@ -327,12 +328,14 @@ async fn evaluate_periodically(alerts: Weak<Alerts>, peers: Option<Arc<dyn Peers
         let now = now();
         let jobs = alerts.due_jobs(now).await;
         let peers = peers.clone().filter(|_| !jobs.is_empty() || alerts.has_due_step(now));
+
         // Evaluate in a separate task, so that slow rules do not delay the rules that become due next.
         tokio::spawn(async move {
             let stored_until = match peers {
                 Some(peers) => peers.stored_until().await,
                 None => None,
             };
+
             let (readers, others): (Vec<_>, _) = jobs.into_iter().partition(|job| alerts.reads_results(&job.rule));
             // These rules form a later round, since an earlier one would lack the newest results.
             let after_recording = async {
@@ -346,6 +349,7 @@ async fn evaluate_periodically(alerts: Weak<Alerts>, peers: Option<Arc<dyn Peers
                 alerts.evaluate(others, now, stored_until),
                 after_recording
             );
+
             alerts.record_alerts().await;
             alerts.forget_unsendable();
         });

@@ -126,6 +126,7 @@ impl Alerts {
         let expires = receiver.is_alertmanager();
         let to = Audience { receiver: &receiver.name, repeat, expires };
         self.apply_silences(to, now).await;
+
         let ready = pacing.ready(&self.state.lock(), to, now);
         let mut rules = ready.into_iter().peekable();
         while let Some(rule) = rules.next().filter(|_| !pacing.is_paused()) {
@@ -140,11 +141,13 @@ impl Alerts {
                 break;
             }
         }
+
         while let Some(group) = pacing.next_resolutions(now) {
             if let Err(error) = receiver.post(&group, now).await {
                 pacing.failed(&group.rule, &error);
             }
         }
+
         receiver.status.lock().error = pacing.error();
         pacing.error().is_none()
     }
@@ -166,16 +169,19 @@ impl Alerts {
             let Turn::Notify(claimed) = log.begin(&due, &self.state).await else { return false };
             claim = claimed;
         }
+
         let Some(group) = self.state.lock().prepare(rule, to.receiver) else { return false };
         self.save();
         if receiver.is_alertmanager() {
             pacing.repeat_resolutions(group.clone(), now);
         }
+
         let accepted = Some(post(receiver, pacing, group, to, now).await).filter(|group| !group.alerts.is_empty());
         if let Some(group) = &accepted {
             self.state.lock().accepted(group, now);
             self.save();
         }
+
         if let Some((log, claim)) = log.zip(claim) {
             log.end(claim, accepted.as_ref(), now).await;
             // Update this server's list of unresolved alerts in the warehouse, for a server that may replace it.
@@ -192,12 +198,14 @@ async fn post(receiver: &Receiver, pacing: &mut Pacing, group: Group, to: Audien
     // Set if the notification counts as delivered, but missed some recipients, as a mail can.
     let mut shortfall = None;
     let mut failure = None;
+
     let rate = receiver.rate();
     let requests = if rate.takes_single_alerts { single_alerts(group, to, now) } else { vec![group] };
     for request in requests {
         if !request.alerts.iter().any(|(key, tracked)| pacing.admits(&rule, key, tracked)) {
             continue;
         }
+
         pacing.count_request(rate);
         match receiver.post(&request, now).await {
             Ok(()) => {
@@ -212,6 +220,7 @@ async fn post(receiver: &Receiver, pacing: &mut Pacing, group: Group, to: Audien
                 } else {
                     tracing::warn!("{problem}");
                 }
+
                 let concerns_all = error.concerns_all();
                 match outcome {
                     Outcome::Delivered => {
@@ -226,12 +235,14 @@ async fn post(receiver: &Receiver, pacing: &mut Pacing, group: Group, to: Audien
                 }
             }
         }
+
         // Stop when the burst's time is up, unless a request has failed. A failure makes the whole rule back off, so
         // any alert left unsent now would have to wait for the retry too.
         if failure.is_none() && pacing.is_burst_over() {
             break;
         }
     }
+
     match failure {
         Some(error) => pacing.failed(&rule, &error),
         None if !accepted.alerts.is_empty() => {

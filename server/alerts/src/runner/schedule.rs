@@ -22,14 +22,14 @@ use tokio::time::{Instant, timeout};
 
 /// The shortest timeout of a turn. Rules that are quicker than this run one after another, and share one query worker
 /// and its caches.
-const PATIENCE: Duration = Duration::from_millis(250);
+const TURN_TIMEOUT_MIN: Duration = Duration::from_millis(250);
 /// When several rules are due together, the first one's timeout is this long for each of them: 2 s for 100 rules.
 ///
 /// The first rule lists the data files in the store, and the other rules reuse that listing. If the next rule started
 /// too soon, it would go to a second worker, which would have to repeat the listing.
-const PATIENCE_PER_RULE: Duration = Duration::from_millis(20);
+const TURN_TIMEOUT_PER_RULE: Duration = Duration::from_millis(20);
 /// The longest timeout of a turn.
-const PATIENCE_MAX: Duration = Duration::from_secs(3);
+const TURN_TIMEOUT_MAX: Duration = Duration::from_secs(3);
 
 pub(crate) struct Schedule {
     /// When the rules were first read.
@@ -123,8 +123,8 @@ impl Schedule {
         let turn = self.turn.lock().await;
         let _slot = self.slots.acquire().await;
         let mut evaluation = std::pin::pin!(evaluation);
-        let patience = (PATIENCE_PER_RULE * served as u32).clamp(PATIENCE, PATIENCE_MAX);
-        if let Ok(outcome) = timeout(patience, &mut evaluation).await {
+        let turn_timeout = (TURN_TIMEOUT_PER_RULE * served as u32).clamp(TURN_TIMEOUT_MIN, TURN_TIMEOUT_MAX);
+        if let Ok(outcome) = timeout(turn_timeout, &mut evaluation).await {
             return outcome;
         }
         drop(turn);

@@ -161,7 +161,7 @@ impl NotificationLog {
         local.error = outcome.err().map(|error| error.to_string());
     }
 
-    /// Creates the same object up to twice. A store with working conditional writes must refuse one of the attempts.
+    /// Creates the same object up to twice. A store with working conditional writes must reject one of the attempts.
     async fn try_record(&self, directory: &Path) -> io::Result<()> {
         self.newest(directory).await?;
         for attempt in 0..2 {
@@ -243,6 +243,7 @@ impl NotificationLog {
                 .extend(group.alerts.iter().map(|(key, it)| (digest(&it.identity(key)), (it.alert.phase, now)))),
             None => record.lease = previous_lease,
         }
+
         let write = async {
             let own = path(&directory, version);
             let bytes = encode_json(&record);
@@ -259,6 +260,7 @@ impl NotificationLog {
             }
             Ok(())
         };
+
         if let Err(error) = bounded(write).await {
             tracing::warn!(%error, "other servers may repeat a notification");
         }
@@ -281,6 +283,7 @@ fn adopt(state: &mut State, record: &Record, due: &Notification<'_>) -> Option<G
             state.rules.get_mut(due.rule)?.alerts.remove(&key);
             continue;
         }
+
         // Ignore an entry that is out of date. An entry "firing" is out of date if the alert has got worse since. An
         // entry "resolved" is out of date if the threshold has been crossed again since.
         let is_of_this_breach = if phase == Phase::Firing { tracked.outdated() < Some(at) } else { at >= alert.since };
@@ -289,6 +292,7 @@ fn adopt(state: &mut State, record: &Record, due: &Notification<'_>) -> Option<G
             state.accepted(&one, at.min(due.now));
         }
     }
+
     let is_due = state.due(due.to, due.now).contains_key(due.rule);
     is_due.then(|| state.prepare(due.rule, due.to.receiver))?
 }

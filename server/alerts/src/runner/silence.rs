@@ -141,6 +141,7 @@ impl Alerts {
             let age = if known.error.is_some() { REMOTE_INTERVAL } else { age };
             library.is_remote() && known.listed.is_some_and(|(at, seen)| seen == changes && at.elapsed() < age)
         };
+
         if !is_fresh {
             let started = Instant::now();
             let listed = tokio::time::timeout(STORE_TIMEOUT, library.list(Kind::Silence)).await;
@@ -156,6 +157,7 @@ impl Alerts {
                 }
             }
         }
+
         let known = self.silences.lock();
         let mut state = self.state.lock();
         // No alert is posted before its silences are checked, so none is posted without the server's labels.
@@ -234,16 +236,19 @@ impl Alerts {
         }
         let rule = self.snapshot_for(by).into_iter().find(|(name, ..)| *name == silence.rule);
         let (_, state, _) = rule.ok_or(SilenceError::NotFound)?;
+
         if let Some(user) = by.user() {
             silence.author = user.chars().take(AUTHOR_MAX).collect();
         }
         check(&silence, now)?;
+
         let library = self.library();
         let all = library.list(Kind::Silence).await?.into_iter().filter_map(SavedSilence::from_item);
         let expired: Vec<Item> = all.filter(|it| it.silence.until <= now).take(DELETES_MAX).map(|it| it.item).collect();
         for item in expired {
             library.change(Kind::Silence, &item.name, item.version, None, None, &Permissions::everything()).await?;
         }
+
         let mut copy = None;
         // An Alertmanager needs a copy, or it would keep sending reminders for the alerts that it already has.
         let receivers = state.route.names().filter_map(|name| self.receiver(name));
@@ -270,6 +275,7 @@ impl Alerts {
                 }
             }
         }
+
         let scope = self.saved_rules.scope(&silence.rule).map(|present| {
             // The labels may be those of an alert from the rule's former loggers, which its present team must not see.
             let has_stale_alerts = state.clone().within(&present).alerts.len() < state.alerts.len();
@@ -277,6 +283,7 @@ impl Alerts {
         });
         let record = Record { silence, copy, scope };
         let text = toml::to_string(&record).map_err(|error| SilenceError::Invalid(error.to_string()))?;
+
         let origin = Origin { author: by.user().map(str::to_owned), owner: None, loggers: by.loggers().cloned() };
         if let Err(error) = library.create(Kind::Silence, "silence", &text, Some(&origin), by).await {
             self.end_copy(record.copy.as_ref()).await;

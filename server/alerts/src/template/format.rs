@@ -31,6 +31,7 @@ pub(super) fn unlike_go(format: &str, values: usize) -> Option<&str> {
 pub(super) fn printf(arguments: &[Value]) -> Result<Value> {
     let invalid = |why: &str| Err(TemplateError::Exec(why.to_owned()));
     let [Value::String(format), values @ ..] = arguments else { return invalid("`printf` needs a format") };
+
     let mut values = values.iter();
     let mut text = String::new();
     for piece in PIECE.captures_iter(format) {
@@ -53,6 +54,7 @@ pub(super) fn printf(arguments: &[Value]) -> Result<Value> {
             return Err(too_much_work());
         }
     }
+
     let extra = values.map(|value| Ok(format!("{}={}", value.type_name(), plain(value)?)));
     let extra = extra.collect::<Result<Vec<_>>>()?.join(", ");
     Ok(if extra.is_empty() { text } else { format!("{text}%!(EXTRA {extra})") }.into())

@@ -1,6 +1,6 @@
 //! Runs the templates in a rule's labels and annotations, which are Go templates as in Prometheus.
 //!
-//! The crate `gotmpl` parses a template and runs it. Between these two steps, this module refuses the functions and
+//! The crate `gotmpl` parses a template and runs it. Between these two steps, this module rejects the functions and
 //! variables that metlog lacks, and pipes values through two functions of its own:
 //!
 //! ```text
@@ -189,7 +189,7 @@ impl Rewriter {
             if let [Expr::Identifier(_, function), Expr::String(_, text), values @ ..] = &command.args[..]
                 && function == "printf"
             {
-                // Try the format without values, so that a feature which metlog lacks, such as `%[1]d`, is refused now
+                // Try the format without values, so that a feature which metlog lacks, such as `%[1]d`, is rejected now
                 // and not only when an alert fires.
                 format::printf(&[Value::String(Arc::clone(text))])?;
                 let piped = usize::from(!pipe.commands.is_empty());

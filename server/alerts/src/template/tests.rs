@@ -1,4 +1,4 @@
-//! Tests of the refusals and limits of templates. `tests/prometheus/test_rule_files.py` compares their output with
+//! Tests of the rejections and limits of templates. `tests/prometheus/test_rule_files.py` compares their output with
 //! Prometheus's.
 use super::*;
 

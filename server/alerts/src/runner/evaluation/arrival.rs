@@ -3,7 +3,7 @@
 //! | what is behind | the rule |
 //! |---|---|
 //! | forwarding hosts, or a [`Sender`] of the rule's metrics | waits |
-//! | all its senders, for longer than [`PATIENCE`] | waits, and has a gap, so that somebody is told |
+//! | all its senders, for longer than [`GRACE_PERIOD`] | waits, and has a gap, so that somebody is told |
 //! | some of its senders, for that long | has a gap and goes on, but doubts the alerts that may be theirs |
 //!
 //! A rule with `absent()` is there to report a silence, so it goes on once its senders are silent, and may fire.
@@ -26,10 +26,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 
 /// A sender is *silent* once its samples are overdue by this much.
-const PATIENCE: Micros = 30 * SECOND;
+const GRACE_PERIOD: Micros = 30 * SECOND;
 /// A backlog comes in several requests, and `up` may be in the first. So what a late sender has sent counts only after
 /// this time, which is twice Prometheus's longest wait between attempts. If the sender stalls again meanwhile, the
-/// rest of the backlog is held up too, and it counts only after [`PATIENCE`].
+/// rest of the backlog is held up too, and it counts only after [`GRACE_PERIOD`].
 const SETTLING: Micros = 10 * SECOND;
 /// How much of the past shows a sender's rhythm.
 const HISTORY: Micros = 10 * MINUTE;
@@ -45,7 +45,7 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 /// What a server remembers from one look at the senders to the next.
 #[derive(Default)]
 pub(crate) struct Watch {
-    /// The latest looks, back to one that is [`PATIENCE`] old: the time, and each late sender's newest sample.
+    /// The latest looks, back to one that is [`GRACE_PERIOD`] old: the time, and each late sender's newest sample.
     looks: VecDeque<(Micros, BTreeMap<Labels, Micros>)>,
     /// For each sender that has just stalled, the time of the last look that showed it, and its newest sample then.
     stalls: BTreeMap<Labels, (Micros, Micros)>,
@@ -192,7 +192,7 @@ impl Watch {
     /// True if a backlog may be arriving, and the next look should not wait for the next rule.
     fn is_eager(&self, now: Micros) -> bool {
         let is_held = |it: &Progress| it.until < it.sender.newest.min(self.known.present);
-        let has_just_started = self.known.downtime.is_some_and(|(_, started)| now - started < PATIENCE);
+        let has_just_started = self.known.downtime.is_some_and(|(_, started)| now - started < GRACE_PERIOD);
         self.looks.back().is_some_and(|(at, late)| {
             now - at >= SETTLING / 4 && (self.known.senders.iter().any(is_held) || has_just_started && !late.is_empty())
         })
@@ -207,10 +207,12 @@ impl Watch {
         }
         let late = senders.iter().filter(|it| is_late(it, present));
         self.looks.push_back((now, late.map(|it| (it.labels.clone(), it.newest)).collect()));
-        while self.looks.get(1).is_some_and(|(at, _)| (now - at).abs() >= PATIENCE) {
+        while self.looks.get(1).is_some_and(|(at, _)| (now - at).abs() >= GRACE_PERIOD) {
             self.looks.pop_front();
         }
+
         self.stalls.retain(|_, (at, _)| (now - *at).abs() < SETTLING);
+
         self.known.senders.clear();
         for sender in senders {
             let arrived = sender.arrived_until(present);
@@ -218,14 +220,16 @@ impl Watch {
             if present - arrived > sender.interval + SETTLING / 2 {
                 self.stalls.insert(sender.labels.clone(), (now, sender.newest));
             }
+
             let stalled = self.stalls.get(&sender.labels).map(|(_, newest)| *newest);
-            let settling = if stalled.is_some() { PATIENCE } else { SETTLING };
+            let settling = if stalled.is_some() { GRACE_PERIOD } else { SETTLING };
             let first = self.looks.iter().rposition(|(at, _)| (now - at).abs() >= settling).unwrap_or(0);
             let settled = self.looks.range(first..).find_map(|(_, late)| late.get(&sender.labels).copied());
             let until = arrived.min(settled.unwrap_or(present)).min(stalled.unwrap_or(present));
+
             // A sender could not deliver while this process was down, so its time begins again at the start, unless
             // it was silent before.
-            let allowed = 2 * sender.interval + PATIENCE;
+            let allowed = 2 * sender.interval + GRACE_PERIOD;
             let excuse = downtime.filter(|(stopped, _)| *stopped <= sender.newest + allowed);
             let silent_after = excuse.map_or(sender.newest, |(_, started)| started.max(sender.newest)) + allowed;
             self.known.senders.push(Progress { sender, until, silent_after, unrecorded_until: 0 });
@@ -254,12 +258,14 @@ impl Alerts {
         if !self.can_rewind || !(reads_samples || is_eager()) {
             return Arrivals { present, downtime, ..Arrivals::default() };
         }
+
         let mut watch = self.schedule.watch.lock().await;
         if watch.looks.back().is_some_and(|(at, _)| *at == now) {
             return Arrivals { present, ..watch.known.clone() };
         }
         watch.known.present = present;
         watch.known.downtime = downtime;
+
         if let Err(error) = self.look(&mut watch, now, round).await {
             tracing::warn!(%error, "cannot tell how far the senders of samples have got");
             watch.known.is_incomplete = true;
@@ -278,6 +284,7 @@ impl Alerts {
             let query = Prepared::from_text(&format!("select {columns} from samples where {times} {rest}"), None);
             self.rows(Prepared { round: Some(Arc::clone(round)), ..query }, &everything, Arc::clone(&gap))
         };
+
         let awaited = self.state.lock().samples_awaited_since.or(watch.known.downtime.map(|(stopped, _)| stopped));
         let since = awaited.unwrap_or(now).clamp(now - WAIT_MAX, now) - HISTORY;
         let columns = |labels: &str, time: &str| {
@@ -286,6 +293,7 @@ impl Alerts {
                  max(case when value is null then {time} end) as ended"
             )
         };
+
         let mut targets =
             read_targets(&run(&columns("labels", "timestamp"), since, "and name = 'up' group by 1").await?)?;
         // What metlog records itself says nothing about senders.
@@ -294,6 +302,7 @@ impl Alerts {
         if targets.is_empty() {
             targets = read_targets(&run(&columns("'{}'", "date_trunc('second', timestamp)"), since, &sent).await?)?;
         }
+
         let mut senders = Sender::from_targets(targets, metlog_promql::Settings::installed().replica_label.as_deref());
         let started = self.schedule.started.get().copied().unwrap_or(now);
         let newest = senders.iter().map(|it| it.newest).max().unwrap_or(now);
@@ -307,7 +316,7 @@ impl Alerts {
         };
         let changed = senders.iter().filter(has_changed).map(|it| it.newest - 2 * it.interval).min();
         let is_any_late = senders.iter().any(|it| is_late(it, watch.known.present));
-        let repeated = (is_any_late && now - watch.names_read >= PATIENCE).then_some(watch.names_read);
+        let repeated = (is_any_late && now - watch.names_read >= GRACE_PERIOD).then_some(watch.names_read);
         if let Some(since) = changed.or(repeated) {
             for batch in run("name, job, max(timestamp)", since - MINUTE, &format!("{sent} group by 1, 2")).await? {
                 let times = cast(batch.column(2), &DataType::Int64)?;
@@ -318,6 +327,7 @@ impl Alerts {
             }
             watch.names_read = now;
         }
+
         watch.known.is_incomplete = gap.get().is_some();
         // A sender that a partial result lacks must not be forgotten.
         if !watch.known.is_incomplete {

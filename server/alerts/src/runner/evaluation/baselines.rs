@@ -40,21 +40,23 @@ impl Alerts {
         // The numbers of received rows at the last two searches, with the older first.
         let mut counts = [Some(0); 2];
         let mut last_search = chrono::Utc::now().timestamp_micros();
+
         tokio::spawn(async move {
             loop {
                 tokio::time::sleep(POLL_INTERVAL).await;
                 let Some(alerts) = alerts.upgrade() else { return };
                 let now = chrono::Utc::now().timestamp_micros();
-                last_search = last_search.max(alerts.baselines.judged()).min(now);
+                last_search = last_search.max(alerts.baselines.detected_at()).min(now);
                 if now - last_search < INTERVAL {
                     continue;
                 }
+
                 let count = match &peers {
                     Some(peers) => peers.status().await.ok().as_ref().and_then(received_by_all),
                     None => received(),
                 };
                 if count.is_none() || count != counts[0] {
-                    alerts.judge_services(now).await;
+                    alerts.detect_incidents(now).await;
                 }
                 counts = [counts[1], count];
                 last_search = now;
@@ -63,7 +65,7 @@ impl Alerts {
     }
 
     /// Looks for incidents in the last hour. The result is dropped, since the purpose is to update the baselines.
-    async fn judge_services(&self, now: Micros) {
+    async fn detect_incidents(&self, now: Micros) {
         let user = Permissions::everything();
         let gap = Arc::new(OnceLock::new());
         let reader = Reader {

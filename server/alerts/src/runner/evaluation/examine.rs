@@ -116,14 +116,17 @@ impl<'e> Examination<'e> {
             Reach::Since(_) => self.alerts.can_rewind,
             Reach::Timeless => false,
         };
+
         let is_new = before.is_none();
         // If the clock was set back, the rule forgets its progress and starts again from the present.
         let before = before.filter(|before| before.partly <= now && can_look_back);
+
         // The present window ends where the data ends, but never before `before.partly`, the end of the last window
         // that was read.
         let until = if self.reports_absence() { self.arrivals.until_without_silent() } else { self.arrivals.until() };
         let end = if can_look_back { until.min(self.recorded_until) } else { now };
         let end = before.map_or(end, |before| end.max(before.partly));
+
         let mut present = self.read(end, true).await?;
         // Whoever watches for a heartbeat must learn that the rules see nothing any more. While that cannot be told,
         // the heartbeat stays as it is.
@@ -133,6 +136,7 @@ impl<'e> Examination<'e> {
         } else if is_heartbeat && self.arrivals.may_stand_still() && !is_new {
             present = Finding { end: now, certainty: Certainty::Nothing, ..Finding::default() };
         }
+
         let gap = present.gap.clone();
         let before = before.unwrap_or(Examined { wholly: end, partly: end });
         let examined = Examined { wholly: if gap.is_none() { end } else { before.wholly }, partly: end };
@@ -144,6 +148,7 @@ impl<'e> Examination<'e> {
             Certainty::Breaches => (self.catch_up(before.partly, end).await.0, 0),
             Certainty::Nothing => (Vec::new(), 0),
         };
+
         // A rule with `for` (here `hold`) fires only after an unbroken series of breaches. An early window may show no
         // breach merely because its rows have not arrived, which would break the series. Such a rule skips the early
         // windows.
@@ -155,6 +160,7 @@ impl<'e> Examination<'e> {
             // An error is ignored here. It will recur when this window becomes the present one, and be reported then.
             findings.extend(self.read(end, false).await.ok());
         }
+
         let first_breach = findings.iter().find(|it| !it.evaluation.breaches.is_empty()).map(|it| it.end);
         let exceptions = match first_breach {
             Some(end) if reads_exceptions(rule) => self.new_exceptions(end - window).await,
@@ -201,10 +207,12 @@ impl<'e> Examination<'e> {
         let lacking =
             if is_heartbeat(&self.promql) { Vec::new() } else { self.arrivals.lacking(end, range, rule.every) };
         let is_whole = is_settled && lacking.is_empty();
+
         let run = |query| self.rows_with_tables(Prepared { as_of, ..query }, &gap, is_whole, &incidents);
         let rows = rule.rows(end, run).await?;
         let incidents = std::mem::take(&mut *incidents.lock());
         let gap: Option<String> = gap.get().cloned();
+
         // A rule about new exceptions must know which exceptions have occurred before. A gap of "unstored rows"
         // concerns only recent rows. Any other gap may hide older rows, so that an old exception can seem new, and the
         // result cannot prove a breach.
@@ -215,6 +223,7 @@ impl<'e> Examination<'e> {
             (false, true) => Certainty::Breaches,
             (false, false) => Certainty::Nothing,
         };
+
         let evaluation = instances(rule, if certainty == Certainty::Nothing { &[] } else { &rows });
         let evaluation = evaluation.map_err(|error| Error::new(ErrorKind::Request, error.to_string()))?;
         let measure = rule.measure(&rows);
@@ -225,6 +234,7 @@ impl<'e> Examination<'e> {
         let notes = rows.last().into_iter().flat_map(|batch| metlog_engine::notes(batch.schema_ref()));
         let notes = notes.map(str::to_owned).collect();
         let withstands_gaps = withstands_gaps || (self.reports_absence() && self.arrivals.are_silent(&lacking));
+
         Ok(Finding {
             end,
             evaluation,

@@ -76,6 +76,7 @@ impl Alerts {
             let files = known.iter().filter(|name| !self.saved_rules.contains(name) && !was_saved(name));
             Rules { errors: files.map(unreadable).collect(), ..Rules::default() }
         });
+
         found.errors.extend(self.recording_errors());
         self.saved_rules.add_incident_rule(&mut found);
         // A file or the built-in rule overrides a saved rule with the same name, and takes over that rule's state.
@@ -85,6 +86,7 @@ impl Alerts {
                 overridden.scope = Some(Scope::default());
             }
         }
+
         self.saved_rules.add_to(&mut found, known).await;
         Some(found)
     }
@@ -93,17 +95,20 @@ impl Alerts {
     pub(crate) async fn due_jobs(&self, now: Micros) -> Vec<Job> {
         let known: Vec<String> = self.state.lock().rules.keys().filter(|name| *name != OUTAGE).cloned().collect();
         let Some(found) = self.read_rules(&known).await else { return Vec::new() };
+
         // The rules of a file that has become invalid keep their alerts. They show the file's error, but only one alert
         // is raised about that error, under the file's name.
         let suspended = Vec::from_iter(known.iter().filter_map(|name| Some((name, found.error_of_file(name)?))));
         let names: Vec<&str> = found.names().chain(suspended.iter().map(|(name, _)| name.as_str())).collect();
         let before = std::mem::replace(&mut *self.rules.lock(), found.valid.clone());
+
         self.schedule.started.get_or_init(|| now);
         self.schedule.keep(&names);
         self.schedule.downtime.get_or_init(|| {
             let evaluated = self.state.lock().rules.values().filter_map(|it| it.evaluated).max();
             Some((evaluated.or_else(|| self.recorder.as_ref()?.last_step())?, now))
         });
+
         let mut state = self.state.lock();
         state.backlogs_since.get_or_insert(now);
         state.keep_rules(&names, now);
@@ -112,6 +117,7 @@ impl Alerts {
                 self.schedule.request(name);
             }
         }
+
         for (name, file) in suspended {
             if let Some(own) = state.rules.get_mut(name) {
                 own.error = Some(format!("{}: {}", file.name, file.message));
@@ -127,10 +133,12 @@ impl Alerts {
                 self.claim(&mut state, name, !known.contains(name));
             }
         }
+
         let due_intervals = self.due_intervals(&found.valid, &state, now);
         let mut jobs = Vec::new();
         for rule in &found.valid {
             let Some(user) = self.saved_rules.permissions(&rule.name) else { continue };
+
             let previous = before.iter().find(|previous| previous.name == rule.name);
             // A rule normally also evaluates the time since its last evaluation. An edited rule forgets that time, so
             // that it is not applied to rows from before the edit.

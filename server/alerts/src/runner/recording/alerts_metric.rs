@@ -43,6 +43,7 @@ fn open_alerts(alerts: &Alerts) -> BTreeMap<Labels, Micros> {
     for rule in alerts.rules.lock().iter().filter(|rule| rule.is_promql()) {
         intervals.push((rule.name.clone(), rule.every.min(MINUTE)));
     }
+
     let mut series = BTreeMap::new();
     for (name, interval) in intervals {
         let Some(state) = alerts.state.lock().rules.get(&name).filter(|it| !it.alerts.is_empty()).cloned() else {
@@ -58,6 +59,7 @@ fn open_alerts(alerts: &Alerts) -> BTreeMap<Labels, Micros> {
             Some(present) => state.within(present),
             None => state,
         };
+
         // An alert without a value says that the rule cannot be evaluated.
         for tracked in state.alerts.values().filter(|tracked| tracked.alert.value.is_some()) {
             let phase = match tracked.alert.phase {
@@ -65,6 +67,7 @@ fn open_alerts(alerts: &Alerts) -> BTreeMap<Labels, Micros> {
                 Phase::Firing => "firing",
                 Phase::Resolved => continue,
             };
+
             let mut labels = tracked.alert.labels.clone();
             if let Some((_, job)) = labels.remove_entry("job") {
                 labels.insert(if may_show_to(&job) { "job" } else { "exported_job" }.to_owned(), job);

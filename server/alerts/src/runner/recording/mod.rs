@@ -150,6 +150,7 @@ impl Recorder {
         for (place, &(group, arrived)) in groups.iter().enumerate() {
             queue.insert((self.next_step(group, now).unwrap_or(step_at(group, arrived)), place, Duration::ZERO));
         }
+
         while let Some((time, place, spent)) = queue.pop_first() {
             let (group, arrived) = groups[place];
             let is_slow = spent > GROUP_CATCH_UP_TIME || began.elapsed() > PASS_CATCH_UP_TIME;
@@ -195,12 +196,14 @@ impl Alerts {
         let Some(recorder) = &self.recorder else { return };
         let Ok(mut last_results) = recorder.last_results.try_lock() else { return };
         let groups = self.files.groups();
+
         let before = recorder.progress.lock().rules.clone();
         let names = BTreeSet::from_iter(groups.iter().flat_map(|group| &group.recordings).map(|rule| &rule.name));
         recorder.progress.lock().rules.retain(|name, _| names.contains(name));
         recorder.progress.lock().obstacle.take_if(|_| names.is_empty());
         // Without its markers, a series still ends after five minutes.
         let _ = (recorder.store)(last_results.end_all_but(&names)).await;
+
         if groups.iter().any(|group| recorder.is_due(group, now)) {
             let round = Arc::default();
             let arrivals = self.arrivals(now, stored_until, true, &round).await;
@@ -213,6 +216,7 @@ impl Alerts {
                 recorder.leave_behind(group, &own, now);
                 due.push((&**group, own.until()));
             }
+
             let pass = Pass::new(recorder, &self.schedule, &mut last_results, round);
             let outcome = recorder.take_steps(pass, &due, now).await;
             let mut progress = recorder.progress.lock();
@@ -220,6 +224,7 @@ impl Alerts {
             progress.obstacle = outcome.err().map(|why| (since, format!("recording rules are waiting: {why}")));
             progress.tried = now;
         }
+
         recorder.passed.send_replace(now);
         let after = recorder.progress.lock().clone();
         if after.rules != before

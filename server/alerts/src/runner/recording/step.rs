@@ -73,12 +73,14 @@ impl<'p> Pass<'p> {
         let mut states = Vec::new();
         let mut stored = BTreeMap::new();
         let mut results = LastResults::default();
+
         for rule in &group.recordings {
             if promql_words(&rule.expression).any(|word| self.newer.contains(word) || word == "__name__") {
                 (self.recorder.store)(std::mem::take(&mut unstored)).await?;
                 self.round = Arc::default();
                 self.newer.clear();
             }
+
             let began = Instant::now();
             let found = self.evaluate(rule, group.limit, time).await;
             let mut state = RecordingState { evaluated: time, seconds: began.elapsed().as_secs_f64(), error: None };
@@ -106,6 +108,7 @@ impl<'p> Pass<'p> {
             }
             states.push((rule.name.clone(), state));
         }
+
         (self.recorder.store)(unstored).await?;
         self.last_results.0.extend(results.0);
         Ok(states)

@@ -91,11 +91,13 @@ impl Alerts {
         if now < log.handover.lock().await.next_read {
             return;
         }
+
         let lists = log.read_lists().await;
         let mut progress = log.handover.lock().await;
         progress.next_read = now + if lists.is_ok() { ABANDONED_AFTER } else { PAUSE };
         // A store that cannot be used is reported by `NotificationLog::check`.
         let Ok(lists) = lists else { return };
+
         let is_start = !std::mem::replace(&mut progress.has_read, true);
         let own_list = log.own_list();
         let is_abandoned = |path: &Path, list: &List| match *path == own_list {
@@ -107,6 +109,7 @@ impl Alerts {
         let looked_after: BTreeSet<_> = renewed.flat_map(|(_, list)| list.alerts.iter().map(Inherited::id)).collect();
         let has_rule = |name: &str| self.rules.lock().iter().any(|rule| rule.name == name || name == OUTAGE);
         let is_for_us = |alert: &&Inherited| self.destination(alert.receiver()).as_ref() == Some(&alert.destination);
+
         let mut emptied = Vec::new();
         for (path, list) in &lists {
             for alert in list.alerts.iter().filter(is_for_us) {
@@ -115,6 +118,7 @@ impl Alerts {
                     self.schedule.request(&alert.rule);
                 }
             }
+
             // An alert for a receiver that this server lacks must stay listed for another server. So an abandoned list
             // is emptied only if it has no such alert, or is very old.
             let is_done = list.alerts.iter().all(|it| is_for_us(&it)) || now.saturating_sub(list.written) > MEMORY;
@@ -125,6 +129,7 @@ impl Alerts {
             }
         }
         drop(progress);
+
         self.hand_over(now).await;
         for path in emptied {
             // A failure is harmless: if the list stays, another server may take the alerts over too, but the shared
