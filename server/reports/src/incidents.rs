@@ -69,6 +69,7 @@ impl File {
 }
 
 impl Baselines {
+    /// Reads the baselines from their file, or begins without any.
     pub fn from_file(path: PathBuf) -> Baselines {
         let memory: Memory = state_file::read(&path).unwrap_or_default();
         let content = serde_json::to_vec(&memory).unwrap_or_default();

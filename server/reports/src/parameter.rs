@@ -22,7 +22,9 @@ pub const TIME_ZONE: &str = "time_zone";
 /// The PromQL variables of Grafana, which queries copied from there use: the window of a rate, the step between points,
 /// and the length of the time range.
 pub const OF_GRAFANA: [&str; 3] = [RATE_INTERVAL, INTERVAL, RANGE];
+/// The PromQL parameter for a range that is long enough to compute a rate.
 pub const RATE_INTERVAL: &str = "__rate_interval";
+/// The PromQL parameter for the length of a step.
 pub const INTERVAL: &str = "__interval";
 const RANGE: &str = "__range";
 /// The longest time between samples that a rate allows for, in seconds. This is the default interval of both

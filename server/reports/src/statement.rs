@@ -163,7 +163,7 @@ impl Prepared {
     }
 
     /// Creates a query without parameters: PromQL if it has a `timing`, and otherwise SQL.
-    pub(crate) fn from_text(text: &str, timing: Option<Result<Timing, Error>>) -> Prepared {
+    pub fn from_text(text: &str, timing: Option<Result<Timing, Error>>) -> Prepared {
         let range = Range::from_instants(0, 0);
         Prepared { filled: parameter::fill(text, &[]), timing, range, round: None, as_of: None }
     }

@@ -3,7 +3,7 @@
 use super::{SECOND, found, rows};
 use crate::rule::instances::Labels;
 use crate::state::{Certainty, Finding};
-use crate::{Details, Phase, RULES_MAX, RuleState, read_folder};
+use crate::{Details, Phase, RULES_MAX, Rule, RuleState, read_folder};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
