@@ -14,7 +14,7 @@ fn promql_rule(alert: &str) -> Rule {
 /// Records an evaluation, and then passes the state through its file format, as a restart does.
 fn record(state: &mut RuleState, rule: &Rule, result: &[(&str, f64)], second: i64) {
     let end = second * SECOND;
-    let finding = Finding { end, evaluation: found(&rule.rule, &rows(result)), ..Finding::default() };
+    let finding = Finding { end, evaluation: found(rule, &rows(result)), ..Finding::default() };
     state.record(rule, finding, end);
     *state = serde_json::from_str(&serde_json::to_string(state).unwrap()).unwrap();
 }
