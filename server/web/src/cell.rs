@@ -7,7 +7,7 @@ use arrow::datatypes::{
     TimestampSecondType,
 };
 use arrow::util::display::{ArrayFormatter, FormatOptions};
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use metlog_reports::number;
 
 /// One value of a query result.
@@ -79,7 +79,7 @@ impl Cell {
 
     /// Renders the value with fractions rounded to two decimals or three significant digits. A tooltip has the exact
     /// number.
-    pub fn show_rounded(&self) -> Markup {
+    pub fn show_rounded(&self) -> Html {
         match self {
             Cell::Number(digits, number) if digits.contains('.') => {
                 html! { span title=(digits) { (number::decimal(*number)) } }
@@ -89,7 +89,7 @@ impl Cell {
     }
 
     /// Renders the exact value, and marks null and the empty string so that the two look different.
-    pub fn show(&self) -> Markup {
+    pub fn show(&self) -> Html {
         match self {
             Cell::Null => html! { span.null { "null" } },
             Cell::Time(micros) => time(*micros),
@@ -101,22 +101,22 @@ impl Cell {
 }
 
 /// Renders a time, which the browser converts to the user's time zone if that zone is selected.
-pub fn time(micros: i64) -> Markup {
+pub fn time(micros: i64) -> Html {
     html! { time datetime=(number::iso(micros)) { (number::readable(micros)) } }
 }
 
 /// Like [`time`], without the fraction of a second.
-pub(crate) fn to_the_second(micros: i64) -> Markup {
+pub(crate) fn to_the_second(micros: i64) -> Html {
     time(micros - micros.rem_euclid(1_000_000))
 }
 
 /// Renders a value, or a dash if it is missing.
-pub(crate) fn or_dash(value: Option<impl Render>) -> Markup {
-    value.map_or_else(|| html! { span.null { "–" } }, |value| value.render())
+pub(crate) fn or_dash(value: Option<impl ToHtml>) -> Html {
+    value.map_or_else(|| html! { span.null { "–" } }, |value| value.to_html())
 }
 
 /// Renders a time to the second, which the browser shows as an age such as `3 min ago`.
-pub(crate) fn ago(micros: i64) -> Markup {
+pub(crate) fn ago(micros: i64) -> Html {
     let second = micros - micros.rem_euclid(1_000_000);
     html! { time datetime=(number::iso(second)) data-ago { (number::readable(second)) } }
 }

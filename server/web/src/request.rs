@@ -6,7 +6,7 @@ use axum::extract::FromRequestParts;
 use axum::http::header::{ACCEPT, COOKIE};
 use axum::http::request::Parts;
 use futures::future::{BoxFuture, FutureExt};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_engine::{Batches, Error, ErrorKind, Permissions, Pool, Query};
 use metlog_read::as_typed;
 use metlog_reports::calendar::Calendar;
@@ -202,14 +202,14 @@ impl RequestContext {
     }
 
     /// Renders hidden inputs, with which a form keeps the URL parameters whose names `is_kept` accepts.
-    pub(crate) fn hidden(&self, is_kept: impl Fn(&str) -> bool) -> Markup {
+    pub(crate) fn hidden(&self, is_kept: impl Fn(&str) -> bool) -> Html {
         html! { @for (key, value) in self.parameters.iter().filter(|(key, value)| is_kept(key) && !value.is_empty()) {
             input type="hidden" name=(key) value=(value);
         } }
     }
 
     /// Like [`RequestContext::hidden`], for the time range, the zone and the parameters in `more`.
-    pub(crate) fn frame(&self, more: &[&str]) -> Markup {
+    pub(crate) fn frame(&self, more: &[&str]) -> Html {
         self.hidden(|key| ["from", "to", "zone"].contains(&key) || more.contains(&key))
     }
 

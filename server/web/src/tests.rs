@@ -161,6 +161,7 @@ fn charts_reveal_bidirectional_characters() {
         crate::part::heat::heat("", &[name.to_owned()], &[]),
         crate::part::bars::bars([name, name], &[]),
     ] {
-        assert!(!markup.0.contains('\u{202e}'), "{}", markup.0);
+        let markup = markup.into_string();
+        assert!(!markup.contains('\u{202e}'), "{markup}");
     }
 }

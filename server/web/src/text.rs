@@ -1,6 +1,6 @@
 //! Renders received data as harmless text. Characters that control the display, such as a right-to-left override, are
 //! shown as codes instead of taking effect. Cells and blocks also drop a terminal's colour codes.
-use maud::{Markup, html};
+use maud::{Html, html};
 pub(crate) use metlog_model::colours::without_colours;
 use std::borrow::Cow;
 
@@ -34,7 +34,7 @@ fn shown(c: char) -> String {
 }
 
 /// Renders text with all display control characters made visible.
-pub fn visible(text: &str) -> Markup {
+pub fn visible(text: &str) -> Html {
     let mut rest = text;
     html! {
         @while let Some((at, c)) = rest.char_indices().find(|(_, c)| steers(*c)) {
@@ -47,7 +47,7 @@ pub fn visible(text: &str) -> Markup {
 }
 
 /// Like [`visible`], but keeps line breaks and expands tabs, for text such as SQL.
-pub(crate) fn visible_lines(text: &str) -> Markup {
+pub(crate) fn visible_lines(text: &str) -> Html {
     html! { @for line in text.lines() { (visible(&line.replace('\t', "    "))) "\n" } }
 }
 
@@ -84,12 +84,12 @@ pub(crate) fn key_lines(text: &str) -> Vec<&str> {
 }
 
 /// Marks a line break in text that is shown on one line.
-pub(crate) fn line_break() -> Markup {
+pub(crate) fn line_break() -> Html {
     html! { " " span class="break" {} }
 }
 
 /// Renders the start of each of the [`key_lines`], all on one line.
-pub(crate) fn headline(text: &str) -> Markup {
+pub(crate) fn headline(text: &str) -> Html {
     html! { @for (at, line) in key_lines(&without_colours(text)).into_iter().enumerate() {
         @let end = line.char_indices().nth(CELL_CHARACTERS_MAX).map_or(line.len(), |(end, _)| end);
         @if at > 0 { (line_break()) }
@@ -99,7 +99,7 @@ pub(crate) fn headline(text: &str) -> Markup {
 
 /// Renders text with line breaks and indentation. The middle of a long text is folded, so that both ends stay in sight.
 /// Beyond [`CELL_BYTES_MAX`], the middle is left out.
-pub(crate) fn block(text: &str) -> Markup {
+pub(crate) fn block(text: &str) -> Html {
     let text = without_colours(text);
     let text = text.trim_end_matches(['\r', '\n']);
     let is_cut = text.len() > CELL_BYTES_MAX;
@@ -132,7 +132,7 @@ pub(crate) fn block(text: &str) -> Markup {
 }
 
 /// Renders text for a table cell. Long or multi-line text is shortened, and expands on a click.
-pub fn cell(text: &str) -> Markup {
+pub fn cell(text: &str) -> Html {
     let text = &*without_colours(text);
     if has_lines(text) {
         return html! { details.long { summary { (headline(text)) " " span.more { "… show all" } } (block(text)) } };
@@ -146,6 +146,12 @@ pub fn cell(text: &str) -> Markup {
             @if end < text.len() { " " span.note { "first 64 KiB of " (metlog_reports::number::bytes(text.len() as u64)) } }
         }
     }
+}
+
+/// Returns true if the fragment renders nothing.
+pub(crate) fn is_blank(fragment: &Html) -> bool {
+    // `Html` does not lend its text.
+    fragment.clone().into_string().is_empty()
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use crate::part::block;
 use crate::part::scroll::ScrollTable;
 use crate::request::{RequestContext, segment};
 use crate::text::{visible, visible_lines};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_alerts::{Alert, Labels, OUTAGE, Phase, Rule, RuleState, SavedSilence, Tracked, shortened, value_in_unit};
 use metlog_reports::exceptions::PAGE;
 use metlog_reports::number::rounded;
@@ -25,7 +25,7 @@ const HISTORY_MAX: usize = 100;
 /// A rule's name, state and definition. The definition is `None` if the rule has no valid file.
 pub(crate) type Row = (String, RuleState, Option<Rule>);
 
-pub(crate) fn badge(phase: Phase) -> Markup {
+pub(crate) fn badge(phase: Phase) -> Html {
     match phase {
         Phase::Firing => html! { span.badge.bad { "firing" } },
         Phase::Pending => html! { span.badge.warn { "pending" } },
@@ -34,7 +34,7 @@ pub(crate) fn badge(phase: Phase) -> Markup {
 }
 
 /// Renders badges for an alert's phase and for a silence.
-pub(crate) fn state(alert: &Alert, is_silenced: Option<bool>) -> Markup {
+pub(crate) fn state(alert: &Alert, is_silenced: Option<bool>) -> Html {
     html! { (badge(alert.phase)) @if is_silenced == Some(true) { " " span.badge { "silenced" } } }
 }
 
@@ -76,7 +76,7 @@ pub(crate) fn report_link(request: &RequestContext, rule: &str) -> String {
 }
 
 /// Renders a link to a runbook. A URL that is not HTTP or HTTPS is shown as text, since a click could run a script.
-pub(crate) fn runbook(url: Option<&str>) -> Markup {
+pub(crate) fn runbook(url: Option<&str>) -> Html {
     html! { @if let Some(url) = url {
         @if url.starts_with("https://") || url.starts_with("http://") {
             " " a href=(url) rel="noreferrer" { "Runbook" }
@@ -84,7 +84,7 @@ pub(crate) fn runbook(url: Option<&str>) -> Markup {
     } }
 }
 
-pub(crate) fn labels(labels: &Labels) -> Markup {
+pub(crate) fn labels(labels: &Labels) -> Html {
     html! { @for (name, value) in labels {
         code { (visible(name)) "=" (visible(shortened(value))) @if shortened(value) != value { "…" } } " "
     } }
@@ -94,7 +94,7 @@ pub(crate) fn count(state: &RuleState, phase: Phase) -> usize {
     state.alerts.values().filter(|tracked| tracked.alert.phase == phase).count()
 }
 
-pub(crate) fn state_badge(state: &RuleState, is_defined: bool) -> Markup {
+pub(crate) fn state_badge(state: &RuleState, is_defined: bool) -> Html {
     match (count(state, Phase::Firing), count(state, Phase::Pending)) {
         _ if state.error.is_some() => html! { span.badge.bad { "error" } },
         _ if !is_defined => html! { span.badge { "removed" } },
@@ -106,7 +106,7 @@ pub(crate) fn state_badge(state: &RuleState, is_defined: bool) -> Markup {
 }
 
 /// Renders the worst value of a rule's last evaluation.
-pub(crate) fn value(state: &RuleState, rule: Option<&Rule>) -> Markup {
+pub(crate) fn value(state: &RuleState, rule: Option<&Rule>) -> Html {
     html! { @match (state.value, rule) {
         (Some(value), Some(rule)) => span title=(value) { (visible(&value_in_unit(rule, value, &state.unit))) },
         (Some(value), None) => (rounded(value)),
@@ -123,7 +123,7 @@ pub(crate) fn is_named(request: &RequestContext, labels: &Labels) -> bool {
 
 /// Renders the alerts of some rules, the one that the URL names first. A page that shows one rule passes the rule's
 /// `description`, and gets each alert's annotations too, and its description if that differs.
-pub(crate) fn current(request: &RequestContext, rows: &[Row], description: Option<&str>) -> Markup {
+pub(crate) fn current(request: &RequestContext, rows: &[Row], description: Option<&str>) -> Html {
     let mut all =
         Vec::from_iter(rows.iter().flat_map(|(rule, state, _)| state.alerts.values().map(move |it| (rule, it))));
     all.sort_by_key(|(_, Tracked { alert, .. })| {
@@ -155,7 +155,7 @@ pub(crate) fn current(request: &RequestContext, rows: &[Row], description: Optio
     } }
 }
 
-pub(crate) fn history(request: &RequestContext, rows: &[Row]) -> Markup {
+pub(crate) fn history(request: &RequestContext, rows: &[Row]) -> Html {
     let mut transitions: Vec<_> = rows
         .iter()
         .flat_map(|(name, state, _)| state.history.iter().map(move |transition| (name, transition)))
@@ -178,7 +178,7 @@ pub(crate) fn history(request: &RequestContext, rows: &[Row]) -> Markup {
 
 /// Renders a link to the silence form. Without labels, the silence covers the whole rule. Renders nothing for users who
 /// cannot save.
-pub(crate) fn silence_link(request: &RequestContext, rule: &str, labels: &Labels) -> Markup {
+pub(crate) fn silence_link(request: &RequestContext, rule: &str, labels: &Labels) -> Html {
     // Prefix each value with `=`, because a label's value can be empty and links omit empty parameters.
     let narrowed: Vec<_> = labels.iter().map(|(name, value)| (format!("{LABEL}{name}"), format!("={value}"))).collect();
     let mut fields = vec![("rule", rule)];
@@ -192,7 +192,7 @@ pub(crate) fn silences(
     rules: &[Row],
     silences: &[SavedSilence],
     error: Option<&str>,
-) -> Markup {
+) -> Html {
     let title = |rule: &str| rules.iter().find(|(name, ..)| name == rule).map(|(_, state, _)| state.title.clone());
     html! { @if !silences.is_empty() || error.is_some() {
         section.card #silences {

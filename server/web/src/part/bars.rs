@@ -1,13 +1,13 @@
 //! Horizontal bars by category, as a table with the number next to each bar.
 use crate::part::scroll::ScrollTable;
 use crate::text::{visible, visible_plain};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// One category of a bar chart.
 #[derive(Debug, Clone)]
 pub struct Bar {
     /// The category's name, which may be a link.
-    pub label: Markup,
+    pub label: Html,
     /// The number that sets the bar's length.
     pub value: f64,
     /// The number as formatted for the reader.
@@ -15,7 +15,7 @@ pub struct Bar {
 }
 
 /// Renders a table of bars. `heads` are the headings of the label column and the number column.
-pub fn bars(heads: [&str; 2], bars: &[Bar]) -> Markup {
+pub fn bars(heads: [&str; 2], bars: &[Bar]) -> Html {
     let most = bars.iter().map(|bar| bar.value).fold(0.0, f64::max);
     let label = format!("{} by {}", visible_plain(heads[1]), visible_plain(heads[0]));
     let [name, number] = heads.map(visible);
@@ -29,7 +29,7 @@ pub fn bars(heads: [&str; 2], bars: &[Bar]) -> Markup {
 }
 
 /// Renders a label, wrapped in a link if a URL is given.
-pub(crate) fn link_to(link: Option<String>, label: Markup) -> Markup {
+pub(crate) fn link_to(link: Option<String>, label: Html) -> Html {
     html! { @match link { Some(link) => a href=(link) { (label) }, None => (label) } }
 }
 
@@ -38,7 +38,7 @@ fn share(value: f64, most: f64) -> f64 {
 }
 
 /// Renders a bar that fills the fraction `share` of the available width.
-pub fn track(share: f64) -> Markup {
+pub fn track(share: f64) -> Html {
     html! {
         svg.track viewBox="0 0 100 8" preserveAspectRatio="none" aria-hidden="true" {
             rect.fill x="0" y="0" width=(format!("{:.2}", share * 100.0)) height="8" {}

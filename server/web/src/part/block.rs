@@ -2,8 +2,8 @@
 //! how much was read.
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
-use crate::text::visible;
-use maud::{Markup, html};
+use crate::text::{is_blank, visible};
+use maud::{Html, html};
 use metlog_engine::Scanned;
 use metlog_reports::calendar::unit_name;
 use metlog_reports::number::{bytes, counted, grouped};
@@ -11,12 +11,12 @@ use metlog_reports::range::Micros;
 
 /// Renders the placeholder for a part that has not arrived. The style sheet shows it only after a short delay, so that
 /// it does not flash, and hides it once the part has arrived.
-pub fn loading() -> Markup {
+pub fn loading() -> Html {
     html! { p.loading role="status" { "Loading…" } }
 }
 
 /// Renders a card whose body is already known. `note` stands beside the title, unless it is empty.
-pub(crate) fn card(id: &str, title: &str, note: &str, body: Markup) -> Markup {
+pub(crate) fn card(id: &str, title: &str, note: &str, body: Html) -> Html {
     html! { section.card id=(id) {
         div.card-head { h2 { (title) } @if !note.is_empty() { span.note { (note) } } }
         (body)
@@ -24,7 +24,7 @@ pub(crate) fn card(id: &str, title: &str, note: &str, body: Markup) -> Markup {
 }
 
 /// Renders a notice that nothing was found, with optional advice.
-pub fn empty(what: &str, advice: &str) -> Markup {
+pub fn empty(what: &str, advice: &str) -> Html {
     html! { div.empty { p { strong { (what) } } @if !advice.is_empty() { p.note { (advice) } } } }
 }
 
@@ -42,7 +42,7 @@ pub(crate) fn cut_ends(request: &RequestContext, from: Micros, times: &[Micros],
 
 /// Renders a note about the incomplete buckets that [`cut_ends`] finds, if buckets are an hour or longer. A bucket is
 /// incomplete if the time range or the present cuts it short.
-pub(crate) fn incomplete(request: &RequestContext, from: Micros, times: &[Micros], seconds: i64) -> Markup {
+pub(crate) fn incomplete(request: &RequestContext, from: Micros, times: &[Micros], seconds: i64) -> Html {
     let noun = unit_name(seconds).unwrap_or("interval");
     html! { @if seconds >= 3_600 { @match cut_ends(request, from, times, seconds) {
         [true, true] => { p.note.incomplete { "The first and the last " (noun) " are incomplete." } }
@@ -53,13 +53,13 @@ pub(crate) fn incomplete(request: &RequestContext, from: Micros, times: &[Micros
 }
 
 /// Wraps notes on how a chart's numbers are counted. They are hidden until the user opens the [`extras`] toggle.
-pub(crate) fn footnotes(notes: Markup) -> Markup {
-    html! { @if !notes.0.is_empty() { div.footnotes { (notes) } } }
+pub(crate) fn footnotes(notes: Html) -> Html {
+    html! { @if !is_blank(&notes) { div.footnotes { (notes) } } }
 }
 
 /// Renders the "⋯" toggle for the heading of a chart's box. While the toggle is closed, the style sheet hides the
 /// chart's [`footnotes`], and on a dashboard also its data table and links.
-pub(crate) fn extras(title: &str) -> Markup {
+pub(crate) fn extras(title: &str) -> Html {
     html! { details.extras { summary title="Data and notes" { "⋯" span.sr { " Data and notes of " (title) } } } }
 }
 
@@ -69,7 +69,7 @@ pub(crate) fn is_empty(part: &str) -> bool {
 }
 
 /// Renders an error in place of a result, with the position in the query and advice where known.
-pub fn error(error: &ViewError) -> Markup {
+pub fn error(error: &ViewError) -> Html {
     html! {
         div.fault role="alert" {
             p { strong { "This could not be loaded. " } (visible(&error.message)) }
@@ -83,38 +83,38 @@ pub fn error(error: &ViewError) -> Markup {
 const PARTIAL: &str = "banner warn partial";
 
 /// Renders a banner with the reason why a result is partial, or nothing for `None`.
-pub fn partial(why: Option<&str>) -> Markup {
+pub fn partial(why: Option<&str>) -> Html {
     html! { @if let Some(why) = why { p class=(PARTIAL) { "Partial result: " (visible(why)) } } }
 }
 
 /// Renders a banner for a user who may read only some loggers, saying that the page counts only those. Renders nothing
 /// for other users.
-pub(crate) fn restricted(request: &RequestContext) -> Markup {
+pub(crate) fn restricted(request: &RequestContext) -> Html {
     html! { @if let Some(loggers) = request.rights.loggers() {
         p.banner.restricted { "Only what you may read is counted here: " @for logger in loggers { code { (visible(logger)) } " " } }
     } }
 }
 
 /// Renders the warnings that came with a result.
-pub(crate) fn notes(rows: &ResultSet) -> Markup {
+pub(crate) fn notes(rows: &ResultSet) -> Html {
     html! { @for note in metlog_engine::notes(&rows.schema) { p.banner.warn { (visible(note)) } } }
 }
 
 /// Awaits a part's HTML, or renders its error. If one of the part's queries could not read all rows, puts a [`partial`]
 /// banner above the part, unless the part already has one.
-pub(crate) async fn build(part: impl Future<Output = Result<Markup, ViewError>>) -> Markup {
+pub(crate) async fn build(part: impl Future<Output = Result<Html, ViewError>>) -> Html {
     let (made, reason) = crate::partial::collect(part).await;
     let part = made.unwrap_or_else(|failure| error(&failure));
     // Search for the whole tag, not just the classes: a log message in the part could contain the class names, but not
     // the tag, since its `<` is escaped.
-    if reason.is_none() || part.0.contains(&format!("<p class=\"{PARTIAL}\">")) {
+    if reason.is_none() || part.clone().into_string().contains(&format!("<p class=\"{PARTIAL}\">")) {
         return part;
     }
     html! { (partial(reason.as_deref())) (part) }
 }
 
 /// Renders a banner saying that only the first `shown` rows are shown. `of` is the total, if known.
-pub fn truncated(shown: usize, of: Option<u64>) -> Markup {
+pub fn truncated(shown: usize, of: Option<u64>) -> Html {
     html! {
         p.banner.warn {
             "Showing the first " (grouped(shown as u64))

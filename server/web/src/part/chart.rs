@@ -8,7 +8,7 @@ use crate::part::marks::Marks;
 use crate::part::scroll::ScrollTable;
 use crate::part::style::Level;
 use crate::text::{visible, visible_plain};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::number::with_unit;
 use serde_json::json;
 
@@ -119,12 +119,12 @@ impl Links {
 
 impl Chart {
     /// Renders the chart with a legend and a data table.
-    pub fn show(&self) -> Markup {
+    pub fn show(&self) -> Html {
         self.show_linked(&Links::default())
     }
 
     /// Renders the chart so that a click on a point opens the point's rows.
-    pub(crate) fn show_linked(&self, links: &Links) -> Markup {
+    pub(crate) fn show_linked(&self, links: &Links) -> Html {
         self.show_buckets(self.series.len(), links, &[], [false; 2])
     }
 
@@ -138,7 +138,7 @@ impl Chart {
 
     /// Like [`Chart::show_linked`], with threshold lines. The series after the first `current` belong to an earlier
     /// period, and are drawn dashed. `cut` says whether the first and the last bucket are incomplete.
-    pub(crate) fn show_buckets(&self, current: usize, links: &Links, levels: &[Level], cut: [bool; 2]) -> Markup {
+    pub(crate) fn show_buckets(&self, current: usize, links: &Links, levels: &[Level], cut: [bool; 2]) -> Html {
         self.figure(current, links, None, levels, cut)
     }
 
@@ -151,7 +151,7 @@ impl Chart {
         marks: Option<&Marks>,
         levels: &[Level],
         cut: [bool; 2],
-    ) -> Markup {
+    ) -> Html {
         let shown = &self.series[..self.series.len().min(SERIES_MAX)];
         if self.times.is_empty() || shown.is_empty() {
             return crate::part::block::empty("No data in this time range.", "");
@@ -219,7 +219,7 @@ impl Chart {
         }
     }
 
-    fn table(&self, shown: &[Series]) -> Markup {
+    fn table(&self, shown: &[Series]) -> Html {
         let first = self.times.len().saturating_sub(TABLE_ROWS_MAX);
         let names = shown.iter().map(|series| visible(&series.name));
         html! {
@@ -240,7 +240,7 @@ impl Chart {
     }
 
     /// Draws the static SVG for browsers without scripts, in the same place and size as the interactive chart.
-    fn drawn(&self, shown: &[Series], styles: &[String], marks: Option<&Marks>, levels: &[Level]) -> Markup {
+    fn drawn(&self, shown: &[Series], styles: &[String], marks: Option<&Marks>, levels: &[Level]) -> Html {
         let first = self.times.first().copied().unwrap_or(0);
         let last = self.times.last().copied().unwrap_or(0);
         let (start, end) = self.range.unwrap_or((first, last));
@@ -289,7 +289,7 @@ mod tests {
             let values = buckets.chars().map(|bucket| (bucket == 'x').then_some(1.0)).collect();
             let chart = Chart { times: (0..buckets.len() as i64).collect(), ..Chart::default() };
             let drawn = chart.drawn(&[Series { name: String::new(), values }], &[String::new()], None, &[]);
-            assert_eq!(drawn.0.matches('M').count(), lines, "{buckets}");
+            assert_eq!(drawn.into_string().matches('M').count(), lines, "{buckets}");
         }
     }
 }

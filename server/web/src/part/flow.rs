@@ -1,5 +1,5 @@
 //! Draws the stages that data passes through as a row. Below each stage are the counts of what was lost there.
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::number::grouped;
 
 /// One stage of a pipeline.
@@ -33,7 +33,7 @@ pub struct Loss {
 }
 
 /// Renders the stages in order.
-pub fn flow(stages: &[Stage]) -> Markup {
+pub fn flow(stages: &[Stage]) -> Html {
     html! {
         ol.flow {
             @for stage in stages {
@@ -52,7 +52,7 @@ pub fn flow(stages: &[Stage]) -> Markup {
     }
 }
 
-fn drawn(loss: &Loss) -> Markup {
+fn drawn(loss: &Loss) -> Html {
     let class = match (loss.count, loss.is_wait) {
         (0, _) => "loss none",
         (_, true) => "loss wait",

@@ -2,14 +2,14 @@
 use crate::part::bars::link_to;
 use crate::part::scroll::ScrollTable;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::number::with_unit;
 
 /// The number of the darkest shade. The style sheet has `h0` to `h9`.
 const SHADES: f64 = 9.0;
 
 /// Renders a grid from column titles and rows, each with a title and one value per column.
-pub fn heat(caption: &str, columns: &[String], rows: &[(Markup, Vec<Option<f64>>)]) -> Markup {
+pub fn heat(caption: &str, columns: &[String], rows: &[(Html, Vec<Option<f64>>)]) -> Html {
     linked(caption, columns, rows, &|_, _| None)
 }
 
@@ -17,9 +17,9 @@ pub fn heat(caption: &str, columns: &[String], rows: &[(Markup, Vec<Option<f64>>
 pub(crate) fn linked(
     caption: &str,
     columns: &[String],
-    rows: &[(Markup, Vec<Option<f64>>)],
+    rows: &[(Html, Vec<Option<f64>>)],
     link: &dyn Fn(usize, usize) -> Option<String>,
-) -> Markup {
+) -> Html {
     let values = rows.iter().flat_map(|(_, values)| values.iter().flatten().copied());
     let most = values.filter(|value| value.is_finite()).fold(0.0, f64::max);
     let table = ScrollTable::new(caption, "heat").caption(caption).cells(html! { td {} });
@@ -31,7 +31,7 @@ pub(crate) fn linked(
     })
 }
 
-fn cell(value: Option<f64>, most: f64, link: Option<String>) -> Markup {
+fn cell(value: Option<f64>, most: f64, link: Option<String>) -> Html {
     match value {
         None => html! { td.none { "–" } },
         Some(value) => {

@@ -11,7 +11,7 @@
 use crate::cell::to_the_second;
 use crate::query::ResultSet;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_alerts::{Rule, compared_column};
 use metlog_reports::number::{counted, span};
 use metlog_reports::range::{Micros, Range};
@@ -97,7 +97,7 @@ impl Marks {
     }
 
     /// Renders a note that describes the threshold, and when the alert would have fired.
-    pub(crate) fn note(&self, unit: &str) -> Markup {
+    pub(crate) fn note(&self, unit: &str) -> Html {
         html! { p.note.threshold {
             "Alert when a value is "
             @if self.threshold.is_some() { (visible(&unit::condition(&self.condition, unit))) } @else { "returned at all" }

@@ -1,7 +1,7 @@
 //! Renders a number that links to the underlying rows, together with the change since the previous period.
 use crate::cell::or_dash;
 use crate::request::RequestContext;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::number::{grouped, iso, rounded, with_unit};
 use metlog_reports::range::Range;
 
@@ -67,7 +67,7 @@ pub(crate) struct Measure {
 
 impl Measure {
     /// Renders a table cell with the value and the change.
-    pub(crate) fn cell(&self) -> Markup {
+    pub(crate) fn cell(&self) -> Html {
         self.cell_against("Previous period")
     }
 
@@ -77,19 +77,19 @@ impl Measure {
     }
 
     /// Renders a table cell like `cell`, where `other` names the second value in the tooltip.
-    pub(crate) fn cell_against(&self, other: &str) -> Markup {
+    pub(crate) fn cell_against(&self, other: &str) -> Html {
         let previous = self.values[1].map(|value| format!("{other}: {}", self.unit.format(value)));
         let class = self.verdict().map_or_else(|| "change".to_owned(), |verdict| format!("change {verdict}"));
         html! { td.n { (self.value(0)) " " span class=(class) title=[previous] { (self.change().unwrap_or_default()) } } }
     }
 
     /// Renders a table cell with the value, and the second value labelled as the usual level.
-    pub(crate) fn cell_with_usual(&self) -> Markup {
+    pub(crate) fn cell_with_usual(&self) -> Html {
         html! { td.n { (self.value(0)) " " span.usual { @if let Some(usual) = self.values[1] { "usually " (self.unit.format(usual)) } } } }
     }
 
     /// Renders a tile with the value, the change, the previous value and the source of the numbers.
-    pub(crate) fn tile(&self, title: &str, source: Markup) -> Markup {
+    pub(crate) fn tile(&self, title: &str, source: Html) -> Html {
         html! {
             div.measure {
                 span.note { (title) }
@@ -103,7 +103,7 @@ impl Measure {
         }
     }
 
-    fn value(&self, period: usize) -> Markup {
+    fn value(&self, period: usize) -> Html {
         or_dash(self.values[period].map(|value| html! { a href=(self.links[period]) { (self.unit.format(value)) } }))
     }
 

@@ -11,7 +11,7 @@ use crate::part::scroll::ScrollTable;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
 use metlog_reports::number::{grouped, span};
@@ -22,7 +22,7 @@ const BUCKETS: i64 = 30;
 const PATTERNS_MAX: usize = 100;
 
 /// Renders a table of the patterns of the messages that match a filter.
-pub(crate) async fn table(request: &RequestContext, filter: &Filter) -> Result<Markup, ViewError> {
+pub(crate) async fn table(request: &RequestContext, filter: &Filter) -> Result<Html, ViewError> {
     let periods = measure::periods(request);
     let bucket = request.range.bucket_seconds(BUCKETS);
     let (patterns, total) = read::most_frequent(request, filter, bucket, PATTERNS_MAX).await?;
@@ -56,7 +56,7 @@ fn narrowed(filter: &Filter, pattern: &str) -> String {
 }
 
 /// Renders a pattern, with each `<*>` highlighted.
-fn masked(pattern: &str) -> Markup {
+fn masked(pattern: &str) -> Html {
     // A terminal's colour code such as `ESC[31m` contains a digit, so the pattern has `ESC[<*>` in its place. Drop the
     // leftover `ESC[`.
     let pattern = pattern.replace("\u{1b}[<*>", "<*>");

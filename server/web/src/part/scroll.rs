@@ -1,13 +1,13 @@
 //! The markup around the rows of a table: the headings, and a labelled box that scrolls independently of the page and
 //! takes the keyboard's focus.
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 /// A builder for the table. Columns are added from left to right.
 pub(crate) struct ScrollTable {
     label: String,
     class: String,
-    caption: Option<Markup>,
-    headings: Markup,
+    caption: Option<Html>,
+    headings: Html,
 }
 
 impl ScrollTable {
@@ -17,17 +17,17 @@ impl ScrollTable {
     }
 
     /// Adds a caption for screen readers.
-    pub(crate) fn caption(self, caption: impl Render) -> ScrollTable {
-        ScrollTable { caption: Some(caption.render()), ..self }
+    pub(crate) fn caption(self, caption: impl ToHtml) -> ScrollTable {
+        ScrollTable { caption: Some(caption.to_html()), ..self }
     }
 
     /// Adds columns of text.
-    pub(crate) fn texts(self, headings: impl IntoIterator<Item = impl Render>) -> ScrollTable {
+    pub(crate) fn texts(self, headings: impl IntoIterator<Item = impl ToHtml>) -> ScrollTable {
         self.cells(html! { @for heading in headings { th scope="col" { (heading) } } })
     }
 
     /// Adds columns of numbers.
-    pub(crate) fn numbers(self, headings: impl IntoIterator<Item = impl Render>) -> ScrollTable {
+    pub(crate) fn numbers(self, headings: impl IntoIterator<Item = impl ToHtml>) -> ScrollTable {
         self.cells(html! { @for heading in headings { th.n scope="col" { (heading) } } })
     }
 
@@ -37,11 +37,11 @@ impl ScrollTable {
     }
 
     /// Adds columns whose heading cells are already rendered.
-    pub(crate) fn cells(self, cells: Markup) -> ScrollTable {
+    pub(crate) fn cells(self, cells: Html) -> ScrollTable {
         ScrollTable { headings: html! { (self.headings) (cells) }, ..self }
     }
 
-    pub(crate) fn show(self, rows: Markup) -> Markup {
+    pub(crate) fn show(self, rows: Html) -> Html {
         html! { div.scroll tabindex="0" role="group" aria-label=(self.label) { table class=(self.class) {
             @if let Some(caption) = &self.caption { caption.sr { (caption) } }
             thead { tr { (self.headings) } }

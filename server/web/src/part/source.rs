@@ -13,7 +13,7 @@ use super::style::{Style, promql_label};
 use super::suggest::{Drawn, columns_of, is_time};
 use crate::query::ResultSet;
 use crate::request::RequestContext;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_alerts::{Rule, implied_unit};
 use metlog_engine::Measure;
 use metlog_reports::bucket;
@@ -63,7 +63,7 @@ impl<'o> Origin<'o> {
     }
 
     /// Renders a note if the time range leaves the result's first or last bucket incomplete.
-    pub(crate) fn incomplete(&self, rows: &ResultSet) -> Markup {
+    pub(crate) fn incomplete(&self, rows: &ResultSet) -> Html {
         let column = columns_of(rows, is_time).first().copied();
         let mut times: Vec<i64> = rows.rows().filter_map(|row| row[column?].time()).collect();
         times.sort_unstable();

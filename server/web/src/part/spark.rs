@@ -1,18 +1,18 @@
 //! A sparkline for a row or tile, with a text description.
 use crate::part::chart::has_begun;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The width and height in `viewBox` units.
 const SIZE: (f64, f64) = (120.0, 24.0);
 
 /// Draws the counts of the buckets that begin at `starts`, up to the present.
-pub(crate) fn until_now(starts: &[i64], counts: &[f64], title: &str) -> Markup {
+pub(crate) fn until_now(starts: &[i64], counts: &[f64], title: &str) -> Html {
     let drawn = starts.iter().zip(counts).map(|(start, count)| if has_begun(*start) { *count } else { f64::NAN });
     spark(&Vec::from_iter(drawn), title)
 }
 
 /// Draws evenly spaced values as a line, with gaps at values that are not finite. `title` is for screen readers.
-pub fn spark(values: &[f64], title: &str) -> Markup {
+pub fn spark(values: &[f64], title: &str) -> Html {
     let most = values.iter().copied().filter(|value| value.is_finite()).fold(0.0, f64::max);
     let step = SIZE.0 / values.len().saturating_sub(1).max(1) as f64;
     let y = |value: f64| SIZE.1 - 1.5 - if most > 0.0 { value.max(0.0) / most * (SIZE.1 - 3.0) } else { 0.0 };

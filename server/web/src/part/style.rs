@@ -3,7 +3,7 @@ use super::measure::{Periods, change};
 use super::spark;
 use crate::cell::{Cell, to_the_second};
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::number::with_unit;
 use metlog_reports::range::Micros;
 use metlog_reports::report::Chart;
@@ -61,7 +61,7 @@ impl Style {
     }
 
     /// Renders the change and the previous value, which appear below a big number.
-    pub(crate) fn comparison(&self, values: Periods<Option<f64>>) -> Markup {
+    pub(crate) fn comparison(&self, values: Periods<Option<f64>>) -> Html {
         html! { span.note.previous {
             @if let Some(change) = change(values, self.unit == "%") { b { (change) } ", " }
             @if values[1].is_some() { "was " (self.format(values[1])) } @else { "no earlier data" }
@@ -77,7 +77,7 @@ impl Style {
         points: &[(Micros, Option<f64>)],
         bucket: Micros,
         end: Micros,
-    ) -> Option<Markup> {
+    ) -> Option<Html> {
         let (at, last) = points.iter().rev().find_map(|(at, value)| Some((*at, (*value)?)))?;
         let all = points.iter().filter_map(|(_, value)| *value);
         let is_stale = at < end.saturating_sub(BUCKETS_MAX.saturating_mul(bucket).max(AGE_MIN));
@@ -102,7 +102,7 @@ impl Style {
     }
 
     /// Renders a big number, coloured by the threshold that the value has reached.
-    pub(crate) fn tile(&self, name: &str, value: Option<f64>, below: Markup) -> Markup {
+    pub(crate) fn tile(&self, name: &str, value: Option<f64>, below: Html) -> Html {
         let level = value.and_then(|value| self.level_of(value));
         // PromQL calls a series without labels `{}`.
         let name = if name == "{}" { "value" } else { name };
@@ -136,13 +136,13 @@ impl Style {
 }
 
 /// Like [`Style::tile`], for a time, a date or a duration. The value reads as in a table, and has no unit or threshold.
-pub(crate) fn temporal_tile(name: &str, value: &Cell, below: Markup) -> Markup {
+pub(crate) fn temporal_tile(name: &str, value: &Cell, below: Html) -> Html {
     let shown = html! { strong data-long { @if *value == Cell::Null { "–" } @else { (value.show()) } } };
     tile_around(name, None, shown, below)
 }
 
 /// Renders the tile around `value`, with a badge for the threshold that the value has reached.
-fn tile_around(name: &str, level: Option<Level>, value: Markup, below: Markup) -> Markup {
+fn tile_around(name: &str, level: Option<Level>, value: Html, below: Html) -> Html {
     html! { div.measure.big {
         span.note {
             (visible(name))
@@ -154,7 +154,7 @@ fn tile_around(name: &str, level: Option<Level>, value: Markup, below: Markup) -
 }
 
 /// Like [`Style::comparison`], for a [`temporal_tile`].
-pub(crate) fn temporal_comparison(earlier: &Cell) -> Markup {
+pub(crate) fn temporal_comparison(earlier: &Cell) -> Html {
     html! { span.note.previous { @if *earlier == Cell::Null { "no earlier data" } @else { "was " (earlier.show()) } } }
 }
 

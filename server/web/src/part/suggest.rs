@@ -6,7 +6,7 @@ use crate::part::source::{Origin, adds_up};
 use crate::query::ResultSet;
 use crate::text::visible;
 use arrow::datatypes::DataType;
-use maud::Markup;
+use maud::Html;
 use metlog_reports::number::with_unit;
 use metlog_reports::range::Range;
 
@@ -18,7 +18,7 @@ const LINES_MAX: usize = 30;
 
 /// A rendered chart, and how much of the query's result the chart shows.
 pub(crate) struct Drawn {
-    pub(crate) markup: Markup,
+    pub(crate) markup: Html,
     /// The names of the result's columns that the chart shows.
     pub(super) columns: Vec<String>,
     pub(crate) has_all_rows: bool,
@@ -27,7 +27,7 @@ pub(crate) struct Drawn {
 }
 
 impl Drawn {
-    pub(crate) fn new<'c>(markup: Markup, columns: impl IntoIterator<Item = &'c str>, has_all_rows: bool) -> Drawn {
+    pub(crate) fn new<'c>(markup: Html, columns: impl IntoIterator<Item = &'c str>, has_all_rows: bool) -> Drawn {
         Drawn { markup, columns: columns.into_iter().map(str::to_owned).collect(), has_all_rows, is_marked: false }
     }
 
@@ -40,7 +40,7 @@ impl Drawn {
 }
 
 /// Renders the chart that suits a result, if any does.
-pub fn suggest(rows: &ResultSet, range: &Range) -> Option<Markup> {
+pub fn suggest(rows: &ResultSet, range: &Range) -> Option<Html> {
     suggested(rows, range, None).map(|drawn| drawn.markup)
 }
 
@@ -144,7 +144,7 @@ mod tests {
         let batch =
             RecordBatch::try_from_iter(columns.iter().map(|(name, column)| (*name, Arc::clone(column)))).unwrap();
         let rows = ResultSet { schema: batch.schema(), batches: vec![batch], partial: None };
-        suggest(&rows, &Range::usual(0)).map(Markup::into_string).unwrap_or_default()
+        suggest(&rows, &Range::usual(0)).map(Html::into_string).unwrap_or_default()
     }
 
     #[test]

@@ -7,7 +7,7 @@ use crate::part::scroll::ScrollTable;
 use crate::query::ResultSet;
 use crate::text::visible;
 use arrow::datatypes::{DataType, Field};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_engine::trace::TraceId;
 
 /// A builder for the HTML table of a result.
@@ -51,7 +51,7 @@ impl<'r> Table<'r> {
     }
 
     /// Renders the table, or a notice if there are no rows.
-    pub fn show(&self) -> Markup {
+    pub fn show(&self) -> Html {
         let fields = self.rows.schema.fields();
         let count = self.rows.len();
         if count == 0 {
@@ -72,7 +72,7 @@ impl<'r> Table<'r> {
         }
     }
 
-    fn cell(&self, field: &Field, cell: &Cell, row: &[Cell]) -> Markup {
+    fn cell(&self, field: &Field, cell: &Cell, row: &[Cell]) -> Html {
         let link = self.link.as_ref().and_then(|link| link(field.name(), row));
         let link = link.or_else(|| trace_link(field.name(), cell));
         let class = match cell {

@@ -4,7 +4,7 @@ use crate::cell::time;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use crate::view;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::time::{HOUR, SECOND};
 use metlog_reports::calendar::Calendar;
 use metlog_reports::number::iso;
@@ -19,7 +19,7 @@ pub(crate) fn head(
     title: &str,
     scripts: &[&'static str],
     refresh_seconds: Option<u32>,
-) -> Markup {
+) -> Html {
     html! {
         head {
             meta charset="utf-8";
@@ -47,7 +47,7 @@ fn zone_name(request: &RequestContext) -> &str {
 
 /// Renders the start of the body, which comes before the page's own content: the navigation bar, the heading and any
 /// errors in the URL. `refresh_menu` takes the place of the link that loads the page again.
-pub(crate) fn open(request: &RequestContext, title: &str, refresh_menu: Option<Markup>) -> Markup {
+pub(crate) fn open(request: &RequestContext, title: &str, refresh_menu: Option<Html>) -> Html {
     let home = if request.site.has_only_logs { "/messages" } else { "/" };
     let overview = if view::services::home(request).is_some() { view::overview::PATH } else { "/" };
     let bar = html! {
@@ -71,14 +71,18 @@ pub(crate) fn open(request: &RequestContext, title: &str, refresh_menu: Option<M
         }
     };
     // `main` is left open, because the page's content is streamed after this.
-    maud::PreEscaped(format!("<body>{}<main id=\"main\" tabindex=\"-1\">{}", bar.into_string(), top.into_string()))
+    Html::from_already_escaped(format!(
+        "<body>{}<main id=\"main\" tabindex=\"-1\">{}",
+        bar.into_string(),
+        top.into_string()
+    ))
 }
 
 /// Renders the URL from which charts fetch the deploys (changes of a service's version) to mark.
 ///
 /// Long ranges get no marks, because finding deploys reads every span and message of the range and of the period
 /// before. That would cost far more than the charts, whose numbers come from precomputed aggregates.
-fn deploys_address(request: &RequestContext) -> Markup {
+fn deploys_address(request: &RequestContext) -> Html {
     let chosen = request.all("service").flat_map(view::reports::fields::chosen);
     let services: Vec<(&str, &str)> = chosen.map(|service| ("service", service)).collect();
     // Trace searches get no marks, because users repeat them often, and a search reads far less than finding deploys
@@ -90,7 +94,7 @@ fn deploys_address(request: &RequestContext) -> Markup {
 }
 
 /// Renders the logo, which has the same three bars as the icon.
-pub(crate) fn mark() -> Markup {
+pub(crate) fn mark() -> Html {
     html! {
         svg.mark viewBox="0 0 16 16" aria-hidden="true" {
             rect x="1" y="8" width="3" height="7" rx="1" {}
@@ -101,7 +105,7 @@ pub(crate) fn mark() -> Markup {
 }
 
 /// Renders the user's name if the request has a user, and a logout button if the user has a session.
-fn user(request: &RequestContext) -> Markup {
+fn user(request: &RequestContext) -> Html {
     html! {
         @if let Some(name) = request.rights.user() {
             div.user {
@@ -138,7 +142,7 @@ pub(super) fn fixed_range(request: &RequestContext) -> [String; 2] {
 }
 
 /// Renders the time range in words. An absolute end is shown as a time in the user's zone.
-pub(crate) fn range_title(request: &RequestContext) -> Markup {
+pub(crate) fn range_title(request: &RequestContext) -> Html {
     let range = &request.range;
     let end = |typed: &str, at: Micros| if is_fixed(request, typed) { time(at) } else { visible(typed) };
     match is_fixed(request, &range.from) || is_fixed(request, &range.to) {
@@ -174,7 +178,7 @@ fn paging(request: &RequestContext) -> Option<&'static str> {
 }
 
 /// Renders the controls for the time range and zone. The picker is a form, so that it works without scripts.
-fn picker(request: &RequestContext, refresh_menu: Option<Markup>) -> Markup {
+fn picker(request: &RequestContext, refresh_menu: Option<Html>) -> Html {
     // Changing the range returns to the first page of rows.
     let is_replaced = |key: &str| matches!(key, "from" | "to") || Some(key) == paging(request);
     let quick = |from: &str, to: &str, label: &str| {

@@ -2,7 +2,7 @@
 use crate::assets::address as asset;
 use crate::text::visible;
 use crate::view::layout::mark;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 /// The login page's content security policy, which allows only the style sheet, the icon, and posting to this server.
 pub const LOGIN_POLICY: &str = "default-src 'none'; style-src 'self'; img-src 'self' data:; form-action 'self'; base-uri 'none'; \
@@ -18,7 +18,7 @@ pub enum Notice<'n> {
 }
 
 /// Renders the login page. `next` is the path on this server to go to afterwards, and `user` is the prefilled name.
-pub fn login_page(next: &str, user: &str, notice: Option<Notice<'_>>) -> Markup {
+pub fn login_page(next: &str, user: &str, notice: Option<Notice<'_>>) -> Html {
     html! {
         (DOCTYPE)
         html lang="en" {

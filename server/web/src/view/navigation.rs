@@ -1,6 +1,6 @@
 //! The navigation bar, with an entry for each main view, and the tabs of views that share an entry.
 use crate::request::RequestContext;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 struct Link {
     title: &'static str,
@@ -42,7 +42,7 @@ fn entry_of(path: &str) -> &str {
 
 /// Renders the navigation bar's entries. `overview` is the overview's path, which is not `/` for a user whose home page
 /// is a service.
-pub(super) fn entries(request: &RequestContext, overview: &str) -> Markup {
+pub(super) fn entries(request: &RequestContext, overview: &str) -> Html {
     let here = entry_of(&request.path);
     let has_mesh = is_under(here, MESH.path) || (request.site.watch.has_mesh() && !request.rights.is_restricted());
     let offered: &[Link] = if request.site.has_only_logs { &[LOGS] } else { &ENTRIES };
@@ -54,7 +54,7 @@ pub(super) fn entries(request: &RequestContext, overview: &str) -> Markup {
     } } }
 }
 
-pub(super) fn tabs(request: &RequestContext) -> Markup {
+pub(super) fn tabs(request: &RequestContext) -> Html {
     html! { @if TABS.iter().any(|tab| tab.path == request.path) && !request.site.has_only_logs {
         nav.tabs aria-label="Saved and new queries" { @for Link { title, path } in TABS {
             a href=(request.link(path, &[])) aria-current=[(path == request.path).then_some("page")] { (title) }

@@ -6,13 +6,14 @@ use crate::part::block;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::round;
+use crate::text::is_blank;
 use crate::view::{layout, mesh_presence};
 use axum::body::{Body, Bytes};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures::future::{BoxFuture, FutureExt, ready};
 use futures::stream::{self, BoxStream, FuturesOrdered, StreamExt};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::convert::Infallible;
 use std::sync::Arc;
 
@@ -27,7 +28,7 @@ pub struct Page {
     status: StatusCode,
     scripts: Vec<&'static str>,
     refresh_seconds: Option<u32>,
-    pub(super) refresh_menu: Option<Markup>,
+    pub(super) refresh_menu: Option<Html>,
     parts: Vec<Part>,
 }
 
@@ -79,7 +80,7 @@ impl Page {
     }
 
     /// Adds a part that is already rendered.
-    pub fn now(&mut self, markup: Markup) {
+    pub fn now(&mut self, markup: Html) {
         self.push(markup.into_string());
     }
 
@@ -95,12 +96,12 @@ impl Page {
     }
 
     /// Adds a part that takes time to build. The part gets no card or placeholder, so it can turn out to be empty.
-    pub(crate) fn when_ready(&mut self, part: impl Future<Output = Markup> + Send + 'static) {
-        self.parts.push(Part::Later(part.map(Markup::into_string).boxed()));
+    pub(crate) fn when_ready(&mut self, part: impl Future<Output = Html> + Send + 'static) {
+        self.parts.push(Part::Later(part.map(Html::into_string).boxed()));
     }
 
     /// Adds a titled card whose content needs a query. If the query fails, the card shows the error.
-    pub fn later(&mut self, title: &str, part: impl Future<Output = Result<Markup, ViewError>> + Send + 'static) {
+    pub fn later(&mut self, title: &str, part: impl Future<Output = Result<Html, ViewError>> + Send + 'static) {
         self.card(title, html! {}, part);
     }
 
@@ -108,8 +109,8 @@ impl Page {
     pub fn card(
         &mut self,
         title: &str,
-        beside: Markup,
-        part: impl Future<Output = Result<Markup, ViewError>> + Send + 'static,
+        beside: Html,
+        part: impl Future<Output = Result<Html, ViewError>> + Send + 'static,
     ) {
         self.card_with_id(&slug(title), title, beside, part);
     }
@@ -119,8 +120,8 @@ impl Page {
         &mut self,
         id: &str,
         title: &str,
-        beside: Markup,
-        part: impl Future<Output = Result<Markup, ViewError>> + Send + 'static,
+        beside: Html,
+        part: impl Future<Output = Result<Html, ViewError>> + Send + 'static,
     ) {
         let head = html! {
             div.card-head { h2 { (title) } (beside) }
@@ -136,16 +137,15 @@ impl Page {
     pub(crate) fn if_any(
         &mut self,
         title: &'static str,
-        part: impl Future<Output = Result<Markup, ViewError>> + Send + 'static,
+        part: impl Future<Output = Result<Html, ViewError>> + Send + 'static,
     ) {
-        let card =
-            move |body: Markup| if body.0.is_empty() { body } else { block::card(&slug(title), title, "", body) };
+        let card = move |body: Html| if is_blank(&body) { body } else { block::card(&slug(title), title, "", body) };
         self.when_ready(block::build(part).map(card));
     }
 
     /// Appends `more` to the last card if that card shows the notice for an empty result. The notice is sent without
     /// waiting for `more`.
-    pub(crate) fn if_empty(&mut self, more: impl Future<Output = Markup> + Send + 'static) {
+    pub(crate) fn if_empty(&mut self, more: impl Future<Output = Html> + Send + 'static) {
         let Some(Part::Later(card)) = self.parts.last_mut() else { return };
         // Split the card into two parts: the content without its closing tag, and then `more` with that tag.
         let whole = std::mem::replace(card, ready(String::new()).boxed()).shared();

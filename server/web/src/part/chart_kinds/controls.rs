@@ -7,7 +7,7 @@
 use crate::part::save::described::{PREFIX, borrowed};
 use crate::part::search::typed;
 use crate::text::visible_plain;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::chart::{COMPARISONS, Keys, MEASURE_KEYS, MEASURES, STEPS_MAX, Source, Statistic};
 
 /// The options of a menu, each with its value and its label.
@@ -41,7 +41,7 @@ pub(crate) enum Place {
 }
 
 /// Renders the controls for the kind of chart in `keys`.
-pub(crate) fn show(keys: &Keys, place: Place) -> Markup {
+pub(crate) fn show(keys: &Keys, place: Place) -> Html {
     let controls = Controls::new(keys, place);
     html! { div.chart-controls {
         input type="hidden" name=(controls.name("kind", 0)) value=(keys.kind());
@@ -64,7 +64,7 @@ pub(crate) fn show(keys: &Keys, place: Place) -> Markup {
 }
 
 /// Renders the controls of the Metrics page, for metrics of these `types`. `groups` are the choices of "By".
-pub(crate) fn of_metrics(keys: &Keys, types: &[&str], groups: &Choices<'_>) -> Markup {
+pub(crate) fn of_metrics(keys: &Keys, types: &[&str], groups: &Choices<'_>) -> Html {
     let controls = Controls::new(keys, Place::Page);
     html! { div.chart-controls { (controls.statistics(types, controls.select("By", "by", groups))) } }
 }
@@ -89,12 +89,12 @@ impl<'c> Controls<'c> {
         Controls { keys, place, source: Source::from_keys(keys).unwrap_or(Source::Logs) }
     }
 
-    fn filter(&self) -> Markup {
+    fn filter(&self) -> Html {
         self.search_line("filter", self.source.name())
     }
 
     /// Renders the search box in a report's form. A chart's own page uses the query bar instead.
-    fn search_line(&self, key: &str, rows: &str) -> Markup {
+    fn search_line(&self, key: &str, rows: &str) -> Html {
         html! { @if self.place != Place::Page {
             div.line { (self.input("Filter", key, Takes::Search, &format!("all {rows}"))) }
         } }
@@ -104,7 +104,7 @@ impl<'c> Controls<'c> {
     /// for the field that the function reads.
     ///
     /// A chart of counters supports only a count, so the controls are left out if `offered` has other functions too.
-    fn measure(&self, at: usize, offered: &Choices<'_>) -> Markup {
+    fn measure(&self, at: usize, offered: &Choices<'_>) -> Html {
         let [key, field, _] = MEASURE_KEYS[at];
         let label = if at == 0 { "Measure".to_owned() } else { format!("Measure {}", at + 1) };
         let none = [("", "none")];
@@ -115,7 +115,7 @@ impl<'c> Controls<'c> {
     }
 
     /// Renders a line for each measure, and a menu for dividing one measure by another.
-    fn measures(&self) -> Markup {
+    fn measures(&self) -> Html {
         let offered = if self.source == Source::Counters { &MEASURES[..1] } else { &MEASURES[..] };
         // Only a measure that is chosen, and has a single value, can be divided.
         let is_single =
@@ -138,7 +138,7 @@ impl<'c> Controls<'c> {
     }
 
     /// Renders the controls for grouping and display, after the controls in `first`.
-    fn grouped(&self, first: Markup) -> Markup {
+    fn grouped(&self, first: Html) -> Html {
         html! { div.line {
             (first)
             (self.input("By", "by", Takes::Field, self.example(["a field, or token", "name, service, …", "a tag"])))
@@ -150,7 +150,7 @@ impl<'c> Controls<'c> {
         } }
     }
 
-    fn display(&self, shows: &Choices<'_>) -> Markup {
+    fn display(&self, shows: &Choices<'_>) -> Html {
         html! { @if self.place != Place::Alert {
             div data-follows="shows" { (self.select("Show", "show", shows)) }
             (self.select("Per", "every", &INTERVALS))
@@ -162,7 +162,7 @@ impl<'c> Controls<'c> {
     ///
     /// [`KINDS`] does not offer a ratio, since dividing two measures does the same. The controls are for links and
     /// saved reports that describe one.
-    fn ratio(&self) -> Markup {
+    fn ratio(&self) -> Html {
         let part = self.example(["severity<=error", "status=error", "name=orders.failed"]);
         html! {
             (self.filter())
@@ -174,7 +174,7 @@ impl<'c> Controls<'c> {
         }
     }
 
-    fn histogram(&self) -> Markup {
+    fn histogram(&self) -> Html {
         html! {
             (self.filter())
             div.line {
@@ -188,7 +188,7 @@ impl<'c> Controls<'c> {
         }
     }
 
-    fn funnel(&self) -> Markup {
+    fn funnel(&self) -> Html {
         let example = self.example(["token:visit", "name:checkout", ""]);
         html! {
             (self.filter())
@@ -205,7 +205,7 @@ impl<'c> Controls<'c> {
         }
     }
 
-    fn retention(&self) -> Markup {
+    fn retention(&self) -> Html {
         html! {
             (self.filter())
             div.line {
@@ -218,7 +218,7 @@ impl<'c> Controls<'c> {
         }
     }
 
-    fn list(&self) -> Markup {
+    fn list(&self) -> Html {
         html! {
             (self.filter())
             label { "Columns" input name=(self.name("columns", 0)) value=(self.keys.all("columns").join(","))
@@ -230,7 +230,7 @@ impl<'c> Controls<'c> {
 
     /// Renders the controls for a metric that is pushed to metlog (kind `metric`), or for Prometheus samples
     /// (`scraped`).
-    fn metric(&self) -> Markup {
+    fn metric(&self) -> Html {
         let is_scraped = self.keys.kind() == "scraped";
         let types: &[&str] =
             if is_scraped { &["gauge", "counter", "histogram"] } else { &["counter", "gauge", "timer", "set"] };
@@ -250,7 +250,7 @@ impl<'c> Controls<'c> {
 
     /// Renders menus of the statistics that suit every one of the metric `types`, such as `counter` and `timer`. The
     /// grouping control `by` and the display controls follow.
-    fn statistics(&self, types: &[&str], by: Markup) -> Markup {
+    fn statistics(&self, types: &[&str], by: Html) -> Html {
         let mut suited = Statistic::suited(types.first().unwrap_or(&"gauge"));
         suited.retain(|(name, _)| types.iter().all(|kind| Statistic::suited(kind).iter().any(|it| it.0 == *name)));
         let further = [&[("", "none")], &suited[..]].concat();
@@ -302,11 +302,11 @@ impl<'c> Controls<'c> {
         self.keys.all(key).get(at).map_or("", String::as_str)
     }
 
-    fn input(&self, label: &str, key: &str, takes: Takes, example: &str) -> Markup {
+    fn input(&self, label: &str, key: &str, takes: Takes, example: &str) -> Html {
         self.nth_input(label, key, 0, takes, example)
     }
 
-    fn nth_input(&self, label: &str, key: &str, at: usize, takes: Takes, example: &str) -> Markup {
+    fn nth_input(&self, label: &str, key: &str, at: usize, takes: Takes, example: &str) -> Html {
         let value = self.value(key, at);
         let value = if takes == Takes::Search { self.keys.as_typed(value) } else { value.to_owned() };
         html! { label data-key=(key) {
@@ -317,11 +317,11 @@ impl<'c> Controls<'c> {
         } }
     }
 
-    fn select(&self, label: &str, key: &str, choices: &Choices<'_>) -> Markup {
+    fn select(&self, label: &str, key: &str, choices: &Choices<'_>) -> Html {
         self.nth_select(label, key, 0, choices)
     }
 
-    fn nth_select(&self, label: &str, key: &str, at: usize, choices: &Choices<'_>) -> Markup {
+    fn nth_select(&self, label: &str, key: &str, at: usize, choices: &Choices<'_>) -> Html {
         let chosen = self.value(key, at);
         html! { label data-key=(key) { (label) select name=(self.name(key, at)) {
             @for (value, words) in choices { option value=(value) selected[*value == chosen] { (words) } }
@@ -332,7 +332,7 @@ impl<'c> Controls<'c> {
         } } }
     }
 
-    fn check(&self, label: &str, key: &str) -> Markup {
+    fn check(&self, label: &str, key: &str) -> Html {
         html! { label.check {
             input type="checkbox" name=(self.name(key, 0)) value="true" checked[self.value(key, 0) == "true"];
             (label)

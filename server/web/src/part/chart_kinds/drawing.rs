@@ -16,7 +16,7 @@ use crate::part::style::{Style, Summary, promql_label, temporal_comparison, temp
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::time::SECOND;
 use metlog_reports::number::length;
 use metlog_reports::range::{Micros, Range};
@@ -137,7 +137,7 @@ impl<'d> Drawing<'d> {
 
     /// Renders the plots, and a warning for a column of times. With `can_stack`, totals may be stacked even if the
     /// report does not ask for that.
-    pub(super) fn over_time(&self, buckets: &Buckets, can_stack: bool) -> Markup {
+    pub(super) fn over_time(&self, buckets: &Buckets, can_stack: bool) -> Html {
         html! {
             @for column in self.shown.iter().map(|at| &self.table.columns[*at]).filter(|it| it.is_time) { p.banner.warn {
                 code { (visible(&column.name)) } " is a time, so it makes no line. Show it as a number or in a top list."
@@ -204,7 +204,7 @@ impl<'d> Drawing<'d> {
     }
 
     /// Renders notes on the buckets and on the previous period.
-    pub(super) fn notes(&self) -> Markup {
+    pub(super) fn notes(&self) -> Html {
         let request = self.request;
         html! {
             @if let Some(buckets) = &self.table.buckets {
@@ -216,7 +216,7 @@ impl<'d> Drawing<'d> {
     }
 
     /// Renders a table with a row for each group, and bars for the sort column.
-    pub(super) fn ranked(&self, order: &Order) -> Markup {
+    pub(super) fn ranked(&self, order: &Order) -> Html {
         let table = self.table;
         let barred = if self.shown.contains(&order.column) { order.column } else { self.shown[0] };
         // The "(other)" line combines all remaining groups. It gets no bar, because its value would often dwarf every
@@ -240,7 +240,7 @@ impl<'d> Drawing<'d> {
         scroll.texts([visible(&table.keys.join(" · "))]).cells(headings).show(rows)
     }
 
-    fn headings(&self, column: usize, order: &Order) -> Markup {
+    fn headings(&self, column: usize, order: &Order) -> Html {
         let direction = if order.is_ascending { "ascending" } else { "descending" };
         html! {
             th.n scope="col" aria-sort=[(column == order.column).then_some(direction)] {
@@ -252,7 +252,7 @@ impl<'d> Drawing<'d> {
         }
     }
 
-    fn cells(&self, line: &Line, column: usize) -> Markup {
+    fn cells(&self, line: &Line, column: usize) -> Html {
         let style = self.style((line, column));
         let values = [CURRENT, PREVIOUS].map(|period| self.table.value(line, period, 0, column));
         let own_rows = line.link(column).filter(|_| !self.table.columns[column].search.is_empty());
@@ -272,14 +272,14 @@ impl<'d> Drawing<'d> {
     }
 
     /// Renders a big number for each group and column, over the whole time range.
-    pub(super) fn numbers(&self) -> Markup {
+    pub(super) fn numbers(&self) -> Html {
         html! { div.big-numbers { @for (line, column) in self.pairs() { (self.number(line, column)) } } }
     }
 
-    fn number(&self, line: &Line, column: usize) -> Markup {
+    fn number(&self, line: &Line, column: usize) -> Html {
         let name = self.name(line, column);
         let values = [CURRENT, PREVIOUS].map(|period| self.table.value(line, period, 0, column));
-        let below = |comparison: Markup| {
+        let below = |comparison: Html| {
             html! {
                 @if self.table.previous.is_some() { (comparison) }
                 @if let Some(link) = line.link(column) { a.note href=(link) { "Show rows" } }
@@ -297,7 +297,7 @@ impl<'d> Drawing<'d> {
     ///
     /// The total of an incomplete bucket looks too low, so the mean and the minimum of totals skip such buckets. If
     /// `waits_for_bucket` is set, the latest value skips them too.
-    pub(super) fn summaries(&self, buckets: &Buckets, summary: Summary, waits_for_bucket: bool) -> Markup {
+    pub(super) fn summaries(&self, buckets: &Buckets, summary: Summary, waits_for_bucket: bool) -> Html {
         let [is_first_cut, is_last_cut] = self.cut(buckets);
         let complete = usize::from(is_first_cut)..buckets.starts.len().saturating_sub(usize::from(is_last_cut));
         let needs_complete = match summary {
@@ -329,7 +329,7 @@ fn time_cell(micros: Option<f64>) -> Cell {
 }
 
 /// Summarizes a column of times, given in µs for each bucket, as a single time.
-fn summary_of_times(summary: Summary, name: &str, course: &[Option<f64>]) -> Markup {
+fn summary_of_times(summary: Summary, name: &str, course: &[Option<f64>]) -> Html {
     let mut times = course.iter().flatten().copied();
     let (micros, note) = match summary {
         Summary::Last => (times.next_back(), "latest"),
@@ -341,7 +341,7 @@ fn summary_of_times(summary: Summary, name: &str, course: &[Option<f64>]) -> Mar
 }
 
 /// Renders a note with the start and end of the previous period.
-pub(super) fn period_note(previous: &Range) -> Markup {
+pub(super) fn period_note(previous: &Range) -> Html {
     let [start, end] = [previous.start, previous.end].map(to_the_second);
     html! { p.note { "The previous period is " (start) " to " (end) "." } }
 }

@@ -18,7 +18,7 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use arrow::array::{ArrayRef, RecordBatch, StringArray};
 use arrow::datatypes::{DataType, Field, Schema};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::time::SECOND;
 use metlog_reports::chart::{Description, Funnel, Source, all_of, in_words};
 use metlog_reports::number::{grouped, length};
@@ -46,7 +46,7 @@ pub(super) struct Drawing<'d> {
 impl Drawing<'_> {
     /// Renders the funnel, or, if the chart's setting `left` has the number of a step, the users who left after that
     /// step.
-    pub(super) async fn draw(&self) -> Result<Markup, ViewError> {
+    pub(super) async fn draw(&self) -> Result<Html, ViewError> {
         let Drawing { request, funnel, shift, .. } = *self;
         if funnel.left.is_some() {
             return self.those_who_left().await;
@@ -125,7 +125,7 @@ impl Drawing<'_> {
     }
 
     /// Renders the table of steps. `users` has the count at each step, and `previous` has those of the previous period.
-    fn steps(&self, users: &[u64], previous: Option<&[u64]>) -> Markup {
+    fn steps(&self, users: &[u64], previous: Option<&[u64]>) -> Html {
         let events = &self.funnel.events;
         let headings = ["users", "of the first", "of the one before", "left"].into_iter().chain(self.funnel.previous);
         let table = ScrollTable::new("Funnel", "bars ranked funnel").texts(["step"]).numbers(headings);
@@ -152,7 +152,7 @@ impl Drawing<'_> {
     }
 
     /// Renders a table with the counts at each step for each value of `field`.
-    fn groups(&self, field: &str, groups: &[Steps]) -> Markup {
+    fn groups(&self, field: &str, groups: &[Steps]) -> Html {
         let (named, others) = groups.split_at(groups.len().min(GROUPS_MAX));
         let row = |label: &str, users: &[u64], value: Option<&str>| {
             // A blank parameter in a chart's URL counts as absent, so no link can select a group whose value is blank.
@@ -179,7 +179,7 @@ impl Drawing<'_> {
     }
 
     /// Lists the users who left after one step, each with a link to all of the user's rows.
-    async fn those_who_left(&self) -> Result<Markup, ViewError> {
+    async fn those_who_left(&self) -> Result<Html, ViewError> {
         let Drawing { request, chart, funnel, .. } = *self;
         let rows = self.rows().await?;
         let history = |column: &str, row: &[Cell]| {
@@ -195,7 +195,7 @@ impl Drawing<'_> {
     }
 
     /// Renders the reasons why the funnel's numbers may be too low.
-    fn caveats(&self) -> Markup {
+    fn caveats(&self) -> Html {
         let Drawing { request, funnel, .. } = *self;
         html! {
             @if request.range.end + funnel.within * SECOND > request.now {

@@ -11,13 +11,13 @@ use crate::part::search::names;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::chart::{Grouped, Keys, Measure, Show, Source};
 use std::collections::BTreeSet;
 
 /// Runs the chart's queries through `reader`, and draws the result. `keys` are the chart's settings as they appear in a
 /// URL, and `look` has a report's choices of appearance.
-pub(super) async fn draw(reader: Reader<'_>, keys: &Keys, look: &Look) -> Result<Markup, ViewError> {
+pub(super) async fn draw(reader: Reader<'_>, keys: &Keys, look: &Look) -> Result<Html, ViewError> {
     let request = reader.request;
     let mut chart = reader.chart.clone();
     if !look.style.unit.is_empty() {
@@ -41,7 +41,7 @@ pub(super) async fn draw(reader: Reader<'_>, keys: &Keys, look: &Look) -> Result
     let may_lack_field = !table.lines.iter().any(|line| table.has_data(line)) || (0..chart.by.len()).any(lacks_group);
     let missing = match may_lack_field && !table.lines.is_empty() {
         true => names::missing_fields(request, keys).await,
-        false => Markup::default(),
+        false => Html::default(),
     };
     if drawing.pairs().is_empty() {
         let advice = "Check the filter and the field, or choose a longer range.";
@@ -70,7 +70,7 @@ fn order(request: &RequestContext, chart: &Grouped, keys: &Keys) -> Order {
     Order { column: chart.sort, is_ascending: chart.is_ascending, links: (0..chart.names().len()).map(link).collect() }
 }
 
-fn notes(chart: &Grouped, table: &ChartTable) -> Markup {
+fn notes(chart: &Grouped, table: &ChartTable) -> Html {
     let named = table.lines.iter().filter(|line| !line.group.is_empty()).count();
     let measures = || chart.measures.iter().map(|measured| &measured.measure);
     let fields =
@@ -98,7 +98,7 @@ fn notes(chart: &Grouped, table: &ChartTable) -> Markup {
 }
 
 /// Renders notes on how sampling affects a chart of spans.
-fn sampling_note(chart: &Grouped) -> Markup {
+fn sampling_note(chart: &Grouped) -> Html {
     let notes = chart.measures.iter().map(|measured| match measured.measure {
         Measure::Mean(_) | Measure::Percentiles(..) => "Means and percentiles are weighted by sampling probability.",
         Measure::Count | Measure::Rate | Measure::Sum(_) if chart.is_scaled => {

@@ -17,7 +17,7 @@ use crate::part::{block, heat};
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use arrow::array::{ArrayRef, AsArray, Float64Array};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::sent::sketch;
 use metlog_reports::calendar::is_whole_days;
 use metlog_reports::chart::{Description, Kind, LOGARITHMIC_STEPS};
@@ -106,7 +106,7 @@ pub(super) async fn rows(request: &RequestContext, chart: &Description) -> Resul
     result_of([time].into_iter().chain(bounds).chain([column("count", |it| Some(it.count))]).collect())
 }
 
-pub(super) async fn draw(request: &RequestContext, chart: &Description, style: &Style) -> Result<Markup, ViewError> {
+pub(super) async fn draw(request: &RequestContext, chart: &Description, style: &Style) -> Result<Html, ViewError> {
     let (cells, unit) = cells(request, chart).await?;
     let most = cells.iter().map(|cell| cell.count).fold(0.0, f64::max);
     let Some(seconds) = chart.buckets(&request.range).filter(|_| most > 0.0) else {

@@ -8,7 +8,7 @@ use crate::part::search::names;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::chart::{BINS_MAX, Description, Histogram, Source, all_of};
 use metlog_reports::number::with_unit;
 use metlog_reports::range::Micros;
@@ -73,7 +73,7 @@ pub(super) async fn draw(
     chart: &Description,
     histogram: &Histogram,
     unit: &str,
-) -> Result<Markup, ViewError> {
+) -> Result<Html, ViewError> {
     let bins = filled(request.run(&described::prepared(request, chart)).await?.parse()?, &[]);
     if bins.is_empty() {
         return Ok(empty(request, chart).await);
@@ -120,13 +120,13 @@ pub(super) async fn draw(
     } })
 }
 
-pub(super) async fn empty(request: &RequestContext, chart: &Description) -> Markup {
+pub(super) async fn empty(request: &RequestContext, chart: &Description) -> Html {
     let missing = names::missing_fields(request, &chart.keys).await;
     let advice = "Check the filter and the field, or choose a longer range.";
     html! { (missing) (block::empty("No numbers in this time range.", advice)) }
 }
 
-pub(super) fn notes(histogram: &Histogram) -> Markup {
+pub(super) fn notes(histogram: &Histogram) -> Html {
     html! {
         p.note { "Rows without a number in " code { (visible(&histogram.field.name)) } " are left out." }
         @if histogram.events.source == Source::Spans { p.note {

@@ -16,7 +16,7 @@ use crate::part::style::promql_label;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::sent::idle::GAUGE_LIFE;
 use metlog_model::table::Table;
 use metlog_model::time::DAY;
@@ -53,7 +53,7 @@ pub(super) struct Reader<'r> {
     pub(super) shift: Shift,
 }
 
-pub(super) async fn draw(reader: Reader<'_>, look: &Look) -> Result<Markup, ViewError> {
+pub(super) async fn draw(reader: Reader<'_>, look: &Look) -> Result<Html, ViewError> {
     let Reader { request, chart, metric, .. } = reader;
     let survey = Survey::read(request, chart).await?;
     let every = survey.buckets(metric, &request.range);
@@ -71,7 +71,7 @@ pub(super) async fn draw(reader: Reader<'_>, look: &Look) -> Result<Markup, View
     }
     // If no series has a value for the grouping field, the user may have mistyped its name.
     let may_lack_field = table.lines.iter().all(|line| line.label.ends_with("(none)"));
-    let missing = if may_lack_field { names::missing_fields(request, &chart.keys).await } else { Markup::default() };
+    let missing = if may_lack_field { names::missing_fields(request, &chart.keys).await } else { Html::default() };
     Ok(html! {
         (warnings) (missing)
         @if metric.names.chunks(1).any(|name| survey.unit(metric, name).is_none()) { p.banner.warn { (points::MIXED_UNITS) } }
@@ -98,7 +98,7 @@ fn has_percentile(metric: &Metric) -> bool {
     metric.statistics.iter().any(|statistic| statistic.percent().is_some())
 }
 
-fn notes(metric: &Metric, is_sent: bool) -> Markup {
+fn notes(metric: &Metric, is_sent: bool) -> Html {
     html! {
         @if has_percentile(metric) {
             p.note { "Percentiles are estimates: accurate to 1 %, and those of a histogram only to its buckets." }
@@ -227,7 +227,7 @@ fn sort_by_size(lines: &mut Vec<Line>) {
 
 /// Renders a table with each series' value over the whole range, which `whole` holds, and the series' last, lowest and
 /// highest point.
-fn ends(drawing: &Drawing<'_>, table: &ChartTable, buckets: &Buckets, whole: &ChartTable) -> Markup {
+fn ends(drawing: &Drawing<'_>, table: &ChartTable, buckets: &Buckets, whole: &ChartTable) -> Html {
     let numbers = |line: &Line, column: usize| {
         let course = table.course(line, CURRENT, column);
         let points = || course.iter().flatten().copied().filter(|value| value.is_finite());

@@ -24,14 +24,14 @@ use crate::part::save::described::{prepared, with_its_range};
 use crate::part::table::Table;
 use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
-use maud::Markup;
+use maud::Html;
 use metlog_reports::chart::{Description, Grouped, Kind};
 use metlog_reports::statement::Prepared;
 
 const ONLY_STORED: &str = "Only stored spans count, not those that sampling dropped.";
 
 /// Draws a chart for the request's time range, with the user's permissions.
-pub(crate) async fn draw(request: &RequestContext, chart: &Description, look: &Look) -> Result<Markup, ViewError> {
+pub(crate) async fn draw(request: &RequestContext, chart: &Description, look: &Look) -> Result<Html, ViewError> {
     let shift = chart.shift(&request.range, request.calendar(), request.now)?;
     let request = &with_its_range(request, chart);
     match &chart.kind {

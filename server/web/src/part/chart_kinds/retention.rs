@@ -7,7 +7,7 @@ use crate::part::scroll::ScrollTable;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::time::SECOND;
 use metlog_reports::chart::{Retention, Source};
 use metlog_reports::number::grouped;
@@ -46,7 +46,7 @@ async fn read(request: &RequestContext, retention: &Retention) -> Result<Vec<Ret
     request.query_over(retention.sql(), range).await?.parse()
 }
 
-pub(super) async fn draw(request: &RequestContext, retention: &Retention) -> Result<Markup, ViewError> {
+pub(super) async fn draw(request: &RequestContext, retention: &Retention) -> Result<Html, ViewError> {
     let range = &request.range;
     let period = retention.period();
     if (range.end.min(request.now) - range.start) / SECOND / retention.every > PERIODS_MAX {

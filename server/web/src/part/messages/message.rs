@@ -5,7 +5,7 @@ use crate::part::search::reach;
 use crate::query::ViewError;
 use crate::text::{block, cell, has_lines, headline, key_lines, line_break, visible, visible_plain, without_colours};
 use arrow::array::{AsArray, RecordBatch};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_engine::trace::SpanId;
 use metlog_model::wire::Severity;
 use metlog_read::filter::Filter;
@@ -133,7 +133,7 @@ impl Message {
     }
 
     /// Renders the exception in the message's fields on one line.
-    fn exception(&self) -> Markup {
+    fn exception(&self) -> Html {
         let parts = [EXCEPTION_TYPES, EXCEPTION_MESSAGES].map(|keys| self.first_of(&keys).map(|(_, value)| value));
         let words = parts.into_iter().flatten().collect::<Vec<_>>().join(": ");
         html! { @if !words.is_empty() { " " span.thrown { (headline(&words)) } } }
@@ -141,7 +141,7 @@ impl Message {
 
     /// Renders the fields that the search has found, the most informative others, and the type unless it is the generic
     /// type of log lines.
-    fn details(&self, filter: &Filter) -> Markup {
+    fn details(&self, filter: &Filter) -> Html {
         let kind = self.text("type");
         let payload = self.text("payload");
         // A field that repeats a part of the text need not show a match again.
@@ -159,7 +159,7 @@ impl Message {
     }
 
     /// Renders the multi-line fields, such as stack traces, which do not fit into a table.
-    pub(crate) fn long_fields(&self) -> Markup {
+    pub(crate) fn long_fields(&self) -> Html {
         html! { @for (key, value) in self.fields.iter().filter(|(_, value)| has_lines(value)) {
             h3 { (visible(key)) }
             (block(value))
@@ -168,7 +168,7 @@ impl Message {
 
     /// Renders the content of a table cell, with search matches highlighted. `has_severity` is true if the table has a
     /// column for the severity.
-    pub(crate) fn show(&self, column: &str, filter: &Filter, has_severity: bool) -> Markup {
+    pub(crate) fn show(&self, column: &str, filter: &Filter, has_severity: bool) -> Html {
         match column {
             "service" => cell(service::rules().of_message(&self.text("logger"), self.field(service::FIELD))),
             "severity" => severity(&self.text(column)),
@@ -195,7 +195,7 @@ impl Message {
     }
 
     /// Renders the value that a name such as `fields.user` or `host` stands for.
-    fn show_field(&self, field: &Field) -> Markup {
+    fn show_field(&self, field: &Field) -> Html {
         if let Some(value) = field.extracted(&self.text("payload")) {
             return cell(value);
         }
@@ -218,7 +218,7 @@ fn status_badge(code: &str) -> &'static str {
 }
 
 /// Shows a severity by name, so that users need not know the numbers.
-pub(crate) fn severity(number: &str) -> Markup {
+pub(crate) fn severity(number: &str) -> Html {
     match Severity::find(number) {
         Some(found) => html! { span class=(format!("severity v{}", found.number())) title=(number) { (found.name()) } },
         None => visible(number),
@@ -227,7 +227,7 @@ pub(crate) fn severity(number: &str) -> Markup {
 
 /// Renders a payload for a list. A multi-line payload is reduced to its first line, the last exception of a stack
 /// trace, and the first line that matches the filter.
-fn payload(text: &str, filter: &Filter) -> Markup {
+fn payload(text: &str, filter: &Filter) -> Html {
     if !has_lines(text) {
         return found(text.trim_end_matches(['\r', '\n']), filter);
     }
@@ -246,7 +246,7 @@ fn payload(text: &str, filter: &Filter) -> Markup {
 
 /// Renders text with the filter's matches highlighted. Long text is cut to the start, or to the context of the first
 /// match.
-pub(crate) fn found(text: &str, filter: &Filter) -> Markup {
+pub(crate) fn found(text: &str, filter: &Filter) -> Html {
     let places = filter.found_in("payload", text);
     let first = places.first().map_or(0, |place| place.start);
     let before = text[..first].char_indices().rev().nth(AROUND_CHARACTERS - 1).map_or(0, |(at, _)| at);

@@ -11,8 +11,8 @@ pub(crate) use crate::part::search::PATH;
 use crate::part::search::Search;
 use crate::query::ViewError;
 use crate::request::RequestContext;
-use crate::text::visible;
-use maud::{Markup, html};
+use crate::text::{is_blank, visible};
+use maud::{Html, html};
 use message::Message;
 use metlog_model::table::Table;
 use metlog_read::as_typed;
@@ -49,7 +49,7 @@ fn order(request: &RequestContext) -> Order {
 }
 
 /// Renders one page of the messages that match a search.
-pub(crate) async fn page(request: RequestContext, search: Search) -> Result<Markup, ViewError> {
+pub(crate) async fn page(request: RequestContext, search: Search) -> Result<Html, ViewError> {
     let skip: usize = request.get("skip").and_then(|skip| skip.parse().ok()).unwrap_or(0).min(SKIP_MAX);
     let order = order(&request);
     let mut messages =
@@ -66,7 +66,7 @@ pub(crate) async fn page(request: RequestContext, search: Search) -> Result<Mark
 }
 
 /// Renders a saved list as Logs would, so that its headings and further pages lead there.
-pub(crate) async fn saved(request: &RequestContext, keys: &Keys) -> Result<Markup, ViewError> {
+pub(crate) async fn saved(request: &RequestContext, keys: &Keys) -> Result<Html, ViewError> {
     let columns = keys.all("columns").join(",");
     let parameters = [
         ("from", request.range.from.as_str()),
@@ -83,7 +83,7 @@ pub(crate) async fn saved(request: &RequestContext, keys: &Keys) -> Result<Marku
     page(in_logs, search).await
 }
 
-fn nothing(skip: usize, search: &Search) -> Markup {
+fn nothing(skip: usize, search: &Search) -> Html {
     let (what, advice) = match (skip, search.filter.is_all() && search.selection.is_none()) {
         (0, true) => {
             ("No messages in this time range.", "Choose a longer range, or send something: metlog send \"hello\".")
@@ -96,7 +96,7 @@ fn nothing(skip: usize, search: &Search) -> Markup {
 
 /// Renders links to the previous and the next page. The links pin the range, so that new messages do not shift the
 /// pages.
-fn pages(request: &RequestContext, order: &Order, skip: usize, count: usize, has_more: bool) -> Markup {
+fn pages(request: &RequestContext, order: &Order, skip: usize, count: usize, has_more: bool) -> Html {
     let from = iso(request.range.start);
     let to = iso(request.range.end);
     let turned = |skip: usize| {
@@ -127,13 +127,13 @@ pub(crate) enum Purpose<'p> {
 }
 
 /// Renders a table of messages.
-pub(crate) fn table(request: &RequestContext, search: &Search, messages: &[Message], purpose: Purpose<'_>) -> Markup {
+pub(crate) fn table(request: &RequestContext, search: &Search, messages: &[Message], purpose: Purpose<'_>) -> Html {
     let mut columns = columns(request);
     let has_severity = columns.contains(&"severity");
     let cell = |message: &Message, column: &str| message.show(column, &search.filter, has_severity);
     if !matches!(purpose, Purpose::Live) {
         // Leave out the columns that are empty in every row, so that the payload gets more room.
-        columns.retain(|column| *column == "payload" || messages.iter().any(|it| !cell(it, column).0.is_empty()));
+        columns.retain(|column| *column == "payload" || messages.iter().any(|it| !is_blank(&cell(it, column))));
     }
     let headings = html! { @for column in [TIME].iter().chain(&columns) { (heading(request, column, purpose)) } };
     ScrollTable::new("Logs", "data list").cells(headings).show(html! { @for message in messages {
@@ -154,7 +154,7 @@ pub(crate) fn table(request: &RequestContext, search: &Search, messages: &[Messa
 }
 
 /// Renders a column's heading, with a link that sorts by the column, or reverses its order.
-fn heading(request: &RequestContext, column: &str, purpose: Purpose<'_>) -> Markup {
+fn heading(request: &RequestContext, column: &str, purpose: Purpose<'_>) -> Html {
     let name = visible(title(column));
     let order = match purpose {
         Purpose::Results(order) if Order::can_sort(column) => order,

@@ -6,7 +6,7 @@ use super::{alert_link, report_links};
 use crate::part::block;
 use crate::part::source::in_explore;
 use crate::request::RequestContext;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_read::as_typed;
 use metlog_read::filter::Filter;
 use metlog_reports::chart::{Description, Keys, Kind, Source};
@@ -99,7 +99,7 @@ fn alert_fields(chart: &Description) -> Fields {
 /// Renders the links that save a chart as an alert, a panel or a report. A panel or report gets the keys `shown`, which
 /// can have display settings besides the chart's own keys. The link for an alert is left out if the chart cannot become
 /// an alert.
-pub(crate) fn save_links(request: &RequestContext, chart: &Description, shown: &Keys) -> Markup {
+pub(crate) fn save_links(request: &RequestContext, chart: &Description, shown: &Keys) -> Html {
     let with_typed = |keys: &Keys| keys.clone().with_typed(request.all(as_typed::KEY));
     let Ok(chart) = &Description::from_keys(&with_typed(&chart.keys)) else { return html! {} };
     let shown = &with_typed(shown);
@@ -117,7 +117,7 @@ pub(crate) fn file(request: &RequestContext, chart: &Description, format: &str) 
 
 /// Renders a link that opens the chart's query in Explore, a link that downloads the numbers, and the toggle that shows
 /// the chart's footnotes.
-pub(crate) fn query_links(request: &RequestContext, chart: &Description) -> Markup {
+pub(crate) fn query_links(request: &RequestContext, chart: &Description) -> Html {
     let read = with_its_range(request, chart);
     let statement = chart.statement(&read.range, read.now);
     let in_editor = read.link_with_range("/explore", &[statement.pair()]);
@@ -129,6 +129,6 @@ pub(crate) fn query_links(request: &RequestContext, chart: &Description) -> Mark
 }
 
 /// Renders all links for saving and exporting a chart.
-pub(crate) fn actions(request: &RequestContext, chart: &Description) -> Markup {
+pub(crate) fn actions(request: &RequestContext, chart: &Description) -> Html {
     html! { span.files { (save_links(request, chart, &chart.keys)) (query_links(request, chart)) } }
 }

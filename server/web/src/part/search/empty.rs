@@ -4,7 +4,7 @@ use super::count::count;
 use super::{complete, names, reach};
 use crate::request::RequestContext;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
 use metlog_read::filter::typed::{self, Difference};
@@ -32,13 +32,13 @@ pub(crate) struct Searched {
     others: String,
 }
 
-fn list(items: Vec<Markup>) -> Markup {
+fn list(items: Vec<Html>) -> Html {
     html! { @if !items.is_empty() { ul.elsewhere { @for item in items { li { (item) } } } } }
 }
 
 /// If the URL parameter `name` holds an ID, such as a trace's, renders links to the logs and spans that contain it.
 /// This is for pages that search something else, such as the list of services.
-pub(crate) async fn with_pasted_id(request: RequestContext, name: &'static str) -> Markup {
+pub(crate) async fn with_pasted_id(request: RequestContext, name: &'static str) -> Html {
     let mut items = Vec::new();
     // `in_other_views` skips the table that was searched. Name one that is not in `WITH_IDS`, so that none is skipped.
     Searched::new(&request, Table::Metrics, name).in_other_views(&mut items).await;
@@ -56,7 +56,7 @@ impl Searched {
     }
 
     /// Renders a list of the similar searches that find rows. A search that fails is left out.
-    pub(crate) async fn explain(self) -> Markup {
+    pub(crate) async fn explain(self) -> Html {
         let mut items = Vec::new();
         let is_later_page = ["skip", "offset"].iter().any(|name| self.request.get(name).is_some_and(|it| it != "0"));
         if !is_later_page {
@@ -79,7 +79,7 @@ impl Searched {
     }
 
     /// Suggests variants of the filter that find rows, such as one that ignores capitalization.
-    async fn with_other_filters(&self, items: &mut Vec<Markup>) {
+    async fn with_other_filters(&self, items: &mut Vec<Html>) {
         let within = format!("{} and {}", self.request.range.condition("timestamp"), self.others);
         let mut in_other_case = 0;
         for other in typed::alternatives(self.table, self.text()) {
@@ -102,7 +102,7 @@ impl Searched {
     }
 
     /// Suggests longer field names that the user might have meant, and lists the fields that no row has.
-    async fn with_other_fields(&self, items: &mut Vec<Markup>) {
+    async fn with_other_fields(&self, items: &mut Vec<Html>) {
         let (_, named) = typed::with_longer_names(self.table, self.text(), &[]);
         if named.is_empty() {
             return;
@@ -130,7 +130,7 @@ impl Searched {
     }
 
     /// If the search is for an ID, links to the other views that have rows with that ID.
-    async fn in_other_views(&self, items: &mut Vec<Markup>) {
+    async fn in_other_views(&self, items: &mut Vec<Html>) {
         let Some(id) = typed::pasted_id(self.table, self.text()) else { return };
         for (table, path) in WITH_IDS {
             if table == self.table {
@@ -147,7 +147,7 @@ impl Searched {
 
     /// Suggests a time range in which the same search finds rows. Searches the neighbouring days first, and then all
     /// time. The second suggestion replaces the first, if it arrives before the timeout.
-    async fn outside_the_range(&self, items: &mut Vec<Markup>) {
+    async fn outside_the_range(&self, items: &mut Vec<Html>) {
         let range = &self.request.range;
         let others = &self.others;
         let [from, to] = [range.start.saturating_sub(NEAR), range.end.saturating_add(NEAR)].map(timestamp);

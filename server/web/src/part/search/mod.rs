@@ -14,7 +14,7 @@ use crate::part::save::described;
 use crate::query::examples;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_lines, visible_plain};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::table::Table;
 use metlog_read::filter::{Filter, FilterError, term};
 use metlog_reports::chart::{Description, Keys, List};
@@ -101,7 +101,7 @@ impl Search {
         self.link(request, self.path, &[("filter", filter)])
     }
 
-    pub(crate) fn form(&self, request: &RequestContext) -> Markup {
+    pub(crate) fn form(&self, request: &RequestContext) -> Html {
         html! {
             form.search method="get" action=(self.path) role="search" {
                 @let error = self.error.as_ref().map(|_| "filter-error");
@@ -123,7 +123,7 @@ impl Search {
     }
 
     /// Renders the search text with the invalid word highlighted, and a link to a suggested correction.
-    fn wrong(&self, request: &RequestContext, error: &FilterError) -> Markup {
+    fn wrong(&self, request: &RequestContext, error: &FilterError) -> Html {
         let at = self.text.char_indices().nth(error.position).map_or(self.text.len(), |(at, _)| at);
         let (before, rest) = self.text.split_at(at);
         let word = rest.split(char::is_whitespace).next().unwrap_or_default();
@@ -142,7 +142,7 @@ impl Search {
 
     /// Renders links to the forms that save the search as a count over time. The links also carry the message list's
     /// columns and order, so that the form can offer to save the list instead.
-    fn save_links(&self, request: &RequestContext) -> Markup {
+    fn save_links(&self, request: &RequestContext) -> Html {
         // Group the chart only if the user chose a grouping, since a threshold would apply to each group separately.
         let by = request.get("by").filter(|by| matches!(*by, "type" | "severity")).unwrap_or_default();
         let histogram = Keys::new([("filter", self.text.as_str()), ("by", by)]);
@@ -154,7 +154,7 @@ impl Search {
     }
 
     /// Renders links that download the matching messages.
-    fn downloads(&self, request: &RequestContext) -> Markup {
+    fn downloads(&self, request: &RequestContext) -> Html {
         let columns = request.get("columns").unwrap_or(DOWNLOADED);
         let sort = request.get("sort").unwrap_or_default();
         let keys = Keys::new([("kind", "list"), ("filter", &self.text), ("columns", columns), ("sort", sort)]);
@@ -167,7 +167,7 @@ impl Search {
 
     /// Renders each condition of the filter as a label with a button that removes it, followed by links to watch, save
     /// and download the search, and by its SQL.
-    fn chips(&self, request: &RequestContext) -> Markup {
+    fn chips(&self, request: &RequestContext) -> Html {
         let parts = self.filter.parts();
         let without = |at: usize| {
             let others = parts.iter().enumerate().filter(|(other, _)| *other != at).map(|(_, part)| part.clone());
@@ -195,14 +195,14 @@ impl Search {
 }
 
 /// Renders a condition, with a link to the search `without` it.
-fn chip(text: &str, without: &str) -> Markup {
+fn chip(text: &str, without: &str) -> Html {
     html! { span.chip {
         code { (visible(text)) }
         a href=(without) title="Remove this condition" { "×" span.sr { " Remove " (visible_plain(text)) } }
     } }
 }
 
-fn help() -> Markup {
+fn help() -> Html {
     html! {
         table.data.terms { tbody { @for (term, meaning) in metlog_read::help::TERMS { tr { td { code { (term) } } td { (meaning) } } } } }
         p.note {

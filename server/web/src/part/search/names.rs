@@ -10,7 +10,7 @@ use super::complete::{self, FIELDS_MAX, SAMPLE};
 use super::typed::has_short_names;
 use crate::request::RequestContext;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_read::filter::{Filter, typed};
 use metlog_read::{as_typed, places};
 use metlog_reports::chart::{Description, Field, Keys, Kind, MEASURE_KEYS, Metric, is_search, write_out};
@@ -39,14 +39,14 @@ impl Missing {
         format!("no field {}{}", self.name, meant.unwrap_or_default())
     }
 
-    pub(crate) fn banner(&self) -> Markup {
+    pub(crate) fn banner(&self) -> Html {
         html! { p.banner.warn {
             "None of these rows has the field " code { (visible(&self.name)) } "." (did_you_mean(self.meant.as_deref()))
         } }
     }
 }
 
-pub(super) fn did_you_mean(meant: Option<&str>) -> Markup {
+pub(super) fn did_you_mean(meant: Option<&str>) -> Html {
     html! { @if let Some(meant) = meant { " Did you mean " code { (visible(meant)) } "?" } }
 }
 
@@ -71,13 +71,13 @@ pub(crate) async fn resolve_address(request: &RequestContext, keys: &Keys) -> Re
 }
 
 /// Renders a warning for each field that a chart measures or groups by, and that none of its rows has.
-pub(crate) async fn missing_fields(request: &RequestContext, keys: &Keys) -> Markup {
+pub(crate) async fn missing_fields(request: &RequestContext, keys: &Keys) -> Html {
     let missing = resolve_for(request, &without_searches(keys), keys).await.missing;
     html! { @for missing in missing { (missing.banner()) } }
 }
 
 /// Renders a warning if a chart's metric has no rows in the time range, for example because its name is mistyped.
-pub(crate) async fn missing_metric(request: RequestContext, keys: Keys) -> Markup {
+pub(crate) async fn missing_metric(request: RequestContext, keys: Keys) -> Html {
     let metric = keys.only(&["kind", "type", "name"]);
     let is_missing = metric.get("name").is_some() && fields(&request, &metric, Some(1)).await.is_none();
     html! { @if is_missing { p.banner.warn { "No metric of this name and type has data in this time range." } } }

@@ -4,7 +4,7 @@
 //! only the text, and says so. Its address, its downloads and what it saves still have the whole search.
 use crate::request::RequestContext;
 use crate::text::{headline, visible};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_read::fields;
 use metlog_read::filter::Filter;
 
@@ -36,7 +36,7 @@ pub(crate) async fn narrowed(request: &RequestContext, filter: &Filter, within: 
 }
 
 /// Renders what the search leaves out, with a link to the search that does not.
-pub(crate) fn note(request: &RequestContext, filter: &Filter, is_narrowed: bool) -> Markup {
+pub(crate) fn note(request: &RequestContext, filter: &Filter, is_narrowed: bool) -> Html {
     html! {
         @if is_narrowed {
             p.banner.warn {
@@ -54,7 +54,7 @@ pub(crate) fn note(request: &RequestContext, filter: &Filter, is_narrowed: bool)
 }
 
 /// Returns those of a row's fields in which the search has found a word, each with its key and its rendering.
-pub(crate) fn matches<'f>(filter: &Filter, all: impl Iterator<Item = (&'f str, &'f str)>) -> Vec<(&'f str, Markup)> {
+pub(crate) fn matches<'f>(filter: &Filter, all: impl Iterator<Item = (&'f str, &'f str)>) -> Vec<(&'f str, Html)> {
     let mut found = Vec::new();
     for (key, value) in all {
         let Some(place) = fields::place(filter, key, value) else { continue };
@@ -89,7 +89,7 @@ mod tests {
         let found = matches(&filter, [("pod", "bot"), ("other", "x"), ("agent", &long)].into_iter());
         let [("agent", shown)] = found.as_slice() else { panic!("{found:?}") };
         assert_eq!(
-            shown.0,
+            shown.into_string(),
             format!("<span class=\"pair\">agent=<b>…{}&lt;<mark>Bot</mark>&gt;…</b></span> ", "ä".repeat(23))
         );
     }

@@ -10,7 +10,7 @@ use axum::extract::{FromRequestParts, Request, State};
 use axum::http::Method;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::table::Table;
 use metlog_read::filter::{Filter, typed};
 use metlog_read::{as_typed, places};
@@ -28,7 +28,7 @@ fn is_box(name: &str) -> bool {
 }
 
 /// Renders the hidden input that makes a form's search boxes accept free-form text.
-pub(crate) fn marker(table: Table) -> Markup {
+pub(crate) fn marker(table: Table) -> Html {
     html! { input type="hidden" name=(TYPED) value=(table.name()); }
 }
 
@@ -84,7 +84,7 @@ pub(super) fn has_short_names(table: Table, text: &str) -> bool {
 }
 
 /// Renders a warning if the filter in a box probably does not mean what the user intended.
-pub(crate) fn hint(request: &RequestContext, table: Table, name: &str) -> Markup {
+pub(crate) fn hint(request: &RequestContext, table: Table, name: &str) -> Html {
     let Some(hint) = request.get(name).and_then(|text| typed::hint(table, text)) else { return html! {} };
     html! {
         p.banner.warn.hint {

@@ -3,7 +3,7 @@ use crate::part::alert;
 use crate::part::block;
 use crate::request::RequestContext;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_alerts::{Alerts, Phase};
 use metlog_reports::number::counted;
 
@@ -17,7 +17,7 @@ pub(crate) fn needs_attention(request: &RequestContext, alerts: &Alerts) -> bool
 }
 
 /// Renders the card, or nothing if there are neither rules nor a delivery error.
-pub(crate) fn card(request: &RequestContext, alerts: &Alerts) -> Markup {
+pub(crate) fn card(request: &RequestContext, alerts: &Alerts) -> Html {
     let seen = alerts.snapshot_for(&request.rights);
     let webhook_error = alerts.webhook_error().filter(|_| !request.rights.is_restricted());
     let sharing_error = alerts.sharing_error().filter(|_| !request.rights.is_restricted());

@@ -15,7 +15,7 @@ use crate::view::reports::{draft, edit, import};
 use crate::view::route::Route;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_alerts::{Alerts, CANNOT_RECORD, DEFAULT_RECEIVER, Labels, OUTAGE, Phase, SavedSilence};
 use metlog_reports::number::{counted, span};
 use metlog_reports::saved::Kind;
@@ -92,7 +92,7 @@ fn notice(request: &RequestContext, title: &str, status: StatusCode, text: &str)
     page.into_response()
 }
 
-fn rules(request: &RequestContext, alerts: &Alerts, rows: &[Row], silenced: &[SavedSilence]) -> Markup {
+fn rules(request: &RequestContext, alerts: &Alerts, rows: &[Row], silenced: &[SavedSilence]) -> Html {
     let has_default = alerts.receivers_for(&request.rights).iter().any(|receiver| receiver.name == DEFAULT_RECEIVER);
     let is_silenced = |rule: &str| silenced.iter().any(|it| it.silence.rule == rule && it.silence.labels.is_empty());
     let body = html! {

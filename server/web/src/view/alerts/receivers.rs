@@ -7,12 +7,12 @@ use crate::text::visible;
 use crate::view::reports::draft::Fields;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_alerts::{Alerts, DEFAULT_RECEIVER, ReceiverKind, Route, TestError};
 
 pub(super) const TEST: &str = "/alerts/test";
 
-pub(super) fn card(request: &RequestContext, alerts: &Alerts) -> Markup {
+pub(super) fn card(request: &RequestContext, alerts: &Alerts) -> Html {
     let receivers = alerts.receivers_for(&request.rights);
     let body = html! {
         @if receivers.is_empty() {
@@ -45,7 +45,7 @@ pub(super) fn card(request: &RequestContext, alerts: &Alerts) -> Markup {
 }
 
 /// Renders the names of the receivers that a rule notifies.
-pub(super) fn of_rule(route: &Route, has_default: bool) -> Markup {
+pub(super) fn of_rule(route: &Route, has_default: bool) -> Html {
     let names = Vec::from_iter(route.names().filter(|name| has_default || *name != DEFAULT_RECEIVER));
     html! {
         (visible(&names.join(", ")))
@@ -55,7 +55,7 @@ pub(super) fn of_rule(route: &Route, has_default: bool) -> Markup {
     }
 }
 
-fn outcome(error: Option<&str>, success: &str) -> Markup {
+fn outcome(error: Option<&str>, success: &str) -> Html {
     html! { @match error {
         Some(why) => { span.badge.bad { "failed" } " " span.note { (visible(why)) } }
         None => { span.badge.good { (success) } }

@@ -11,7 +11,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{cell, visible};
 use crate::view::page::Page;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_read::filter::{Filter, term};
 use metlog_reports::chart::{Source, all_of};
 use metlog_reports::number::{counted, grouped};
@@ -27,7 +27,7 @@ fn example(source: Source) -> &'static str {
     if source == Source::Spans { "status=error or duration>1s" } else { "severity<=error" }
 }
 
-fn form(request: &RequestContext, source: Source) -> Markup {
+fn form(request: &RequestContext, source: Source) -> Html {
     let input = |name: &str, example: &str| {
         let value = typed::shown(request, source.table(), request.get(name).unwrap_or_default());
         html! { input name=(name) value=(value) spellcheck="false" autocomplete="off" placeholder=(example); }
@@ -44,7 +44,7 @@ fn form(request: &RequestContext, source: Source) -> Markup {
     } }
 }
 
-async fn table(request: &RequestContext, source: Source) -> Result<Markup, ViewError> {
+async fn table(request: &RequestContext, source: Source) -> Result<Html, ViewError> {
     let filter = |key: &str, name: &str| {
         let parsed = Filter::parse(source.table(), request.get(key).unwrap_or_default());
         parsed.map_err(|error| ViewError::new(format!("{name}: {error}")))

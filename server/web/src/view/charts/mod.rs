@@ -12,7 +12,7 @@ use crate::text::visible;
 use crate::view::page::Page;
 use crate::view::route::Route;
 use crate::view::{messages, series, traces};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::chart::{Description, Keys, Source, is_search};
 
 pub(crate) fn routes() -> Vec<Route> {
@@ -35,7 +35,7 @@ fn section(source: Source) -> &'static str {
 }
 
 /// Renders the tabs of the view that shows a source.
-fn tabs(request: &RequestContext, source: Source) -> Markup {
+fn tabs(request: &RequestContext, source: Source) -> Html {
     match source {
         Source::Logs => messages::tabs(request),
         Source::Spans => traces::tabs(request),
@@ -85,7 +85,7 @@ async fn show(mut request: RequestContext, source: Source) -> Page {
 }
 
 /// Renders links to each kind of chart, which keep the settings that the kinds have in common.
-fn kinds(request: &RequestContext, keys: &Keys) -> Markup {
+fn kinds(request: &RequestContext, keys: &Keys) -> Html {
     let kept = keys.only(&["filter", "field", "user", "by", "previous"]);
     let link = |kind: &str| request.link(&request.path, &Vec::from_iter(kept.clone().with("kind", kind).pairs()));
     html! { nav.switch.kinds aria-label="Kind of chart" { @for (kind, title) in controls::KINDS {

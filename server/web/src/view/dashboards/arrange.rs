@@ -11,7 +11,7 @@ use crate::view::reports::draft::{Draft, Fields, KEEP_RANGE};
 use crate::view::reports::edit::{as_meant, automatic_title, show, text_to_save};
 use crate::view::reports::form;
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::dashboard::{Dashboard, PANELS_MAX, Panel};
 use metlog_reports::report::Report;
 use metlog_reports::saved::{Kind, Library};
@@ -130,7 +130,7 @@ async fn panel_form(
 }
 
 /// Renders the toolbar above the panels.
-pub(super) fn bar(request: &RequestContext, dashboard: &Dashboard, shared: &[Report], is_unsaved: bool) -> Markup {
+pub(super) fn bar(request: &RequestContext, dashboard: &Dashboard, shared: &[Report], is_unsaved: bool) -> Html {
     let settings = request.link(&format!("{}/edit", request.path), &[]);
     html! {
         form.card.arrange method="post" action=(settings) data-unsaved[is_unsaved] {
@@ -156,7 +156,7 @@ pub(super) fn bar(request: &RequestContext, dashboard: &Dashboard, shared: &[Rep
 }
 
 /// Renders the controls in the header of the panel at position `at`.
-pub(super) fn tools(request: &RequestContext, at: usize, panel: &Panel, title: &str) -> Markup {
+pub(super) fn tools(request: &RequestContext, at: usize, panel: &Panel, title: &str) -> Html {
     let link = |key: &str| request.here_with(&[(key, &at.to_string())]);
     html! { span.tools data-panel=(serde_json::json!(panel)) {
         button.move type="button" title="Move" aria-label={ "Move: " (title) } { "⠿" }

@@ -8,7 +8,7 @@ use crate::part::search::names;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::view::reports::fields::ReportQuery;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
 use metlog_read::{fields, labels};
@@ -22,7 +22,7 @@ const NAME: &str = "panel-filter";
 const WORDS: &str = "panel-words";
 
 /// Renders the search box. Submitting it keeps all other URL parameters.
-pub(super) fn form(request: &RequestContext) -> Markup {
+pub(super) fn form(request: &RequestContext) -> Html {
     html! { form.search.panel-filter method="get" action=(request.path) role="search" {
         @for (key, value) in request.parameters.iter().filter(|(key, _)| key != NAME && key != WORDS) {
             input type="hidden" name=(key) value=(value);

@@ -6,7 +6,7 @@ use crate::text::visible;
 use crate::view::page::Page;
 use crate::view::reports::dashboard::{added, menu};
 use crate::view::reports::draft::{edit_link, path, refusal, saved_by};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::dashboard::Dashboard;
 use metlog_reports::number::counted;
 use metlog_reports::saved::{Item, Kind, Library};
@@ -42,7 +42,7 @@ pub(super) async fn show(library: Library, request: RequestContext) -> Page {
     page
 }
 
-fn entry(request: &RequestContext, item: &Item, dashboard: &Dashboard) -> Markup {
+fn entry(request: &RequestContext, item: &Item, dashboard: &Dashboard) -> Html {
     html! { li.card {
         h2 { a href=(request.link(&path(Kind::Dashboard, &item.name), &[])) { (visible(&dashboard.title)) } }
         p { (visible(&dashboard.answers)) }
@@ -51,7 +51,7 @@ fn entry(request: &RequestContext, item: &Item, dashboard: &Dashboard) -> Markup
 }
 
 /// Renders the problems of an invalid saved dashboard.
-pub(super) fn broken(request: &RequestContext, item: &Item, problems: &[String]) -> Markup {
+pub(super) fn broken(request: &RequestContext, item: &Item, problems: &[String]) -> Html {
     html! { div.fault role="alert" {
         p { strong { "Invalid dashboard: " code { (visible(&item.name)) } } }
         ul { @for problem in problems { li { (visible(problem)) } } }

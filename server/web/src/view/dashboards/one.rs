@@ -11,7 +11,7 @@ use crate::view::reports::draft::{Fields, copy_link, deleted, edit_link, not_fou
 use crate::view::reports::{choices, fields};
 use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::dashboard::{Dashboard, PANELS_MAX, refresh_seconds};
 use metlog_reports::saved::{Item, Kind, Library};
 
@@ -98,7 +98,7 @@ async fn page(
 }
 
 /// Renders Edit, and a menu of the other actions. An empty dashboard has the menu open, to show how to begin.
-fn buttons(request: &RequestContext, item: &Item, dashboard: &Dashboard) -> Markup {
+fn buttons(request: &RequestContext, item: &Item, dashboard: &Dashboard) -> Html {
     let can_change = item.can_be_changed_by(&request.rights);
     html! {
         @if can_change { a.button href=(request.here_with(&[(arrange::VERSION, &item.version.to_string())])) { "Edit" } }
@@ -115,7 +115,7 @@ fn buttons(request: &RequestContext, item: &Item, dashboard: &Dashboard) -> Mark
     }
 }
 
-fn refresh_menu(request: &RequestContext, chosen: Option<&str>) -> Markup {
+fn refresh_menu(request: &RequestContext, chosen: Option<&str>) -> Html {
     html! { details.refresh {
         summary title="Refresh" { "↻" span.sr { " Refresh" } @if let Some(chosen) = chosen { " " (chosen) } }
         div.menu {

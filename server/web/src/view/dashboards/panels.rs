@@ -12,7 +12,7 @@ use crate::view::reports;
 use crate::view::reports::catalog::ReportCatalog;
 use crate::view::reports::draft::{deleted, path};
 use futures::future::join_all;
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 use metlog_reports::dashboard::{Panel, Picked};
 use metlog_reports::report::Report;
 use metlog_reports::saved::{Item, Kind, Library};
@@ -43,13 +43,15 @@ impl Panels<'_> {
     pub(super) async fn add_all(&self, page: &mut Page, panels: &[Panel], version: u64) {
         // These tags are raw HTML because they stay open while the cards are streamed. Only numbers and constants go
         // into them.
-        page.now(PreEscaped(format!("<div class=\"panels\" data-version=\"{version}\">")));
+        page.now(Html::from_already_escaped(format!("<div class=\"panels\" data-version=\"{version}\">")));
         // Prepare the panels concurrently, because each may need a query. To apply the dashboard's search, a panel must
         // find out which fields its rows have.
         let prepared = join_all(Vec::from_iter(panels.iter().map(|panel| self.prepare(panel)))).await;
         for (at, (panel, prepared)) in panels.iter().zip(prepared).enumerate() {
             let (width, height) = panel.size();
-            page.now(PreEscaped(format!("<div class=\"panel\" data-width=\"{width}\" data-height=\"{height}\">")));
+            page.now(Html::from_already_escaped(format!(
+                "<div class=\"panel\" data-width=\"{width}\" data-height=\"{height}\">"
+            )));
             let title = visible_plain(&panel.title(prepared.as_ref().map(|it| &it.report)));
             let tools = self.is_editing.then(|| arrange::tools(self.request, at, panel, &title));
             match prepared {
@@ -80,7 +82,7 @@ impl Panels<'_> {
         Some(Prepared { report, request, filled, unfiltered })
     }
 
-    fn add_report(&self, page: &mut Page, title: &str, tools: Option<Markup>, prepared: Prepared) {
+    fn add_report(&self, page: &mut Page, title: &str, tools: Option<Html>, prepared: Prepared) {
         let Prepared { report, request, filled, unfiltered } = prepared;
         let own_path = path(Kind::Report, &report.name);
         // "Open" leads to the query, or to the page of a shared report if that can show the same result.
@@ -114,7 +116,7 @@ impl Panels<'_> {
     }
 
     /// Adds a card that says why a panel's report cannot be found, and offers to restore a deleted report.
-    async fn add_missing(&self, page: &mut Page, panel: &Panel, tools: Markup) {
+    async fn add_missing(&self, page: &mut Page, panel: &Panel, tools: Html) {
         let last_version = match &self.catalog.error {
             Some(error) => Err(error.clone()),
             None => self.library.deleted(Kind::Report, &panel.report).await,

@@ -4,7 +4,7 @@ use crate::text::{visible, visible_plain};
 use crate::view::reports::draft::{Fields, status};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::exceptions::{self, Decision, Exception, MarkError, Status};
 use metlog_reports::saved::Library;
 
@@ -20,7 +20,7 @@ fn verbs(status: Status) -> &'static [&'static str] {
 }
 
 /// Renders the buttons for one exception, if the user may change the exception's status.
-pub(super) fn buttons(request: &RequestContext, exception: &Exception, status: Status) -> Markup {
+pub(super) fn buttons(request: &RequestContext, exception: &Exception, status: Status) -> Html {
     let action = request.here_with(&[(DECIDED[0], &exception.service), (DECIDED[1], &exception.id)]);
     html! { @if exceptions::may_decide(&request.rights, &exception.service) {
         form method="post" action=(action) { @for verb in verbs(status) {
@@ -31,7 +31,7 @@ pub(super) fn buttons(request: &RequestContext, exception: &Exception, status: S
 }
 
 /// Renders the checkbox that selects an exception for [`bulk_form`].
-pub(super) fn checkbox(request: &RequestContext, exception: &Exception) -> Markup {
+pub(super) fn checkbox(request: &RequestContext, exception: &Exception) -> Html {
     let value = serde_json::json!([exception.service, exception.id]).to_string();
     let label = format!("Select {}", visible_plain(&exception.name));
     html! { @if exceptions::may_decide(&request.rights, &exception.service) {
@@ -40,7 +40,7 @@ pub(super) fn checkbox(request: &RequestContext, exception: &Exception) -> Marku
 }
 
 /// Renders the buttons that act on all selected exceptions, in a list of exceptions with this status.
-pub(super) fn bulk_form(request: &RequestContext, status: Status) -> Markup {
+pub(super) fn bulk_form(request: &RequestContext, status: Status) -> Html {
     html! { form.actions.top id=(SEVERAL) method="post" action=(request.here_with(&[])) {
         label.check hidden { input type="checkbox" data-all=(CHOSEN); "Select all" }
         @for verb in verbs(status) {

@@ -18,7 +18,7 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
 use crate::view::route::Route;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::chart::Keys;
 use metlog_reports::exceptions::{self, Decision, Exception, MarkError, PAGE, Status};
 use metlog_reports::number::{grouped, span};
@@ -54,7 +54,7 @@ struct Inbox {
     /// False if the history could not be read.
     has_history: bool,
     /// Banners about any history or marks that could not be read.
-    warnings: Markup,
+    warnings: Html,
 }
 
 impl Inbox {
@@ -136,7 +136,7 @@ fn matches(exception: &Exception, search: &str) -> bool {
     })
 }
 
-async fn list(request: &RequestContext, library: &Library) -> Result<Markup, ViewError> {
+async fn list(request: &RequestContext, library: &Library) -> Result<Html, ViewError> {
     let search = request.get("search").unwrap_or_default();
     let mut inbox = Inbox::read(request, library, request.get("service")).await?;
     inbox.all.retain(|exception| matches(exception, search));
@@ -185,7 +185,7 @@ async fn list(request: &RequestContext, library: &Library) -> Result<Markup, Vie
 }
 
 /// Renders a warning if the marks could not be read.
-fn unknown_marks(request: &RequestContext, read: Result<(), MarkError>) -> Markup {
+fn unknown_marks(request: &RequestContext, read: Result<(), MarkError>) -> Html {
     html! { @if let Err(error) = read { p.banner.warn {
         "Resolved and ignored exceptions may be shown as open. "
         // The error contains the address of the storage, which is hidden from users who may read only some loggers.
@@ -198,7 +198,7 @@ pub(super) fn link(request: &RequestContext, exception: &Exception) -> String {
     request.link(PAGE, &[("service", &exception.service), ("id", &exception.id)])
 }
 
-fn badge(status: Status) -> Markup {
+fn badge(status: Status) -> Html {
     html! {
         span.badge.bad[status == Status::Regressed].warn[status == Status::New].good[status == Status::Resolved] {
             (status.name())
@@ -207,7 +207,7 @@ fn badge(status: Status) -> Markup {
 }
 
 /// Renders who resolved or ignored an exception, and when.
-fn decided(exception: &Exception) -> Markup {
+fn decided(exception: &Exception) -> Html {
     html! { @if let Some(mark) = &exception.mark { div.note.decided {
         @match mark.decision { Decision::Resolved => "Resolved", Decision::Ignored => "Ignored" }
         @if let Some(author) = &mark.author { " by " (visible(author)) } ", " (to_the_second(mark.at))
@@ -215,7 +215,7 @@ fn decided(exception: &Exception) -> Markup {
 }
 
 /// Renders the cell with an exception's linked name, message and mark.
-fn name_cell(request: &RequestContext, exception: &Exception, status: Status) -> Markup {
+fn name_cell(request: &RequestContext, exception: &Exception, status: Status) -> Html {
     let is_in_list = request.path == PATH;
     html! { td.pattern {
         @if is_in_list { (decisions::checkbox(request, exception)) }
@@ -226,7 +226,7 @@ fn name_cell(request: &RequestContext, exception: &Exception, status: Status) ->
     } }
 }
 
-fn service_link(request: &RequestContext, exception: &Exception) -> Markup {
+fn service_link(request: &RequestContext, exception: &Exception) -> Html {
     let name = &exception.service;
     let label = visible(if name.is_empty() { "(no name)" } else { name });
     html! { a href=(request.link("/services", &[("service", name)])) { (label) } }

@@ -7,7 +7,7 @@ use crate::part::scroll::ScrollTable;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::exceptions;
 use metlog_reports::number::grouped;
 use metlog_reports::saved::Library;
@@ -15,7 +15,7 @@ use metlog_reports::saved::Library;
 /// The most exceptions that the card lists.
 const LISTED_MAX: usize = 8;
 
-pub(in crate::view) async fn card(request: RequestContext, library: Library) -> Result<Markup, ViewError> {
+pub(in crate::view) async fn card(request: RequestContext, library: Library) -> Result<Html, ViewError> {
     let [range, before] = with_lead_up(&request.range);
     let run = request.runner();
     let mut all = exceptions::find(&run, &range, None).await?;

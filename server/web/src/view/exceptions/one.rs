@@ -11,7 +11,7 @@ use crate::request::RequestContext;
 use crate::text::{self, visible, visible_plain};
 use crate::view::page::Page;
 use arrow::array::{ArrayRef, AsArray};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_read::exception::{self, Frame, Raised, Thrown};
 use metlog_read::filter::term;
 use metlog_read::service::entries;
@@ -81,7 +81,7 @@ async fn look_up(request: &RequestContext, library: &Library) -> Result<Inbox, V
     Ok(inbox)
 }
 
-fn summary(request: &RequestContext, exception: &Exception, status: Status, users: u64, back: Markup) -> Markup {
+fn summary(request: &RequestContext, exception: &Exception, status: Status, users: u64, back: Html) -> Html {
     let search = format!("{} severity<=warning exception={}", term("service", "=", &exception.service), exception.id);
     html! { section.card.exception #summary {
         @if !exception.text.is_empty() { p.said { (visible(&exception.text)) } }
@@ -111,19 +111,19 @@ fn summary(request: &RequestContext, exception: &Exception, status: Status, user
 }
 
 /// Renders the stack trace of the last occurrence.
-async fn latest(request: RequestContext, exception: Exception) -> Result<Markup, ViewError> {
+async fn latest(request: RequestContext, exception: Exception) -> Result<Html, ViewError> {
     let found = read::last(&request, &exception).await?;
     let batch = found.batches.iter().find(|batch| batch.num_rows() > 0);
     let shown = batch.and_then(|batch| first_stack_trace(batch.column(0), batch.column(1)));
     shown.ok_or_else(|| ViewError::new("Its last occurrence can no longer be read."))
 }
 
-fn first_stack_trace(payloads: &ArrayRef, fields: &ArrayRef) -> Option<Markup> {
+fn first_stack_trace(payloads: &ArrayRef, fields: &ArrayRef) -> Option<Html> {
     let payloads = arrow::compute::cast(payloads, &arrow::datatypes::DataType::Utf8).ok()?;
     exception::read(payloads.as_string::<i32>().value(0), entries(fields).ok()?.next()?, stack_trace)
 }
 
-fn stack_trace(thrown: &Thrown<'_>) -> Markup {
+fn stack_trace(thrown: &Thrown<'_>) -> Html {
     if thrown.chain.is_empty() && !thrown.stack.is_empty() {
         return html! {
             p { (text::cell(thrown.message)) }
@@ -148,7 +148,7 @@ fn stack_trace(thrown: &Thrown<'_>) -> Markup {
 
 /// Renders the frames, innermost first. The application's frames are marked, and long runs of library frames are
 /// folded.
-fn frames(raised: &Raised<'_>) -> Markup {
+fn frames(raised: &Raised<'_>) -> Html {
     let shown = &raised.frames[..raised.frames.len().min(FRAMES_MAX)];
     let has_own = shown.iter().any(|frame| frame.is_own);
     html! {
@@ -162,7 +162,7 @@ fn frames(raised: &Raised<'_>) -> Markup {
     }
 }
 
-fn frame(frame: &Frame<'_>) -> Markup {
+fn frame(frame: &Frame<'_>) -> Html {
     html! { li.own[frame.is_own] {
         b { (visible(if frame.function.is_empty() { "(anonymous)" } else { frame.function })) } " "
         @if !frame.line.is_empty() { span { (visible(frame.path)) ":" (visible(frame.line)) } " " }
@@ -170,7 +170,7 @@ fn frame(frame: &Frame<'_>) -> Markup {
     } }
 }
 
-fn trend(request: &RequestContext, exception: &Exception) -> Markup {
+fn trend(request: &RequestContext, exception: &Exception) -> Html {
     let range = &request.range;
     let bucket = range.bucket_seconds(super::BUCKETS);
     let times = request.bucket_starts(bucket);
@@ -191,7 +191,7 @@ fn trend(request: &RequestContext, exception: &Exception) -> Markup {
 }
 
 /// Renders bars of the occurrences by `version` or by `host`.
-async fn shares(request: RequestContext, exception: Exception, column: &'static str) -> Result<Markup, ViewError> {
+async fn shares(request: RequestContext, exception: Exception, column: &'static str) -> Result<Html, ViewError> {
     let found = read::shares(&request, &exception, column, LISTED_MAX + 1).await?;
     let listed = found.iter().take(LISTED_MAX).map(|read::Share { name, n }| {
         let label = html! { @if name.is_empty() { span.null { "not given" } } @else { (visible(name)) } };
@@ -204,7 +204,7 @@ async fn shares(request: RequestContext, exception: Exception, column: &'static 
 }
 
 /// Renders the latest traces in which a message or a span has the exception.
-async fn traces(request: RequestContext, exception: Exception) -> Result<Markup, ViewError> {
+async fn traces(request: RequestContext, exception: Exception) -> Result<Html, ViewError> {
     let listed = read::traces(&request, &exception, LISTED_MAX).await?;
     if listed.is_empty() {
         return Ok(block::empty("No traces.", "Its messages name none, and no span has it."));

@@ -12,7 +12,7 @@ use crate::query::examples;
 use crate::request::RequestContext;
 use crate::view::page::Page;
 use crate::view::route::Route;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::statement::{Language, Statement};
 
 /// The PromQL query that the editor shows if the URL has none.
@@ -64,7 +64,7 @@ async fn show(request: RequestContext) -> Page {
     page
 }
 
-fn editor(request: &RequestContext, Statement { language, text }: &Statement) -> Markup {
+fn editor(request: &RequestContext, Statement { language, text }: &Statement) -> Html {
     let (example, hint) = match language {
         Language::Sql => (examples::CHART, ":from, :to and :bucket are the time range above."),
         Language::Promql => {

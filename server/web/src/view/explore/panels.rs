@@ -3,10 +3,10 @@ use super::schema::{FUNCTIONS, listed, plain};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Renders the panel that lists the tables and their columns.
-pub(super) fn tables(request: &RequestContext) -> Markup {
+pub(super) fn tables(request: &RequestContext) -> Html {
     html! {
         section.card.schema #tables {
             div.card-head { h2 { "Tables" } }
@@ -25,7 +25,7 @@ pub(super) fn tables(request: &RequestContext) -> Markup {
 }
 
 /// Renders the panel that lists the SQL functions.
-pub(super) async fn functions(request: RequestContext) -> Result<Markup, ViewError> {
+pub(super) async fn functions(request: RequestContext) -> Result<Html, ViewError> {
     let rows = request.query(FUNCTIONS).await?;
     Ok(html! {
         p { input.find type="search" placeholder="Find a function" aria-label="Find a function"; }
@@ -40,7 +40,7 @@ pub(super) async fn functions(request: RequestContext) -> Result<Markup, ViewErr
 }
 
 /// Renders the panel that lists the PromQL functions. The editor also takes completions from this panel.
-pub(super) fn promql_functions() -> Markup {
+pub(super) fn promql_functions() -> Html {
     html! {
         section.card {
             div.card-head { h2 { "Functions" } }

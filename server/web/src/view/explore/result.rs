@@ -17,7 +17,7 @@ use axum::body::{Body, Bytes};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures::stream::{BoxStream, StreamExt};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_engine::{Query, Scanned};
 use metlog_reports::number::{bytes, counted, grouped, span};
 use metlog_reports::parameter::Filled;
@@ -138,7 +138,7 @@ async fn try_run(
     Ok(())
 }
 
-fn running(began: Instant, scanned: Scanned, rows: usize) -> Markup {
+fn running(began: Instant, scanned: Scanned, rows: usize) -> Html {
     html! {
         p.progress role="status" {
             "Running for " (format!("{:.1} s", began.elapsed().as_secs_f64()))
@@ -190,7 +190,7 @@ impl Shown {
     }
 }
 
-fn table_row(batch: &RecordBatch, row: usize) -> Markup {
+fn table_row(batch: &RecordBatch, row: usize) -> Html {
     html! { tr {
         @for (field, column) in batch.schema_ref().fields().iter().zip(batch.columns()) {
             @let cell = Cell::of(column, row);
@@ -211,7 +211,7 @@ fn done(
     shown: usize,
     took: Duration,
     scanned: Scanned,
-) -> Markup {
+) -> Html {
     let file = |format: &str| request.link("/explore/export", &[("format", format), statement.pair()]);
     let is_sql = statement.language == Language::Sql;
     let mut origin = Origin::new(request, statement);
@@ -237,13 +237,13 @@ fn done(
     }
 }
 
-fn save_link(request: &RequestContext, statement: &Statement) -> Markup {
+fn save_link(request: &RequestContext, statement: &Statement) -> Html {
     let language = if statement.language == Language::Sql { "" } else { statement.language.key() };
     save::links(request, &[("sql", &statement.text), ("language", language)])
 }
 
 /// If a failed query has unfilled parameters, explains that only a report can give them values.
-fn about_parameters(request: &RequestContext, statement: &Statement, filled: &Filled) -> Markup {
+fn about_parameters(request: &RequestContext, statement: &Statement, filled: &Filled) -> Html {
     let names = statement.language.names(&filled.sql);
     html! { @if !names.is_empty() { p.banner.parameters {
         "Only a report has values for " @for name in names { code { (statement.language.sigil()) (name) } " " }
@@ -252,7 +252,7 @@ fn about_parameters(request: &RequestContext, statement: &Statement, filled: &Fi
 }
 
 /// Renders an error, with the position mapped back to the query as the user wrote it.
-fn failed(filled: &Filled, error: ViewError, took: Duration) -> Markup {
+fn failed(filled: &Filled, error: ViewError, took: Duration) -> Html {
     let place = error.position.map(|(line, column)| filled.place(line, column));
     html! {
         div.fault role="alert" data-line=[place.map(|(line, _)| line)] data-column=[place.map(|(_, column)| column)] data-ms=(took.as_millis()) {

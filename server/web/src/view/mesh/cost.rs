@@ -5,9 +5,9 @@ use crate::part::block;
 use crate::part::table::Table;
 use crate::query::ViewError;
 use crate::request::RequestContext;
-use maud::{Markup, html};
+use maud::{Html, html};
 
-pub(super) async fn part(request: RequestContext) -> Result<Markup, ViewError> {
+pub(super) async fn part(request: RequestContext) -> Result<Html, ViewError> {
     let rows = request.query(&queries::traffic(&request)).await?;
     if rows.is_empty() {
         return Ok(block::empty("No prober has reported in this time range.", ""));

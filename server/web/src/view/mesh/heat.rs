@@ -9,14 +9,14 @@ use crate::part::scroll::ScrollTable;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::number::{rate, with_unit};
 
 /// The most groups in a map, so that adjacent cells stay readable.
 const GROUPS_MAX: usize = 64;
 
 /// Renders the form for choosing the measure and grouping.
-pub(super) fn form(request: &RequestContext) -> Markup {
+pub(super) fn form(request: &RequestContext) -> Html {
     let (by, ..) = level(request);
     let (shown, ..) = Measure::from_name(request.get("show").unwrap_or_default()).named();
     let kind = request.get("kind").unwrap_or_default();
@@ -42,7 +42,7 @@ pub(super) fn form(request: &RequestContext) -> Markup {
 }
 
 /// Renders the heat map, with the recognized patterns above and a legend below.
-pub(super) async fn part(request: RequestContext) -> Result<Markup, ViewError> {
+pub(super) async fn part(request: RequestContext) -> Result<Html, ViewError> {
     let (by, plural, group) = level(&request);
     let measure = Measure::from_name(request.get("show").unwrap_or_default());
     let (_, title, unit) = measure.named();
@@ -73,7 +73,7 @@ pub(super) async fn part(request: RequestContext) -> Result<Markup, ViewError> {
     })
 }
 
-fn table(request: &RequestContext, matrix: &Matrix, measure: Measure, caption: &str) -> Markup {
+fn table(request: &RequestContext, matrix: &Matrix, measure: Measure, caption: &str) -> Html {
     let names = &matrix.names[..matrix.names.len().min(GROUPS_MAX)];
     let table = ScrollTable::new(caption, "heat mesh").caption(caption).texts(["source \\ destination"]);
     table.texts(names.iter().map(|name| visible(name))).show(
@@ -84,7 +84,7 @@ fn table(request: &RequestContext, matrix: &Matrix, measure: Measure, caption: &
     )
 }
 
-fn drawn(request: &RequestContext, (source, target): (&String, &String), cell: Cell, measure: Measure) -> Markup {
+fn drawn(request: &RequestContext, (source, target): (&String, &String), cell: Cell, measure: Measure) -> Html {
     let (by, ..) = level(request);
     let (_, title, unit) = measure.named();
     let link = match by {
@@ -114,7 +114,7 @@ fn drawn(request: &RequestContext, (source, target): (&String, &String), cell: C
     html! { td class=(class) title=(tip) { span.sr { (words) } } }
 }
 
-fn legend(measure: Measure) -> Markup {
+fn legend(measure: Measure) -> Html {
     let (_, _, unit) = measure.named();
     let (warn, bad) = measure.thresholds();
     html! {

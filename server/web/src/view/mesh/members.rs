@@ -3,12 +3,12 @@ use crate::part::block;
 use crate::part::table::Table;
 use crate::query::ViewError;
 use crate::request::RequestContext;
-use maud::Markup;
+use maud::Html;
 
 /// The most rows in the table, which lists the newest changes first.
 const CHANGES_MAX: usize = 20;
 
-pub(super) async fn part(request: RequestContext) -> Result<Markup, ViewError> {
+pub(super) async fn part(request: RequestContext) -> Result<Html, ViewError> {
     let sql = format!(
         "select fields['node'] as node, fields['state'] as state, min(timestamp) as \"first seen\", max(timestamp) as \"last seen\", \
            count(distinct hostname) as \"reporting probers\" \

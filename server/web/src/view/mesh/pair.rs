@@ -13,7 +13,7 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
 use axum::http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::table::Table::Pings;
 use metlog_read::filter::term;
 use read::{ROWS_MAX, Trend, both};
@@ -46,7 +46,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page
 }
 
-fn links(request: &RequestContext, source: &str, target: &str) -> Markup {
+fn links(request: &RequestContext, source: &str, target: &str) -> Html {
     let messages = |host: &str| request.link("/messages", &[("filter", &term("hostname", "=", host))]);
     html! {
         p { a href=(request.link(PATH, &[("by", "node")])) { "← Mesh" } }
@@ -58,7 +58,7 @@ fn links(request: &RequestContext, source: &str, target: &str) -> Markup {
     }
 }
 
-async fn course(request: RequestContext, pair: String, (title, value, unit): Trend) -> Result<Markup, ViewError> {
+async fn course(request: RequestContext, pair: String, (title, value, unit): Trend) -> Result<Html, ViewError> {
     let (rows, bucket) = read::trend(&request, &pair, value).await?;
     // Leave gaps where nothing was measured: an outage must not look like a straight line.
     let pivot =
@@ -70,11 +70,11 @@ async fn course(request: RequestContext, pair: String, (title, value, unit): Tre
     Ok(chart.show_linked(&links))
 }
 
-async fn directions(request: RequestContext, pair: String) -> Result<Markup, ViewError> {
+async fn directions(request: RequestContext, pair: String) -> Result<Html, ViewError> {
     Ok(Table::new(&read::directions(&request, &pair).await?, "Totals in each direction").show())
 }
 
-async fn probes(request: RequestContext, pair: String) -> Result<Markup, ViewError> {
+async fn probes(request: RequestContext, pair: String) -> Result<Html, ViewError> {
     let rows = read::probes(&request, &pair).await?;
     Ok(html! {
         p.note { "Every lost, refused or late probe, and a sample of the others; the newest " (ROWS_MAX) "." }

@@ -10,7 +10,7 @@ use crate::part::scroll::ScrollTable;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_alerts::Rule;
 use metlog_reports::number::rounded;
 use metlog_reports::parameter::{Value, fill, of_range};
@@ -41,7 +41,7 @@ struct Blamed {
 
 /// Renders all verdicts in the time range. If a pair is given, verdicts on pairs and nodes are limited to these two
 /// nodes.
-pub(super) async fn part(request: RequestContext, pair: Option<(String, String)>) -> Result<Markup, ViewError> {
+pub(super) async fn part(request: RequestContext, pair: Option<(String, String)>) -> Result<Html, ViewError> {
     let pair = pair.as_ref().map(|(source, target)| (source.as_str(), target.as_str()));
     let seconds = (request.range.end - request.range.start) / 1_000_000;
     let window = WINDOWS.into_iter().find(|(most, _)| seconds <= *most).map_or(60, |(_, window)| window);
@@ -67,7 +67,7 @@ async fn timeline(
     pair: Option<(&str, &str)>,
     start: i64,
     window: i64,
-) -> Result<Markup, ViewError> {
+) -> Result<Html, ViewError> {
     let rows = request.query(&sql(request, start, window)?).await?;
     let mut blamed: BTreeMap<(String, String, String), Blamed> = BTreeMap::new();
     for row in rows.rows() {
@@ -129,7 +129,7 @@ fn describe(verdict: &str) -> String {
 }
 
 /// Draws the time range as a bar, and shades the windows that gave the verdict.
-fn course(request: &RequestContext, found: &Blamed, window: i64) -> Markup {
+fn course(request: &RequestContext, found: &Blamed, window: i64) -> Html {
     let percent =
         |micros: i64| format!("{:.2}", 100.0 * micros as f64 / (request.range.end - request.range.start).max(1) as f64);
     html! {

@@ -1,7 +1,7 @@
 //! The controls that add a column to the list of messages, or remove one.
 use crate::part::messages::{columns, title};
 use crate::request::RequestContext;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The columns that the menu offers. A single field is added through its link in the sidebar instead.
 const OFFERED: [&str; 11] = [
@@ -44,7 +44,7 @@ pub(super) fn toggled(request: &RequestContext, column: &str) -> String {
     request.here_with(&[("columns", &columns), ("sort", sort), ("skip", "")])
 }
 
-pub(super) fn menu(request: &RequestContext) -> Markup {
+pub(super) fn menu(request: &RequestContext) -> Html {
     let chosen = columns(request);
     let others = chosen.iter().filter(|column| !OFFERED.contains(column));
     html! {

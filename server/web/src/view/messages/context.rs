@@ -6,7 +6,7 @@ use crate::part::messages::{Purpose, table};
 use crate::part::search::Search;
 use crate::query::ViewError;
 use crate::request::RequestContext;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::number::grouped;
 
 /// The number of messages that each side shows at first.
@@ -24,7 +24,7 @@ fn scope(request: &RequestContext) -> &'static str {
     SCOPES.iter().map(|(name, _)| *name).find(|name| request.get("context") == Some(name)).unwrap_or(SCOPES[0].0)
 }
 
-pub(super) fn switch(request: &RequestContext) -> Markup {
+pub(super) fn switch(request: &RequestContext) -> Html {
     html! {
         span.switch { @for (name, words) in SCOPES {
             @let is_chosen = name == scope(request);
@@ -50,7 +50,7 @@ impl Side {
     }
 
     /// Renders a link to more messages on this side, or the reason why there are no more.
-    fn more(&self, request: &RequestContext, found: usize, word: &str) -> Markup {
+    fn more(&self, request: &RequestContext, found: usize, word: &str) -> Html {
         let link = request.here_with(&[(self.name, &(self.count + STEP).to_string())]);
         html! { p.pages {
             @if found <= self.count && self.reach > HOUR {
@@ -65,7 +65,7 @@ impl Side {
 }
 
 /// Renders `message` among its neighbours, newest first.
-pub(super) async fn show(request: &RequestContext, search: &Search, message: &Message) -> Result<Markup, ViewError> {
+pub(super) async fn show(request: &RequestContext, search: &Search, message: &Message) -> Result<Html, ViewError> {
     // Most log files have no process ID. Match the logger too, since the host alone would mix all programs on the host.
     let has_no_process = scope(request) == "process" && message.text("pid") == "0";
     let columns: &[&str] = match scope(request) {

@@ -5,7 +5,7 @@ use crate::part::search::{KEPT, LIVE, Search};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use axum::Json;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::table::Table;
 use metlog_read::as_typed;
 use metlog_read::extract::{EXTRACT, Extraction};
@@ -21,7 +21,7 @@ static MEASUREMENT: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"^(-?[0-9]+(?:\.[0-9]+)?) ?[\p{L}%]{1,12}$").expect("a constant pattern is valid"));
 
 /// Renders the form that a script shows beside a selection.
-pub(super) fn form(request: &RequestContext, search: &Search) -> Markup {
+pub(super) fn form(request: &RequestContext, search: &Search) -> Html {
     html! { form.extract action=(ADDRESS) hidden {
         (request.frame(&[&KEPT[..], &["filter", as_typed::KEY]].concat()))
         @if search.path == LIVE { input type="hidden" name="live" value="true"; }

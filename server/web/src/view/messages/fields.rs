@@ -13,7 +13,7 @@ use crate::request::RequestContext;
 use crate::text::{visible, visible_plain, without_colours};
 use futures::future::try_join_all;
 use futures::join;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_read::extract;
 use metlog_reports::chart::{Field, Keys};
 use metlog_reports::number::grouped;
@@ -26,7 +26,7 @@ const VALUE_CHARACTERS_MAX: usize = 60;
 /// How the keys of the fields begin that describe the sender rather than the message.
 pub(super) const RESOURCE: &str = "resource.";
 
-pub(super) async fn lists(request: RequestContext, search: Search) -> Result<Markup, ViewError> {
+pub(super) async fn lists(request: RequestContext, search: Search) -> Result<Html, ViewError> {
     let condition = search.condition(&request);
     let names = BTreeSet::from_iter(extract::all(&search.filter).into_iter().map(|it| format!("fields.{}", it.name)));
     let count = |name: &String| facets::extracted(&request, &condition, Field::from_search(&search.filter, name));
@@ -86,7 +86,7 @@ fn at_least(count: u64, may_be_more: bool) -> String {
 }
 
 /// Renders the values of one column or field. Fields start collapsed.
-fn list_of(request: &RequestContext, search: &Search, facet: &Facet, is_sample: bool) -> Markup {
+fn list_of(request: &RequestContext, search: &Search, facet: &Facet, is_sample: bool) -> Html {
     let column = facet.column.as_str();
     let values = &facet.values;
     let may_have_more = is_sample || facet.is_cut;
@@ -124,7 +124,7 @@ fn label(column: &str, value: &str) -> String {
     if column == "severity" { severity_label(value) } else { without_colours(value).into_owned() }
 }
 
-fn value_of(column: &str, value: &str) -> Markup {
+fn value_of(column: &str, value: &str) -> Html {
     let label = label(column, value);
     if label.is_empty() {
         return html! { span.null { "(empty)" } };

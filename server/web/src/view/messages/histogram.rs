@@ -8,7 +8,7 @@ use crate::part::search::Search;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::view::page::Page;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::number::counted;
 
 const BUCKETS: i64 = 90;
@@ -26,11 +26,11 @@ pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
 }
 
 /// Renders the chart of all messages by severity, for the overview.
-pub(in crate::view) async fn by_severity(request: RequestContext) -> Result<Markup, ViewError> {
+pub(in crate::view) async fn by_severity(request: RequestContext) -> Result<Html, ViewError> {
     over_time(request.clone(), Search::new(&request, super::PATH), "severity").await
 }
 
-async fn over_time(request: RequestContext, search: Search, by: &'static str) -> Result<Markup, ViewError> {
+async fn over_time(request: RequestContext, search: Search, by: &'static str) -> Result<Html, ViewError> {
     let bucket = request.range.bucket_seconds(BUCKETS);
     let (rows, total) = facets::over_time(&request, &search.condition(&request), by, bucket).await?;
     let pivot = Pivot { time: "at", name: Some(by), values: vec!["n"], bucket_seconds: bucket, missing: Missing::Zero };

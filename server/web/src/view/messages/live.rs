@@ -9,15 +9,15 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use arrow::error::ArrowError;
 use arrow::json::ReaderBuilder;
-use axum::response::Html;
-use maud::{Markup, html};
+use axum::response;
+use maud::{Html, html};
 use metlog_model::table::Table;
 use metlog_reports::number::grouped;
 
 /// The number of newest messages that the browser keeps, and the most that it asks for in a second.
 const ROWS: u64 = 1_000;
 
-pub(super) fn card(request: &RequestContext, search: &Search) -> Markup {
+pub(super) fn card(request: &RequestContext, search: &Search) -> Html {
     html! {
         section.card.live #live data-filter=(search.filter) data-rows=(ROWS) {
             div.live-head {
@@ -34,7 +34,7 @@ pub(super) fn card(request: &RequestContext, search: &Search) -> Markup {
     }
 }
 
-pub(super) fn unavailable() -> Markup {
+pub(super) fn unavailable() -> Html {
     block::empty(
         "No live messages on this server.",
         "This server only reads a warehouse. Open the live view on a server started with `metlog up`.",
@@ -49,6 +49,6 @@ pub(super) fn from_lines(lines: &str) -> Result<Vec<Message>, ViewError> {
 }
 
 /// Serves a table with one row for each line in the request's body.
-pub(super) async fn rows(request: RequestContext, lines: String) -> Result<Html<String>, ViewError> {
-    Ok(Html(table(&request, &Search::new(&request, LIVE), &from_lines(&lines)?, Purpose::Live).into_string()))
+pub(super) async fn rows(request: RequestContext, lines: String) -> Result<response::Html<String>, ViewError> {
+    Ok(response::Html(table(&request, &Search::new(&request, LIVE), &from_lines(&lines)?, Purpose::Live).into_string()))
 }

@@ -28,7 +28,7 @@ use crate::part::search::{LIVE, Search};
 use crate::request::RequestContext;
 use crate::view::page::Page;
 use crate::view::route::Route;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::table::Table;
 
 const PATTERNS: &str = "/messages/patterns";
@@ -50,7 +50,7 @@ pub(crate) fn routes() -> Vec<Route> {
 }
 
 /// Renders the tabs of the Logs view. Switching tabs keeps the search.
-pub(super) fn tabs(request: &RequestContext) -> Markup {
+pub(super) fn tabs(request: &RequestContext) -> Html {
     let here = if [PATTERNS, LIVE].contains(&request.path.as_str()) { PATH } else { &request.path };
     let search = [("filter", request.get("filter").unwrap_or_default())];
     html! { nav.tabs aria-label="Logs" {

@@ -5,7 +5,7 @@ use crate::part::messages::{PATH, ROW, lookup};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_engine::trace::{SpanId, Trace};
 use metlog_model::table::Table;
 use metlog_read::filter::{Filter, term};
@@ -24,8 +24,8 @@ pub(in crate::view) struct Line {
     pub(in crate::view) at: u64,
     pub(in crate::view) severity: u8,
     pub(in crate::view) span: Option<SpanId>,
-    pub(in crate::view) summary: Markup,
-    pub(in crate::view) details: Markup,
+    pub(in crate::view) summary: Html,
+    pub(in crate::view) details: Html,
 }
 
 /// The messages of a trace, and the information needed to link to them in Logs.

@@ -5,7 +5,7 @@ use crate::part::patterns;
 use crate::part::search::Search;
 use crate::request::RequestContext;
 use crate::view::page::Page;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
     let beside = html! {
@@ -17,7 +17,7 @@ pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) {
     page.card("Patterns", beside, async move { patterns::table(&request, &filter).await });
 }
 
-pub(super) fn switch(request: &RequestContext, search: &Search) -> Markup {
+pub(super) fn switch(request: &RequestContext, search: &Search) -> Html {
     html! { @if search.selection.is_none() {
         span.switch { @for (path, title) in [(PATH, "list"), (PATTERNS, "patterns")] {
             a href=(search.link(request, path, &[])) aria-current=[(request.path == path).then_some("true")] { (title) }

@@ -12,8 +12,8 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{self, visible};
 use crate::view::page::Page;
-use axum::response::Html;
-use maud::{Markup, html};
+use axum::response;
+use maud::{Html, html};
 
 pub(super) async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Log");
@@ -28,14 +28,14 @@ pub(super) async fn show(request: RequestContext) -> Page {
 }
 
 /// Serves the message without the page frame, for expanding a row of the list.
-pub(super) async fn alone(request: RequestContext) -> Html<String> {
-    Html(block::build(whole(request)).await.into_string())
+pub(super) async fn alone(request: RequestContext) -> response::Html<String> {
+    response::Html(block::build(whole(request)).await.into_string())
 }
 
 /// Like [`alone`], for the live message in the request's body.
-pub(super) async fn of_line(request: RequestContext, line: String) -> Result<Html<String>, ViewError> {
+pub(super) async fn of_line(request: RequestContext, line: String) -> Result<response::Html<String>, ViewError> {
     let message = live::from_lines(&line)?.pop().ok_or_else(|| ViewError::new("the request has no message"))?;
-    Ok(Html(fields(&request, &Search::new(&request, LIVE), &message).into_string()))
+    Ok(response::Html(fields(&request, &Search::new(&request, LIVE), &message).into_string()))
 }
 
 /// Returns false for a column that the sender did not fill.
@@ -43,11 +43,11 @@ fn is_given(name: &str, cell: &Cell) -> bool {
     !matches!((name, cell.text().as_str()), (_, "") | ("pid", "0"))
 }
 
-async fn whole(request: RequestContext) -> Result<Markup, ViewError> {
+async fn whole(request: RequestContext) -> Result<Html, ViewError> {
     Ok(fields(&request, &Search::new(&request, PATH), &find(&request).await?))
 }
 
-fn fields(request: &RequestContext, search: &Search, message: &Message) -> Markup {
+fn fields(request: &RequestContext, search: &Search, message: &Message) -> Html {
     let filters = |column: &str, value: &str| {
         html! {
             td.act {

@@ -3,7 +3,7 @@ use crate::live::Snapshot;
 use crate::request::RequestContext;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, header};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::net::SocketAddr;
 
 /// An example of sending data with one client or protocol.
@@ -23,7 +23,7 @@ pub(super) fn is_needed(status: &Snapshot) -> bool {
 
 /// Renders the card with the examples and three notices: that nothing has arrived, that input was rejected, and that
 /// data has arrived. `first.js` shows whichever notice applies.
-pub(super) fn card(request: &RequestContext, headers: &HeaderMap, status: &Snapshot) -> Markup {
+pub(super) fn card(request: &RequestContext, headers: &HeaderMap, status: &Snapshot) -> Html {
     let is_rejected = status.ledger.rejected > 0;
     let link = |path: &str, title: &str| html! { a href=(request.link(path, &[])) { (title) } };
     html! {

@@ -5,7 +5,7 @@ use crate::part::scroll::ScrollTable;
 use crate::request::RequestContext;
 use crate::text::visible;
 use futures::future::{BoxFuture, FutureExt, Shared};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::fleet::{self, FleetStatus, ListenerRow, State};
 use metlog_model::status::Ledger;
 use metlog_reports::number::{counted, grouped, span};
@@ -32,13 +32,13 @@ pub(super) fn status(request: &RequestContext) -> PendingStatus {
 }
 
 /// Renders the card, or nothing if this server's own listener is the only one.
-pub(super) async fn card(request: RequestContext, status: PendingStatus) -> Markup {
+pub(super) async fn card(request: RequestContext, status: PendingStatus) -> Html {
     let status = status.await;
     let has_peers = status.listeners.len() > usize::from(request.site.live.is_some());
     html! { @if has_peers || status.error.is_some() { (table(&request, status)) } }
 }
 
-fn table(request: &RequestContext, mut status: FleetStatus) -> Markup {
+fn table(request: &RequestContext, mut status: FleetStatus) -> Html {
     let warnings = status.warnings();
     status.listeners.sort_by_cached_key(|row| (Reverse(row.warning().is_some()), row.state != State::Up));
     let all = request.link("/explore", &[("sql", super::links::LISTENERS)]);
@@ -71,6 +71,6 @@ fn badge(row: &ListenerRow) -> &'static str {
     }
 }
 
-fn counts(ledger: &Ledger) -> Markup {
+fn counts(ledger: &Ledger) -> Html {
     html! { @for (_, count) in fleet::COUNTS { td.n { (grouped(count(ledger))) } } }
 }

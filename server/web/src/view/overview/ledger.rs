@@ -6,11 +6,11 @@ use crate::live::Snapshot;
 use crate::part::block;
 use crate::part::flow::{Loss, Stage, flow};
 use crate::request::RequestContext;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::number::counted;
 
 /// Renders the card "Where every message is".
-pub(super) fn card(request: &RequestContext, status: &Snapshot) -> Markup {
+pub(super) fn card(request: &RequestContext, status: &Snapshot) -> Html {
     let ledger = &status.ledger;
     let senders = || request.link("/explore", &[("sql", SENDERS_WITH_LOSSES)]);
     let loss = |name, count, unit, meaning, link: String| Loss { name, count, unit, meaning, link, is_wait: false };

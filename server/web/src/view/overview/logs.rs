@@ -1,7 +1,7 @@
 //! The cards that show how the listener parses log files, and any problems with reading log files and syslog.
 use crate::part::block;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The most problems that are listed.
 const PROBLEMS_MAX: usize = 20;
@@ -9,7 +9,7 @@ const PROBLEMS_MAX: usize = 20;
 const PLANS_MAX: usize = 200;
 
 /// Renders the card of problems, or nothing if there are none.
-pub(super) fn card(problems: &[String]) -> Markup {
+pub(super) fn card(problems: &[String]) -> Html {
     if problems.is_empty() {
         return html! {};
     }
@@ -21,7 +21,7 @@ pub(super) fn card(problems: &[String]) -> Markup {
 }
 
 /// Renders each log's path with the plan for parsing the log, or nothing if there are no logs.
-pub(super) fn plans(logs: &[(String, Vec<String>)]) -> Markup {
+pub(super) fn plans(logs: &[(String, Vec<String>)]) -> Html {
     if logs.is_empty() {
         return html! {};
     }

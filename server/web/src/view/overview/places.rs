@@ -8,7 +8,7 @@ use crate::part::scroll::ScrollTable;
 use crate::part::spark::spark;
 use crate::request::RequestContext;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::status::SenderRow;
 use metlog_reports::number::{bytes, counted, grouped, rate, span, with_unit};
 
@@ -19,7 +19,7 @@ const SENDERS_MAX: usize = 50;
 const LATE_SECONDS: f64 = 300.0;
 
 /// Renders the card with each sink's state and lag.
-pub(super) fn sinks(status: &Snapshot) -> Markup {
+pub(super) fn sinks(status: &Snapshot) -> Html {
     let body = html! {
         @let table = ScrollTable::new("Sinks", "bars").texts(["sink", "state"]);
         (table.numbers(["lag", "waiting", "written", "failures"]).show(html! { @for sink in &status.sinks { tr {
@@ -42,7 +42,7 @@ pub(super) fn sinks(status: &Snapshot) -> Markup {
 }
 
 /// Renders the card with the journal's size and the rate of intake over the last hour.
-pub(super) fn journal(request: &RequestContext, status: &Snapshot) -> Markup {
+pub(super) fn journal(request: &RequestContext, status: &Snapshot) -> Html {
     let journal = &status.journal;
     let share = if journal.budget_bytes > 0 { journal.bytes as f64 / journal.budget_bytes as f64 } else { 0.0 };
     let rates = request.site.watch.rates(|sample| sample.received);
@@ -60,7 +60,7 @@ pub(super) fn journal(request: &RequestContext, status: &Snapshot) -> Markup {
 }
 
 /// Renders the card of the senders that the user may see, with the largest losses first.
-pub(super) fn senders(request: &RequestContext, mut senders: Vec<SenderRow>) -> Markup {
+pub(super) fn senders(request: &RequestContext, mut senders: Vec<SenderRow>) -> Html {
     senders.retain(|sender| request.rights.sees_logger(&sender.logger));
     senders.sort_by_key(|sender| std::cmp::Reverse((sender.lost + sender.dropped, sender.last_seen)));
     let total = senders.len();
@@ -86,6 +86,6 @@ pub(super) fn senders(request: &RequestContext, mut senders: Vec<SenderRow>) -> 
     block::card("senders", "Senders", &format!("{} known, {losing} with losses", grouped(total as u64)), body)
 }
 
-fn count(count: u64, is_loss: bool) -> Markup {
+fn count(count: u64, is_loss: bool) -> Html {
     html! { td class=(if count > 0 && is_loss { "n loss some" } else { "n" }) { (grouped(count)) } }
 }

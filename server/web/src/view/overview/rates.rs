@@ -11,7 +11,7 @@ use crate::part::spark;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_read::filter::term;
 use metlog_reports::number::{grouped, rate};
 
@@ -22,7 +22,7 @@ const SPARK_BUCKETS: i64 = 30;
 const LISTED_MAX: usize = 12;
 
 /// Renders the number of messages for each value of a column, with a trend.
-pub(super) async fn by(request: RequestContext, column: &'static str) -> Result<Markup, ViewError> {
+pub(super) async fn by(request: RequestContext, column: &'static str) -> Result<Html, ViewError> {
     let bucket = request.range.bucket_seconds(SPARK_BUCKETS);
     let rows = read::by_column(&request, column, bucket).await?;
     let pivot =
@@ -50,7 +50,7 @@ pub(super) async fn by(request: RequestContext, column: &'static str) -> Result<
     })
 }
 
-pub(super) async fn by_table(request: RequestContext) -> Result<Markup, ViewError> {
+pub(super) async fn by_table(request: RequestContext) -> Result<Html, ViewError> {
     let rows = read::by_table(&request).await?;
     let seconds = ((request.range.end - request.range.start) as f64 / 1e6).max(1.0);
     let table = ScrollTable::new("Rows by table", "bars").texts(["table"]).numbers(["rows", "avg/s"]).texts(["newest"]);

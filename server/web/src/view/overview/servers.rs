@@ -2,7 +2,7 @@
 use crate::part::block;
 use crate::part::scroll::ScrollTable;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::fleet::{ServerRow, ServersStatus};
 use metlog_reports::number::{bytes, grouped};
 
@@ -10,7 +10,7 @@ use metlog_reports::number::{bytes, grouped};
 const WARNINGS_MAX: usize = 10;
 
 /// Renders the card, or nothing if queries are not distributed.
-pub(super) fn card(status: &ServersStatus) -> Markup {
+pub(super) fn card(status: &ServersStatus) -> Html {
     if status.servers.is_empty() {
         return html! {};
     }
@@ -26,7 +26,7 @@ pub(super) fn card(status: &ServersStatus) -> Markup {
     block::card("servers", "Servers", "Distributed queries since each server started", body)
 }
 
-fn row(server: &ServerRow, share: f64) -> Markup {
+fn row(server: &ServerRow, share: f64) -> Html {
     let work = &server.work;
     html! {
         tr {

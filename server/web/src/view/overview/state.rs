@@ -8,7 +8,7 @@ use crate::cell::to_the_second;
 use crate::live::Snapshot;
 use crate::request::RequestContext;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_alerts::{Phase, Seen};
 use metlog_model::fleet::FleetStatus;
 use metlog_model::losses::{self, Kind, Loss};
@@ -186,7 +186,7 @@ impl Banner {
 
     /// Renders the banner, which says "Good" only if the services are healthy too. If only the pipeline is known to be
     /// healthy, the word is "Intake".
-    pub(super) fn show(&self, are_services_well: bool) -> Markup {
+    pub(super) fn show(&self, are_services_well: bool) -> Html {
         let Banner { request, state: Some(state), wrong, has_had_losses } = self else { return html! {} };
         let link = |place: &str| request.link(if place == ALERTS { "/alerts" } else { super::PIPELINE }, &[]) + place;
         let is_overview = request.path != super::PIPELINE;

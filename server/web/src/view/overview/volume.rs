@@ -11,7 +11,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::status::Ledger;
 use metlog_read::escape;
 use metlog_read::filter::term;
@@ -36,7 +36,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page
 }
 
-fn filtered(ledger: &Ledger) -> Markup {
+fn filtered(ledger: &Ledger) -> Html {
     html! { @if ledger.filtered > 0 { section.card #filtered {
         div.card-head { h2 { "Filtered by rules" } span.note { "at this listener, since the data directory was created" } }
         table.data {
@@ -47,7 +47,7 @@ fn filtered(ledger: &Ledger) -> Markup {
 }
 
 /// Renders the largest groups of messages, grouped by `columns`. The columns must also be valid in a filter.
-async fn largest(request: RequestContext, columns: &'static [&'static str]) -> Result<Markup, ViewError> {
+async fn largest(request: RequestContext, columns: &'static [&'static str]) -> Result<Html, ViewError> {
     let keys = columns.join(", ");
     let groups = read::largest(&request, &keys).await?;
     let Some(total) = groups.rows().next().map(|row| row["total"].count().max(1) as f64) else {

@@ -4,14 +4,14 @@
 //! The compactor records the status that the card shows.
 use crate::part::scroll::ScrollTable;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::merge_status::{MergeStatus, Outlook};
 use metlog_model::time::Hour;
 use metlog_model::warehouse_status::WarehouseStatus;
 use metlog_reports::number::{bytes, grouped, span, with_unit};
 
 /// Renders the card, or nothing if no compactor has recorded a status yet. `now` is in µs.
-pub(super) fn card(status: &WarehouseStatus, merging: &MergeStatus, now: i64) -> Markup {
+pub(super) fn card(status: &WarehouseStatus, merging: &MergeStatus, now: i64) -> Html {
     let tables: Vec<_> = status.used_tables().collect();
     let warnings: Vec<String> = merging.loss_warning().into_iter().chain(status.warnings()).collect();
     let outlook = merging.describe(status, now, bytes);

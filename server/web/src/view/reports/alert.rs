@@ -5,7 +5,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use arrow::array::RecordBatch;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_alerts::{Details, Labels, Phase, Rule};
 use metlog_reports::calendar::Calendar;
 use metlog_reports::chart::POINTS_MAX;
@@ -27,7 +27,7 @@ pub(in crate::view) fn is_rule(report: &Report) -> bool {
 
 /// Renders a link to the rule's runbook (instructions for responding), if all alerts of the rule share one. For a
 /// report without a description, the rule's summary comes first.
-pub(super) fn runbook(report: &Report) -> Markup {
+pub(super) fn runbook(report: &Report) -> Html {
     let rule = Rule::read(&report.name, &report.text).ok().flatten();
     let details = rule.map(|it| it.details).unwrap_or_default();
     html! {
@@ -68,7 +68,7 @@ pub(super) fn charted(report: &Report, query: &Statement, range: &Range) -> Opti
 
 /// Renders the value, notes, current alerts and silences of the rule `name`. `description` is the text at the top of the
 /// page. An alert that the URL names by its labels is shown even if it has ended.
-pub(super) async fn status(request: RequestContext, name: String, description: String) -> Markup {
+pub(super) async fn status(request: RequestContext, name: String, description: String) -> Html {
     let mut silences = alert::read_silences(&request).await;
     silences.retain(|saved| saved.silence.rule == name);
     let rows = Vec::from_iter(row(&request, &name));

@@ -5,7 +5,7 @@
 //! An annotation may have several lines, so each has a field of its own, such as `alert.annotations.summary`. Labels
 //! share one field of `name=value` lines, except that a label whose value has several lines also gets its own field.
 use super::draft::Fields;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_alerts::Rule;
 use metlog_reports::incidents;
 use toml::{Table, Value};
@@ -66,7 +66,7 @@ pub(super) fn add_fields(text: &str, fields: &mut Fields) {
     fields.set("alert.labels", lines.join("\n"));
 }
 
-pub(super) fn show(fields: &Fields) -> Markup {
+pub(super) fn show(fields: &Fields) -> Html {
     html! {
         @if reads_incidents(fields) {
             (fields.select("Fire for", PAGING, &[("true", "urgent incidents"), ("false", "every row, at once")]))

@@ -14,7 +14,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use futures::{StreamExt, stream};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_alerts::{Labels, Rule, compared_value, values};
 use metlog_reports::chart::{Column, Kind};
 use metlog_reports::number::span;
@@ -109,7 +109,7 @@ impl Values {
 }
 
 /// Describes in words when a rule fires.
-pub(super) fn condition(rule: &Rule, value: &Column) -> Markup {
+pub(super) fn condition(rule: &Rule, value: &Column) -> Html {
     let rule = &rule.with_own_threshold().unwrap_or_else(|| rule.clone());
     let Statement { language, text } = rule.statement.clone();
     html! {
@@ -135,7 +135,7 @@ pub(super) fn has_past(rule: &Rule) -> bool {
 }
 
 /// Renders a chart of the values that the rule would have found over the time range.
-pub(super) async fn chart(request: &RequestContext, rule: &Rule, value: &Column) -> Result<Markup, ViewError> {
+pub(super) async fn chart(request: &RequestContext, rule: &Rule, value: &Column) -> Result<Html, ViewError> {
     let rule = &rule.with_own_threshold().unwrap_or_else(|| rule.clone());
     if !has_past(rule) {
         return Ok(

@@ -6,7 +6,7 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
 use axum::response::Redirect;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::dashboard::{Dashboard, Panel};
 use metlog_reports::report::Report;
 use metlog_reports::saved::{Kind, Library};
@@ -40,7 +40,7 @@ pub(in crate::view) fn added(request: &RequestContext, shared: &[Report]) -> Opt
 }
 
 /// Renders a warning that lists the dashboards showing a report, for a user who is about to change or delete it.
-pub(in crate::view) async fn showing(request: &RequestContext, library: &Library, report: &str) -> Markup {
+pub(in crate::view) async fn showing(request: &RequestContext, library: &Library, report: &str) -> Html {
     let Ok(items) = library.list(Kind::Dashboard).await else {
         return html! { p.banner.warn { "The dashboards cannot be read, so some may still show this report." } };
     };
@@ -60,8 +60,8 @@ pub(in crate::view) async fn menu(
     request: &RequestContext,
     library: &Library,
     address: &str,
-    inputs: Markup,
-    last: Markup,
+    inputs: Html,
+    last: Html,
 ) -> Page {
     let items = match library.list(Kind::Dashboard).await {
         Ok(items) => items,

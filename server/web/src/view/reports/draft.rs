@@ -11,7 +11,7 @@ use crate::text::{visible, visible_lines, visible_plain};
 use crate::view::page::Page;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::range::{Micros, Range};
 use metlog_reports::saved::{Error, Item, Kind, Library, Origin};
 
@@ -64,7 +64,7 @@ impl Fields {
         self.set("to", if range.to == "now" { "" } else { &range.to });
     }
 
-    pub(super) fn title(&self, has_focus: bool) -> Markup {
+    pub(super) fn title(&self, has_focus: bool) -> Html {
         let is_chart = self.find("query.kind").is_some();
         html! { label {
             "Title"
@@ -74,14 +74,14 @@ impl Fields {
     }
 
     /// Renders the field for the description, and if wanted those for the time range.
-    pub(in crate::view) fn description(&self, has_range: bool) -> Markup {
+    pub(in crate::view) fn description(&self, has_range: bool) -> Html {
         html! { div.row {
             div.grow { (self.input("Description", "answers", "")) }
             @if has_range { (self.input("From", "from", "-1h")) (self.input("To", "to", "now")) }
         } }
     }
 
-    pub(in crate::view) fn input(&self, label: &str, name: &str, placeholder: &str) -> Markup {
+    pub(in crate::view) fn input(&self, label: &str, name: &str, placeholder: &str) -> Html {
         // Use a text area for several lines, since a browser removes the line breaks from the value of an `input`.
         if self.get(name).contains('\n') {
             return self.area(label, name, 3);
@@ -90,13 +90,13 @@ impl Fields {
     }
 
     /// Renders a menu for a field. `options` are pairs of a value and a label.
-    pub(in crate::view) fn select(&self, label: &str, name: &str, options: &[(&str, &str)]) -> Markup {
+    pub(in crate::view) fn select(&self, label: &str, name: &str, options: &[(&str, &str)]) -> Html {
         html! { label { (label) select name=(name) {
             @for (value, words) in options { option value=(value) selected[self.get(name) == *value] { (words) } }
         } } }
     }
 
-    pub(in crate::view) fn area(&self, label: &str, name: &str, rows: usize) -> Markup {
+    pub(in crate::view) fn area(&self, label: &str, name: &str, rows: usize) -> Html {
         html! { label { (label) textarea name=(name) rows=(rows) spellcheck="false" autocapitalize="off" { (self.get(name)) } } }
     }
 }
@@ -119,11 +119,11 @@ pub(in crate::view) struct Draft {
     /// The version number and time of each earlier version.
     history: Vec<(u64, Micros)>,
     /// The menu of owners.
-    owners: Markup,
+    owners: Html,
     /// A warning to show beside the delete button.
-    pub(super) before_deleting: Markup,
+    pub(super) before_deleting: Html,
     /// For the form of a panel that is not saved by itself: the address of its dashboard's editor, and more inputs.
-    pub(in crate::view) editor: Option<(String, Markup)>,
+    pub(in crate::view) editor: Option<(String, Html)>,
 }
 
 impl Draft {
@@ -135,7 +135,7 @@ impl Draft {
             fields.set("version", replaced);
             fields.set("action", "save");
         }
-        let none = Markup::default;
+        let none = Html::default;
         let history = Vec::new();
         Draft { kind, name, fields, failure: None, history, owners: none(), before_deleting: none(), editor: None }
     }
@@ -151,7 +151,7 @@ impl Draft {
         read: impl FnOnce(&str) -> Result<Fields, Vec<String>>,
     ) -> Result<Draft, Box<Page>> {
         let refused = |error: Error| Box::new(refusal(request, &error));
-        let missing = |reasons: Markup| Box::new(not_found(request, kind, reasons));
+        let missing = |reasons: Html| Box::new(not_found(request, kind, reasons));
         let item = library.get(kind, &name).await.map_err(refused)?.ok_or_else(|| missing(html! {}))?;
         if !item.can_be_changed_by(&request.rights) {
             let mut page = refused(Error::OtherLoggers);
@@ -272,7 +272,7 @@ impl Draft {
     }
 
     /// Renders the form, with the title before `body`, and `buttons` after Save.
-    pub(in crate::view) fn form(&self, request: &RequestContext, body: Markup, buttons: Markup) -> Markup {
+    pub(in crate::view) fn form(&self, request: &RequestContext, body: Html, buttons: Html) -> Html {
         let is_posted = !self.action().is_empty();
         let back = self.base().map_or_else(|| format!("/{}", self.kind.plural()), |(name, _)| path(self.kind, name));
         let back = if request.path.starts_with("/alerts/") { "/alerts".to_owned() } else { back };
@@ -326,7 +326,7 @@ impl Draft {
 }
 
 impl Failure {
-    fn show(&self, is_posted: bool) -> Markup {
+    fn show(&self, is_posted: bool) -> Html {
         html! {
             p { strong { @if is_posted { "Nothing was changed. " } @else { "The saved version is invalid. " } }
                 @if let Failure::Library(error) = self { (visible(&error.to_string())) }
@@ -366,7 +366,7 @@ pub(in crate::view) fn refusal(request: &RequestContext, error: &Error) -> Page 
 }
 
 /// Returns the 404 page for a report or dashboard. `reasons` can explain that the item is invalid or deleted.
-pub(in crate::view) fn not_found(request: &RequestContext, kind: Kind, reasons: Markup) -> Page {
+pub(in crate::view) fn not_found(request: &RequestContext, kind: Kind, reasons: Html) -> Page {
     let plural = kind.plural();
     let noun = kind.plural().trim_end_matches('s');
     let mut page = request.page(format!("No such {noun}"));
@@ -380,13 +380,13 @@ pub(in crate::view) fn not_found(request: &RequestContext, kind: Kind, reasons: 
 }
 
 /// Renders a link to an item's form, if the user may change the item.
-pub(in crate::view) fn edit_link(request: &RequestContext, kind: Kind, item: &Item, label: &str) -> Markup {
+pub(in crate::view) fn edit_link(request: &RequestContext, kind: Kind, item: &Item, label: &str) -> Html {
     let address = request.link(&format!("{}/edit", path(kind, &item.name)), &[]);
     html! { @if item.can_be_changed_by(&request.rights) { a.button href=(address) { (label) } } }
 }
 
 /// Renders a link to the form for a copy, if the user can save.
-pub(in crate::view) fn copy_link(request: &RequestContext, kind: Kind, name: &str) -> Markup {
+pub(in crate::view) fn copy_link(request: &RequestContext, kind: Kind, name: &str) -> Html {
     let address = match kind {
         Kind::Report => request.link(&format!("{}/copy", path(kind, name)), &[]),
         _ => request.moved_to("/dashboards/-/new", &[("copy", name)]),
@@ -395,14 +395,14 @@ pub(in crate::view) fn copy_link(request: &RequestContext, kind: Kind, name: &st
 }
 
 /// Renders a notice that an item was deleted, with a Restore button if the user may change the item.
-pub(in crate::view) fn deleted(request: &RequestContext, kind: Kind, last: &Item) -> Markup {
+pub(in crate::view) fn deleted(request: &RequestContext, kind: Kind, last: &Item) -> Html {
     html! { form.banner.warn method="post" action=(request.link(&format!("{}/edit", path(kind, &last.name)), &[])) {
         "The " (kind.plural().trim_end_matches('s')) " was deleted. "
         @if last.can_be_changed_by(&request.rights) { button type="submit" name="action" value=(RESTORE) { "Restore" } }
     } }
 }
 
-pub(in crate::view) fn saved_by(item: &Item) -> Markup {
+pub(in crate::view) fn saved_by(item: &Item) -> Html {
     html! {
         "Saved " @if let Some(author) = &item.origin.author { "by " (visible_plain(author)) ", " }
         (to_the_second(item.saved_at))

@@ -8,7 +8,7 @@ use crate::part::suggest::{Drawn, columns_of, is_text, is_time, suggest_for};
 use crate::query::{ResultSet, ViewError};
 use crate::text::visible;
 use arrow::datatypes::DataType;
-use maud::Markup;
+use maud::Html;
 use metlog_reports::number::with_unit;
 use metlog_reports::report::{Chart, ChartKind, Report};
 use std::collections::BTreeMap;
@@ -138,7 +138,7 @@ fn grid(report: &Report, chart: &Chart, rows: &ResultSet, origin: &Origin<'_>) -
     });
     let cells = |values: &BTreeMap<String, f64>| columns.iter().map(|column| values.get(column).copied()).collect();
     let count = rows.len();
-    let rows: Vec<(Markup, Vec<Option<f64>>)> =
+    let rows: Vec<(Html, Vec<Option<f64>>)> =
         found.iter().take(HEAT_MAX).map(|(name, values)| (visible(name), cells(values))).collect();
     let names: Vec<&String> = found.keys().collect();
     let link =

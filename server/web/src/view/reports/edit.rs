@@ -20,7 +20,7 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_alerts::{DEFAULT_RECEIVER, Evaluation, RULES_MAX, Rule, compared_column, instances, value_in_unit};
 use metlog_model::duration::millis;
 use metlog_model::time::DAY;
@@ -220,7 +220,7 @@ pub(in crate::view) fn automatic_title(fields: &Fields) -> Option<String> {
 }
 
 /// Renders links to the same form with other kinds of chart. `offered` pairs each kind with a title.
-fn kinds(request: &RequestContext, chosen: &str, offered: &[(&str, &str)]) -> Markup {
+fn kinds(request: &RequestContext, chosen: &str, offered: &[(&str, &str)]) -> Html {
     let link = |kind: &str| match kind {
         // Retention needs more days than most dashboards show.
         "retention" => request.here_with(&[("query.kind", kind), ("from", "-14d"), ("to", ""), (KEEP_RANGE, "true")]),
@@ -388,7 +388,7 @@ pub(in crate::view) async fn show(mut request: RequestContext, library: Library,
 }
 
 /// Renders whether the rule would fire now, its condition in words, and a chart of its past values.
-async fn alert_preview(request: RequestContext, rule: Rule, value: Column) -> Result<Markup, ViewError> {
+async fn alert_preview(request: RequestContext, rule: Rule, value: Column) -> Result<Html, ViewError> {
     let Evaluation { breaches, worst } = evaluate(&request, &rule).await?;
     let chart = compared::chart(&request, &rule, &value).await.unwrap_or_else(|error| block::error(&error));
     Ok(html! {

@@ -2,7 +2,7 @@
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::chart::{Description, InvalidChart, Kind, Show, Statistic};
 use metlog_reports::parameter::Value;
 pub(in crate::view) use metlog_reports::report::chosen;
@@ -111,7 +111,7 @@ pub(in crate::view) fn read(parameters: &[Parameter], input: &[(String, String)]
 }
 
 /// Renders the form with a control for each parameter.
-pub(in crate::view) fn form(parameters: &[Parameter], request: &RequestContext, typed: &Typed) -> Markup {
+pub(in crate::view) fn form(parameters: &[Parameter], request: &RequestContext, typed: &Typed) -> Html {
     html! {
         @if !parameters.is_empty() {
             form.fields method="get" action=(request.path) {
@@ -131,7 +131,7 @@ pub(in crate::view) fn form(parameters: &[Parameter], request: &RequestContext, 
 }
 
 /// Renders the label and control for a parameter. `name` is the name of the form field.
-pub(in crate::view) fn field(parameter: &Parameter, name: &str, text: &str) -> Markup {
+pub(in crate::view) fn field(parameter: &Parameter, name: &str, text: &str) -> Html {
     let mut choices: Vec<&str> = match parameter.kind {
         ParameterType::Boolean => vec!["true", "false"],
         _ => parameter.choices.iter().map(String::as_str).collect(),

@@ -7,7 +7,7 @@ use super::dashboard::CHOSEN;
 use super::draft::{Fields, KEEP_RANGE};
 use crate::part::chart_kinds::controls::{self, Place};
 use crate::part::save::described::PREFIX;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_alerts::{DEFAULT_RECEIVER, Rule};
 use metlog_reports::chart::{Keys, Template};
 use metlog_reports::report::{CHART_KINDS, Parameter, ParameterType, Problem, Report, SUMMARIES, is_built_in};
@@ -280,7 +280,7 @@ fn options<T: PartialEq + Default + Copy>(
 }
 
 /// Renders the menu of the alert's first receiver.
-fn notify(fields: &Fields, receivers: &[String]) -> Markup {
+fn notify(fields: &Fields, receivers: &[String]) -> Html {
     let has_default = receivers.iter().any(|name| name == DEFAULT_RECEIVER);
     let mut choices = vec![("", if has_default { DEFAULT_RECEIVER } else { "nobody" })];
     let chosen = fields.get(RECEIVER);
@@ -292,7 +292,7 @@ fn notify(fields: &Fields, receivers: &[String]) -> Markup {
     fields.select("Notify", RECEIVER, &choices)
 }
 
-fn also_notify(fields: &Fields, receivers: &[String]) -> Markup {
+fn also_notify(fields: &Fields, receivers: &[String]) -> Html {
     let further = Vec::from_iter(further_receivers(fields));
     let offered = BTreeSet::from_iter(receivers.iter().map(String::as_str).chain(further.iter().copied()));
     html! {
@@ -303,7 +303,7 @@ fn also_notify(fields: &Fields, receivers: &[String]) -> Markup {
 }
 
 /// Renders the fields for a query's text and parameters.
-fn query(fields: &Fields) -> Markup {
+fn query(fields: &Fields) -> Html {
     let language = language(fields);
     let sigil = language.sigil();
     html! {
@@ -322,7 +322,7 @@ fn query(fields: &Fields) -> Markup {
 }
 
 /// Renders the fields that declare each parameter. `language` is `None` for a described chart.
-fn parameters(fields: &Fields, language: Option<Language>) -> Markup {
+fn parameters(fields: &Fields, language: Option<Language>) -> Html {
     let sigil = language.map_or('$', Language::sigil);
     html! {
         @for name in &parameter_names(fields) {
@@ -350,7 +350,7 @@ fn parameters(fields: &Fields, language: Option<Language>) -> Markup {
 ///
 /// `values` are the chart's results that the alert can compare. Their menu and the threshold's unit are marked
 /// `data-follows`, so that `redraw.js` replaces them when the chart changes.
-fn condition(fields: &Fields, values: &Values, receivers: &[String]) -> Markup {
+fn condition(fields: &Fields, values: &Values, receivers: &[String]) -> Html {
     let column = fields.text("alert.column");
     let mut names = Vec::from_iter(values.names().map(|name| (name, name)));
     // A rule without a column compares the last value. Give that option an empty value, so that the rule stays valid
@@ -378,7 +378,7 @@ fn condition(fields: &Fields, values: &Values, receivers: &[String]) -> Markup {
 }
 
 /// Renders the fields that few alerts need.
-fn alert_settings(fields: &Fields, receivers: &[String]) -> Markup {
+fn alert_settings(fields: &Fields, receivers: &[String]) -> Html {
     html! { div.row {
         @if keys(fields).is_none() { (fields.input("Column", "alert.column", "last numeric")) }
         (fields.input("Wait before firing", "alert.for", "0s"))
@@ -391,11 +391,11 @@ fn alert_settings(fields: &Fields, receivers: &[String]) -> Markup {
     } }
 }
 
-pub(super) fn thresholds(fields: &Fields) -> Markup {
+pub(super) fn thresholds(fields: &Fields) -> Html {
     html! { div.row { (fields.input("Warning at", "chart.warning", "none")) (fields.input("Critical at", "chart.critical", "none")) } }
 }
 
-pub(super) fn keep_range(fields: &Fields) -> Markup {
+pub(super) fn keep_range(fields: &Fields) -> Html {
     html! { label.check {
         input type="checkbox" name=(KEEP_RANGE) value="true" checked[fields.get(KEEP_RANGE) == "true"];
         "Keep this time range on dashboards"
@@ -404,7 +404,7 @@ pub(super) fn keep_range(fields: &Fields) -> Markup {
 
 /// Renders the other fields of `[chart]`. A described chart gets only the legend, since its own controls
 /// cover the rest. Another field appears there only if it is already set, so that the user can clear it.
-fn chart_settings(fields: &Fields) -> Markup {
+fn chart_settings(fields: &Fields) -> Html {
     let is_offered = |name: &str| keys(fields).is_none() || fields.text(name).is_some();
     let inputs = [
         ("Unit", "chart.unit"),
@@ -423,7 +423,7 @@ fn chart_settings(fields: &Fields) -> Markup {
 }
 
 /// Appends a hidden input for each setting that has no control in `shown`, so that saving a form loses nothing.
-pub(super) fn with_the_rest(fields: &Fields, shown: &Markup) -> Markup {
+pub(super) fn with_the_rest(fields: &Fields, shown: &Html) -> Html {
     let is_setting = |name: &str| {
         ["alert.", "chart."].iter().any(|table| name.starts_with(table))
             || ["from", "to", KEEP_RANGE, "sql", "language", IS_EXAMPLE, CHOSEN].contains(&name)
@@ -431,7 +431,8 @@ pub(super) fn with_the_rest(fields: &Fields, shown: &Markup) -> Markup {
     let mut rest = keys(fields).unwrap_or_default().to_fields(PREFIX);
     rest.extend(fields.0.iter().filter(|(name, value)| is_setting(name) && !value.is_empty()).cloned());
     // Search the HTML for each field's `name` attribute. A user's text cannot match, because its quotes are escaped.
-    rest.retain(|(name, _)| !shown.0.contains(&format!(" name=\"{name}\"")));
+    let source = shown.clone().into_string();
+    rest.retain(|(name, _)| !source.contains(&format!(" name=\"{name}\"")));
     html! { (shown) @for (name, value) in rest { input type="hidden" name=(name) value=(value); } }
 }
 
@@ -448,7 +449,7 @@ pub(in crate::view) fn has_alert(fields: &Fields) -> bool {
 }
 
 /// Renders the fields that follow the title. `receivers` names the configured receivers.
-pub(super) fn show(given: &Fields, values: &Values, receivers: &[String], purpose: Purpose) -> Markup {
+pub(super) fn show(given: &Fields, values: &Values, receivers: &[String], purpose: Purpose) -> Html {
     let mut fields = given.clone();
     // Without a default receiver, preselect the first one, so that a new alert reaches somebody.
     if fields.find(RECEIVER).is_none() && receivers.iter().all(|name| name != DEFAULT_RECEIVER) {

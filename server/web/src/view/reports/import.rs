@@ -5,7 +5,7 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
 use axum::http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_alerts::{DEFAULT_RECEIVER, RULES_MAX, Rule};
 use metlog_reports::report::{FILE_BYTES_MAX, Problem, Report, RuleFile, TranslatedRule};
 use metlog_reports::saved::{Error, Kind, Library, Origin};
@@ -88,7 +88,7 @@ struct Import<'r> {
 
 impl Import<'_> {
     /// Saves a rule, unless the same rule is already saved. Returns a line for the user, or the reason for a refusal.
-    async fn save(&mut self, TranslatedRule { title, text, .. }: &TranslatedRule) -> Result<Markup, String> {
+    async fn save(&mut self, TranslatedRule { title, text, .. }: &TranslatedRule) -> Result<Html, String> {
         let mut report: Table = text.as_ref().map_err(Problem::to_string)?.parse().unwrap_or_default();
         if let Some((Value::Table(alert), receiver)) = report.get_mut("alert").zip(self.receiver.as_deref()) {
             alert.insert("receiver".to_owned(), receiver.into());

@@ -44,7 +44,7 @@ use catalog::{Broken, ReportCatalog};
 use compared::Values;
 use dashboard::{ADD_COPY, ADD_WITH};
 use fields::ReportQuery;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_alerts::{Details, Rule};
 use metlog_reports::chart::{self, Column, Description};
 use metlog_reports::dashboard::Panel;
@@ -102,7 +102,7 @@ async fn list(library: Library, request: RequestContext) -> Page {
     page
 }
 
-fn broken<'b>(request: &RequestContext, all: impl IntoIterator<Item = &'b Broken>) -> Markup {
+fn broken<'b>(request: &RequestContext, all: impl IntoIterator<Item = &'b Broken>) -> Html {
     html! { @for Broken { file, problems, saved } in all {
         div.fault role="alert" {
             p { strong { "Invalid report: " code { (visible(file)) } } }
@@ -190,7 +190,7 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
 }
 
 /// Renders who saved the report, and the condition of the report's alert.
-fn origin(report: &Report, rule: Option<&(Rule, Column)>) -> Markup {
+fn origin(report: &Report, rule: Option<&(Rule, Column)>) -> Html {
     html! { @if report.saved.is_some() || rule.is_some() { p.note.origin {
         @if let Some(item) = &report.saved { (draft::saved_by(item)) @if rule.is_some() { " · " } }
         @if let Some((rule, value)) = rule { "Alert when " (compared::condition(rule, value)) }
@@ -199,7 +199,7 @@ fn origin(report: &Report, rule: Option<&(Rule, Column)>) -> Markup {
 
 /// Renders the buttons for editing, copying and downloading a report. The link to Explore passes the time range
 /// separately from the query.
-fn actions(request: &RequestContext, report: &Report, panel: &Panel, query: &ReportQuery) -> Markup {
+fn actions(request: &RequestContext, report: &Report, panel: &Panel, query: &ReportQuery) -> Html {
     let chart = query.chart.as_ref();
     let read = chart.map(|chart| described::with_its_range(request, chart));
     let read = read.as_ref().unwrap_or(request);
@@ -270,7 +270,7 @@ fn add_result(
 ///
 /// If the chart omits rows or columns, the table is folded below it. If that chart was chosen automatically and marks
 /// no alert, the table replaces it instead.
-pub(super) async fn panel(report: &Report, request: &RequestContext, query: &ReportQuery) -> Result<Markup, ViewError> {
+pub(super) async fn panel(report: &Report, request: &RequestContext, query: &ReportQuery) -> Result<Html, ViewError> {
     let ResultParts { notes, chart, table, left_out, is_marked } = run(report, request, query).await?;
     Ok(html! {
         (notes)
@@ -287,11 +287,11 @@ pub(super) async fn panel(report: &Report, request: &RequestContext, query: &Rep
 
 /// The rendered parts of a report's result.
 struct ResultParts {
-    notes: Markup,
-    chart: Option<Markup>,
-    table: Markup,
+    notes: Html,
+    chart: Option<Html>,
+    table: Html,
     /// A description of the rows and columns that only the table shows.
-    left_out: Option<Markup>,
+    left_out: Option<Html>,
     /// True if an alert needs no separate chart, because this chart shows its threshold or there are no rows.
     is_marked: bool,
 }

@@ -8,7 +8,7 @@ use crate::part::style::{temporal_comparison, temporal_tile};
 use crate::part::suggest::{Drawn, columns_of, is_text, is_time};
 use crate::query::{ResultSet, ViewError};
 use arrow::datatypes::DataType;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::bucket;
 use metlog_reports::report::Chart;
 
@@ -62,12 +62,7 @@ fn values_and_time<'c>(chart: &'c Chart, rows: &'c ResultSet) -> (Vec<&'c str>, 
 }
 
 /// Renders a big number for each series of a result over time, such as its latest value or its sum.
-fn over_time(
-    chart: &Chart,
-    rows: &ResultSet,
-    origin: &Origin<'_>,
-    pivot: &Pivot<'_>,
-) -> Result<Vec<Markup>, ViewError> {
+fn over_time(chart: &Chart, rows: &ResultSet, origin: &Origin<'_>, pivot: &Pivot<'_>) -> Result<Vec<Html>, ViewError> {
     if pivot.has_repeats(rows) {
         return Err(ViewError::new("several rows have the same time and series, so they make no single number"));
     }
@@ -113,7 +108,7 @@ fn named(rows: &ResultSet, (name, values): (Option<&str>, &[&str])) -> Vec<Named
 
 /// Renders a big number for each value of a result without times. If the query uses `:from` and `:to`, runs it again
 /// for the previous period to show the change.
-async fn compared(rows: &ResultSet, origin: &Origin<'_>, columns: (Option<&str>, &[&str])) -> Vec<Markup> {
+async fn compared(rows: &ResultSet, origin: &Origin<'_>, columns: (Option<&str>, &[&str])) -> Vec<Html> {
     let Origin { style, statement: query, .. } = origin;
     let [_, before] = periods(origin.request);
     let names = query.language.names(&query.text);

@@ -3,7 +3,7 @@ use super::alert;
 use super::draft::Fields;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::report::Report;
 use metlog_reports::saved::{Library, Origin};
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 pub(super) const OWNER: &str = "owner";
 
 /// Renders the menu of owners, unless there is no choice. `before` is `None` for a new item.
-pub(super) fn menu(request: &RequestContext, library: &Library, before: Option<&Origin>, fields: &Fields) -> Markup {
+pub(super) fn menu(request: &RequestContext, library: &Library, before: Option<&Origin>, fields: &Fields) -> Html {
     let owners = library.possible_owners(before, &request.rights);
     let has_default = library.default_owner(before, &request.rights).is_some();
     if owners.len() <= usize::from(has_default) {
@@ -45,7 +45,7 @@ pub(in crate::view) fn for_chart(request: &RequestContext, library: &Library, re
 
 /// Renders which loggers a saved rule and its chart count, and which it lacks for want of an owner. Names only loggers
 /// that the user may read.
-pub(super) fn counted(request: &RequestContext, library: &Library, origin: &Origin) -> Markup {
+pub(super) fn counted(request: &RequestContext, library: &Library, origin: &Origin) -> Html {
     let of_rule = library.loggers_of_rule(origin);
     let shown = request.rights.clone().within(of_rule.as_ref());
     let Some(loggers) = shown.loggers() else { return html! {} };
@@ -66,6 +66,6 @@ pub(super) fn counted(request: &RequestContext, library: &Library, origin: &Orig
     }
 }
 
-fn names(loggers: &BTreeSet<String>) -> Markup {
+fn names(loggers: &BTreeSet<String>) -> Html {
     html! { @for logger in loggers { code { (visible(logger)) } " " } }
 }

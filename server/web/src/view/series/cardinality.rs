@@ -10,7 +10,7 @@ use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::table::Table;
 use metlog_read::filter::term;
 use metlog_reports::number::{counted, grouped, span};
@@ -34,25 +34,25 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page
 }
 
-async fn names(request: RequestContext) -> Result<Markup, ViewError> {
+async fn names(request: RequestContext) -> Result<Html, ViewError> {
     table("name", "series", &read::names(&request).await?, |Counted { name, kind, .. }| {
         let link = request.link(PATH, &[("name", name)]);
         html! { a href=(link) { (visible(name)) } " " span.note { (visible(kind)) } }
     })
 }
 
-async fn tags(request: RequestContext) -> Result<Markup, ViewError> {
+async fn tags(request: RequestContext) -> Result<Html, ViewError> {
     table("tag", "values", &read::tags(&request).await?, |Counted { name, used_in, .. }| {
         let link = request.link(PATH, &[("find", &term(&format!("tags.{name}"), "~", ""))]);
         html! { a href=(link) { (visible(name)) } " " span.note { "in " (counted(*used_in, "name")) } }
     })
 }
 
-async fn sample_names(request: RequestContext) -> Result<Markup, ViewError> {
+async fn sample_names(request: RequestContext) -> Result<Html, ViewError> {
     table("name", "series", &read::sample_names(&request).await?, |row| visible(&row.name))
 }
 
-async fn sample_labels(request: RequestContext) -> Result<Markup, ViewError> {
+async fn sample_labels(request: RequestContext) -> Result<Html, ViewError> {
     table("label", "values", &read::sample_labels(&request).await?, |row| {
         html! { (visible(&row.name)) " " span.note { "in " (grouped(row.used_in)) " series" } }
     })
@@ -68,7 +68,7 @@ fn growth(now: u64, before: u64) -> (String, bool) {
     }
 }
 
-fn table(head: &str, unit: &str, rows: &ResultSet, label: impl Fn(&Counted) -> Markup) -> Result<Markup, ViewError> {
+fn table(head: &str, unit: &str, rows: &ResultSet, label: impl Fn(&Counted) -> Html) -> Result<Html, ViewError> {
     let found: Vec<Counted> = rows.parse()?;
     let most = found.iter().map(|row| row.now).max().unwrap_or(1).max(1) as f64;
     if found.is_empty() {

@@ -9,13 +9,13 @@ use crate::part::search::names::resolve_address;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_read::filter::term;
 use metlog_reports::chart::{Description, Keys};
 use metlog_reports::number::length;
 use std::collections::BTreeSet;
 
-pub(super) async fn all(request: RequestContext, choice: Choice) -> Result<Markup, ViewError> {
+pub(super) async fn all(request: RequestContext, choice: Choice) -> Result<Html, ViewError> {
     let names = names::drawn(&request, &choice).await?;
     let tags = names::tags(&request, &names).await.unwrap_or_default();
     let mut shown = Vec::new();
@@ -53,7 +53,7 @@ fn describe(shared: &Keys, names: &[Name]) -> Vec<Keys> {
     all
 }
 
-async fn one(request: &RequestContext, keys: &Keys) -> Result<Markup, ViewError> {
+async fn one(request: &RequestContext, keys: &Keys) -> Result<Html, ViewError> {
     let chart = Description::from_keys(&resolve_address(request, keys).await.keys)?;
     // A count or a sum per bucket depends on the bucket length, which normally follows the time range. Put the length
     // that is on screen into the keys, so that a report saved from this chart shows numbers of the same size.
@@ -76,7 +76,7 @@ async fn one(request: &RequestContext, keys: &Keys) -> Result<Markup, ViewError>
 
 /// If two counters, or two scraped metrics of one type, are selected, renders links that chart each as a percentage of
 /// the other.
-fn ratios(request: &RequestContext, choice: &Choice, names: &[Name]) -> Markup {
+fn ratios(request: &RequestContext, choice: &Choice, names: &[Name]) -> Html {
     let [one, two] = names else { return html! {} };
     if one.kind != two.kind || one.is_scraped != two.is_scraped || !(one.is_scraped || one.kind == "counter") {
         return html! {};

@@ -7,7 +7,7 @@ use crate::part::save::described::borrowed;
 use crate::part::search::{bar, typed};
 use crate::request::{RequestContext, address};
 use crate::text::{visible, visible_plain};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::table::Table;
 use metlog_read::filter::{Filter, FilterError};
 use metlog_reports::chart::{Keys, Statistic};
@@ -72,7 +72,7 @@ impl Choice {
         address(PATH, others.chain(names.into_iter().map(|name| ("name", name))))
     }
 
-    pub(super) fn search(&self, request: &RequestContext) -> Markup {
+    pub(super) fn search(&self, request: &RequestContext) -> Html {
         html! {
             form.search method="get" action=(PATH) role="search" {
                 @let example = r#"part of a name, tags.host=web-1, kind=timer, name~"^api\.""#;
@@ -90,7 +90,7 @@ impl Choice {
     }
 
     /// Renders the form for changing what is drawn. `tags` are the tag keys that the series can be grouped by.
-    pub(super) fn form(&self, request: &RequestContext, drawn: &[Name], tags: &BTreeSet<String>) -> Markup {
+    pub(super) fn form(&self, request: &RequestContext, drawn: &[Name], tags: &BTreeSet<String>) -> Html {
         let types = Vec::from_iter(BTreeSet::from_iter(drawn.iter().map(|name| name.kind.as_str())));
         let tags = Vec::from_iter(tags.iter().map(|tag| (format!("tag:{tag}"), format!("tag {}", visible_plain(tag)))));
         let standard = ["host", "service", "version", "environment"].map(|name| (name, name));

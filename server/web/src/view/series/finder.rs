@@ -5,7 +5,7 @@ use crate::part::block;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::number::grouped;
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ fn level(names: &[(String, String)], under: &str, is_list: bool) -> Level {
     level
 }
 
-pub(super) async fn names(request: RequestContext, choice: Choice) -> Result<Markup, ViewError> {
+pub(super) async fn names(request: RequestContext, choice: Choice) -> Result<Html, ViewError> {
     let found = found(&request, &choice.filter).await?;
     let names: Vec<_> = found.into_iter().map(|it| (it.name, it.kind)).collect();
     let is_list = names.len() <= LIST_MAX;
@@ -67,7 +67,7 @@ pub(super) async fn names(request: RequestContext, choice: Choice) -> Result<Mar
 }
 
 /// Renders the path from the root of the tree to the prefix `under`, with a link to each level.
-fn crumbs(request: &RequestContext, under: &str) -> Markup {
+fn crumbs(request: &RequestContext, under: &str) -> Html {
     let parts: Vec<&str> = under.split_inclusive('.').collect();
     html! {
         p.crumbs {
@@ -81,7 +81,7 @@ fn crumbs(request: &RequestContext, under: &str) -> Markup {
     }
 }
 
-fn leaf(request: &RequestContext, choice: &Choice, name: &str, kind: &str, under: &str) -> Markup {
+fn leaf(request: &RequestContext, choice: &Choice, name: &str, kind: &str, under: &str) -> Html {
     let is_chosen = choice.names.iter().any(|other| other == name);
     let shown = name.strip_prefix(under).unwrap_or(name);
     html! {

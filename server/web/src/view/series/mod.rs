@@ -13,7 +13,7 @@ use crate::request::RequestContext;
 use crate::view::page::Page;
 use crate::view::route::Route;
 use choice::Choice;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::table::Table;
 
 const PATH: &str = "/series";
@@ -25,7 +25,7 @@ pub(crate) fn routes() -> Vec<Route> {
 }
 
 /// Renders the tabs of the Metrics view.
-pub(super) fn tabs(request: &RequestContext) -> Markup {
+pub(super) fn tabs(request: &RequestContext) -> Html {
     let tabs = [(PATH, "Search"), (CHART, "Counters"), (CARDINALITY, "Cardinality")];
     html! { nav.tabs aria-label="Metrics" { @for (path, title) in tabs {
         @let current = (request.path == path).then_some("page");

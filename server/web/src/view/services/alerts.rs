@@ -6,14 +6,14 @@ use super::service::{Service, is_under};
 use crate::part::alert::report_link;
 use crate::part::alert::{self, labels};
 use crate::query::ViewError;
-use crate::text::visible;
-use maud::{Markup, html};
+use crate::text::{is_blank, visible};
+use maud::{Html, html};
 use metlog_alerts::{Alert, Phase, Rule};
 use metlog_model::sql::string;
 use metlog_read::service::{OWNER_TAGS, rules};
 use metlog_reports::parameter::Value;
 
-pub(super) async fn card(service: Service) -> Result<Markup, ViewError> {
+pub(super) async fn card(service: Service) -> Result<Html, ViewError> {
     let request = &service.request;
     let all = alert::with_silences(request).await;
     let rows = html! { @for (name, state, rule) in all {
@@ -32,7 +32,7 @@ pub(super) async fn card(service: Service) -> Result<Markup, ViewError> {
             td.wide { a href=(link) { (visible(&state.title)) } }
         } }
     } };
-    Ok(match rows.0.is_empty() {
+    Ok(match is_blank(&rows) {
         true => rows,
         false => super::table("Alerts of this service", &["state", "alert"], &[], &[], rows),
     })

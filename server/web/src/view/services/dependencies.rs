@@ -7,18 +7,18 @@ use super::service::Service;
 use super::totals::Totals;
 use crate::part::measure::{Measure, Periods, Unit};
 use crate::query::ViewError;
-use crate::text::visible;
+use crate::text::{is_blank, visible};
 use crate::view::traces::peers;
 use futures::future::try_join_all;
 use futures::try_join;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_incidents::Peer;
 use metlog_incidents::figures::Figures;
 use std::collections::BTreeMap;
 
 const CALLS: &str = "calls";
 
-pub(super) async fn card(data: Data) -> Result<Markup, ViewError> {
+pub(super) async fn card(data: Data) -> Result<Html, ViewError> {
     let service = &data.service;
     if !data.has_spans().await? {
         return Ok(html! {});
@@ -45,14 +45,14 @@ pub(super) async fn card(data: Data) -> Result<Markup, ViewError> {
         (Measure { unit: Unit::Count, values: totals.map(|totals| Some(totals.count)), links: links(false) }.cell())
         (Measure { unit: Unit::Percent, values: totals.map(Totals::error_percent), links: links(true) }.cell())
     } } (outside) };
-    Ok(html! { @if !rows.0.is_empty() {
+    Ok(html! { @if !is_blank(&rows) {
         (super::table("Dependencies", &["direction", "service"], &["stored calls", "error rate"], &[], rows))
         @if service.request.rights.is_restricted() { p.note { "Only services that you may read are shown." } }
     } })
 }
 
 /// Renders a row for each database, cache, queue and outside host that the service calls.
-async fn outside(service: &Service) -> Result<Markup, ViewError> {
+async fn outside(service: &Service) -> Result<Html, ViewError> {
     let request = &service.request;
     let [now, before] =
         service.periods.each_ref().map(|range| peers::dependencies(request, range, Some(&service.name)));

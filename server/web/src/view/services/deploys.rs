@@ -10,7 +10,7 @@ use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_incidents::deploys::{Deploy, between};
 use serde_json::{Value, json};
 
@@ -38,7 +38,7 @@ fn for_charts(deploys: &[Deploy]) -> String {
 }
 
 /// Embeds the deploys in the page, so that the charts need not fetch them.
-pub(super) fn marks(deploys: &[Deploy]) -> Markup {
+pub(super) fn marks(deploys: &[Deploy]) -> Html {
     html! { span hidden data-deploys=(for_charts(deploys)) {} }
 }
 
@@ -55,7 +55,7 @@ pub(super) async fn as_json(request: RequestContext) -> Result<Response, ViewErr
 }
 
 /// Renders the overview's card of recent deploys.
-pub(super) fn card(request: &RequestContext, deploys: &[Deploy]) -> Markup {
+pub(super) fn card(request: &RequestContext, deploys: &[Deploy]) -> Html {
     if deploys.is_empty() {
         let advice = "A deploy is a change of the service.version of spans or messages.";
         return html! { (marks(deploys)) (block::empty("No deploys in this time range.", advice)) };

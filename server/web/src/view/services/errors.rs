@@ -8,13 +8,13 @@ use crate::cell::to_the_second;
 use crate::part::measure::{Measure, Unit};
 use crate::query::ViewError;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::table::Table;
 use metlog_read::filter::term;
 use metlog_reports::number::grouped;
 use read::{GROUPS_MAX, Group};
 
-pub(super) async fn card(data: Data) -> Result<Markup, ViewError> {
+pub(super) async fn card(data: Data) -> Result<Html, ViewError> {
     let service = &data.service;
     let has_errors = data.messages.get().await?.by_time().values().any(|[totals, _]| totals.errors > 0.0);
     let has_failed = data.spans.get().await?.by_name().values().any(|[totals, _]| totals.errors > 0.0);
@@ -33,7 +33,7 @@ pub(super) async fn card(data: Data) -> Result<Markup, ViewError> {
     })
 }
 
-fn row(service: &Service, group: &Group) -> Markup {
+fn row(service: &Service, group: &Group) -> Html {
     let Group { exception, pattern, example, .. } = group;
     let of_pattern = if exception.is_empty() { format!(" {}", term("pattern", "=", pattern)) } else { String::new() };
     let links = service.message_links(&format!("{ERRORS} {}{of_pattern}", term("exception", "=", exception)));

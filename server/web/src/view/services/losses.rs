@@ -2,14 +2,14 @@
 use super::one::Data;
 use crate::part::measure::{Measure, Unit};
 use crate::query::ViewError;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::window::LOSS_COUNTERS;
 
 /// The title and the note of each of [`LOSS_COUNTERS`].
 const TILES: [(&str, &str); 2] =
     [("lost datagrams", "sent, but never received"), ("dropped by the client", "messages and values")];
 
-pub(super) async fn card(data: Data) -> Result<Markup, ViewError> {
+pub(super) async fn card(data: Data) -> Result<Html, ViewError> {
     let service = &data.service;
     let totals = data.metrics("counter").await?;
     if !LOSS_COUNTERS.iter().any(|name| totals.contains_key(*name)) {

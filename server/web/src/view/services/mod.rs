@@ -39,7 +39,7 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
 use crate::view::route::Route;
-use maud::{Markup, html};
+use maud::{Html, html};
 use service::Service;
 
 const PATH: &str = "/services";
@@ -81,13 +81,13 @@ pub(super) fn home_page(request: &RequestContext) -> Option<Page> {
 
 /// Renders a table around `rows`. The headings are `first`, then `numbers`, which are aligned like numbers, and then
 /// `last`.
-fn table(caption: &str, first: &[&str], numbers: &[&str], last: &[&str], rows: Markup) -> Markup {
+fn table(caption: &str, first: &[&str], numbers: &[&str], last: &[&str], rows: Html) -> Html {
     ScrollTable::new(caption, "data measures").texts(first).numbers(numbers).texts(last).show(rows)
 }
 
 impl Service {
     /// Renders the service's name as a link to the service's page.
-    fn link(&self) -> Markup {
+    fn link(&self) -> Html {
         match self.name.as_str() {
             "" => html! { span.null { "(no name)" } },
             name => {

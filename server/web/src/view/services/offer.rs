@@ -7,7 +7,7 @@ use crate::part::save::{self, described};
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::view::reports::threshold::{SUGGEST, Suggestion};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::table::Table;
 use metlog_reports::chart::{Description, Keys};
 
@@ -22,7 +22,7 @@ pub(super) enum Subject {
 
 /// Renders both links, or nothing for users who cannot save. `panel` has the initial fields of the dashboard's form,
 /// and `alert` those of the alert's form.
-pub(super) fn links(request: &RequestContext, panel: &[(&str, &str)], alert: &[(&str, &str)]) -> Markup {
+pub(super) fn links(request: &RequestContext, panel: &[(&str, &str)], alert: &[(&str, &str)]) -> Html {
     html! { @if request.rights.can_edit() { p.offers {
         (save::alert_link(request, alert))
         (save::panel_link(request, panel))
@@ -36,7 +36,7 @@ pub(super) fn of_chart(
     source: Option<&Source>,
     subject: Subject,
     title: &str,
-) -> Result<Markup, ViewError> {
+) -> Result<Html, ViewError> {
     // An error rate from a timer divides one metric by another. No description can express that, so offer no links.
     if subject == Subject::ErrorRate && matches!(source, Some(Source::Timer(_))) {
         return Ok(html! {});

@@ -15,7 +15,7 @@ use crate::text::visible;
 use crate::view::page::Page;
 use crate::view::reports::edit::NEW_ALERT;
 use futures::try_join;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::table::Table;
 use metlog_read::service::OF_MESSAGE;
 
@@ -124,7 +124,7 @@ pub(super) fn page(mut service: Service) -> Page {
 /// only for a service that has spans, and otherwise only for a service that has none.
 ///
 /// The page is laid out before any query has run, so it calls this function at both positions, once with each value.
-async fn users_if(data: Data, has_spans: bool) -> Result<Markup, ViewError> {
+async fn users_if(data: Data, has_spans: bool) -> Result<Html, ViewError> {
     // A card is shown if it has an error or a warning of missing rows. Discard both for this check, because they would
     // make the card appear at both positions. Other cards report unreadable spans.
     let (found, _) = crate::partial::collect(data.has_spans()).await;
@@ -136,11 +136,11 @@ async fn users_if(data: Data, has_spans: bool) -> Result<Markup, ViewError> {
 }
 
 /// Renders the choice of an environment, if there is one to make.
-async fn environment_tabs(data: Data) -> Result<Markup, ViewError> {
+async fn environment_tabs(data: Data) -> Result<Html, ViewError> {
     let service = &data.service;
     let mut names = environments::names(service, data.has_spans().await?).await?;
     names.extend(service.environment.clone().filter(|chosen| !names.contains(chosen)));
-    let tab = |name: &str, words: Markup| {
+    let tab = |name: &str, words: Html| {
         let is_chosen = service.environment.as_deref().unwrap_or_default() == name;
         html! { a href=(service.request.here_with(&[("environment", name)])) aria-current=[is_chosen.then_some("true")] { (words) } }
     };
@@ -151,7 +151,7 @@ async fn environment_tabs(data: Data) -> Result<Markup, ViewError> {
 }
 
 /// Renders a note on what a service must send to get more cards.
-fn left_out(service: &Service) -> Markup {
+fn left_out(service: &Service) -> Html {
     let name = visible(&service.name);
     html! { p.note {
         @if service.environment.is_some() { "Rows that name no environment are left out. " }
@@ -164,7 +164,7 @@ fn left_out(service: &Service) -> Markup {
 }
 
 /// Renders links to the other views, narrowed to the service.
-fn links(service: &Service) -> Markup {
+fn links(service: &Service) -> Html {
     let request = &service.request;
     let messages = service.rows(Table::Messages, "");
     let new_alert = request.link(NEW_ALERT, &[("query.filter", &service.rows(Table::Messages, "severity<=error"))]);
@@ -185,7 +185,7 @@ fn links(service: &Service) -> Markup {
     }
 }
 
-async fn summary(data: Data) -> Result<Markup, ViewError> {
+async fn summary(data: Data) -> Result<Html, ViewError> {
     let (requests, buckets) = try_join!(data.requests(), data.messages.get())?;
     let add = |sum: Periods<Totals>, bucket: Periods<Totals>| {
         [0, 1].map(|at| Totals {

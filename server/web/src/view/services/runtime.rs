@@ -11,18 +11,18 @@ use crate::part::style::Style;
 use crate::query::ViewError;
 use crate::view::reports::threshold::{SUGGEST, Suggestion};
 use futures::future::try_join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_reports::chart::Description;
 use read::Found;
 
 /// Renders a chart for each standard metric that the service has.
-pub(super) async fn charts(service: Service) -> Result<Markup, ViewError> {
+pub(super) async fn charts(service: Service) -> Result<Html, ViewError> {
     let each = Vec::from_iter(read::all(&service).await?.into_iter().map(|found| chart(&service, found)));
     let drawn = try_join_all(each).await?;
     Ok(html! { @if !drawn.is_empty() { div.grid.three { @for one in drawn { (one) } } } })
 }
 
-async fn chart(service: &Service, Found { standard, keys }: Found) -> Result<Markup, ViewError> {
+async fn chart(service: &Service, Found { standard, keys }: Found) -> Result<Html, ViewError> {
     let request = &service.request;
     let look = Look { style: Style::default().or_unit(standard.unit), ..Look::default() };
     let drawn = chart_kinds::draw(request, &Description::from_keys(&keys)?, &look).await?;

@@ -9,7 +9,7 @@ use super::service::{ERRORS, Service, Source};
 use super::totals::{ByName, Totals};
 use crate::part::measure::{Measure, Periods, Unit};
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_incidents::conventions::{is_of_callee, is_of_requests};
 use metlog_incidents::requests::is_more_complete;
 use metlog_reports::number::counted;
@@ -81,7 +81,7 @@ impl Requests {
     }
 
     /// Renders a note on where the numbers come from.
-    pub(super) fn source(&self) -> Markup {
+    pub(super) fn source(&self) -> Html {
         let Totals { count, stored, .. } = self.totals[0];
         html! { @match &self.source {
             Source::Timer(name) => { "timer " (visible(name)) }

@@ -6,7 +6,7 @@ use super::totals::{Rows, Totals};
 use crate::part::measure::{Measure, Periods, Unit};
 use crate::query::ViewError;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::table::Table;
 use metlog_model::window::LOSS_COUNTERS;
 use metlog_read::filter::term;
@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 const NAMES_MAX: usize = 50;
 
 /// Renders the request spans by name and route, busiest first.
-pub(super) async fn routes(data: Data) -> Result<Markup, ViewError> {
+pub(super) async fn routes(data: Data) -> Result<Html, ViewError> {
     let service = &data.service;
     if !data.has_spans().await? {
         return Ok(html! {});
@@ -47,7 +47,7 @@ pub(super) async fn routes(data: Data) -> Result<Markup, ViewError> {
     })
 }
 
-pub(super) async fn counters(data: Data) -> Result<Markup, ViewError> {
+pub(super) async fn counters(data: Data) -> Result<Html, ViewError> {
     let mut counters = data.metrics("counter").await?;
     counters.retain(|name, _| !LOSS_COUNTERS.contains(&name.as_str()));
     let service = data.service;
@@ -56,7 +56,7 @@ pub(super) async fn counters(data: Data) -> Result<Markup, ViewError> {
     Ok(table(counters, "counter", &["total"], &[], row))
 }
 
-pub(super) async fn timers(data: Data) -> Result<Markup, ViewError> {
+pub(super) async fn timers(data: Data) -> Result<Html, ViewError> {
     let service = &data.service;
     let chosen = data.requests().await?.map(|requests| requests.source);
     let row = |name: &str, totals: Periods<Totals>| {
@@ -79,8 +79,8 @@ fn table<K: Borrow<Q>, Q: ?Sized>(
     subject: &str,
     numbers: &[&str],
     last: &[&str],
-    row: impl Fn(&Q, Periods<Totals>) -> Markup,
-) -> Markup {
+    row: impl Fn(&Q, Periods<Totals>) -> Html,
+) -> Html {
     let mut names = Vec::from_iter(groups);
     names.sort_by(|(_, one), (_, two)| two[0].count.total_cmp(&one[0].count));
     let rows = html! { @for (name, totals) in names.iter().take(NAMES_MAX) { tr { (row(name.borrow(), *totals)) } } };
@@ -90,10 +90,10 @@ fn table<K: Borrow<Q>, Q: ?Sized>(
     } }
 }
 
-fn metric(service: &Service, name: &str) -> Markup {
+fn metric(service: &Service, name: &str) -> Html {
     html! { th scope="row" { a href=(service.chart_link(name)) { (visible(name)) } } }
 }
 
-fn count(totals: Periods<Totals>, links: Periods<String>) -> Markup {
+fn count(totals: Periods<Totals>, links: Periods<String>) -> Html {
     Measure { unit: Unit::Count, values: totals.map(|totals| Some(totals.count)), links }.cell()
 }

@@ -13,7 +13,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::view::page::Page;
 use futures::try_join;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::table::Table;
 use metlog_reports::number::with_unit;
 use std::collections::BTreeMap;
@@ -119,12 +119,7 @@ pub(super) fn cards(page: &mut Page, data: &Data) {
 }
 
 /// Renders the note below a chart: the mean request time, or which buckets are incomplete.
-async fn note(
-    service: &Service,
-    source: Option<&Source>,
-    subject: Subject,
-    chart: &Chart,
-) -> Result<Markup, ViewError> {
+async fn note(service: &Service, source: Option<&Source>, subject: Subject, chart: &Chart) -> Result<Html, ViewError> {
     let request = &service.request;
     Ok(match (subject, source) {
         (Subject::RequestTime, Some(source)) => {

@@ -9,7 +9,7 @@ use crate::part::measure::{Measure, Unit, link, pinned};
 use crate::part::messages::message::USER_KEYS;
 use crate::query::ViewError;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::table::Table;
 use metlog_model::time::DAY;
 use metlog_read::filter::term;
@@ -26,7 +26,7 @@ const UNASKED_MESSAGES_MAX: f64 = 1e6;
 
 /// Renders the card, or nothing if no message names a user. `in_range` is the number of the service's messages in the
 /// time range.
-pub(super) async fn card(service: Service, in_range: f64) -> Result<Markup, ViewError> {
+pub(super) async fn card(service: Service, in_range: f64) -> Result<Html, ViewError> {
     let request = &service.request;
     let is_asked_for = request.parameters.iter().any(|(key, _)| key == "user");
     if !is_asked_for && in_range == 0.0 {
@@ -90,7 +90,7 @@ pub(super) async fn card(service: Service, in_range: f64) -> Result<Markup, View
     })
 }
 
-fn form(service: &Service, field: &str) -> Markup {
+fn form(service: &Service, field: &str) -> Html {
     html! {
         form.inline method="get" action={ (super::PATH) "#unique-users-per-day" } {
             (service.request.hidden(|key| key != "user"))

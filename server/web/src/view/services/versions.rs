@@ -7,8 +7,8 @@ use crate::cell::to_the_second;
 use crate::part::block;
 use crate::part::measure::{self, Measure, Unit, pinned};
 use crate::query::ViewError;
-use crate::text::visible;
-use maud::{Markup, html};
+use crate::text::{is_blank, visible};
+use maud::{Html, html};
 use metlog_incidents::activity::{Seen, sum_by};
 use metlog_incidents::deploys::silence;
 use metlog_model::table::Table;
@@ -22,10 +22,10 @@ const VERSIONS_MAX: usize = 10;
 const SPAN_KEYS: [&str; 2] = ["resource_attributes.service.version", "attributes.service.version"];
 
 /// Renders the card, or omits it if the service reports no version.
-pub(super) async fn card(service: Service) -> Markup {
+pub(super) async fn card(service: Service) -> Html {
     let body = block::build(table(&service)).await;
     let note = "With the previous period. Changes are from the version below.";
-    if body.0.is_empty() { deploys::marks(&[]) } else { block::card("versions", "Versions", note, body) }
+    if is_blank(&body) { deploys::marks(&[]) } else { block::card("versions", "Versions", note, body) }
 }
 
 /// Returns the filter for the rows of a version, written with or without a leading `v`.
@@ -34,7 +34,7 @@ fn of_version(keys: impl Iterator<Item = String>, version: &str) -> String {
     format!("({})", keys.map(|key| term(&key, "~", &pattern)).collect::<Vec<_>>().join(" or "))
 }
 
-async fn table(service: &Service) -> Result<Markup, ViewError> {
+async fn table(service: &Service) -> Result<Html, ViewError> {
     let request = &service.request;
     let activity = Activity::read(request, Some(service)).await?;
     let Activity { spans, messages } = &activity;

@@ -7,9 +7,9 @@ use crate::part::bars::track;
 use crate::part::scroll::ScrollTable;
 use crate::request::RequestContext;
 use crate::text::visible;
-use maud::{Markup, html};
 use metlog_engine::trace::Dependency;
 use metlog_engine::trace::{Value, tree, value_of};
+use maud::{Html, html};
 use metlog_reports::number::grouped;
 use metlog_traces::find::Outline;
 use metlog_traces::halves;
@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 /// The most calls that the table lists.
 const CALLS_MAX: usize = 1_000;
 
-pub(super) fn table(outline: &Outline, plot: &Plot) -> Markup {
+pub(super) fn table(outline: &Outline, plot: &Plot) -> Html {
     let longest = plot.nanos;
     html! {
         p.note { "Calls in start order, nested under their callers." }
@@ -39,7 +39,7 @@ pub(super) fn table(outline: &Outline, plot: &Plot) -> Markup {
     }
 }
 
-pub(super) fn graph(request: &RequestContext, outline: &Outline) -> Markup {
+pub(super) fn graph(request: &RequestContext, outline: &Outline) -> Html {
     let nodes = tree::of(&outline.trace);
     let mut edges: BTreeMap<(String, String), (u64, u64)> = BTreeMap::new();
     for node in &nodes {

@@ -6,7 +6,7 @@ use super::waterfall::{Plot, ROWS};
 use crate::request::RequestContext;
 use crate::text::{block, cell, has_lines, headline, visible};
 use crate::view::messages::of_trace::Logs;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_engine::trace::tree::Node;
 use metlog_engine::trace::{Attribute, Span, value_of};
 
@@ -25,7 +25,7 @@ pub(super) fn show(
     node: &Node,
     plot: &Plot,
     logs: &Logs,
-) -> Markup {
+) -> Html {
     let trace_start = plot.start;
     // In a long trace, the parent can be on another page of the waterfall. The link must then load the page with the
     // parent, and not only jump to an anchor.
@@ -74,22 +74,22 @@ pub(super) fn show(
     }
 }
 
-fn more(count: usize, listed: usize) -> Markup {
+fn more(count: usize, listed: usize) -> Html {
     html! { @if count > listed { p.note { "and " (count - listed) " more" } } }
 }
 
-fn value(text: &str) -> Markup {
+fn value(text: &str) -> Html {
     if has_lines(text) { block(text) } else { cell(text) }
 }
 
-fn inline(attributes: &[Attribute]) -> Markup {
+fn inline(attributes: &[Attribute]) -> Html {
     html! {
         @for of in attributes.iter().take(LISTED_MAX) { " " span.note { (visible(&of.key)) "=" } (value(&of.value.to_text())) }
         (more(attributes.len(), LISTED_MAX))
     }
 }
 
-fn attributes(title: &str, attributes: &[Attribute]) -> Markup {
+fn attributes(title: &str, attributes: &[Attribute]) -> Html {
     html! {
         @if !attributes.is_empty() {
             h3 { (title) }
@@ -102,7 +102,7 @@ fn attributes(title: &str, attributes: &[Attribute]) -> Markup {
     }
 }
 
-fn events(span: &Span, trace_start: u64) -> Markup {
+fn events(span: &Span, trace_start: u64) -> Html {
     html! {
         @if !span.events.is_empty() {
             h3 { "Events" }

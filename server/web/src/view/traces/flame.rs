@@ -12,7 +12,7 @@ use super::waterfall::{Plot, number};
 use super::{colour, format};
 use crate::request::RequestContext;
 use crate::text::visible_plain;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_engine::trace::tree::Node;
 use metlog_engine::trace::{Span, SpanId};
 use metlog_reports::number::grouped;
@@ -80,7 +80,7 @@ fn frames(spans: &[Span], nodes: &[Node]) -> Vec<Frame> {
     frames
 }
 
-pub(super) fn show(request: &RequestContext, outline: &Outline, plot: &Plot) -> Markup {
+pub(super) fn show(request: &RequestContext, outline: &Outline, plot: &Plot) -> Html {
     let spans = &outline.trace.spans;
     let frames = frames(spans, &plot.nodes);
     let focus = request.get("focus").and_then(SpanId::parse);

@@ -4,7 +4,7 @@ use super::format;
 use crate::request::RequestContext;
 use crate::text::{self, headline};
 use crate::view::messages::of_trace::{Line, Logs};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_engine::trace::{Span, Status, value_of};
 use metlog_model::wire::Severity;
 use metlog_traces::find::Outline;
@@ -49,7 +49,7 @@ pub(super) fn failures(span: &Span) -> Vec<Line> {
 
 /// Renders up to [`LINES_MAX`] of the most severe lines in order of time, with times counted from `start`. `indent` is
 /// the CSS class for the span's depth.
-pub(super) fn show(request: &RequestContext, logs: &Logs, lines: Vec<&Line>, start: u64, indent: &str) -> Markup {
+pub(super) fn show(request: &RequestContext, logs: &Logs, lines: Vec<&Line>, start: u64, indent: &str) -> Html {
     let has_more = lines.len() > LINES_MAX;
     // Remember the positions, so that lines with the same time keep their order.
     let mut lines = Vec::from_iter(lines.into_iter().enumerate());

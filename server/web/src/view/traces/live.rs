@@ -10,7 +10,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_model::table::Table;
 
 /// The number of seconds between reloads.
@@ -32,7 +32,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page
 }
 
-async fn rows(request: RequestContext) -> Result<Markup, ViewError> {
+async fn rows(request: RequestContext) -> Result<Html, ViewError> {
     let filter = request.get("filter").map(|text| super::search::filter(text, "filter")).transpose()?;
     let rows = read::newest(&request, filter.as_ref()).await?;
     if rows.is_empty() {

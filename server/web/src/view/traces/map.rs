@@ -15,8 +15,8 @@ use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use crate::view::page::Page;
 use futures::join;
-use maud::{Markup, html};
 use metlog_engine::trace::Dependency;
+use maud::{Html, html};
 use metlog_incidents::figures::Figures;
 use metlog_reports::number::{counted, grouped};
 use std::collections::{BTreeMap, HashMap};
@@ -42,7 +42,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page
 }
 
-async fn of_range(request: RequestContext) -> Result<Markup, ViewError> {
+async fn of_range(request: RequestContext) -> Result<Html, ViewError> {
     let nanos = |micros: i64| u64::try_from(micros).unwrap_or_default().saturating_mul(1_000);
     let traces = traces(&request)?;
     let between = traces.dependencies(nanos(request.range.start), nanos(request.range.end));
@@ -72,7 +72,7 @@ async fn of_range(request: RequestContext) -> Result<Markup, ViewError> {
 }
 
 /// Renders the map and a table of the calls. `outside` has the URL for each box that is not a service.
-pub(super) fn draw(request: &RequestContext, edges: &[Dependency], outside: &BTreeMap<String, String>) -> Markup {
+pub(super) fn draw(request: &RequestContext, edges: &[Dependency], outside: &BTreeMap<String, String>) -> Html {
     if edges.is_empty() {
         return block::empty("No calls between services.", "Choose a longer time range.");
     }

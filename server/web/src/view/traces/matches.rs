@@ -9,7 +9,7 @@ use crate::part::chart::{Chart, Links, Series};
 use crate::partial::SharedQuery;
 use crate::query::ViewError;
 use crate::request::RequestContext;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_engine::trace::TraceId;
 use metlog_model::time::SECOND;
 use metlog_reports::chart::all_of;
@@ -74,7 +74,7 @@ impl Matches {
     }
 
     /// Renders one plot of the number of matches and errors, and one plot of the p95 duration.
-    pub(super) async fn chart(self) -> Result<Markup, ViewError> {
+    pub(super) async fn chart(self) -> Result<Html, ViewError> {
         let counts = self.counts.get().await?;
         let request = &self.request;
         let seconds = bucket_seconds(&request.range);

@@ -5,8 +5,8 @@
 use super::colour;
 use super::waterfall::{Plot, ROWS, number};
 use crate::request::RequestContext;
-use maud::{Markup, html};
 use metlog_traces::find::Outline;
+use maud::{Html, html};
 
 /// The most lines that are drawn. In a longer trace, evenly spaced rows are picked.
 const LINES_MAX: usize = 240;
@@ -15,7 +15,7 @@ const HEIGHT: f64 = 72.0;
 /// The most clickable sections, each of which jumps to that part of the waterfall.
 const PARTS: usize = 20;
 
-pub(super) fn show(request: &RequestContext, outline: &Outline, plot: &Plot) -> Markup {
+pub(super) fn show(request: &RequestContext, outline: &Outline, plot: &Plot) -> Html {
     let count = plot.rows.len();
     if count < 4 {
         return html! {};

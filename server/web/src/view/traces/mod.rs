@@ -24,7 +24,7 @@ use crate::partial;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::view::route::Route;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_read::filter::term;
 use metlog_reports::chart::all_of;
 use metlog_traces::find::{Traces, shown_service};
@@ -51,7 +51,7 @@ pub(super) fn traces(request: &RequestContext) -> Result<Traces, ViewError> {
 }
 
 /// Renders a link for each format of a download. `address` returns the URL for the name of a format.
-fn downloads(address: impl Fn(&str) -> String) -> Markup {
+fn downloads(address: impl Fn(&str) -> String) -> Html {
     let formats = [("jaeger", "Jaeger JSON"), ("otlp", "OTLP JSON"), ("csv", "CSV"), ("parquet", "Parquet")];
     html! { "Save as" @for (format, title) in formats { " " a href=(address(format)) { (title) } } }
 }
@@ -80,7 +80,7 @@ fn searched(request: &RequestContext) -> [String; 2] {
 }
 
 /// Renders the tabs of the Traces view. The tabs that take a search keep the current one.
-pub(super) fn tabs(request: &RequestContext) -> Markup {
+pub(super) fn tabs(request: &RequestContext) -> Html {
     let [among, selected] = searched(request);
     let whole = all_of([among.clone(), selected.clone()]);
     let tabs = [

@@ -12,7 +12,7 @@ use crate::view::messages::of_trace::Logs;
 use crate::view::page::Page;
 use axum::extract::Path;
 use axum::http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_engine::trace::{Status, TraceId};
 use metlog_reports::number::{counted, grouped};
 use metlog_traces::adjust::{Adjustments, SKEW_MAX};
@@ -100,7 +100,7 @@ async fn parts(page: &mut Page, request: &RequestContext, outline: Outline, plot
     page.now(html! { section.card.trace { (block::partial(reason.as_deref())) (shown) } });
 }
 
-fn head(request: &RequestContext, outline: &Outline, plot: &Plot, logs: &Logs) -> Markup {
+fn head(request: &RequestContext, outline: &Outline, plot: &Plot, logs: &Logs) -> Html {
     let trace = &outline.trace;
     let root = trace.root().map(|root| &trace.spans[root]);
     let services: std::collections::BTreeSet<&str> = trace.spans.iter().map(|span| span.service.as_str()).collect();

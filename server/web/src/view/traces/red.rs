@@ -12,7 +12,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_read::filter::term;
 use metlog_reports::number::{grouped, rate, with_unit};
 use read::{Totals, is_scaled};
@@ -41,7 +41,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
 }
 
 /// Renders a note on which spans are counted, with links to change the choice.
-fn switch(request: &RequestContext) -> Markup {
+fn switch(request: &RequestContext) -> Html {
     let link = |key: &str, value: &str, label: &str| html! { a href=(request.here_with(&[(key, value)])) { (label) } };
     html! { p.note {
         @if request.get("kinds") == Some("all") {
@@ -59,7 +59,7 @@ fn switch(request: &RequestContext) -> Markup {
 }
 
 /// Renders links to the operations of each service. The numbers for whole services are on the Services page.
-async fn services(request: RequestContext) -> Result<Markup, ViewError> {
+async fn services(request: RequestContext) -> Result<Html, ViewError> {
     let names = read::services(&request).await?;
     Ok(html! {
         @if names.is_empty() { (block::empty("No spans in this time range.", "")) }
@@ -75,7 +75,7 @@ async fn services(request: RequestContext) -> Result<Markup, ViewError> {
     })
 }
 
-async fn table(request: RequestContext) -> Result<Markup, ViewError> {
+async fn table(request: RequestContext) -> Result<Html, ViewError> {
     let totals = read::totals(&request).await?;
     if totals.is_empty() {
         return Ok(html! { (switch(&request)) (block::empty("No spans in this time range.", "")) });
@@ -107,7 +107,7 @@ fn traces_of(request: &RequestContext, operation: &str) -> String {
     request.link("/traces", &[("service", service), ("operation", operation), ("sort", "longest")])
 }
 
-async fn course(request: RequestContext, title: &str, value: &str, unit: &str) -> Result<Markup, ViewError> {
+async fn course(request: RequestContext, title: &str, value: &str, unit: &str) -> Result<Html, ViewError> {
     let bucket = request.range.bucket_seconds(BUCKETS);
     let column = if request.get("service").is_some() { "name" } else { "service" };
     let rows = read::trend(&request, column, value, bucket).await?;

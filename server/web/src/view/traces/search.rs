@@ -13,7 +13,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_engine::trace::{Span, Status, Value};
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
@@ -141,7 +141,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
     page
 }
 
-async fn form(request: RequestContext) -> Result<Markup, ViewError> {
+async fn form(request: RequestContext) -> Result<Html, ViewError> {
     let traces = traces(&request)?;
     let services = traces.services().await?;
     let service = request.get("service");
@@ -190,21 +190,21 @@ async fn form(request: RequestContext) -> Result<Markup, ViewError> {
 
 /// Renders the links that save the number of matching spans as an alert, a panel or a report. A search by trace
 /// duration gets none, because a filter on spans cannot express that limit.
-fn save_links(request: &RequestContext) -> Markup {
+fn save_links(request: &RequestContext) -> Html {
     let is_of_spans = wanted(request).is_ok_and(|search| !search.has_trace_duration());
     let keys = Keys::new([("of", "spans"), ("filter", &all_of(searched(request)))]);
     let chart = Description::from_keys(&keys).ok().filter(|_| is_of_spans);
     chart.map(|chart| described::save_links(request, &chart, &chart.keys)).unwrap_or_default()
 }
 
-async fn results(request: RequestContext, matches: Result<Matches, ViewError>) -> Result<Markup, ViewError> {
+async fn results(request: RequestContext, matches: Result<Matches, ViewError>) -> Result<Html, ViewError> {
     match request.get("results") {
         Some("spans") => of_spans(&request, &matches?.search).await,
         _ => of_traces(&request, &matches?).await,
     }
 }
 
-async fn of_traces(request: &RequestContext, matches: &Matches) -> Result<Markup, ViewError> {
+async fn of_traces(request: &RequestContext, matches: &Matches) -> Result<Html, ViewError> {
     let search = &matches.search;
     let ids = matches.page().await?;
     let found = traces(request)?.summaries(&ids, false).await?;
@@ -229,7 +229,7 @@ async fn of_traces(request: &RequestContext, matches: &Matches) -> Result<Markup
     })
 }
 
-fn row(request: &RequestContext, trace: &Summary, longest: u64) -> Markup {
+fn row(request: &RequestContext, trace: &Summary, longest: u64) -> Html {
     let link = request.link(&format!("/traces/{}", trace.id.short()), &[]);
     let rest = trace.services.len().saturating_sub(SERVICES_MAX);
     html! { tr {
@@ -250,7 +250,7 @@ fn row(request: &RequestContext, trace: &Summary, longest: u64) -> Markup {
 }
 
 /// Renders links to the previous and next pages, and to downloads.
-fn pages(request: &RequestContext, search: &Search, shown: usize) -> Markup {
+fn pages(request: &RequestContext, search: &Search, shown: usize) -> Html {
     let before = search.offset.saturating_sub(search.limit);
     html! {
         p.pages {
@@ -265,7 +265,7 @@ fn pages(request: &RequestContext, search: &Search, shown: usize) -> Markup {
 }
 
 /// Renders the attributes in which the search has found a word.
-fn matching_attributes(span: &Span, search: &Search) -> Markup {
+fn matching_attributes(span: &Span, search: &Search) -> Html {
     let Some(filter) = &search.filter else { return html! {} };
     let texts = span.attributes.iter().filter_map(|attribute| match &attribute.value {
         Value::Text(text) => Some((attribute.key.as_str(), text.as_str())),
@@ -274,7 +274,7 @@ fn matching_attributes(span: &Span, search: &Search) -> Markup {
     html! { span.details { @for (_, shown) in reach::matches(filter, texts) { (shown) } } }
 }
 
-async fn of_spans(request: &RequestContext, search: &Search) -> Result<Markup, ViewError> {
+async fn of_spans(request: &RequestContext, search: &Search) -> Result<Html, ViewError> {
     let found = traces(request)?.found_spans(search).await?;
     let spans = found.plain();
     if spans.is_empty() {

@@ -7,7 +7,7 @@ use crate::part::scroll::ScrollTable;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_engine::trace::tree;
 use metlog_reports::number::grouped;
 use metlog_traces::find::Outline;
@@ -28,7 +28,7 @@ struct Group {
     most: u64,
 }
 
-pub(super) async fn show(request: &RequestContext, outline: &Outline) -> Result<Markup, ViewError> {
+pub(super) async fn show(request: &RequestContext, outline: &Outline) -> Result<Html, ViewError> {
     let by = request.get("by").unwrap_or("service");
     let values = match by {
         "service" | "name" | "kind" | "status" => HashMap::new(),

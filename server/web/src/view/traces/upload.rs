@@ -9,8 +9,8 @@ use crate::view::messages::of_trace::Logs;
 use crate::view::page::Page;
 use axum::body::Bytes;
 use axum::http::StatusCode;
-use maud::{Markup, html};
 use metlog_engine::trace::Trace;
+use maud::{Html, html};
 use metlog_reports::number::counted;
 use metlog_traces::find::Outline;
 use metlog_traces::jaeger::read_traces;
@@ -56,7 +56,7 @@ fn read(body: &[u8]) -> Result<Vec<Trace>, ViewError> {
     Ok(Trace::assemble(spans))
 }
 
-fn one(request: &RequestContext, mut trace: Trace) -> Markup {
+fn one(request: &RequestContext, mut trace: Trace) -> Html {
     trace.spans.sort_by_key(|span| span.start);
     let ids = trace.spans.iter().map(|span| span.span_id).collect();
     let total = trace.spans.len() as u64;

@@ -11,7 +11,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain};
 use crate::view::messages::of_trace::{Line, Logs};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_engine::trace::critical_path::{self, Section};
 use metlog_engine::trace::tree::{self, Node};
 use metlog_engine::trace::{Span, SpanId, Status};
@@ -118,7 +118,7 @@ pub(super) async fn show(
     outline: &Outline,
     plot: &Plot,
     logs: &Logs,
-) -> Result<Markup, ViewError> {
+) -> Result<Html, ViewError> {
     let ids: Vec<SpanId> = plot.page().iter().map(|node| outline.ids[plot.nodes[*node].span]).collect();
     let details = outline.details(&traces(request)?, &ids).await?;
     Ok(html! {
@@ -134,7 +134,7 @@ pub(super) async fn show(
 }
 
 /// Renders the page of rows. `details` has the full spans for these rows.
-pub(super) fn rows(request: &RequestContext, outline: &Outline, plot: &Plot, details: &[Span], logs: &Logs) -> Markup {
+pub(super) fn rows(request: &RequestContext, outline: &Outline, plot: &Plot, details: &[Span], logs: &Logs) -> Html {
     // A client and a server can report one call under the same span ID, so the key includes the service and the kind.
     let keyed = details.iter().map(|span| ((span.span_id, span.service.as_str(), span.kind.word()), span));
     let whole: HashMap<_, _> = keyed.collect();
@@ -172,7 +172,7 @@ struct Row<'r> {
     is_open: bool,
 }
 
-fn row(request: &RequestContext, outline: &Outline, plot: &Plot, logs: &Logs, row: Row<'_>) -> Markup {
+fn row(request: &RequestContext, outline: &Outline, plot: &Plot, logs: &Logs, row: Row<'_>) -> Html {
     let Row { node, path, full, lines, is_open } = row;
     let at = &plot.nodes[node];
     let span = &outline.trace.spans[at.span];
@@ -216,7 +216,7 @@ fn row(request: &RequestContext, outline: &Outline, plot: &Plot, logs: &Logs, ro
 
 /// Renders the time labels above the bars. They divide the visible time into quarters, and each is a link that zooms
 /// into the quarter that it starts.
-fn ruler(request: &RequestContext, plot: &Plot) -> Markup {
+fn ruler(request: &RequestContext, plot: &Plot) -> Html {
     let (from, to) = plot.zoom;
     let at = |part: u64| from + (u128::from(to - from) * u128::from(part) / QUARTERS).min(u128::from(u64::MAX)) as u64;
     let into = |part: u64| request.here_with(&[("zoom", &format!("{}-{}", at(part), at(part + 1)))]);
@@ -247,7 +247,7 @@ fn clipped(plot: &Plot, start: u64, end: u64, least: f64) -> Option<(f64, f64)> 
     Some((from, (to.min(WIDTH) - from).max(least)))
 }
 
-fn bar(plot: &Plot, span: &Span, path: &[Section], lines: &[&Line]) -> Markup {
+fn bar(plot: &Plot, span: &Span, path: &[Section], lines: &[&Line]) -> Html {
     html! {
         svg class={ "bar-track " (colour(&span.service)) } viewBox="0 0 1000 16" preserveAspectRatio="none" aria-hidden="true" {
             @if let Some((from, width)) = clipped(plot, span.start, span.end, 2.0) {
@@ -275,7 +275,7 @@ fn folded(request: &RequestContext, plot: &Plot, id: SpanId) -> String {
     request.here_with(&[("closed", &closed.join(",")), ("at", &plot.first.to_string())])
 }
 
-fn pages(request: &RequestContext, plot: &Plot) -> Markup {
+fn pages(request: &RequestContext, plot: &Plot) -> Html {
     let count = plot.rows.len();
     if count <= ROWS {
         return html! {};

@@ -14,8 +14,8 @@ use crate::part::block;
 use crate::partial::SharedQuery;
 use crate::query::ViewError;
 use crate::request::RequestContext;
-use crate::text::visible;
-use maud::{Markup, html};
+use crate::text::{is_blank, visible};
+use maud::{Html, html};
 use metlog_incidents::{Incident, PAGE, Report, left_out};
 use metlog_reports::number::counted;
 use std::sync::Arc;
@@ -31,9 +31,9 @@ async fn report(request: RequestContext) -> Result<Arc<Report>, ViewError> {
 }
 
 /// Renders the section of incidents around `items`, and says what it lacks. `more` is the number of further incidents.
-fn section(request: &RequestContext, report: &Report, items: Markup, more: usize) -> Markup {
+fn section(request: &RequestContext, report: &Report, items: Html, more: usize) -> Html {
     html! {
-        @if !items.0.is_empty() { section #incidents aria-label="Incidents" {
+        @if !is_blank(&items) { section #incidents aria-label="Incidents" {
             (items)
             @if more > 0 { p.note { a href=(request.link(PAGE, &[])) { (counted(more as u64, "more incident")) } } }
             @if let Some(error) = &report.trace_error {
@@ -65,7 +65,7 @@ impl Health {
 
     /// Renders a sentence for each incident, or for those that involve `service`. Renders nothing if the report has
     /// failed, because the card of services shows that error.
-    pub(in crate::view) async fn incidents(self, service: Option<Service>) -> Markup {
+    pub(in crate::view) async fn incidents(self, service: Option<Service>) -> Html {
         let involves = |it: &Incident, service: &Service| {
             let is_there = it.environments.is_empty() || it.environments.keys().any(|name| service.may_be_in(name));
             is_there && it.members.iter().any(|of| of.name == service.name)
@@ -79,7 +79,7 @@ impl Health {
         section(&self.request, &report, items, more.len())
     }
 
-    pub(in crate::view) async fn services(self) -> Result<Markup, ViewError> {
+    pub(in crate::view) async fn services(self) -> Result<Html, ViewError> {
         let report = self.report.get().await?;
         if report.system.services.is_empty() && report.histogram_error.is_none() {
             let advice = "A service appears when it sends a message or a span.";
@@ -94,7 +94,7 @@ impl Health {
     }
 
     /// Renders the card of dependencies, or nothing if there are none.
-    pub(in crate::view) async fn dependencies(self) -> Markup {
+    pub(in crate::view) async fn dependencies(self) -> Html {
         let Ok(report) = self.report.get().await else { return html! {} };
         if !report.system.peers.iter().any(|peer| peer.is_dependency()) {
             return html! {};
@@ -103,7 +103,7 @@ impl Health {
         block::card("dependencies", "Dependencies", "As their callers see them.", table)
     }
 
-    pub(in crate::view) async fn deploys(self) -> Result<Markup, ViewError> {
+    pub(in crate::view) async fn deploys(self) -> Result<Html, ViewError> {
         let request = &self.request;
         Ok(match &self.report.get().await?.deploys {
             Some(deploys) => deploys::card(request, deploys),

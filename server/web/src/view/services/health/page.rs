@@ -9,7 +9,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_incidents::deploys::Deploy;
 use metlog_incidents::{Incident, Loss};
 use metlog_reports::number::with_unit;
@@ -40,7 +40,7 @@ fn alert_link(request: &RequestContext) -> String {
     request.link(NEW_ALERT, &[&report[..], &[("alert.threshold", "0"), ("alert.window", "5m")]].concat())
 }
 
-async fn content(request: RequestContext) -> Result<Markup, ViewError> {
+async fn content(request: RequestContext) -> Result<Html, ViewError> {
     let report = Health::new(&request).report.get().await?;
     let cause = request.get("cause");
     let incidents = Vec::from_iter(report.incidents.iter().filter(|it| cause.is_none_or(|cause| cause == it.cause)));
@@ -58,7 +58,7 @@ async fn content(request: RequestContext) -> Result<Markup, ViewError> {
 }
 
 /// Renders a bar over `time` for each affected service or dependency. The deploy comes first, and the rollback last.
-fn timeline(incident: &Incident, time: std::ops::Range<Micros>) -> Markup {
+fn timeline(incident: &Incident, time: std::ops::Range<Micros>) -> Html {
     let percent =
         |at: Micros| (100.0 * (at - time.start) as f64 / (time.end - time.start).max(1) as f64).clamp(0.0, 100.0);
     let track = |from: Micros, to: Micros, colour: &str| {

@@ -1,14 +1,14 @@
 //! Renders an incident as a sentence, in which each claim links to the rows that support the claim.
 use crate::request::RequestContext;
 use crate::text::visible;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_incidents::{Incident, Link, PAGE, Phrase, Symptom};
 use metlog_model::time::minute_of;
 use metlog_reports::number::{iso, readable};
 use metlog_reports::range::Micros;
 
 /// Renders a time of day as hours and minutes.
-pub(super) fn clock(at: Micros) -> Markup {
+pub(super) fn clock(at: Micros) -> Html {
     let at = minute_of(at);
     let whole = readable(at);
     let of_day = whole.split_once(' ').and_then(|(_, time)| time.get(..5)).unwrap_or(&whole);
@@ -21,7 +21,7 @@ pub(super) fn class(symptom: Symptom) -> &'static str {
 }
 
 /// Renders the badge of a symptom, or "recovered" for `None`.
-pub(super) fn badge(symptom: Option<Symptom>) -> Markup {
+pub(super) fn badge(symptom: Option<Symptom>) -> Html {
     html! { span class={ "badge " (symptom.map_or("good", class)) } { (symptom.map_or("recovered", Symptom::name)) } }
 }
 
@@ -30,7 +30,7 @@ fn url(request: &RequestContext, link: &Link) -> String {
     request.link(link.path, &parameters) + link.fragment
 }
 
-fn phrases(request: &RequestContext, phrases: &[Phrase]) -> Markup {
+fn phrases(request: &RequestContext, phrases: &[Phrase]) -> Html {
     html! { @for phrase in phrases { @match (&phrase.link, phrase.time) {
         (Some(link), _) => a href=(url(request, link)) { (visible(&phrase.text)) },
         (None, Some(at)) => (clock(at)),
@@ -38,7 +38,7 @@ fn phrases(request: &RequestContext, phrases: &[Phrase]) -> Markup {
     } } }
 }
 
-pub(super) fn item(request: &RequestContext, incident: &Incident) -> Markup {
+pub(super) fn item(request: &RequestContext, incident: &Incident) -> Html {
     let symptom = incident.until.is_none().then_some(incident.symptom);
     html! { li class=(symptom.map_or("over", class)) {
         (badge(symptom)) " "

@@ -12,7 +12,7 @@ use crate::part::measure::{Measure, Periods, Unit, pinned};
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::traces::peers;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metlog_incidents::figures::{Figures, Minutes};
 use metlog_incidents::{Episode, Node, Report};
 use metlog_model::time::{MINUTE, minute_of};
@@ -91,7 +91,7 @@ impl<'l> Line<'l> {
         (worst.is_none(), worst, self.recovered().is_none(), Reverse(errors), Reverse(traffic))
     }
 
-    fn state(&self) -> Markup {
+    fn state(&self) -> Html {
         let lasting = self.lasting();
         html! {
             @for episode in &lasting { " " (badge(Some(episode.symptom))) }
@@ -129,7 +129,7 @@ impl<'l> Line<'l> {
 
     /// Renders the cells for the error rate, p95 and the rate. `links` has the URLs of the failed, the slowest and all
     /// requests. A number whose links are `None` is shown as unknown.
-    fn cells(&self, links: [Option<Periods<String>>; 3]) -> Markup {
+    fn cells(&self, links: [Option<Periods<String>>; 3]) -> Html {
         let (usual, seconds) = self.usual(&self.minutes);
         let points = self.points();
         let values: [(Unit, Value); 3] = [
@@ -152,7 +152,7 @@ impl<'l> Line<'l> {
         } }
     }
 
-    fn of_service(&self, name: &str) -> Markup {
+    fn of_service(&self, name: &str) -> Html {
         let Some(sent) = self.report.system.services.get(name) else { return html! {} };
         let service = Service { periods: self.periods.clone(), ..Service::new(self.request, name) };
         let links = |are_failed, sort: &str| match &sent.charts {
@@ -174,7 +174,7 @@ impl<'l> Line<'l> {
         } }
     }
 
-    fn of_peer(&self, at: usize) -> Markup {
+    fn of_peer(&self, at: usize) -> Html {
         let peer = &self.report.system.peers[at];
         let links = |more| Some([peers::link(peer, self.request, &self.periods[0], more), String::new()]);
         html! { tr {
@@ -190,7 +190,7 @@ impl<'l> Line<'l> {
 
 /// Renders the table of services or of dependencies. `headings` are for the first column, the rate and the last column.
 /// `rest` is the path of the page that has the omitted rows.
-fn table(request: &RequestContext, report: &Report, are_services: bool, headings: [&str; 3], rest: &str) -> Markup {
+fn table(request: &RequestContext, report: &Report, are_services: bool, headings: [&str; 3], rest: &str) -> Html {
     let nodes = report.episodes.iter().filter(|(node, _)| matches!(node, Node::Service(_)) == are_services);
     let mut lines = Vec::from_iter(nodes.map(|(node, episodes)| Line::new(request, report, node, episodes)));
     lines.sort_by_cached_key(Line::rank);
@@ -209,10 +209,10 @@ fn table(request: &RequestContext, report: &Report, are_services: bool, headings
     }
 }
 
-pub(super) fn services(request: &RequestContext, report: &Report) -> Markup {
+pub(super) fn services(request: &RequestContext, report: &Report) -> Html {
     table(request, report, true, ["service", "request rate", "error messages"], super::super::PATH)
 }
 
-pub(super) fn dependencies(request: &RequestContext, report: &Report) -> Markup {
+pub(super) fn dependencies(request: &RequestContext, report: &Report) -> Html {
     table(request, report, false, ["dependency", "call rate", "called by"], "/traces/map")
 }

@@ -8,8 +8,9 @@ use super::totals::Totals;
 use crate::part::block;
 use crate::part::measure::Measure;
 use crate::request::RequestContext;
+use crate::text::is_blank;
 use crate::view::page::Page;
-use maud::{Markup, html};
+use maud::{Html, html};
 use read::Courses;
 use std::collections::BTreeMap;
 
@@ -43,7 +44,7 @@ fn present(summary: &Summary) -> impl Iterator<Item = Totals> {
     summary.requests.iter().map(|requests| requests.totals).chain(summary.messages).map(|totals| totals[0])
 }
 
-fn row(service: &Service, summary: &Summary, courses: &Courses) -> Markup {
+fn row(service: &Service, summary: &Summary, courses: &Courses) -> Html {
     let [requests, rate, error_rate, p95, _, messages, errors] = summary.measures(service);
     let cell = |measure: Option<Measure>| measure.map_or_else(table::unknown, |measure| measure.cell());
     let is_traced = summary.requests.as_ref().is_some_and(|requests| requests.source == Source::Spans);
@@ -59,7 +60,7 @@ fn row(service: &Service, summary: &Summary, courses: &Courses) -> Markup {
     } }
 }
 
-fn tables(request: &RequestContext, services: BTreeMap<String, Summary>, courses: &Courses) -> Markup {
+fn tables(request: &RequestContext, services: BTreeMap<String, Summary>, courses: &Courses) -> Html {
     let wanted = request.get("find").unwrap_or_default().to_lowercase();
     let mut services: Vec<_> = services.into_iter().filter(|(name, _)| name.to_lowercase().contains(&wanted)).collect();
     if services.is_empty() {
@@ -79,7 +80,7 @@ fn tables(request: &RequestContext, services: BTreeMap<String, Summary>, courses
     let rows = |are_prefixes: bool| {
         let listed = services.iter().filter(|(_, summary)| summary.is_prefix == are_prefixes);
         let rows = html! { @for (name, summary) in listed { (row(&Service::new(request, name), summary, courses)) } };
-        Some(rows).filter(|rows| !rows.0.is_empty())
+        Some(rows).filter(|rows| !is_blank(rows))
     };
     html! {
         @if let Some(rows) = rows(false) { (table::show("Services", ["service", "request rate"], &HEADINGS, rows)) }
