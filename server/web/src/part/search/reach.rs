@@ -89,7 +89,7 @@ mod tests {
         let found = matches(&filter, [("pod", "bot"), ("other", "x"), ("agent", &long)].into_iter());
         let [("agent", shown)] = found.as_slice() else { panic!("{found:?}") };
         assert_eq!(
-            shown.into_string(),
+            shown.clone().into_string(),
             format!("<span class=\"pair\">agent=<b>…{}&lt;<mark>Bot</mark>&gt;…</b></span> ", "ä".repeat(23))
         );
     }

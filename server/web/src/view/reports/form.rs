@@ -525,7 +525,7 @@ mod tests {
         let body =
             "title=T&sql=select+:a,+:b,+:from&parameters.b.type=boolean&parameters.b.default=true&alert.threshold=1";
         let expected = [("b", parameter::Value::Boolean(true)), ("a", parameter::Value::Text(String::new()))];
-        let rule = read(&Fields::posted(body)).unwrap().1.unwrap().rule;
+        let rule = read(&Fields::posted(body)).unwrap().1.unwrap();
         assert_eq!(rule.parameters, expected.map(|(name, value)| (name.to_owned(), value)));
     }
 

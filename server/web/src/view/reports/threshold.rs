@@ -45,7 +45,7 @@ pub(super) async fn suggested(request: &RequestContext, mut fields: Fields) -> O
     let Suggestion { factor, min, max } = serde_json::from_str(request.get(SUGGEST)?).ok()?;
     // Set a dummy threshold, because only a report with a threshold has a rule.
     fields.set("alert.threshold", "0");
-    let rule = form::read(&fields).ok()?.1?.rule;
+    let rule = form::read(&fields).ok()?.1?;
     let times = Vec::from_iter((0..EVALUATIONS).map(|back| request.now - back * HOUR / EVALUATIONS));
     let evaluations = stream::iter(times).map(|at| alert::rows(request, &rule, at));
     let found: Vec<_> = evaluations.buffered(CONCURRENT_EVALUATIONS).collect().await;
