@@ -1,8 +1,8 @@
 //! The part of `metlog check` that checks the alert rules in the folder `web.reports`.
 use crate::config::Config;
 use crate::failure::Failure;
-use metlog_read::escape;
 use metlog_alerts::{CANNOT_RECORD, DEFAULT_RECEIVER, RuleError, read_folder};
+use metlog_read::escape;
 use metlog_reports::report::{files_in, is_from_rule_file, is_other_yaml, is_rule_file};
 use std::path::Path;
 

@@ -5,8 +5,8 @@
 use super::colour;
 use super::waterfall::{Plot, ROWS, number};
 use crate::request::RequestContext;
-use metlog_traces::find::Outline;
 use maud::{Html, html};
+use metlog_traces::find::Outline;
 
 /// The most lines that are drawn. In a longer trace, evenly spaced rows are picked.
 const LINES_MAX: usize = 240;
