@@ -1,7 +1,7 @@
 //! Formats the tables of listeners and servers that `metlog status --fleet` prints.
 use super::losses;
 use super::plural::grouped;
-use metlog_model::fleet::{FleetStatus, ServersStatus, COUNTS};
+use metlog_model::fleet::{COUNTS, FleetStatus, ServersStatus};
 use metlog_model::losses::recent_in_fleet;
 use metlog_model::status::Ledger;
 use metlog_model::time::SECOND;
@@ -17,8 +17,7 @@ const SERVER_TEXT_COLUMNS: usize = 4;
 
 /// Formats the table of listeners, with a row of totals, followed by warnings and recent losses. `now` is in microseconds.
 pub fn describe(status: &FleetStatus, now: i64) -> String {
-    let mut lines =
-        vec![HEADS.into_iter().chain(COUNTS.map(|(name, _)| name)).map(str::to_owned).collect::<Vec<_>>()];
+    let mut lines = vec![HEADS.into_iter().chain(COUNTS.map(|(name, _)| name)).map(str::to_owned).collect::<Vec<_>>()];
     for row in &status.listeners {
         let ago = format!("{} s ago", grouped((now.saturating_sub(row.last_contact) / SECOND).max(0).unsigned_abs()));
         let state = row.state.name().to_owned();
