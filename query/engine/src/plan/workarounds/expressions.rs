@@ -220,12 +220,6 @@ pub(crate) fn condition(condition: Expr, schema: &DFSchema) -> Result<Expr> {
         {
             Ok(Transformed::yes(try_cast(*cast.expr, cast.field.data_type().clone())))
         }
-        // `pid / 3 = 1` would likewise make `pid` seem constant (datafusion#25234).
-        Expr::BinaryExpr(BinaryExpr { op: Operator::Divide, .. })
-            if expr.get_type(schema).is_ok_and(|it| it.is_integer()) =>
-        {
-            Seal::Operation.apply(expr, schema, &ExecutionProps::new()).map(Transformed::yes)
-        }
         other => Ok(Transformed::no(other)),
     });
     Ok(corrected?.data)

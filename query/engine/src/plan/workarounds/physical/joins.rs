@@ -103,19 +103,15 @@ impl PhysicalOptimizerRule for HeldSides {
     }
 }
 
-/// Corrects two faults in the filter of a sort-merge join. The join passes the nulls of unmatched rows to the filter
-/// (datafusion#26027), so the filter's columns are made nullable. And the join ignores a filter without columns
-/// (datafusion#26010), so such a filter is given one.
+/// Gives a column to the filter of a sort-merge join, which ignores a filter without columns (datafusion#26010).
 pub(super) fn with_sound_filter(join: &SortMergeJoinExec) -> Result<Plan> {
-    let Some(filter) = &join.filter else { return Ok(Arc::new(join.clone())) };
-    let mut columns = filter.column_indices().to_vec();
-    let mut fields = filter.schema().fields().to_vec();
-    if let Some(first) = join.left.schema().fields().first().filter(|_| columns.is_empty()) {
-        columns.push(ColumnIndex { index: 0, side: JoinSide::Left });
-        fields.push(Arc::clone(first));
-    }
-    let nullable: Vec<Field> = fields.iter().map(|field| Field::clone(field).with_nullable(true)).collect();
     let mut corrected = join.clone();
-    corrected.filter = Some(JoinFilter::new(Arc::clone(filter.expression()), columns, Arc::new(Schema::new(nullable))));
+    if let Some(filter) = join.filter.as_ref().filter(|filter| filter.column_indices().is_empty())
+        && let Some(first) = join.left.schema().fields().first()
+    {
+        let columns = vec![ColumnIndex { index: 0, side: JoinSide::Left }];
+        let schema = Schema::new(vec![Field::clone(first).with_nullable(true)]);
+        corrected.filter = Some(JoinFilter::new(Arc::clone(filter.expression()), columns, Arc::new(schema)));
+    }
     Ok(Arc::new(corrected))
 }
