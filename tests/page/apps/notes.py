@@ -37,19 +37,20 @@ def with_metlog():
 
 
 def with_opentelemetry():
-    from opentelemetry.exporter.otlp.proto.http import _log_exporter, metric_exporter, trace_exporter
+    from opentelemetry.exporter.otlp.proto.http import log_exporter, metric_exporter, trace_exporter
     from opentelemetry.instrumentation.flask import FlaskInstrumentor
-    from opentelemetry.sdk import _logs, metrics, trace
-    from opentelemetry.sdk._logs.export import BatchLogRecordProcessor
+    from opentelemetry.instrumentation.logging.handler import LoggingHandler
+    from opentelemetry.sdk import logs, metrics, trace
+    from opentelemetry.sdk.logs.export import BatchLogRecordProcessor
     from opentelemetry.sdk.metrics.export import PeriodicExportingMetricReader
     from opentelemetry.sdk.trace.export import BatchSpanProcessor
 
-    tracers, loggers = trace.TracerProvider(), _logs.LoggerProvider()
+    tracers, loggers = trace.TracerProvider(), logs.LoggerProvider()
     tracers.add_span_processor(BatchSpanProcessor(trace_exporter.OTLPSpanExporter()))
-    loggers.add_log_record_processor(BatchLogRecordProcessor(_log_exporter.OTLPLogExporter()))
+    loggers.add_log_record_processor(BatchLogRecordProcessor(log_exporter.OTLPLogExporter()))
     meters = metrics.MeterProvider([PeriodicExportingMetricReader(metric_exporter.OTLPMetricExporter())])
     FlaskInstrumentor().instrument_app(app, tracer_provider=tracers, meter_provider=meters)
-    logging.getLogger().addHandler(_logs.LoggingHandler(logger_provider=loggers))
+    logging.getLogger().addHandler(LoggingHandler(logger_provider=loggers))
 
 
 port, way, *files = sys.argv[1:]
