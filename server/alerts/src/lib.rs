@@ -7,7 +7,7 @@
 //!
 //! - `rule` reads a report's `[alert]` table, chooses the time range to read, and finds the breaches in the rows.
 //!   `rules` has those of the reports folder, and `saved` adds those that users saved.
-//! - `template` fills in the labels and annotations of each alert.
+//! - `rule::template` fills in the labels and annotations of each alert.
 //! - `state` decides which alerts are pending, firing or resolved, and `route` names their receivers.
 //! - `payload` formats alerts for each kind of `receiver`, and `pacing` spaces the requests to it.
 //!
@@ -37,7 +37,6 @@ mod rules;
 mod runner;
 mod saved;
 mod state;
-mod template;
 #[cfg(test)]
 mod tests;
 mod urgency;

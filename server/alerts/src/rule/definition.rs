@@ -1,9 +1,9 @@
 //! Makes an alert rule from a report, which is a TOML file with a query or chart, and from the file's `[alert]` table.
 use crate::rule::details::{DESCRIPTION, Details, PREFIXED, RUNBOOK};
 use crate::rule::instances::{Labels, label_name};
+use crate::rule::template::Template;
 use crate::rule::units::Units;
 use crate::rule::{BUCKET, Comparison, DEFAULT_SEVERITY, Rule, RuleError};
-use crate::template::Template;
 use metlog_document::value::{ValueError, any_text, boolean, list, scalar};
 use metlog_document::{Document, Section};
 use metlog_model::duration::millis;

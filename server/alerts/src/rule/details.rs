@@ -10,8 +10,8 @@
 //! | `{{ $value }}` | all digits | rounded |
 //! | an invalid template in a label | makes the rule invalid | stays as written, and the rule has a note |
 use crate::rule::instances::{Labels, label_name};
+use crate::rule::template::{Error, OUTPUT_BYTES_MAX, Server, Style, Template};
 use crate::rule::units::Units;
-use crate::template::{Error, OUTPUT_BYTES_MAX, Server, Style, Template};
 use metlog_reports::range::Micros;
 use regex::{Captures, Regex};
 use std::collections::BTreeMap;

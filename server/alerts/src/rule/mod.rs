@@ -2,6 +2,7 @@
 mod definition;
 pub(crate) mod details;
 pub(crate) mod instances;
+pub(crate) mod template;
 pub(crate) mod units;
 pub(crate) mod window;
 

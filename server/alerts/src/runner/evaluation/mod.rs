@@ -11,12 +11,12 @@ mod senders;
 
 use crate::receiver::DEFAULT_RECEIVER;
 use crate::route::Route;
+use crate::rule::template::Server;
 use crate::rule::{Rule, RuleError};
 use crate::rules::Rules;
 use crate::runner::Alerts;
 use crate::runner::schedule::Schedule;
 use crate::state::{Finding, OUTAGE, PresentScope, RuleState, Scope, State};
-use crate::template::Server;
 use examine::{Examination, Occasion, Outcome};
 use futures::future::join_all;
 use metlog_engine::{Error, Permissions};
