@@ -201,7 +201,10 @@ fn apply_fates(code: u8, datagram: &[u8], spans: &Spans, fates: Vec<Fate>) -> Re
 
 /// The indices of the spans that a rule selects.
 fn selected(rule: &Rule, batch: &RecordBatch) -> Vec<usize> {
-    rule.filter.select(batch).map(|selected| selected.values().set_indices().collect()).unwrap_or_default()
+    rule.filter
+        .select(batch, metlog_filter::service::rules())
+        .map(|selected| selected.values().set_indices().collect())
+        .unwrap_or_default()
 }
 
 /// Applies a rule's actions to a span. `service_privacy` holds the privacy rules for the service that the rule sets.

@@ -163,7 +163,7 @@ fn scalar(literal: &Literal) -> Scalar<ArrayRef> {
         Literal::Number(number) => Arc::new(Float64Array::from(vec![*number])),
         Literal::Long(number) => Arc::new(Float64Array::from(vec![*number as f64])),
         Literal::Time(time) => Arc::new(TimestampMicrosecondArray::from(vec![*time]).with_data_type(timestamp_type())),
-        Literal::Truth(truth) => Arc::new(BooleanArray::from(vec![*truth])),
+        Literal::Boolean(boolean) => Arc::new(BooleanArray::from(vec![*boolean])),
     };
     Scalar::new(array)
 }

@@ -2,6 +2,7 @@
 use super::anywhere::Anywhere;
 use super::column::Column;
 use super::extraction::Extraction;
+use super::operator::Operator;
 use regex::Regex;
 use std::cmp::Ordering;
 
@@ -68,12 +69,12 @@ pub(super) enum Order {
 }
 
 impl Order {
-    pub(super) fn sign(self) -> &'static str {
+    pub(super) fn operator(self) -> Operator {
         match self {
-            Order::Less => "<",
-            Order::AtMost => "<=",
-            Order::Greater => ">",
-            Order::AtLeast => ">=",
+            Order::Less => Operator::Less,
+            Order::AtMost => Operator::AtMost,
+            Order::Greater => Operator::Greater,
+            Order::AtLeast => Operator::AtLeast,
         }
     }
 
@@ -110,5 +111,5 @@ pub(super) enum Literal {
     Long(i128),
     /// Microseconds since 1970.
     Time(i64),
-    Truth(bool),
+    Boolean(bool),
 }

@@ -15,7 +15,7 @@ pub fn all(filter: &Filter) -> Vec<Extraction> {
         }
     }
     let mut found = Vec::new();
-    filter.wanted.iter().for_each(|wanted| collect(wanted, &mut found));
+    filter.predicate.iter().for_each(|wanted| collect(wanted, &mut found));
     found
 }
 
@@ -26,7 +26,7 @@ pub fn of_key(filter: &Filter, key: &str) -> Vec<Extraction> {
 
 /// Returns the filter, whose comparisons now also see the `extractions`.
 pub fn applied(mut filter: Filter, extractions: &[Extraction]) -> Filter {
-    let mut pending = Vec::from_iter(&mut filter.wanted);
+    let mut pending = Vec::from_iter(&mut filter.predicate);
     while let Some(expression) = pending.pop() {
         match expression {
             Expression::And(parts) | Expression::Or(parts) => pending.extend(parts),
@@ -46,7 +46,7 @@ pub fn left_out(filter: &Filter) -> Filter {
     if all(filter).is_empty() {
         return filter.clone();
     }
-    let conditions = filter.parts().into_iter().filter(|part| !matches!(part.wanted, Some(Expression::Extract(_))));
+    let conditions = filter.parts().into_iter().filter(|part| !matches!(part.predicate, Some(Expression::Extract(_))));
     as_typed::remembered(conditions.fold(Filter::all(filter.table), Filter::and), filter.typed.as_deref())
 }
 

@@ -10,7 +10,7 @@ pub use crate::field_values::{FUNCTION, is_label, matching};
 /// Returns the first byte range of a field's value that one of the filter's words or IDs matches, unless excluded.
 pub fn place(filter: &Filter, key: &str, value: &str) -> Option<Range<usize>> {
     let mut found = Vec::new();
-    let mut pending = Vec::from_iter(&filter.wanted);
+    let mut pending = Vec::from_iter(&filter.predicate);
     while let Some(expression) = pending.pop() {
         match expression {
             Expression::And(parts) | Expression::Or(parts) => pending.extend(parts),
@@ -48,7 +48,7 @@ pub fn without_words(filter: &Filter) -> Filter {
 
 /// Applies `replace` to each term that searches several columns. Returns `None` if nothing was replaced.
 fn replaced(filter: &Filter, replace: &dyn Fn(&Anywhere) -> Option<Anywhere>) -> Option<Filter> {
-    let mut wanted = filter.wanted.clone()?;
+    let mut wanted = filter.predicate.clone()?;
     let mut is_changed = false;
     let mut pending = vec![&mut wanted];
     while let Some(expression) = pending.pop() {

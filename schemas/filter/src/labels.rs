@@ -7,6 +7,7 @@
 //! ```text
 //! tags.mode!=idle service=shop    mode!=idle and (service=shop or (service="" and service_name=shop) or job=shop)
 //! ```
+use crate::Operator;
 use crate::expression::{Expression, Literal, Test};
 use crate::{Filter, places};
 use metlog_model::table::Table;
@@ -34,7 +35,7 @@ pub struct Matcher {
     /// The label's name.
     pub label: String,
     /// `=`, `!=`, `~` or `!~`.
-    pub operator: &'static str,
+    pub operator: Operator,
     /// The whole value, or a regular expression for any part of the value.
     pub value: String,
 }
@@ -43,11 +44,11 @@ impl Matcher {
     /// Returns a regular expression for the accepted values, or `None` if the matcher is negated.
     fn pattern(&self) -> Option<String> {
         match self.operator {
-            "=" => Some(format!("^{}$", regex::escape(&self.value))),
+            Operator::Equal => Some(format!("^{}$", regex::escape(&self.value))),
             // `merged` joins patterns with `|`. The parentheses keep a flag such as `(?i)` from affecting the next
             // pattern.
-            "~" if self.value.contains("(?") => Some(format!("({})", self.value)),
-            "~" => Some(self.value.clone()),
+            Operator::Matches if self.value.contains("(?") => Some(format!("({})", self.value)),
+            Operator::Matches => Some(self.value.clone()),
             _ => None,
         }
     }
@@ -76,26 +77,18 @@ pub fn is_of_names(filter: &Filter) -> bool {
             Expression::Anywhere(search) => search.pattern("name").is_some(),
         }
     }
-    filter.wanted.as_ref().is_some_and(tests_names)
+    filter.predicate.as_ref().is_some_and(tests_names)
 }
 
 impl Condition {
     /// Translates a filter. Returns `None` if the filter tests anything but the text of a tag, the host or the service.
     pub fn from_filter(filter: &Filter) -> Option<Condition> {
-        filter.wanted.as_ref().map_or(Some(Condition::All(Vec::new())), stated)
+        filter.predicate.as_ref().map_or(Some(Condition::All(Vec::new())), stated)
     }
 
     fn negated(self) -> Condition {
         match self {
-            Condition::Is(matcher) => {
-                let operator = match matcher.operator {
-                    "=" => "!=",
-                    "!=" => "=",
-                    "~" => "!~",
-                    _ => "~",
-                };
-                Condition::Is(Matcher { operator, ..matcher })
-            }
+            Condition::Is(matcher) => Condition::Is(Matcher { operator: matcher.operator.negated(), ..matcher }),
             Condition::All(parts) => Condition::Any(parts.into_iter().map(Condition::negated).collect()),
             Condition::Any(parts) => Condition::All(parts.into_iter().map(Condition::negated).collect()),
         }
@@ -122,12 +115,12 @@ fn stated(expression: &Expression) -> Option<Condition> {
                 // its punctuation, which is how a listener's name is written in `scraped_by`.
                 Test::Equal(Literal::Text(host)) if column.name == "hostname" => {
                     let listener = host.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
-                    ("~", format!("^({}|{listener})(:[0-9]+)?$", regex::escape(host)))
+                    (Operator::Matches, format!("^({}|{listener})(:[0-9]+)?$", regex::escape(host)))
                 }
-                Test::Equal(Literal::Text(value)) => ("=", value.clone()),
+                Test::Equal(Literal::Text(value)) => (Operator::Equal, value.clone()),
                 // An empty pattern, as in `tags.mode~""`, asks for the series that have the label.
-                Test::Matches(pattern) if pattern.as_str().is_empty() => ("!=", String::new()),
-                Test::Matches(pattern) => ("~", pattern.to_string()),
+                Test::Matches(pattern) if pattern.as_str().is_empty() => (Operator::NotEqual, String::new()),
+                Test::Matches(pattern) => (Operator::Matches, pattern.to_string()),
                 _ => return None,
             };
             let is = |label: &str, operator, value: &str| {
@@ -137,7 +130,7 @@ fn stated(expression: &Expression) -> Option<Condition> {
                 // `service_name` counts only for a series without a `service` label, as when a chart is grouped by
                 // service. `job` always counts, because saved filters rely on that.
                 ("service", "service_name") => {
-                    Condition::All(vec![is("service", "=", ""), is(label, operator, &value)])
+                    Condition::All(vec![is("service", Operator::Equal, ""), is(label, operator, &value)])
                 }
                 _ => is(label, operator, &value),
             }))
@@ -152,7 +145,7 @@ fn merged(old: &Condition, new: &Condition) -> Option<Condition> {
     match (old, new) {
         (Condition::Is(old), Condition::Is(new)) if old.label == new.label => {
             let value = format!("{}|{}", old.pattern()?, new.pattern()?);
-            Some(Condition::Is(Matcher { label: old.label.clone(), operator: "~", value }))
+            Some(Condition::Is(Matcher { label: old.label.clone(), operator: Operator::Matches, value }))
         }
         (Condition::All(old), Condition::All(new)) => {
             let (old_last, shared) = old.split_last()?;

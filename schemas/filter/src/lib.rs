@@ -42,6 +42,7 @@ pub mod label_columns;
 pub mod labels;
 mod long_integer;
 pub mod nearest;
+mod operator;
 mod parse;
 pub mod places;
 mod rotation;
@@ -57,7 +58,8 @@ mod words;
 pub use anywhere::has_case;
 pub use error::FilterError;
 pub use metlog_search::pattern;
-pub use text::{quoted, term};
+pub use operator::Operator;
+pub use text::{Comparison, quoted, term};
 
 use arrow::array::{BooleanArray, RecordBatch};
 use arrow::compute::filter_record_batch;
@@ -94,14 +96,14 @@ fn constant(pattern: &str) -> Regex {
 pub struct Filter {
     table: Table,
     /// `None` matches all rows.
-    wanted: Option<Expression>,
+    predicate: Option<Expression>,
     /// How a person typed the filter, if that is [known](as_typed::remembered).
     typed: Option<String>,
 }
 
 impl Filter {
-    fn new(table: Table, wanted: Option<Expression>) -> Filter {
-        Filter { table, wanted, typed: None }
+    fn new(table: Table, predicate: Option<Expression>) -> Filter {
+        Filter { table, predicate, typed: None }
     }
 
     /// Returns the filter that matches every row of the table.
@@ -124,7 +126,7 @@ impl Filter {
     /// # Errors
     /// If the table has no such column, or the value does not have the column's type.
     pub fn equal(table: Table, column: &str, value: &str) -> Result<Filter, FilterError> {
-        Filter::parse(table, &term(column, "=", value))
+        Filter::parse(table, &term(column, Operator::Equal, value))
     }
 
     /// Returns a filter for the rows whose payload contains this text, taken literally. In a table without payloads,
@@ -139,7 +141,7 @@ impl Filter {
     /// Returns a filter for the rows that match both filters, which must be for the same table.
     #[must_use]
     pub fn and(self, other: Filter) -> Filter {
-        let both = match (self.wanted, other.wanted) {
+        let both = match (self.predicate, other.predicate) {
             (Some(Expression::And(mut parts)), Some(more)) => {
                 parts.push(more);
                 Some(Expression::And(parts))
@@ -152,20 +154,25 @@ impl Filter {
 
     /// Splits the filter at its top-level `and`s. The web UI shows the parts as removable items.
     pub fn parts(&self) -> Vec<Filter> {
-        let part = |wanted: &Expression| Filter::new(self.table, Some(wanted.clone()));
-        match &self.wanted {
+        let part = |predicate: &Expression| Filter::new(self.table, Some(predicate.clone()));
+        match &self.predicate {
             None => Vec::new(),
             Some(Expression::And(parts)) => parts.iter().map(part).collect(),
             Some(one) => vec![part(one)],
         }
     }
 
+    /// Returns the filter's column, operator and value, if it is a single comparison.
+    pub fn as_comparison(&self) -> Option<Comparison> {
+        text::comparison(self.predicate.as_ref()?)
+    }
+
     /// Returns the byte ranges in a column's text that the filter's searches match, for highlighting. The ranges are
     /// sorted, and a range that overlaps an earlier one is left out.
     pub fn found_in(&self, column: &str, text: &str) -> Vec<Range<usize>> {
         let mut found = Vec::new();
-        if let Some(wanted) = &self.wanted {
-            wanted.searches(column, &mut |test| evaluate::places(test, text, &mut found));
+        if let Some(predicate) = &self.predicate {
+            predicate.searches(column, &mut |test| evaluate::places(test, text, &mut found));
         }
         found.sort_unstable_by_key(|place: &Range<usize>| (place.start, place.end));
         let mut end = 0;
@@ -184,28 +191,23 @@ impl Filter {
 
     /// Returns whether the filter is empty, and so matches all rows.
     pub fn is_all(&self) -> bool {
-        self.wanted.is_none()
+        self.predicate.is_none()
     }
 
     /// Returns the condition for an SQL `where`, which is `true` for an empty filter. Put the condition in parentheses
     /// before combining it with `not`, `and` or `or`.
     pub fn to_sql(&self) -> String {
-        self.wanted.as_ref().map_or_else(|| "true".to_owned(), |wanted| sql::stated(wanted, true))
+        self.predicate.as_ref().map_or_else(|| "true".to_owned(), |predicate| sql::stated(predicate, true))
     }
 
-    /// Returns whether each row matches.
+    /// Returns whether each row matches. `services` says how a row's service is found.
     ///
     /// # Errors
     /// If the rows are from another table.
-    pub fn select(&self, batch: &RecordBatch) -> Result<BooleanArray, ArrowError> {
-        self.select_with(batch, service::rules())
-    }
-
-    /// Like [`Filter::select`], but with other rules for services than this process's.
-    pub fn select_with(&self, batch: &RecordBatch, services: &service::Rules) -> Result<BooleanArray, ArrowError> {
-        match &self.wanted {
+    pub fn select(&self, batch: &RecordBatch, services: &service::Rules) -> Result<BooleanArray, ArrowError> {
+        match &self.predicate {
             None => Ok(vec![true; batch.num_rows()].into()),
-            Some(wanted) => evaluate::select(wanted, batch, services),
+            Some(predicate) => evaluate::select(predicate, batch, services),
         }
     }
 
@@ -214,9 +216,9 @@ impl Filter {
     /// # Errors
     /// If the rows are from another table.
     pub fn apply(&self, batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
-        match self.wanted {
+        match self.predicate {
             None => Ok(batch.clone()),
-            Some(_) => filter_record_batch(batch, &self.select(batch)?),
+            Some(_) => filter_record_batch(batch, &self.select(batch, service::rules())?),
         }
     }
 }
@@ -225,9 +227,9 @@ impl Filter {
 /// filter.
 impl fmt::Display for Filter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.wanted {
+        match &self.predicate {
             None => Ok(()),
-            Some(wanted) => f.write_str(&text::written(wanted)),
+            Some(predicate) => f.write_str(&text::written(predicate)),
         }
     }
 }

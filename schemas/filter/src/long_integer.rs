@@ -46,7 +46,7 @@ pub(super) fn condition(value: &str, order: Order, bound: i128) -> String {
     let double = format!("try_cast({value} as double)");
     let rounded = format!("{:?}", bound as f64);
     let decimal = format!("decimal({PRECISION}, {SCALE})");
-    let exact = format!("try_cast({value} as {decimal}) {} cast('{bound}' as {decimal})", order.sign());
+    let exact = format!("try_cast({value} as {decimal}) {} cast('{bound}' as {decimal})", order.operator());
     let beyond = if order.allows(Ordering::Greater) { ">" } else { "<" };
     let if_no_decimal = order.allows(Ordering::Equal);
     format!("({double} {beyond}= {rounded} and ({double} {beyond} {rounded} or coalesce({exact}, {if_no_decimal})))")

@@ -12,13 +12,11 @@ use super::long_integer;
 use super::rotation;
 use super::words::{Letter, Piece, Word, cut};
 use super::{DEPTH_MAX, FILTER_BYTES_MAX, PATTERN_BYTES_MAX, PATTERN_MEMORY_BYTES_MAX, TERMS_MAX};
+use crate::Operator;
 use chrono::{DateTime, NaiveDate, NaiveDateTime};
 use metlog_model::table::Table;
 use metlog_model::wire::Severity;
 use regex::{Regex, RegexBuilder};
-
-/// The comparison operators. A longer operator comes before its prefix, so that `<=` is not read as `<`.
-pub(super) const OPERATORS: [&str; 8] = ["!=", "!~", "<=", ">=", "=", "~", "<", ">"];
 
 /// Parses a filter. Returns `None` for an empty filter, which matches all rows.
 pub(super) fn parse(table: Table, text: &str) -> Result<Option<Expression>, FilterError> {
@@ -147,7 +145,7 @@ impl<'p> Parser<'p> {
             if !word.is_quoted && NAMES.contains(&left.as_str()) {
                 return term.anywhere(self.table, &left, operator, &right);
             }
-            if !word.is_quoted && left == EXTRACT && operator == "=" && self.table == Table::Messages {
+            if !word.is_quoted && left == EXTRACT && operator == Operator::Equal && self.table == Table::Messages {
                 let extraction = Extraction::from_template(&right).map_err(|why| term.wrong(why))?;
                 if column::find(self.table, &extraction.name).is_some() {
                     let message = format!("`{}` is a column: choose another name", extraction.name);
@@ -171,7 +169,7 @@ impl<'p> Parser<'p> {
     }
 
     /// Parses a comparison with spaces around the operator, such as `severity <= 4`.
-    fn apart(&mut self, word: &Word) -> Option<(Column, &'static str, String)> {
+    fn apart(&mut self, word: &Word) -> Option<(Column, Operator, String)> {
         if word.is_quoted {
             return None;
         }
@@ -180,7 +178,7 @@ impl<'p> Parser<'p> {
         else {
             return None;
         };
-        let operator = OPERATORS.into_iter().find(|operator| sign.is(operator))?;
+        let operator = Operator::ALL.into_iter().find(|operator| sign.is(operator.sign()))?;
         // Computed columns such as `service` are not accepted here. Saved filters rely on `service = a` being a search
         // for three words.
         let column = resolved(self.table, &word.text()).filter(|column| !column.is_derived)?;
@@ -209,13 +207,13 @@ fn nothing_to_match(found: Option<&Piece>) -> String {
 ///
 /// A whole term can be put in quotes, so `"type=a b"` is split at the `=`. In a word that does not begin with a quote,
 /// quotes protect an operator, so `a"="b` is not split.
-pub(super) fn compared(word: &Word) -> Option<(String, &'static str, String)> {
+pub(super) fn compared(word: &Word) -> Option<(String, Operator, String)> {
     let text = |letters: &[Letter]| letters.iter().map(|letter| letter.c).collect::<String>();
     let is_sign = |letter: &Letter| (word.is_quoted || !letter.is_quoted) && "=~!<>".contains(letter.c);
     let at = word.letters.iter().position(is_sign)?;
     let rest = text(&word.letters[at..]);
-    let operator = OPERATORS.into_iter().find(|operator| rest.starts_with(operator))?;
-    Some((text(&word.letters[..at]), operator, rest[operator.len()..].to_owned()))
+    let operator = Operator::ALL.into_iter().find(|operator| rest.starts_with(operator.sign()))?;
+    Some((text(&word.letters[..at]), operator, rest[operator.sign().len()..].to_owned()))
 }
 
 /// Resolves the name before an operator to a column. Returns `None` if the whole word is text to search for.
@@ -282,51 +280,48 @@ impl Term<'_> {
         &self,
         table: Table,
         mut column: Column,
-        operator: &str,
+        operator: Operator,
         value: &str,
     ) -> Result<Expression, FilterError> {
-        if column.name == column::EXCEPTION && matches!(operator, "=" | "!=") && Group::is_id(value) {
+        if column.name == column::EXCEPTION && operator.is_equality() && Group::is_id(value) {
             column::EXCEPTION_ID.clone_into(&mut column.name);
         }
         let test = match operator {
-            "=" | "!=" => Test::Equal(self.literal(&column, value)?),
-            "~" | "!~" if matches!(column.kind, ColumnType::Text | ColumnType::List | ColumnType::Map) => {
+            Operator::Equal | Operator::NotEqual => Test::Equal(self.literal(&column, value)?),
+            Operator::Matches | Operator::NotMatches
+                if matches!(column.kind, ColumnType::Text | ColumnType::List | ColumnType::Map) =>
+            {
                 Test::Matches(self.pattern("", value)?)
             }
-            "~" | "!~" => {
+            Operator::Matches | Operator::NotMatches => {
                 let noun = column.kind.noun();
                 return Err(self.wrong(format!("{} is {noun} and has no text to search", column.name)));
             }
-            sign => {
-                let order = match sign {
-                    "<" => Order::Less,
-                    "<=" => Order::AtMost,
-                    ">" => Order::Greater,
-                    _ => Order::AtLeast,
-                };
-                Test::Order(order, self.bound(&column, value)?)
-            }
+            Operator::Less => Test::Order(Order::Less, self.bound(&column, value)?),
+            Operator::AtMost => Test::Order(Order::AtMost, self.bound(&column, value)?),
+            Operator::Greater => Test::Order(Order::Greater, self.bound(&column, value)?),
+            Operator::AtLeast => Test::Order(Order::AtLeast, self.bound(&column, value)?),
         };
         // A logger that looks like a rotated file, as in `logger=app.log.1`, expands to a longer condition.
         let is = rotation::term(table, &column, &test).unwrap_or(Expression::Is(column, test));
-        Ok(if operator.starts_with('!') { Expression::Not(Box::new(is)) } else { is })
+        Ok(if operator.is_negative() { Expression::Not(Box::new(is)) } else { is })
     }
 
     /// Builds a `text`, `anywhere` or `any_field` term.
-    fn anywhere(&self, table: Table, name: &str, operator: &str, value: &str) -> Result<Expression, FilterError> {
+    fn anywhere(&self, table: Table, name: &str, operator: Operator, value: &str) -> Result<Expression, FilterError> {
         let kind = match (name, operator) {
-            (TEXT | ANYWHERE, "=" | "!=") => {
+            (TEXT | ANYWHERE, Operator::Equal | Operator::NotEqual) => {
                 Kind::Contains(self.compile(&format!("(?i){}", regex::escape(value)), value)?)
             }
-            (TEXT | ANYWHERE, "~" | "!~") => Kind::Matches(self.pattern("(?i)", value)?),
+            (TEXT | ANYWHERE, Operator::Matches | Operator::NotMatches) => Kind::Matches(self.pattern("(?i)", value)?),
             (TEXT | ANYWHERE, _) => return Err(self.wrong(format!("{name} needs =, !=, ~ or !~"))),
-            (_, "=" | "!=") => Kind::Field,
+            (_, Operator::Equal | Operator::NotEqual) => Kind::Field,
             _ => return Err(self.wrong("any_field needs = or !=")),
         };
         let nothing = || self.wrong(format!("{} has nothing that `{name}` searches", table.name()));
         let search = Anywhere::new(table, kind, value).ok_or_else(nothing)?;
         let is = Expression::Anywhere(if name == ANYWHERE { search.with_fields(table) } else { search });
-        Ok(if operator.starts_with('!') { Expression::Not(Box::new(is)) } else { is })
+        Ok(if operator.is_negative() { Expression::Not(Box::new(is)) } else { is })
     }
 
     /// Parses the right side of `<`, `<=`, `>` or `>=`. Map values are compared as numbers, since `fields.ms>100` can
@@ -361,8 +356,8 @@ impl Term<'_> {
                 time(value).map(Literal::Time).ok_or_else(|| not("a time such as 2026-01-31T12:00:00Z"))
             }
             ColumnType::Truth => match value {
-                "true" => Ok(Literal::Truth(true)),
-                "false" => Ok(Literal::Truth(false)),
+                "true" => Ok(Literal::Boolean(true)),
+                "false" => Ok(Literal::Boolean(false)),
                 _ => Err(not("true or false")),
             },
         }

@@ -137,7 +137,7 @@ enum Node {
 impl RowFilter {
     /// Compiles a filter. Returns `None` if the filter is for a table other than `messages`.
     pub fn new(filter: &Filter) -> Option<RowFilter> {
-        let root = filter.wanted.as_ref().map_or(Some(Node::And(Vec::new())), Node::compile)?;
+        let root = filter.predicate.as_ref().map_or(Some(Node::And(Vec::new())), Node::compile)?;
         (filter.table == Table::Messages).then_some(RowFilter(root))
     }
 

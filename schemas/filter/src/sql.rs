@@ -101,7 +101,7 @@ fn negated(column: &Column, test: &Test) -> String {
 fn ordered(column: &Column, order: Order, bound: &Literal) -> String {
     match bound {
         Literal::Long(bound) => long_integer::condition(&value(column), order, *bound),
-        _ => format!("{} {} {}", number(column), order.sign(), written(bound)),
+        _ => format!("{} {} {}", number(column), order.operator(), written(bound)),
     }
 }
 
@@ -135,6 +135,6 @@ fn written(literal: &Literal) -> String {
         // `Debug` prints a decimal point or an exponent, so SQL does not read the number as an integer.
         Literal::Number(number) => format!("{number:?}"),
         Literal::Time(time) => sql::string(&rfc3339(*time)),
-        Literal::Truth(truth) => truth.to_string(),
+        Literal::Boolean(boolean) => boolean.to_string(),
     }
 }

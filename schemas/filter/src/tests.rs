@@ -61,7 +61,7 @@ fn finds(filter: &str, expected: &[i64]) {
 fn every_column_of_messages_can_be_tested_in_a_single_row() {
     for name in names(Table::Messages) {
         let value = if matches!(name.as_str(), "timestamp" | "received_at") { "2026-01-01" } else { "1" };
-        assert!(row::RowFilter::new(&read(&term(&name, "=", value))).is_some(), "{name}");
+        assert!(row::RowFilter::new(&read(&term(&name, Operator::Equal, value))).is_some(), "{name}");
     }
 }
 
@@ -173,7 +173,7 @@ fn an_exception_is_found_by_the_id_of_its_group() {
         let text = format!("exception{operator}{id}");
         let filter = read(&text);
         assert_eq!(filter.to_string(), text);
-        assert_eq!(filter.select(&rows).unwrap(), expected.to_vec().into());
+        assert_eq!(filter.select(&rows, crate::service::rules()).unwrap(), expected.to_vec().into());
         let single = row::RowFilter::new(&filter).unwrap();
         assert_eq!(sent.each_ref().map(|message| single.matches(&row::Row::from_message(message))), expected);
     }
@@ -218,7 +218,7 @@ fn terms_are_joined() {
 fn what_is_made_of_values_means_the_value() {
     for value in ["25", "a b", "\"", "\\", "\\\"", "a\\", "and", "(", ")", "", "'", "=x", "é\u{202e}\n", "\"\\\"\"\\"]
     {
-        let text = term("fields.a=b \"c\" \\", "=", value);
+        let text = term("fields.a=b \"c\" \\", Operator::Equal, value);
         let filter = read(&format!("pid=1 {text} or (type!={})", quoted(value)));
         let sql = filter.to_sql();
         let literal = format!("'{}'", value.replace('\'', "''"));
@@ -329,7 +329,11 @@ fn anywhere_leaves_out_the_labels_of_a_sender() {
         let message = Message { fields: vec![(key.into(), "Production".into())], ..Message::default() };
         let mut rows = MessageRows::default();
         rows.push_message(&message, 0);
-        assert_eq!(filter.select(&rows.finish().unwrap()).unwrap().value(0), is_found, "{key}");
+        assert_eq!(
+            filter.select(&rows.finish().unwrap(), crate::service::rules()).unwrap().value(0),
+            is_found,
+            "{key}"
+        );
         assert_eq!(row::RowFilter::new(&filter).unwrap().matches(&row::Row::from_message(&message)), is_found);
         assert_eq!(fields::place(&filter, key, "Production"), is_found.then_some(0..7), "{key}");
     }
@@ -342,4 +346,15 @@ fn a_search_of_fields_is_narrowed_and_widened() {
     assert_eq!(fields::without_words(&filter).to_string(), "pid=1 and any_field=c");
     assert_eq!(fields::within_values(&read("any_field=c")).unwrap().to_string(), "anywhere=c");
     assert!(fields::in_text_only(&read("text=a")).is_none());
+}
+
+#[test]
+fn a_single_comparison_has_its_parts() {
+    let parts = |text| read(text).as_comparison().map(|it| (it.column, it.operator, it.value));
+    assert_eq!(parts(r#"service="a \"b\" c""#), Some(("service".into(), Operator::Equal, r#"a "b" c"#.into())));
+    assert_eq!(parts("not fields.a~x"), Some(("fields.a".into(), Operator::NotMatches, "x".into())));
+    assert_eq!(parts("severity<=3"), Some(("severity".into(), Operator::AtMost, "3".into())));
+    for other in ["", "word", "type=a type=b", "not severity<3"] {
+        assert_eq!(parts(other), None, "{other}");
+    }
 }

@@ -4,6 +4,7 @@ use super::column::{Column, EXCEPTION, EXCEPTION_ID};
 use super::expression::{Expression, Literal, Test};
 use super::extraction::EXTRACT;
 use super::long_integer;
+use super::operator::Operator;
 use super::rotation::LOGGER;
 use metlog_model::time::rfc3339;
 
@@ -29,9 +30,9 @@ fn in_quotes(value: &str) -> String {
     text
 }
 
-/// Writes one term with the necessary quotes, as in `term("fields.user id", "=", "25")`. `column` is a column's name,
+/// Writes one term with the necessary quotes, as in `term("fields.user id", Operator::Equal, "25")`. `column` is a column's name,
 /// the singular of a list's name, or a map with a key.
-pub fn term(column: &str, operator: &str, value: &str) -> String {
+pub fn term(column: &str, operator: Operator, value: &str) -> String {
     let column = match column.split_once('.') {
         // Without quotes, a search box could take the colon for the end of the key.
         Some((map, key)) if key.contains(':') => format!("{map}.{}", in_quotes(key)),
@@ -47,38 +48,59 @@ pub(super) fn written(expression: &Expression) -> String {
         _ => written(part),
     };
     let joined = |parts: &[Expression], with: &str| parts.iter().map(part).collect::<Vec<_>>().join(with);
+
+    if let Some(Comparison { column, operator, value }) = comparison(expression) {
+        return term(&column, operator, &value);
+    }
     match expression {
         Expression::And(parts) => joined(parts, " and "),
         Expression::Or(parts) => joined(parts, " or "),
-        Expression::Not(inner) => match inner.as_ref() {
-            Expression::Is(column, Test::Equal(literal)) => term(&name(column), "!=", &value(literal)),
-            Expression::Is(column, Test::Matches(pattern)) => term(&name(column), "!~", pattern.as_str()),
-            Expression::Rotation { name, .. } => term(LOGGER, "!=", name),
-            inner => format!("not {}", part(inner)),
-        },
-        Expression::Rotation { name, .. } => term(LOGGER, "=", name),
-        Expression::Extract(extraction) => term(EXTRACT, "=", &extraction.template),
+        Expression::Not(inner) => format!("not {}", part(inner)),
+        Expression::Extract(extraction) => term(EXTRACT, Operator::Equal, &extraction.template),
         Expression::Anywhere(search) => match search.kind {
-            Kind::Contains(_) if search.has_fields() => term(ANYWHERE, "=", &search.value),
-            Kind::Matches(_) if search.has_fields() => term(ANYWHERE, "~", &search.value),
-            Kind::Contains(_) => term(TEXT, "=", &search.value),
-            Kind::Matches(_) => term(TEXT, "~", &search.value),
-            Kind::Field => term(ANY_FIELD, "=", &search.value),
+            Kind::Contains(_) if search.has_fields() => term(ANYWHERE, Operator::Equal, &search.value),
+            Kind::Matches(_) if search.has_fields() => term(ANYWHERE, Operator::Matches, &search.value),
+            Kind::Contains(_) => term(TEXT, Operator::Equal, &search.value),
+            Kind::Matches(_) => term(TEXT, Operator::Matches, &search.value),
+            Kind::Field => term(ANY_FIELD, Operator::Equal, &search.value),
         },
-        Expression::Is(column, test) => match test {
-            Test::Equal(literal) => term(&name(column), "=", &value(literal)),
-            Test::Order(order, literal) => term(&name(column), order.sign(), &value(literal)),
-            Test::Matches(pattern) => term(&name(column), "~", pattern.as_str()),
-            Test::Contains(text) => searched(column, text),
-        },
+        Expression::Is(column, Test::Contains(text)) => searched(column, text),
+        Expression::Is(..) | Expression::Rotation { .. } => unreachable!("these are comparisons"),
     }
+}
+
+/// A term that compares one column with a value, such as `service=shop`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Comparison {
+    /// The column as a filter names it, such as `fields.user`.
+    pub column: String,
+    /// How the column is compared.
+    pub operator: Operator,
+    /// The value, without quotes.
+    pub value: String,
+}
+
+pub(super) fn comparison(expression: &Expression) -> Option<Comparison> {
+    let (column, operator, value) = match expression {
+        Expression::Is(column, Test::Equal(literal)) => (name(column), Operator::Equal, value(literal)),
+        Expression::Is(column, Test::Order(order, literal)) => (name(column), order.operator(), value(literal)),
+        Expression::Is(column, Test::Matches(pattern)) => (name(column), Operator::Matches, pattern.to_string()),
+        Expression::Rotation { name, .. } => (LOGGER.to_owned(), Operator::Equal, name.clone()),
+        Expression::Not(inner) => {
+            // `not a<1` also selects the rows that lack `a`, so it is not `a>=1`.
+            let inner = comparison(inner).filter(|it| matches!(it.operator, Operator::Equal | Operator::Matches))?;
+            (inner.column, inner.operator.negated(), inner.value)
+        }
+        _ => return None,
+    };
+    Some(Comparison { column, operator, value })
 }
 
 /// Writes a search for plain text. Text that contains an operator could be parsed as a comparison, so it is written as
 /// an escaped regular expression instead.
 fn searched(column: &Column, text: &str) -> String {
     match text.contains(['=', '~', '<', '>']) {
-        true => term(&column.name, "~", &regex::escape(text)),
+        true => term(&column.name, Operator::Matches, &regex::escape(text)),
         false => quoted(text),
     }
 }
@@ -98,7 +120,7 @@ fn value(literal: &Literal) -> String {
         Literal::Number(number) => number_text(*number),
         Literal::Long(number) => number.to_string(),
         Literal::Time(time) => rfc3339(*time),
-        Literal::Truth(truth) => truth.to_string(),
+        Literal::Boolean(boolean) => boolean.to_string(),
     }
 }
 

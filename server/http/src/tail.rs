@@ -32,7 +32,7 @@ use metlog_fleet::{Fleet, TailEvent};
 use metlog_listener::{Listener, Live, LiveEvent};
 use metlog_model::table::Table;
 use metlog_read::Permissions;
-use metlog_read::filter::{Filter, FilterError, term};
+use metlog_read::filter::{Filter, FilterError, Operator, term};
 use metlog_runtime::openapi::Description;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -90,7 +90,7 @@ impl TailQuery {
             }
         }
         if let Some(severity) = &self.severity {
-            filter = filter.and(Filter::parse(Table::Messages, &term("severity", "<=", severity))?);
+            filter = filter.and(Filter::parse(Table::Messages, &term("severity", Operator::AtMost, severity))?);
         }
         if let Some(text) = &self.text {
             filter = filter.and(Filter::containing(Table::Messages, text)?);
@@ -310,7 +310,7 @@ impl Tail {
 
     fn render(&mut self, batch: &RecordBatch) -> Result<Vec<u8>, ArrowError> {
         let seen = self.permissions.filter(Table::Messages, batch)?;
-        let matched = filter_record_batch(&seen, &self.filter.select_with(&seen, self.permissions.services())?)?;
+        let matched = filter_record_batch(&seen, &self.filter.select(&seen, self.permissions.services())?)?;
         let shown = matched.slice(0, self.allow(matched.num_rows()));
         self.counts.received += seen.num_rows() as u64;
         self.counts.matched += matched.num_rows() as u64;

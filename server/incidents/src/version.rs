@@ -1,5 +1,5 @@
 //! Where spans and messages name the version of their service, and the environment that it runs in.
-use metlog_filter::term;
+use metlog_filter::{Operator, term};
 use metlog_model::table::Table;
 
 /// The fields in which a message may name its version, with the likeliest first. In order, they are used by: metlog's
@@ -65,9 +65,12 @@ pub fn in_environment(table: Table, name: &str) -> String {
     let (map, keys) = environment_keys(table);
     let mut filter = String::new();
     for key in keys.iter().rev().map(|key| format!("{map}.{key}")) {
-        let is_named = term(&key, "=", name);
-        filter =
-            if filter.is_empty() { is_named } else { format!("({is_named} or {} {filter})", term(&key, "!~", ".")) };
+        let is_named = term(&key, Operator::Equal, name);
+        filter = if filter.is_empty() {
+            is_named
+        } else {
+            format!("({is_named} or {} {filter})", term(&key, Operator::NotMatches, "."))
+        };
     }
     filter
 }

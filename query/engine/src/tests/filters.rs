@@ -1,6 +1,6 @@
 //! Tests that a filter selects the same rows when evaluated in memory as when translated to SQL.
 use super::{FakeHot, ask, check, engine, messages};
-use crate::filter::{DEPTH_MAX, Filter, TERMS_MAX, quoted, term};
+use crate::filter::{DEPTH_MAX, Filter, Operator, TERMS_MAX, quoted, term};
 use arrow::array::{AsArray, RecordBatch};
 use arrow::datatypes::Int64Type;
 use metlog_model::rows::MessageRows;
@@ -34,7 +34,7 @@ async fn pattern_term_selects_the_rows_of_one_group() {
     let engine = engine(&Arc::new(InMemory::new()), Some(FakeHot::new(1, vec![rows.clone()])));
     let groups = "select log_pattern(payload) as p, count(*) as n from messages group by 1 order by 2";
     check(ask(&engine, groups).await, json!([{"p": "it's on time", "n": 1}, {"p": "it's \"<*>\" late", "n": 2}]));
-    for (operator, expected) in [("=", &all[..2]), ("!=", &all[2..])] {
+    for (operator, expected) in [(Operator::Equal, &all[..2]), (Operator::NotEqual, &all[2..])] {
         let filter = read(&read(&term("pattern", operator, "it's \"<*>\" late")).to_string());
         assert_eq!(pids(&filter, &rows), expected);
         let found = ask(&engine, &format!("select pid from messages where {} order by pid", filter.to_sql())).await;
@@ -89,7 +89,10 @@ async fn every_column_of_every_table_can_be_compared() {
         for name in crate::filter::names(table) {
             let name = name.replace("<key>", "it's");
             let value = ["x", "1", "2026-01-01", "true"].into_iter();
-            let terms = value.flat_map(|value| ["=", "!=", "~", "<="].map(|operator| term(&name, operator, value)));
+            let terms = value.flat_map(|value| {
+                [Operator::Equal, Operator::NotEqual, Operator::Matches, Operator::AtMost]
+                    .map(|operator| term(&name, operator, value))
+            });
             let filters = terms.enumerate().filter_map(|(at, text)| Some((at, Filter::parse(table, &text).ok()?)));
             let filters: Vec<(usize, Filter)> = filters.collect();
             assert!(!filters.is_empty(), "{name}");
@@ -126,7 +129,9 @@ fn pattern() -> impl Strategy<Value = String> {
 fn a_term() -> impl Strategy<Value = String> {
     let texts =
         prop::sample::select(vec!["type", "payload", "text", "text", "token", "fields.a", "fields.a b", "fields.'"]);
-    let sign = |signs: &'static [&'static str]| prop::sample::select(signs.to_vec());
+    let sign = |signs: &'static [&'static str]| {
+        prop::sample::select(signs.to_vec()).prop_map(|sign| Operator::from_sign(sign).unwrap())
+    };
     let order = sign(&["=", "!=", "<", "<=", ">", ">="]);
     prop_oneof![
         (texts.clone(), sign(&["=", "!="]), nasty()).prop_map(|(column, sign, value)| term(column, sign, &value)),

@@ -19,6 +19,7 @@ use metlog_search::pattern;
 use regex::regex;
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
+use std::hash::Hasher;
 
 /// How many directories above a frame's source file count towards the ID. Higher ones depend on where the application
 /// is installed.

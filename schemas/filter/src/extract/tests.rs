@@ -1,5 +1,6 @@
 //! Tests the templates that selections give, and what filters find with them.
 use super::*;
+use crate::Operator;
 use crate::row::{Row, RowFilter};
 use metlog_model::rows::MessageRows;
 use metlog_model::table::Table;
@@ -75,7 +76,7 @@ fn comparisons_see_the_extracted_value_or_else_the_stored_one() {
         assert!(!written.contains("db.ms"), "{written}");
         let printed = Filter::parse(Table::Messages, &written).unwrap().to_string();
         let filter = Filter::parse(Table::Messages, &printed).unwrap();
-        assert_eq!(filter.select(&rows).unwrap(), expected.to_vec().into(), "{typed}");
+        assert_eq!(filter.select(&rows, crate::service::rules()).unwrap(), expected.to_vec().into(), "{typed}");
         let single = RowFilter::new(&filter).unwrap();
         assert_eq!(sent.each_ref().map(|message| single.matches(&Row::from_message(message))), expected, "{typed}");
     }
@@ -87,7 +88,7 @@ proptest! {
         let line = pieces.concat();
         let part = pieces[0].len()..pieces[0].len() + pieces[1].len();
         if let Ok(extraction) = Extraction::from_example("x", &line, part) {
-            let filter = Filter::parse(Table::Messages, &crate::term(EXTRACT, "=", &extraction.template)).unwrap();
+            let filter = Filter::parse(Table::Messages, &crate::term(EXTRACT, Operator::Equal, &extraction.template)).unwrap();
             prop_assert_eq!(value(&all(&filter), &line), Some(pieces[1].as_str()));
         }
     }

@@ -1,5 +1,6 @@
 //! Recognises Loki's LogQL, and translates stream selectors, line filters and label filters into a filter.
 use super::write_out_among;
+use crate::Operator;
 use crate::anywhere::ANYWHERE;
 use crate::constant;
 use crate::text::{quoted, term};
@@ -41,10 +42,10 @@ pub(super) fn translate(table: Table, query: &str) -> Option<String> {
         });
         labels.extend(name.filter(|_| table == Table::Messages).map(|name| format!("fields.{name}")));
         terms.push(match (name, operator.as_str()) {
-            (None, operator) => term(ANYWHERE, operator.trim_start_matches('|'), &value),
+            (None, operator) => term(ANYWHERE, Operator::from_sign(operator.trim_start_matches('|'))?, &value),
             // In LogQL, a regular expression must match the label's whole value.
             (Some(name), operator @ ("=~" | "!~")) => {
-                term(name, operator.trim_start_matches('='), &format!("^({value})$"))
+                term(name, Operator::from_sign(operator.trim_start_matches('='))?, &format!("^({value})$"))
             }
             (Some(name), operator) => format!("{name}{operator}{}", quoted(&value)),
         });

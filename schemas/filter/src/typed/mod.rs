@@ -24,6 +24,7 @@ use super::anywhere::{ANY_FIELD, ANYWHERE, NAMES, TEXT};
 use super::column::{self, ColumnType};
 use super::parse::resolved;
 use super::text::term;
+use crate::Operator;
 use crate::nearest::called_elsewhere;
 use crate::places::{self, LONGER_NAMES_MAX};
 use crate::{FILTER_BYTES_MAX, Filter, extraction, has_case};
@@ -76,7 +77,7 @@ fn translate(table: Table, typed: &str, compare: impl Fn(&Comparison) -> Option<
         && terms::is_place(place)
         && table == Table::Messages
     {
-        return term(column::EXCEPTION, "~", &regex::escape(&format!("{name} at {place}")));
+        return term(column::EXCEPTION, Operator::Matches, &regex::escape(&format!("{name} at {place}")));
     }
     let Ok(spelled) = groups::spell_out(table, typed) else { return typed.to_owned() };
     rewrite(table, &spelled, |term| match term {
@@ -118,7 +119,10 @@ fn search(table: Table, value: &Value) -> String {
     let words = || words(if table == Table::Metrics { TEXT } else { ANYWHERE }, value);
     // Python prints `cart.py:17` as `"cart.py", line 17`, so search the exception's name as well as the text.
     if table == Table::Messages && terms::is_place(&text) {
-        return either(vec![words(), term(column::EXCEPTION, "~", &format!("{}$", regex::escape(&text)))]);
+        return either(vec![
+            words(),
+            term(column::EXCEPTION, Operator::Matches, &format!("{}$", regex::escape(&text))),
+        ]);
     }
     if value.has_outer_wildcard() || !is_random_id(&text) {
         return words();
@@ -130,8 +134,8 @@ fn search(table: Table, value: &Value) -> String {
     if !is_hexadecimal(id) {
         other_cases.push(id.to_ascii_uppercase());
     }
-    let mut terms = vec![term(TEXT, "=", id), term(ANY_FIELD, "=", id)];
-    terms.extend(other_cases.iter().filter(|other| *other != id).map(|other| term(ANY_FIELD, "=", other)));
+    let mut terms = vec![term(TEXT, Operator::Equal, id), term(ANY_FIELD, Operator::Equal, id)];
+    terms.extend(other_cases.iter().filter(|other| *other != id).map(|other| term(ANY_FIELD, Operator::Equal, other)));
     // A short number, such as a date or an order's number, is often only a part of a value.
     if id.len() < SPAN_DIGITS && id.bytes().all(|byte| byte.is_ascii_digit()) {
         terms = vec![words()];
@@ -142,12 +146,12 @@ fn search(table: Table, value: &Value) -> String {
         match (id.len(), id.contains('-')) {
             // A full trace ID. Search for `trace_id` alone, because an `or` with other terms would prevent the use of
             // the trace index.
-            (TRACE_DIGITS, false) => return term("trace_id", "=", &stored),
+            (TRACE_DIGITS, false) => return term("trace_id", Operator::Equal, &stored),
             // Either a span ID, or a 64-bit trace ID, which is stored with leading zeros.
             (SPAN_DIGITS, false) => {
                 terms.extend([
-                    term("span_id", "=", &stored),
-                    term("trace_id", "=", &format!("{stored:0>TRACE_DIGITS$}")),
+                    term("span_id", Operator::Equal, &stored),
+                    term("trace_id", Operator::Equal, &format!("{stored:0>TRACE_DIGITS$}")),
                 ]);
             }
             // The start of a trace ID as the web UI lists it, after the leading zeros of a 64-bit ID.
@@ -166,8 +170,8 @@ fn words(name: &str, value: &Value) -> String {
     let (has_leading, text, has_trailing) = value.between_wildcards();
     let starts_word = text.starts_with(|c: char| c.is_ascii_digit() || (c.is_alphabetic() && has_case(c)));
     match has_trailing && !has_leading && starts_word {
-        true => term(name, "~", &format!(r"\b{}", regex::escape(&text))),
-        false => term(name, "=", &text),
+        true => term(name, Operator::Matches, &format!(r"\b{}", regex::escape(&text))),
+        false => term(name, Operator::Equal, &text),
     }
 }
 
@@ -175,7 +179,7 @@ fn words(name: &str, value: &Value) -> String {
 fn compare(table: Table, comparison: &Comparison, known: &[String]) -> Option<String> {
     let Comparison { name, operator, value, is_respelled } = comparison;
     if name == extraction::EXTRACT && extraction::is_template(&value.text()) {
-        return Some(term(name, operator, &value.text()));
+        return Some(term(name, *operator, &value.text()));
     }
     if let Some(term) = as_elsewhere(table, comparison).or_else(|| status::write_out(table, comparison, known)) {
         return Some(term);
@@ -196,22 +200,22 @@ fn compare(table: Table, comparison: &Comparison, known: &[String]) -> Option<St
     let searched = if name == ANYWHERE { Some(ANYWHERE) } else { is_message.then_some(TEXT) };
     if let Some(searched) = searched {
         return Some(match *operator {
-            "=" => words(searched, value),
-            "!=" => format!("not {}", words(searched, value)),
-            _ => term(searched, operator, &value.text()),
+            Operator::Equal => words(searched, value),
+            Operator::NotEqual => format!("not {}", words(searched, value)),
+            _ => term(searched, *operator, &value.text()),
         });
     }
     Some(match (resolved(table, name), ours) {
         // Match a part of the value, because the column also holds the exception's place, which people do not type.
-        (Some(_), _) if name == column::EXCEPTION && *operator == "=" && !comparison.has_wildcard() => {
-            term(name, "~", &format!("(?i){}", regex::escape(&value.text())))
+        (Some(_), _) if name == column::EXCEPTION && *operator == Operator::Equal && !comparison.has_wildcard() => {
+            term(name, Operator::Matches, &format!("(?i){}", regex::escape(&value.text())))
         }
         (Some(column), _) if matches!(column.kind, ColumnType::Text | ColumnType::List | ColumnType::Map) => {
             comparison.of(name)
         }
         // In tools that say `level`, higher is worse. For `severity`, lower is worse.
         (None, Some("severity")) if is_severity_name(&value.text()) => {
-            term("severity", reversed(operator), &value.text())
+            term("severity", operator.reversed(), &value.text())
         }
         (None, Some(ours @ ("logger" | "hostname"))) => in_fields(table, comparison, Some(ours), known)?,
         (None, _) if name == "host.name" && resolved(table, "hostname").is_some() => {
@@ -220,7 +224,7 @@ fn compare(table: Table, comparison: &Comparison, known: &[String]) -> Option<St
         (None, _) if name != ANY_FIELD && (!is_misspelled(table, name) || is_known(name, known)) => {
             in_fields(table, comparison, None, known)?
         }
-        _ => term(name, operator, &value.text()),
+        _ => term(name, *operator, &value.text()),
     })
 }
 
@@ -234,12 +238,12 @@ fn as_elsewhere(table: Table, comparison: &Comparison) -> Option<String> {
             Some(comparison.of(column::SERVICE))
         }
         column::EXCEPTION if !is_span && crate::exception::Group::is_id(&value) => Some(comparison.of(name)),
-        "error" if is_span && matches!(*operator, "=" | "!=") && matches!(&*value, "true" | "false") => {
-            let not = if (*operator == "=") == (value == "true") { "" } else { "not " };
+        "error" if is_span && operator.is_equality() && matches!(&*value, "true" | "false") => {
+            let not = if (*operator == Operator::Equal) == (value == "true") { "" } else { "not " };
             Some(format!("{not}(status=error or attributes.error=true)"))
         }
-        "duration" | DURATION if is_span => Some(term(DURATION, operator, &units::converted(DURATION, &value)?)),
-        _ if resolved(table, name).is_some() => Some(term(name, operator, &comparison.bound(name)?)),
+        "duration" | DURATION if is_span => Some(term(DURATION, *operator, &units::converted(DURATION, &value)?)),
+        _ if resolved(table, name).is_some() => Some(term(name, *operator, &comparison.bound(name)?)),
         _ => None,
     }
 }
@@ -280,11 +284,12 @@ fn in_fields(table: Table, comparison: &Comparison, column: Option<&str>, known:
         fields = fields_named(table, &comparison.name, known);
     }
     let names: Vec<String> = column.map(str::to_owned).into_iter().chain(fields).collect();
-    Some(match (names.as_slice(), comparison.operator.strip_prefix('!')) {
+    Some(match (names.as_slice(), comparison.operator.is_negative()) {
         ([], _) => return None,
         ([name], _) => comparison.of(name),
-        (_, None) => either(names.iter().map(|name| comparison.of(name)).collect()),
-        (_, Some(operator)) => {
+        (_, false) => either(names.iter().map(|name| comparison.of(name)).collect()),
+        (_, true) => {
+            let operator = comparison.operator.negated();
             format!("not {}", in_fields(table, &Comparison { operator, ..comparison.clone() }, column, known)?)
         }
     })
@@ -292,14 +297,4 @@ fn in_fields(table: Table, comparison: &Comparison, column: Option<&str>, known:
 
 fn is_severity_name(value: &str) -> bool {
     Severity::find(value).is_some() && !value.starts_with(|c: char| c.is_ascii_digit())
-}
-
-fn reversed(operator: &str) -> &str {
-    match operator {
-        ">" => "<",
-        ">=" => "<=",
-        "<" => ">",
-        "<=" => ">=",
-        other => other,
-    }
 }

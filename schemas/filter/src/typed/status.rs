@@ -1,6 +1,7 @@
 //! Translates a search for HTTP status codes, such as `status:503` or `status:5xx`.
 use super::terms::Comparison;
 use super::{either, fields_named};
+use crate::Operator;
 use crate::column;
 use crate::parse::resolved;
 use crate::text::term;
@@ -16,15 +17,15 @@ pub(super) fn write_out(table: Table, comparison: &Comparison, known: &[String])
     let Comparison { name, operator, value, is_respelled } = comparison;
     // Metrics often have the class itself as a tag.
     let map = column::maps(table).into_iter().next().filter(|_| table != Table::Metrics)?;
-    let (is_negated, operator) = match operator.strip_prefix('!') {
-        Some(positive) => (true, positive),
-        None => (false, *operator),
-    };
+    let is_negated = operator.is_negative();
+    let operator = if is_negated { operator.negated() } else { *operator };
     let (operator, value) = match *value.text().to_ascii_lowercase().as_bytes() {
         [b'0'..=b'9', b'0'..=b'9', b'0'..=b'9'] if name == "status" => (operator, value.text()),
-        [digit @ b'1'..=b'5', b'x', b'x'] if operator == "=" && name.to_ascii_lowercase().contains("status") => {
+        [digit @ b'1'..=b'5', b'x', b'x']
+            if operator == Operator::Equal && name.to_ascii_lowercase().contains("status") =>
+        {
             // Some programs log the class itself.
-            ("~", format!("^{}[0-9x][0-9x]$", char::from(digit)))
+            (Operator::Matches, format!("^{}[0-9x][0-9x]$", char::from(digit)))
         }
         _ => return None,
     };

@@ -1,7 +1,8 @@
 //! Suggests filters that the user may have meant: hints based on the syntax alone, and alternatives for a filter that
 //! found nothing.
 use super::terms::{Comparison, Term, rewrite};
-use super::{fields_named, groups, in_fields, is_severity_name, loki, reversed, units, without_parent, write_out};
+use super::{fields_named, groups, in_fields, is_severity_name, loki, units, without_parent, write_out};
+use crate::Operator;
 use crate::anywhere::{ANY_FIELD, ANYWHERE, Anywhere, Kind, NAMES, TEXT};
 use crate::expression::{Expression, Literal, Test};
 use crate::has_case;
@@ -86,8 +87,10 @@ pub fn hint(table: Table, text: &str) -> Option<Hint> {
         return Some(Hint { message: "If that is the name of a field, it needs a prefix.", filter: Some(filter) });
     }
     let filter = of_comparisons(table, text, |Comparison { name, operator, value, .. }| {
-        let is_reversed = name == "severity" && operator.starts_with('>') && is_severity_name(&value.text());
-        is_reversed.then(|| term(name, reversed(operator), &value.text()))
+        let is_reversed = name == "severity"
+            && matches!(operator, Operator::Greater | Operator::AtLeast)
+            && is_severity_name(&value.text());
+        is_reversed.then(|| term(name, operator.reversed(), &value.text()))
     })?;
     let message = "Severities count down: 0 is an emergency and 7 is debug. So > selects the less severe messages.";
     Some(Hint { message, filter: Some(filter) })
@@ -126,7 +129,7 @@ pub fn with_longer_names(table: Table, filter: &str, known: &[String]) -> (Optio
         }
         let terms: Vec<String> = fields.iter().map(|field| it.of(field)).collect();
         is_changed |= !terms.is_empty();
-        let joint = if it.operator.starts_with('!') { " and " } else { " or " };
+        let joint = if it.operator.is_negative() { " and " } else { " or " };
         (!terms.is_empty()).then(|| format!("({})", terms.join(joint)))
     });
     (is_changed.then_some(longer), missing)
@@ -136,20 +139,24 @@ pub fn with_longer_names(table: Table, filter: &str, known: &[String]) -> (Optio
 pub fn alternatives(table: Table, text: &str) -> Vec<Alternative> {
     let written = write_out(table, text);
     let in_text = |Comparison { name, operator, value, .. }: &Comparison| {
-        let value = (*operator == "=").then(|| value.text())?;
+        let value = (*operator == Operator::Equal).then(|| value.text())?;
         if name == ANY_FIELD {
-            return Some(term(TEXT, "=", &value));
+            return Some(term(TEXT, Operator::Equal, &value));
         }
         let key = resolved(table, name)?.key?;
         // Match the key followed by the value, as in `user=u3`, `"user": "u3"` or `user:u3`.
-        Some(term(TEXT, "~", &format!(r"{}\W?[=:]\W{{0,2}}{}", regex::escape(&key), regex::escape(&value))))
+        Some(term(
+            TEXT,
+            Operator::Matches,
+            &format!(r"{}\W?[=:]\W{{0,2}}{}", regex::escape(&key), regex::escape(&value)),
+        ))
     };
     let in_field = |Comparison { name, operator, value, .. }: &Comparison| {
         // A word may be the value of a label. An ID may be in a field with another name, such as `trace_id` for
         // `traceId`.
         let is_in_any =
             [TEXT, ANYWHERE, "trace_id"].contains(&name.as_str()) || (name.contains('.') && is_id(&value.text()));
-        (*operator == "=" && is_in_any).then(|| term(ANY_FIELD, "=", &value.text()))
+        (*operator == Operator::Equal && is_in_any).then(|| term(ANY_FIELD, Operator::Equal, &value.text()))
     };
     // If the filter already searches both the text and all fields, moving a term between them finds nothing new.
     let has_both = written.contains(&format!("{TEXT}=")) && written.contains(&format!("{ANY_FIELD}="));
@@ -209,7 +216,7 @@ fn across_colours(table: Table, own: &Expression) -> Option<Expression> {
     if table != Table::Messages || pieces.len() < 2 || is_id(value) {
         return None;
     }
-    let phrase = term("payload", "~", &format!("(?i){}", pieces.join(COLOURS)));
+    let phrase = term("payload", Operator::Matches, &format!("(?i){}", pieces.join(COLOURS)));
     parse(table, &format!("{} and {phrase}", text::quoted(COLOUR_START))).ok()?
 }
 

@@ -1,15 +1,24 @@
 //! Splits the text that was typed into a search box into terms, such as `timeout` or `user:u3`, and reassembles the
 //! text with some terms replaced.
 use super::units;
+use crate::Operator;
 use crate::anywhere::NAMES;
-use crate::parse::{OPERATORS, compared, resolved};
+use crate::parse::{compared, resolved};
 use crate::text::term;
 use crate::words::{Letter, Piece, Word, cut_before_groups};
 use metlog_model::table::Table;
 
 /// Operators of other query languages, each with metlog's equivalent. Longer ones come before their prefixes.
-const SPELLINGS: [(&str, &str); 8] =
-    [("==", "="), ("=~", "~"), (":>=", ">="), (":<=", "<="), (":>", ">"), (":<", "<"), (":=", "="), (":", "=")];
+const SPELLINGS: [(&str, Operator); 8] = [
+    ("==", Operator::Equal),
+    ("=~", Operator::Matches),
+    (":>=", Operator::AtLeast),
+    (":<=", Operator::AtMost),
+    (":>", Operator::Greater),
+    (":<", Operator::Less),
+    (":=", Operator::Equal),
+    (":", Operator::Equal),
+];
 
 /// A typed term, without any leading `-` or `!`.
 pub(super) enum Term {
@@ -25,7 +34,7 @@ pub(super) struct Value(Vec<Letter>);
 #[derive(Clone)]
 pub(super) struct Comparison {
     pub(super) name: String,
-    pub(super) operator: &'static str,
+    pub(super) operator: Operator,
     pub(super) value: Value,
     /// True if the comparison uses syntax that the filter parser does not understand, such as `name:value`.
     pub(super) is_respelled: bool,
@@ -88,13 +97,14 @@ impl Value {
 
 impl Comparison {
     pub(super) fn has_wildcard(&self) -> bool {
-        matches!(self.operator, "=" | "!=") && self.value.0.iter().any(is_wildcard)
+        self.operator.is_equality() && self.value.0.iter().any(is_wildcard)
     }
 
     /// Writes the comparison as a filter term on `column`, which must hold text.
     pub(super) fn of(&self, column: &str) -> String {
         match self.has_wildcard() {
-            true => term(column, &self.operator.replace('=', "~"), &self.value.pattern()),
+            true if self.operator.is_negative() => term(column, Operator::NotMatches, &self.value.pattern()),
+            true => term(column, Operator::Matches, &self.value.pattern()),
             false => term(column, self.operator, &self.bound(column).unwrap_or_else(|| self.value.text())),
         }
     }
@@ -106,16 +116,16 @@ impl Comparison {
     }
 
     pub(super) fn is_order(&self) -> bool {
-        self.operator.starts_with(['<', '>'])
+        !self.operator.is_equality() && !self.operator.is_pattern()
     }
 
     /// Splits a word into a name that ends at `at`, an operator and a value. Returns `None` if no operator is at `at`.
     fn split(letters: &[Letter], at: usize) -> Option<Comparison> {
         let signs: String = letters[at..].iter().take_while(|it| !it.is_quoted).take(3).map(|it| it.c).collect();
-        let mut known = SPELLINGS.into_iter().chain(OPERATORS.map(|operator| (operator, operator)));
+        let mut known = SPELLINGS.into_iter().chain(Operator::ALL.map(|operator| (operator.sign(), operator)));
         let (spelling, operator) = known.find(|(spelling, _)| signs.starts_with(spelling))?;
         let value = Value(letters[at + spelling.len()..].to_vec());
-        Some(Comparison { name: text(&letters[..at]), operator, value, is_respelled: spelling != operator })
+        Some(Comparison { name: text(&letters[..at]), operator, value, is_respelled: spelling != operator.sign() })
     }
 }
 
@@ -177,7 +187,7 @@ fn negated(word: &Word) -> Option<Word> {
 /// Reads a comparison with spaces around the operator, such as `severity <= 4`, from the first three pieces.
 fn apart(table: Table, pieces: &[(usize, Piece)]) -> Option<Term> {
     let [(_, Piece::Word(name)), (_, Piece::Word(sign)), (_, Piece::Word(value)), ..] = pieces else { return None };
-    let operator = OPERATORS.into_iter().find(|operator| sign.is(operator) && !name.is_quoted)?;
+    let operator = Operator::ALL.into_iter().find(|operator| sign.is(operator.sign()) && !name.is_quoted)?;
     let is_known = resolved(table, &name.text()).is_some_and(|it| !it.is_derived);
     let name = name.text();
     let value = Value(value.letters.clone());

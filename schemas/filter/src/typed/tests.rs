@@ -1,6 +1,7 @@
 //! Tests how the text typed into a search box becomes a filter, and which hints and alternatives are suggested.
 use super::*;
 use crate::Filter;
+use crate::Operator;
 use proptest::prelude::*;
 
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
@@ -190,7 +191,7 @@ fn a_status_code_is_searched_under_each_of_its_keys() {
 
 #[test]
 fn a_class_of_status_codes_is_searched_where_the_rows_have_them() {
-    let class = |key: &str, digit: u8| term(key, "~", &format!("^{digit}[0-9x][0-9x]$"));
+    let class = |key: &str, digit: u8| term(key, Operator::Matches, &format!("^{digit}[0-9x][0-9x]$"));
     for (table, typed, known, expected) in [
         (Table::Messages, "status:5xx", "fields.status", class("fields.status", 5)),
         (Table::Messages, "status=4XX", "fields.http.status_code", class("fields.http.status_code", 4)),
@@ -218,7 +219,7 @@ fn a_colon_means_the_same_after_the_full_name_of_a_field() {
     }
     assert_eq!(write_out(Table::Spans, "attributes.http.status:>=500"), "attributes.http.status>=500");
     for key in ["ms:", "a:b", "a:/b"] {
-        let clicked = crate::term(&format!("fields.{key}"), "=", "5");
+        let clicked = crate::term(&format!("fields.{key}"), Operator::Equal, "5");
         assert_eq!(write_out(Table::Messages, &clicked), clicked);
     }
 }

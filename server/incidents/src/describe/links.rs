@@ -8,7 +8,7 @@ use crate::judge::tally::Bad;
 use crate::read::traces::is_bad;
 use crate::read::warehouse::iso;
 use crate::requests::{ACCESSES, ERRORS, FAILED_ACCESSES, REQUESTS};
-use metlog_filter::term;
+use metlog_filter::{Operator, term};
 use metlog_model::time::{MINUTE, SECOND, minute_of};
 
 /// If a service's traffic has stopped or dropped, the link's time range starts this long before, so that the page also
@@ -66,7 +66,7 @@ fn criterion(finding: &Finding) -> Option<Bad> {
 /// Returns the filter for the rows of a finding's service that match all `terms`.
 fn filter(finding: &Finding, terms: &[&str]) -> String {
     let terms = terms.iter().filter(|more| !more.is_empty());
-    terms.fold(term("service", "=", &finding.service), |filter, more| format!("{filter} {more}"))
+    terms.fold(term("service", Operator::Equal, &finding.service), |filter, more| format!("{filter} {more}"))
 }
 
 /// Returns a link to the rows behind a finding. The filter `more` further restricts requests and jobs.

@@ -14,7 +14,7 @@ use crate::judge::rules::Symptom;
 use crate::judge::system::{Node, System};
 use crate::read::evidence::{Attribute, Evidence, HOST_KEYS};
 use crate::read::warehouse::Error;
-use metlog_filter::term;
+use metlog_filter::{Operator, term};
 use metlog_model::time::{HOUR, MINUTE, minute_of};
 use std::collections::BTreeMap;
 
@@ -211,7 +211,7 @@ impl Writer<'_> {
         let is_own =
             diagnosis.origins.len() == 1 && !origin.is_seen_by_callers && !matches!(finding.measure, Measure::Calls(_));
         if let Some(operation) = finding.main_operation().filter(|_| is_own) {
-            self.claim(" on ", operation, links::rows(system, finding, &term("name", "=", operation)));
+            self.claim(" on ", operation, links::rows(system, finding, &term("name", Operator::Equal, operation)));
         }
         if let Some(attribute) = &evidence.attribute {
             self.attribute(finding, attribute);
@@ -232,8 +232,9 @@ impl Writer<'_> {
 
     fn attribute(&mut self, finding: &Finding, Attribute { key, value, .. }: &Attribute) {
         let has_spans = self.system.services.get(&finding.service).is_some_and(|sent| sent.is_traced);
-        let maps = ["attributes", "resource_attributes"].map(|map| term(&format!("{map}.{key}"), "=", value));
-        let filter = if has_spans { format!("({})", maps.join(" or ")) } else { term(key, "=", value) };
+        let maps =
+            ["attributes", "resource_attributes"].map(|map| term(&format!("{map}.{key}"), Operator::Equal, value));
+        let filter = if has_spans { format!("({})", maps.join(" or ")) } else { term(key, Operator::Equal, value) };
         let lead = if HOST_KEYS.contains(&key.as_str()) { " on the host ".to_owned() } else { format!(" for {key} ") };
         self.claim(&lead, value, links::rows(self.system, finding, &filter));
     }

@@ -16,7 +16,7 @@ use crate::judge::tally::Bad;
 use crate::requests::{ACCESS_MS, ACCESSES, FAILED_ACCESSES, REQUESTS};
 use crate::version::{ENVIRONMENT_OF_SPAN, environment_of};
 use futures::try_join;
-use metlog_filter::term;
+use metlog_filter::{Operator, term};
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_model::time::MINUTE;
@@ -133,7 +133,7 @@ async fn attributes(warehouse: &dyn Warehouse, system: &System, finding: &Findin
     let Some((sent, (_, worst))) = sent.zip(operations.first()) else { return Ok(Vec::new()) };
     let time = within(&finding.first_minutes());
     let own = |table: Table, requests: &str| {
-        condition(table, &format!("{} {requests}", term("service", "=", &finding.service)))
+        condition(table, &format!("{} {requests}", term("service", Operator::Equal, &finding.service)))
     };
     // `spans` decides how sparsely the query samples. If the service's requests are counted from a metric, its spans
     // are already only a sample, so leave the number at 0, which reads them all.

@@ -8,7 +8,7 @@ use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_model::time::SECOND;
 use metlog_model::wire::Severity;
-use metlog_read::filter::{Filter, term};
+use metlog_read::filter::{Filter, Operator};
 use metlog_read::sampling::span_weight;
 use metlog_read::{as_typed, extract};
 use regex::{Captures, Regex};
@@ -195,20 +195,10 @@ pub fn all_of(searches: impl IntoIterator<Item = String>) -> String {
         .join(" ")
 }
 
-/// Splits a search that is a single text comparison into its column, operator and value.
-fn single_term(text: &str) -> Option<(String, &'static str, String)> {
-    let (column, rest) = text.split_at(text.find(['=', '!', '~'])?);
-    let operator = ["!=", "!~", "=", "~"].into_iter().find(|operator| rest.starts_with(operator))?;
-    let value = &rest[operator.len()..];
-    let value = value.strip_prefix('"').and_then(|it| it.strip_suffix('"')).unwrap_or(value).replace("\\\"", "\"");
-    let is_single = !column.contains([' ', '(', '<', '>']) && term(column, operator, &value) == text;
-    is_single.then(|| (column.to_owned(), operator, value))
-}
-
 /// If the search selects one service, returns the start of a select list that adds the service as a column. An alert on
 /// the chart then has a `service` label, and appears on that service's page.
 pub(super) fn service_label(filter: &Filter) -> String {
-    let mut terms = filter.parts().into_iter().filter_map(|part| single_term(&part.to_string()));
-    let service = terms.find(|(column, sign, _)| column == "service" && *sign == "=");
-    service.map(|(.., name)| format!("{} as service, ", string(&name))).unwrap_or_default()
+    let mut comparisons = filter.parts().into_iter().filter_map(|part| part.as_comparison());
+    let service = comparisons.find(|it| it.column == "service" && it.operator == Operator::Equal);
+    service.map(|it| format!("{} as service, ", string(&it.value))).unwrap_or_default()
 }

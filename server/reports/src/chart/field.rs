@@ -4,7 +4,7 @@ use arrow::datatypes::DataType;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_read::extract::{self, Extraction};
-use metlog_read::filter::{self, Filter, term};
+use metlog_read::filter::{self, Filter, Operator, term};
 use metlog_read::places;
 use metlog_read::service::OF_MESSAGE;
 
@@ -157,9 +157,13 @@ impl Field {
     /// out.
     pub fn search_between(&self, from: Option<f64>, below: Option<f64>) -> String {
         let between = |name: &str, factor: f64| {
-            let compared =
-                |sign: &str, bound: f64| term(name, sign, &format!("{}", (bound * factor * 1e9).round() / 1e9));
-            let terms = [from.map(|from| compared(">=", from)), below.map(|below| compared("<", below))];
+            let compared = |operator: Operator, bound: f64| {
+                term(name, operator, &format!("{}", (bound * factor * 1e9).round() / 1e9))
+            };
+            let terms = [
+                from.map(|from| compared(Operator::AtLeast, from)),
+                below.map(|below| compared(Operator::Less, below)),
+            ];
             Vec::from_iter(terms.into_iter().flatten()).join(" ")
         };
         match &self.place {
@@ -171,14 +175,14 @@ impl Field {
 
     /// Returns the search for the rows that have `value`. With `None`, the search finds the rows that lack the field.
     pub fn search(&self, value: Option<&str>) -> String {
-        let lacks = |name: &String| term(name, "!~", "");
+        let lacks = |name: &String| term(name, Operator::NotMatches, "");
         match (&self.place, value) {
             (Place::Entries(entries), None) => Vec::from_iter(entries.iter().map(lacks)).join(" "),
             (Place::Entries(entries), Some(value)) => {
                 // The first entry that a row has supplies the value, so a later entry counts only if the earlier ones
                 // are missing (`a!~""`). The number of terms in a filter is limited, so the terms are nested instead of
                 // repeated: `a=1 or (a!~"" and (b=1 or …))`.
-                let from_last = entries.iter().rev().map(|entry| (entry, term(entry, "=", value)));
+                let from_last = entries.iter().rev().map(|entry| (entry, term(entry, Operator::Equal, value)));
                 from_last.fold(String::new(), |later, (entry, is_here)| match later.is_empty() {
                     true => is_here,
                     false => format!("{is_here} or {}", all_of([lacks(entry), later])),
@@ -187,7 +191,7 @@ impl Field {
             (Place::Duration, Some(ms)) => format!("duration_nanos={:.0}", 1e6 * ms.parse::<f64>().unwrap_or_default()),
             (Place::Duration, None) => "not duration_nanos>=0".to_owned(),
             (Place::Number, None) => format!("not ({0}>=0 or {0}<0)", self.name),
-            (_, Some(value)) => term(&self.name, "=", value),
+            (_, Some(value)) => term(&self.name, Operator::Equal, value),
             (_, None) => lacks(&self.name),
         }
     }

@@ -16,7 +16,7 @@ use crate::statement::{Language, Prepared, Statement};
 use crate::unit;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
-use metlog_read::filter::Filter;
+use metlog_read::filter::{Filter, Operator};
 use metlog_read::labels::{self, Condition, Matcher};
 
 pub(super) const KEYS: &[&str] = &["type", "name", "stat", "find", "by", "every", "per", "show", "previous"];
@@ -53,8 +53,9 @@ fn select(condition: &Condition, matchers: &str, read: &dyn Fn(&str) -> String) 
     for part in parts {
         let Condition::Is(Matcher { label: name, operator, value }) = part else { continue };
         // A filter's pattern matches any part of a value, while a PromQL pattern must match the whole value.
-        let value = if operator.ends_with('~') { format!(".*(?:{value}).*") } else { value.clone() };
-        matchers += &format!(", {}{}{}", label(name), if *operator == "~" { "=~" } else { operator }, text(&value));
+        let value = if operator.is_pattern() { format!(".*(?:{value}).*") } else { value.clone() };
+        let sign = if *operator == Operator::Matches { "=~" } else { operator.sign() };
+        matchers += &format!(", {}{sign}{}", label(name), text(&value));
     }
     let unions = parts.iter().filter_map(|part| {
         let Condition::Any(alternatives) = part else { return None };

@@ -16,7 +16,7 @@ use crate::request::RequestContext;
 use crate::text::{visible, visible_lines, visible_plain};
 use maud::{Html, html};
 use metlog_model::table::Table;
-use metlog_read::filter::{Filter, FilterError, term};
+use metlog_read::filter::{Filter, FilterError, Operator, term};
 use metlog_reports::chart::{Description, Keys, List};
 use metlog_reports::number::grouped;
 use metlog_reports::parameter::{fill, of_range, time_zone};
@@ -91,7 +91,7 @@ impl Search {
     }
 
     /// Returns this page's URL with a term added to the filter.
-    pub(crate) fn with(&self, request: &RequestContext, column: &str, operator: &str, value: &str) -> String {
+    pub(crate) fn with(&self, request: &RequestContext, column: &str, operator: Operator, value: &str) -> String {
         let part = Filter::parse(Table::Messages, &term(column, operator, value));
         let filter = part.map_or_else(|_| self.filter.clone(), |part| self.filter.clone().and(part));
         self.here(request, &filter.to_string())

@@ -12,7 +12,7 @@ use crate::request::RequestContext;
 use crate::text::{cell, visible};
 use crate::view::page::Page;
 use maud::{Html, html};
-use metlog_read::filter::{Filter, term};
+use metlog_read::filter::{Filter, Operator, term};
 use metlog_reports::chart::{Source, all_of};
 use metlog_reports::number::{counted, grouped};
 
@@ -90,5 +90,5 @@ fn search(source: Source, Difference { key, value, is_column, .. }: &Difference)
         Source::Spans => &["attributes.", "resource_attributes."],
         _ => &["fields."],
     };
-    Vec::from_iter(prefixes.iter().map(|prefix| term(&format!("{prefix}{key}"), "=", value))).join(" or ")
+    Vec::from_iter(prefixes.iter().map(|prefix| term(&format!("{prefix}{key}"), Operator::Equal, value))).join(" or ")
 }

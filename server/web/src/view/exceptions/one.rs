@@ -13,7 +13,7 @@ use crate::view::page::Page;
 use arrow::array::{ArrayRef, AsArray};
 use maud::{Html, html};
 use metlog_read::exception::{self, Frame, Raised, Thrown};
-use metlog_read::filter::term;
+use metlog_read::filter::{Operator, term};
 use metlog_read::service::entries;
 use metlog_reports::exceptions::{self, Exception, Status};
 use metlog_reports::number::{grouped, iso, span};
@@ -82,7 +82,11 @@ async fn look_up(request: &RequestContext, library: &Library) -> Result<Inbox, V
 }
 
 fn summary(request: &RequestContext, exception: &Exception, status: Status, users: u64, back: Html) -> Html {
-    let search = format!("{} severity<=warning exception={}", term("service", "=", &exception.service), exception.id);
+    let search = format!(
+        "{} severity<=warning exception={}",
+        term("service", Operator::Equal, &exception.service),
+        exception.id
+    );
     html! { section.card.exception #summary {
         @if !exception.text.is_empty() { p.said { (visible(&exception.text)) } }
         dl {

@@ -15,7 +15,7 @@ use crate::view::page::Page;
 use axum::http::StatusCode;
 use maud::{Html, html};
 use metlog_model::table::Table::Pings;
-use metlog_read::filter::term;
+use metlog_read::filter::{Operator, term};
 use read::{ROWS_MAX, Trend, both};
 
 pub(super) async fn show(request: RequestContext) -> Page {
@@ -47,7 +47,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
 }
 
 fn links(request: &RequestContext, source: &str, target: &str) -> Html {
-    let messages = |host: &str| request.link("/messages", &[("filter", &term("hostname", "=", host))]);
+    let messages = |host: &str| request.link("/messages", &[("filter", &term("hostname", Operator::Equal, host))]);
     html! {
         p { a href=(request.link(PATH, &[("by", "node")])) { "← Mesh" } }
         p.actions {

@@ -9,7 +9,7 @@ use maud::{Html, html};
 use metlog_model::table::Table;
 use metlog_read::as_typed;
 use metlog_read::extract::{EXTRACT, Extraction};
-use metlog_read::filter::{Filter, term};
+use metlog_read::filter::{Filter, Operator, term};
 use regex::Regex;
 use std::ops::Range;
 use std::sync::LazyLock;
@@ -50,7 +50,8 @@ pub(super) async fn address(request: RequestContext) -> Result<Json<String>, Vie
     let parse = |filter: &str| Filter::parse(Table::Messages, filter).map_err(|error| ViewError::new(error.message));
     // Parsing the whole again checks the limits of a filter.
     let filter =
-        parse(&search.filter.clone().and(parse(&term(EXTRACT, "=", &extraction.template))?).to_string())?.to_string();
+        parse(&search.filter.clone().and(parse(&term(EXTRACT, Operator::Equal, &extraction.template))?).to_string())?
+            .to_string();
     let column = format!("fields.{}", extraction.name);
     let columns = columns::with(messages::columns(&request), &column).join(",");
     let path = if request.get("live").is_some() { LIVE } else { PATH };

@@ -15,6 +15,7 @@ use futures::future::try_join_all;
 use futures::join;
 use maud::{Html, html};
 use metlog_read::extract;
+use metlog_read::filter::Operator;
 use metlog_reports::chart::{Field, Keys};
 use metlog_reports::number::grouped;
 use std::collections::BTreeSet;
@@ -104,10 +105,10 @@ fn list_of(request: &RequestContext, search: &Search, facet: &Facet, is_sample: 
             }
             a.column href=(toggled(request, listed)) { "column" }
             ul { @for (value, count) in values { li {
-                a.in href=(search.with(request, column, "=", value)) title=(format!("Only {}", visible_plain(&label(column, value)))) {
+                a.in href=(search.with(request, column, Operator::Equal, value)) title=(format!("Only {}", visible_plain(&label(column, value)))) {
                     span.value { (value_of(column, value)) } span.count { (at_least(*count, is_sample)) } (track(*count as f64 / most))
                 }
-                a.out href=(search.with(request, column, "!=", value)) title=(format!("Without {}", visible_plain(&label(column, value)))) { "−" span.sr { " Without " (visible_plain(&label(column, value))) } }
+                a.out href=(search.with(request, column, Operator::NotEqual, value)) title=(format!("Without {}", visible_plain(&label(column, value)))) { "−" span.sr { " Without " (visible_plain(&label(column, value))) } }
             } } }
             @if unlisted > 0 { p.note { (at_least(unlisted, may_have_more)) " more" } }
             @let top = Keys::new([("filter", search.text.as_str()), ("by", column), ("show", "top")]);

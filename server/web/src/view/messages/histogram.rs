@@ -9,6 +9,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::view::page::Page;
 use maud::{Html, html};
+use metlog_read::filter::Operator;
 use metlog_reports::number::counted;
 
 const BUCKETS: i64 = 90;
@@ -40,7 +41,7 @@ async fn over_time(request: RequestContext, search: Search, by: &'static str) ->
         chart.series.sort_by(|one, two| one.name.cmp(&two.name));
     }
     let mut links = Links::by_name(&chart, bucket, |name| match name {
-        Some(name) => search.with(&request, by, "=", name),
+        Some(name) => search.with(&request, by, Operator::Equal, name),
         None => format!("{}#rows", search.link(&request, super::PATH, &[])),
     });
     if by == "severity" {

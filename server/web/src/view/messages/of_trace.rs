@@ -8,7 +8,7 @@ use crate::text;
 use maud::{Html, html};
 use metlog_engine::trace::{SpanId, Trace};
 use metlog_model::table::Table;
-use metlog_read::filter::{Filter, term};
+use metlog_read::filter::{Filter, Operator, term};
 use metlog_reports::range::Range;
 use std::collections::BTreeSet;
 
@@ -49,7 +49,7 @@ impl Logs {
             lines: Vec::new(),
             is_cut: false,
             range: pinned(seconds(trace.start()) - MARGIN, seconds(trace.end()) + MARGIN),
-            of_trace: BTreeSet::from([term("fields.trace_id", "=", &trace.id.to_string())]),
+            of_trace: BTreeSet::from([term("fields.trace_id", Operator::Equal, &trace.id.to_string())]),
             span_keys: BTreeSet::from(["span_id"]),
         }
     }
@@ -59,8 +59,9 @@ impl Logs {
         let mut messages = lookup::of_trace(request, trace, &logs.range, MESSAGES_MAX).await?;
         messages.sort_by_cached_key(|message| (message.timestamp, message.text("received_at")));
         for message in &messages {
-            logs.of_trace
-                .extend(message.first_of(&TRACE_KEYS).map(|(key, id)| term(&format!("fields.{key}"), "=", id)));
+            logs.of_trace.extend(
+                message.first_of(&TRACE_KEYS).map(|(key, id)| term(&format!("fields.{key}"), Operator::Equal, id)),
+            );
             logs.span_keys.extend(message.first_of(&message::SPAN_KEYS).map(|(key, _)| key));
             logs.lines.push(line(request, message));
         }
@@ -71,7 +72,8 @@ impl Logs {
     pub(in crate::view) fn link(&self, request: &RequestContext, span: Option<SpanId>) -> String {
         let mut filter = Vec::from_iter(self.of_trace.iter().cloned()).join(" or ");
         if let Some(span) = span {
-            let terms = self.span_keys.iter().map(|key| term(&format!("fields.{key}"), "=", &span.to_string()));
+            let terms =
+                self.span_keys.iter().map(|key| term(&format!("fields.{key}"), Operator::Equal, &span.to_string()));
             filter = format!("({filter}) and ({})", Vec::from_iter(terms).join(" or "));
         }
         // Parsing and printing the filter removes unneeded brackets.

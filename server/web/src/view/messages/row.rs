@@ -14,6 +14,7 @@ use crate::text::{self, visible};
 use crate::view::page::Page;
 use axum::response;
 use maud::{Html, html};
+use metlog_read::filter::Operator;
 
 pub(super) async fn show(request: RequestContext) -> Page {
     let mut page = request.page("Log");
@@ -51,9 +52,9 @@ fn fields(request: &RequestContext, search: &Search, message: &Message) -> Html 
     let filters = |column: &str, value: &str| {
         html! {
             td.act {
-                a href=(search.with(request, column, "=", value)) title="Filter for this value" { "+" span.sr { " filter for this value" } }
+                a href=(search.with(request, column, Operator::Equal, value)) title="Filter for this value" { "+" span.sr { " filter for this value" } }
                 " "
-                a href=(search.with(request, column, "!=", value)) title="Filter out this value" { "−" span.sr { " filter out this value" } }
+                a href=(search.with(request, column, Operator::NotEqual, value)) title="Filter out this value" { "−" span.sr { " filter out this value" } }
             }
         }
     };

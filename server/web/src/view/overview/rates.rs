@@ -12,7 +12,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Html, html};
-use metlog_read::filter::term;
+use metlog_read::filter::{Operator, term};
 use metlog_reports::number::{grouped, rate};
 
 /// The number of buckets that a sparkline aims for.
@@ -41,7 +41,7 @@ pub(super) async fn by(request: RequestContext, column: &'static str) -> Result<
         (table.show(html! { @for Series { name, values } in found.into_iter().take(LISTED_MAX) { tr {
             @let counts = Vec::from_iter(values.into_iter().flatten());
             @let sum: f64 = counts.iter().sum();
-            th scope="row" { a href=(request.link("/messages", &[("filter", &term(column, "=", &name))])) { (visible(if name.is_empty() { "(empty)" } else { &name })) } (track(sum / most)) }
+            th scope="row" { a href=(request.link("/messages", &[("filter", &term(column, Operator::Equal, &name))])) { (visible(if name.is_empty() { "(empty)" } else { &name })) } (track(sum / most)) }
             td.n { (grouped(sum as u64)) }
             td.n { (rate(sum / seconds)) }
             td.course { (spark::until_now(&chart.times, &counts, &format!("{name} over time"))) }

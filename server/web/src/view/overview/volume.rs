@@ -14,7 +14,7 @@ use crate::view::page::Page;
 use maud::{Html, html};
 use metlog_model::status::Ledger;
 use metlog_read::escape;
-use metlog_read::filter::term;
+use metlog_read::filter::{Operator, term};
 use metlog_reports::number::{grouped, with_unit};
 
 pub(super) const PATH: &str = "/overview/volume";
@@ -59,7 +59,7 @@ async fn largest(request: RequestContext, columns: &'static [&'static str]) -> R
         .texts(["rule that would drop them"]);
     Ok(table.show(html! { @for row in groups.rows() { tr {
         @let values = Vec::from_iter(columns.iter().map(|column| row[*column].text()));
-        @let filter = Vec::from_iter(columns.iter().zip(&values).map(|(column, value)| term(column, "=", value))).join(" ");
+        @let filter = Vec::from_iter(columns.iter().zip(&values).map(|(column, value)| term(column, Operator::Equal, value))).join(" ");
         @let share = row["bytes"].count() as f64 / total;
         td.pattern {
             a href=(request.link("/messages", &[("filter", &filter)])) {

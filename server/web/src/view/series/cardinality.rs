@@ -12,7 +12,7 @@ use crate::text::visible;
 use crate::view::page::Page;
 use maud::{Html, html};
 use metlog_model::table::Table;
-use metlog_read::filter::term;
+use metlog_read::filter::{Operator, term};
 use metlog_reports::number::{counted, grouped, span};
 use read::{Counted, ROWS_MAX};
 
@@ -43,7 +43,7 @@ async fn names(request: RequestContext) -> Result<Html, ViewError> {
 
 async fn tags(request: RequestContext) -> Result<Html, ViewError> {
     table("tag", "values", &read::tags(&request).await?, |Counted { name, used_in, .. }| {
-        let link = request.link(PATH, &[("find", &term(&format!("tags.{name}"), "~", ""))]);
+        let link = request.link(PATH, &[("find", &term(&format!("tags.{name}"), Operator::Matches, ""))]);
         html! { a href=(link) { (visible(name)) } " " span.note { "in " (counted(*used_in, "name")) } }
     })
 }

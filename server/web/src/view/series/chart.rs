@@ -10,7 +10,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Html, html};
-use metlog_read::filter::term;
+use metlog_read::filter::{Operator, term};
 use metlog_reports::chart::{Description, Keys};
 use metlog_reports::number::length;
 use std::collections::BTreeSet;
@@ -89,7 +89,7 @@ fn ratios(request: &RequestContext, choice: &Choice, names: &[Name]) -> Html {
         let by = if by == "host" { "hostname".to_owned() } else { by.replacen("tag:", "tags.", 1) };
         let keys = Keys::new([("kind", "ratio"), ("of", "counters"), ("filter", &choice.text), ("by", &by)]);
         let keys = keys.with("every", request.get("every").unwrap_or_default());
-        let [part, whole] = [part, whole].map(|it| term("name", "=", &it.name));
+        let [part, whole] = [part, whole].map(|it| term("name", Operator::Equal, &it.name));
         described::address(request, &keys.with("part", &part).with("whole", &whole))
     };
     html! { p.offers.ratios { @for [part, whole] in [[one, two], [two, one]] {

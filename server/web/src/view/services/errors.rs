@@ -10,7 +10,7 @@ use crate::query::ViewError;
 use crate::text::visible;
 use maud::{Html, html};
 use metlog_model::table::Table;
-use metlog_read::filter::term;
+use metlog_read::filter::{Operator, term};
 use metlog_reports::number::grouped;
 use read::{GROUPS_MAX, Group};
 
@@ -35,8 +35,10 @@ pub(super) async fn card(data: Data) -> Result<Html, ViewError> {
 
 fn row(service: &Service, group: &Group) -> Html {
     let Group { exception, pattern, example, .. } = group;
-    let of_pattern = if exception.is_empty() { format!(" {}", term("pattern", "=", pattern)) } else { String::new() };
-    let links = service.message_links(&format!("{ERRORS} {}{of_pattern}", term("exception", "=", exception)));
+    let of_pattern =
+        if exception.is_empty() { format!(" {}", term("pattern", Operator::Equal, pattern)) } else { String::new() };
+    let links =
+        service.message_links(&format!("{ERRORS} {}{of_pattern}", term("exception", Operator::Equal, exception)));
     let title = [exception, pattern].into_iter().find(|text| !text.is_empty()).map_or("(empty)", String::as_str);
     html! { tr {
         td.pattern {

@@ -6,7 +6,7 @@ use crate::request::RequestContext;
 use metlog_incidents::version::{environment_of, in_environment};
 use metlog_model::sql::string;
 use metlog_model::table::Table;
-use metlog_read::filter::{Filter, term};
+use metlog_read::filter::{Filter, Operator, term};
 use metlog_reports::range::Range;
 use metlog_reports::window;
 
@@ -46,7 +46,7 @@ impl Service {
 
     /// Returns the filter for the service's rows in a table that also match `more`.
     pub(super) fn rows(&self, table: Table, more: &str) -> String {
-        let rows = format!("{} {more}", term("service", "=", &self.name));
+        let rows = format!("{} {more}", term("service", Operator::Equal, &self.name));
         format!("{} {}", rows.trim_end(), self.in_environment(table)).trim_end().to_owned()
     }
 
@@ -75,12 +75,15 @@ impl Service {
 
     /// Returns the filter for the service's series of one kind and name.
     pub(super) fn metric(&self, kind: &str, name: &str) -> String {
-        self.rows(Table::Metrics, &format!("{} {}", term("kind", "=", kind), term("name", "=", name)))
+        self.rows(
+            Table::Metrics,
+            &format!("{} {}", term("kind", Operator::Equal, kind), term("name", Operator::Equal, name)),
+        )
     }
 
     /// Returns the filter for the service's counters with these names.
     pub(super) fn counters(&self, names: &[String]) -> String {
-        let names = Vec::from_iter(names.iter().map(|name| term("name", "=", name)));
+        let names = Vec::from_iter(names.iter().map(|name| term("name", Operator::Equal, name)));
         self.rows(Table::Metrics, &format!("kind=counter ({})", names.join(" or ")))
     }
 

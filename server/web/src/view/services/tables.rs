@@ -9,7 +9,7 @@ use crate::text::visible;
 use maud::{Html, html};
 use metlog_model::table::Table;
 use metlog_model::window::LOSS_COUNTERS;
-use metlog_read::filter::term;
+use metlog_read::filter::{Operator, term};
 use metlog_reports::number::grouped;
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
@@ -28,8 +28,10 @@ pub(super) async fn routes(data: Data) -> Result<Html, ViewError> {
     let routes = routes.by(|row| Some((row.name(), row.route.clone())));
     let has_routes = routes.keys().any(|(_, route)| !route.is_empty());
     let row = |(name, route): &(String, String), totals| {
-        let (operator, value) = if route.is_empty() { ("!~", ".") } else { ("=", route.as_str()) };
-        let narrowed = format!("{} {}", term("name", "=", name), term("attributes.http.route", operator, value));
+        let (operator, value) =
+            if route.is_empty() { (Operator::NotMatches, ".") } else { (Operator::Equal, route.as_str()) };
+        let narrowed =
+            format!("{} {}", term("name", Operator::Equal, name), term("attributes.http.route", operator, value));
         html! {
             // Add the route, because some tracers name a span only after the HTTP method.
             th scope="row" {

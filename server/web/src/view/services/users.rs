@@ -12,7 +12,7 @@ use crate::text::visible;
 use maud::{Html, html};
 use metlog_model::table::Table;
 use metlog_model::time::DAY;
-use metlog_read::filter::term;
+use metlog_read::filter::{Operator, term};
 use metlog_reports::calendar::DAY_SECONDS;
 use std::collections::BTreeMap;
 
@@ -63,7 +63,7 @@ pub(super) async fn card(service: Service, in_range: f64) -> Result<Html, ViewEr
     let series =
         vec![Series { name: "users".to_owned(), values: times.iter().map(|day| Some(of_day(*day)[0])).collect() }];
     let range = times.first().map(|first| (*first, shifted(midnight(end - 1), 1)));
-    let with_user = service.rows(Table::Messages, &term(&format!("fields.{field}"), "~", ""));
+    let with_user = service.rows(Table::Messages, &term(&format!("fields.{field}"), Operator::Matches, ""));
     let behind =
         Links { bucket: DAY, all: link(request, &days, "/messages", &[("filter", &with_user)]), series: Vec::new() };
     let rows = html! { @for (&day, &[users, messages]) in counts.iter().rev() {

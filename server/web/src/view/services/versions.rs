@@ -12,7 +12,7 @@ use maud::{Html, html};
 use metlog_incidents::activity::{Seen, sum_by};
 use metlog_incidents::deploys::silence;
 use metlog_model::table::Table;
-use metlog_read::filter::term;
+use metlog_read::filter::{Operator, term};
 use metlog_reports::version;
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ pub(super) async fn card(service: Service) -> Html {
 /// Returns the filter for the rows of a version, written with or without a leading `v`.
 fn of_version(keys: impl Iterator<Item = String>, version: &str) -> String {
     let pattern = format!("^[vV]?{}$", regex::escape(version));
-    format!("({})", keys.map(|key| term(&key, "~", &pattern)).collect::<Vec<_>>().join(" or "))
+    format!("({})", keys.map(|key| term(&key, Operator::Matches, &pattern)).collect::<Vec<_>>().join(" or "))
 }
 
 async fn table(service: &Service) -> Result<Html, ViewError> {

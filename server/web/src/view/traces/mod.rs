@@ -25,7 +25,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::view::route::Route;
 use maud::{Html, html};
-use metlog_read::filter::term;
+use metlog_read::filter::{Operator, term};
 use metlog_reports::chart::all_of;
 use metlog_traces::find::{Traces, shown_service};
 use std::sync::Arc;
@@ -68,9 +68,10 @@ fn duration_terms(request: &RequestContext) -> impl Iterator<Item = String> {
 /// The first filter selects the service and operation (span name), unless the URL gives this filter in the parameter
 /// `base`. The second has the other conditions on spans.
 fn searched(request: &RequestContext) -> [String; 2] {
-    let service =
-        request.get("service").map(|name| term("service", "=", if name == shown_service("") { "" } else { name }));
-    let among = service.into_iter().chain(request.get("operation").map(|name| term("name", "=", name)));
+    let service = request
+        .get("service")
+        .map(|name| term("service", Operator::Equal, if name == shown_service("") { "" } else { name }));
+    let among = service.into_iter().chain(request.get("operation").map(|name| term("name", Operator::Equal, name)));
     let selected = [
         request.get("filter").map(str::to_owned),
         (request.get("errors") == Some("1")).then(|| "status=error or attributes.error=true".to_owned()),

@@ -13,7 +13,7 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::page::Page;
 use maud::{Html, html};
-use metlog_read::filter::term;
+use metlog_read::filter::{Operator, term};
 use metlog_reports::number::{grouped, rate, with_unit};
 use read::{Totals, is_scaled};
 
@@ -128,8 +128,8 @@ async fn course(request: RequestContext, title: &str, value: &str, unit: &str) -
     chart.unit = unit.to_owned();
     let links = Links::by_name(&chart, bucket, |name| {
         let terms = [
-            request.get("service").map(|service| term("service", "=", service)),
-            name.map(|name| term(column, "=", name)),
+            request.get("service").map(|service| term("service", Operator::Equal, service)),
+            name.map(|name| term(column, Operator::Equal, name)),
             (request.get("kinds") != Some("all")).then(|| "(kind=server or kind=consumer)".to_owned()),
             (unit == "%").then(|| "status=error".to_owned()),
         ];

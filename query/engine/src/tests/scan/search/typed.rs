@@ -112,7 +112,7 @@ async fn words_are_found_without_reading_a_page() {
         ] {
             let filter = filter(Table::Messages, typed);
             let found = scan(&engine, &format!("select 1 from messages where {}", filter.to_sql())).await.0;
-            assert_eq!(found, filter.select(&rows).unwrap().true_count(), "{typed}");
+            assert_eq!(found, filter.select(&rows, crate::service::rules()).unwrap().true_count(), "{typed}");
         }
     }
 }
@@ -187,6 +187,10 @@ async fn spans_are_found_by_their_exceptions_and_ids() {
         let filter = filter(Table::Spans, typed);
         let found = ask(&engine, &format!("select span_id from spans where {}", filter.to_sql())).await;
         check(found, json!([{"span_id": format!("{span:016x}")}]));
-        assert_eq!(Vec::from_iter(filter.select(&spans).unwrap().values().set_indices()), [span - 1], "{typed}");
+        assert_eq!(
+            Vec::from_iter(filter.select(&spans, crate::service::rules()).unwrap().values().set_indices()),
+            [span - 1],
+            "{typed}"
+        );
     }
 }

@@ -5,7 +5,7 @@ use crate::part::style::promql_label;
 use crate::query::ViewError;
 use crate::view::services::service::Service;
 use metlog_model::table::Table;
-use metlog_read::filter::term;
+use metlog_read::filter::{Operator, term};
 use metlog_reports::chart::{Keys, scraped_among};
 use serde::Deserialize;
 use std::collections::BTreeSet;
@@ -35,7 +35,8 @@ struct Sample {
 
 pub(super) async fn all(service: &Service) -> Result<Vec<Found>, ViewError> {
     // Find the service's own series by the label `job`, which OTLP writes as `service` or `namespace/service`.
-    let own = term("tags.job", "~", &format!("(^|/){}$", regex::escape(&service.name).replace('"', "\\x22")));
+    let own =
+        term("tags.job", Operator::Matches, &format!("(^|/){}$", regex::escape(&service.name).replace('"', "\\x22")));
     let own = format!("{own} {}", service.in_environment(Table::Metrics));
     let mut found = among(service, &Vec::from_iter(&STANDARDS), own.trim_end(), "instance").await?;
     // If these series include no metrics of hosts, look for such metrics under the names of the hosts that the service
@@ -58,7 +59,7 @@ fn host_search(label: &str, hosts: &[String]) -> String {
     for host in hosts {
         // Accept any separator, because in `scraped_by` a host such as `web.example` is written `web_example`.
         let name = host.replace(|c: char| !c.is_ascii_alphanumeric(), "[-._]");
-        let one = term(&format!("tags.{label}"), "~", &format!("^{name}(:[0-9]+)?$"));
+        let one = term(&format!("tags.{label}"), Operator::Matches, &format!("^{name}(:[0-9]+)?$"));
         if search.len() + one.len() <= HOST_SEARCH_BYTES_MAX {
             search = if search.is_empty() { one } else { format!("{search} or {one}") };
         }
