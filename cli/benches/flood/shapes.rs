@@ -1,5 +1,5 @@
 //! Generates the load. A *shape* is one realistic kind of traffic, with its own format and rate.
-use metlog_model::time::civil_from_days;
+use metlog_model::time::Hour;
 use metlog_model::wire::v1::{Draft, Encoder};
 use std::net::UdpSocket;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -186,9 +186,9 @@ fn send_json(socket: &UdpSocket, mut datagrams: Vec<Vec<u8>>, until: Instant) ->
         let time = now();
         if time / 1_000_000 != second {
             second = time / 1_000_000;
-            let (year, month, day) = civil_from_days(second / 86_400);
+            let date = Hour::of(time).date();
             let [hours, minutes, seconds] = [second / 3_600 % 24, second / 60 % 60, second % 60];
-            text = format!("{year:04}-{month:02}-{day:02}T{hours:02}:{minutes:02}:{seconds:02}.");
+            text = format!("{date}T{hours:02}:{minutes:02}:{seconds:02}.");
         }
         let stamp = &mut datagrams[at][places[at]..places[at] + 26];
         stamp[..20].copy_from_slice(text.as_bytes());

@@ -1,4 +1,5 @@
 //! Timestamps in µs since 1970-01-01 UTC, hours, and the calendar; nothing here reads a clock.
+use chrono::{Datelike, NaiveDate};
 
 /// µs in a second.
 pub const SECOND: i64 = 1_000_000;
@@ -39,10 +40,15 @@ impl Hour {
     pub const fn of_day(self) -> i64 {
         self.0.rem_euclid(24)
     }
+    /// The day in the calendar, or its first or last day for an hour beyond its 260,000 years in either direction.
+    pub fn calendar_day(self) -> NaiveDate {
+        let day = i32::try_from(self.days()).ok().and_then(NaiveDate::from_epoch_days);
+        day.unwrap_or(if self.0 < 0 { NaiveDate::MIN } else { NaiveDate::MAX })
+    }
     /// The date as in the `dt` partition, such as `2026-01-02`.
     pub fn date(self) -> String {
-        let (year, month, day) = civil_from_days(self.days());
-        format!("{year:04}-{month:02}-{day:02}")
+        let day = self.calendar_day();
+        format!("{:04}-{:02}-{:02}", day.year(), day.month(), day.day())
     }
     /// The first hour of a date. Accepts only the form that [`Hour::date`] writes, and only the years 0 to
     /// 65535, whose timestamps are far from overflowing.
@@ -51,39 +57,11 @@ impl Hour {
         let year: u16 = parts.next()?.parse().ok()?;
         let month: u8 = parts.next()?.parse().ok()?;
         let day: u8 = parts.next()?.parse().ok()?;
-        let midnight = Hour(days_from_civil(year.into(), month.into(), day.into()) * 24);
-        // The comparison refuses other spellings, and dates that do not exist, such as 30 February.
+        let days = NaiveDate::from_ymd_opt(year.into(), month.into(), day.into())?.to_epoch_days();
+        let midnight = Hour(i64::from(days) * 24);
+        // The comparison refuses other spellings, such as `2026-1-2`.
         (midnight.date() == date).then_some(midnight)
     }
-}
-
-/// Converts a Gregorian date to days since 1970-01-01. Source: Howard Hinnant, "chrono-compatible low-level date
-/// algorithms".
-///
-/// The algorithm starts each year on 1 March, so that a leap day is a year's last day. An *era* is 400 years, or
-/// 146,097 days, after which the calendar repeats. 1970-01-01 is day 719,468 after 0000-03-01. Counted from March, the
-/// month with the index `m` begins on day `(153 * m + 2) / 5` of the year.
-pub const fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let era = year.div_euclid(400);
-    let year_of_era = year.rem_euclid(400);
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
-    era * 146_097 + day_of_era - 719_468
-}
-
-/// The date (year, month, day) of a day since 1970-01-01; the inverse of [`days_from_civil`].
-pub const fn civil_from_days(days: i64) -> (i64, i64, i64) {
-    let days = days + 719_468;
-    let era = days.div_euclid(146_097);
-    let day_of_era = days.rem_euclid(146_097);
-    // Leap days are taken out before dividing: one in 4 years (1,460 days), except in 100 years, but again in 400.
-    let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let months_since_march = (5 * day_of_year + 2) / 153;
-    let month = if months_since_march < 10 { months_since_march + 3 } else { months_since_march - 9 };
-    let year = year_of_era + era * 400 + if month <= 2 { 1 } else { 0 };
-    (year, month, day_of_year - (153 * months_since_march + 2) / 5 + 1)
 }
 
 /// Formats a timestamp in µs as RFC 3339: `2026-01-02T03:04:05.000006Z`.
@@ -103,11 +81,10 @@ mod tests {
     #[test]
     fn every_day_of_many_years_goes_there_and_back() {
         for days in -1_000..1_000_000 {
-            let (year, month, day) = civil_from_days(days);
-            assert_eq!(days_from_civil(year, month, day), days);
+            assert_eq!(Hour::from_date(&Hour(days * 24).date()), Some(Hour(days * 24)));
         }
-        assert_eq!(civil_from_days(0), (1970, 1, 1));
-        assert_eq!(days_from_civil(2012, 7, 18), 15_539);
+        assert_eq!(Hour(0).date(), "1970-01-01");
+        assert_eq!(Hour::of(TIMESTAMP_END).date(), "10000-01-01");
         assert_eq!(rfc3339(15_539 * 24 * HOUR + 21 * HOUR + 3_661 * SECOND + 7), "2012-07-18T22:01:01.000007Z");
     }
 

@@ -87,7 +87,9 @@ impl Group {
 
 /// Hashes with FNV-1a, because stored IDs need a hash that is the same in every release.
 fn hash(text: &str) -> u64 {
-    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
+    let mut hasher = fnv::FnvHasher::default();
+    hasher.write(text.as_bytes());
+    hasher.finish()
 }
 
 /// Returns the parts under the first rules. These rules ignore the frames of Ruby, PHP, Firefox and Safari traces

@@ -1,6 +1,7 @@
 //! Parses RFC 3339, as clients write it in practice, to µs since 1970 UTC.
 use super::Refusal;
-use metlog_model::time::{HOUR, MINUTE, SECOND, TIMESTAMP_END, TIMESTAMP_MIN, days_from_civil};
+use chrono::NaiveDate;
+use metlog_model::time::{HOUR, MINUTE, SECOND, TIMESTAMP_END, TIMESTAMP_MIN};
 
 /// Parses a timestamp such as `2012-07-18T21:13:25.687+02:00`. The fraction is optional, may have up to nine digits,
 /// and is truncated to µs. The zone is `Z`, `+hh:mm` or `+hhmm`; without a zone, the time is UTC.
@@ -31,14 +32,12 @@ fn parse_unchecked(text: &[u8]) -> Option<i64> {
     let hour = two_digits(fixed, 11)?;
     let minute = two_digits(fixed, 14)?;
     let second = two_digits(fixed, 17)?;
-    if !(1..=12).contains(&month) || !(1..=days_in(year, month)).contains(&day) {
-        return None;
-    }
+    let date = NaiveDate::from_ymd_opt(year as i32, month as u32, day as u32)?;
     if hour > 23 || minute > 59 || second > 60 {
         return None;
     }
     let (micros, rest) = fraction(rest)?;
-    let days = days_from_civil(year, month, day);
+    let days = i64::from(date.to_epoch_days());
     let local = days * 24 * HOUR + hour * HOUR + minute * MINUTE + second * SECOND + micros;
     Some(local - offset(rest)?)
 }
@@ -48,15 +47,6 @@ fn two_digits(text: &[u8], at: usize) -> Option<i64> {
     let tens = text[at].wrapping_sub(b'0');
     let ones = text[at + 1].wrapping_sub(b'0');
     (tens <= 9 && ones <= 9).then(|| i64::from(tens * 10 + ones))
-}
-
-fn days_in(year: i64, month: i64) -> i64 {
-    match month {
-        2 if year % 4 == 0 && (year % 100 != 0 || year % 400 == 0) => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
 }
 
 /// Parses an optional fraction of a second, such as `.25`. Returns the fraction in µs, and the remaining input.

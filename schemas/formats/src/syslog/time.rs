@@ -15,8 +15,8 @@ use super::zones;
 use crate::decoded::in_range;
 use crate::grammar::{Parsed, ascii0, ascii1, only_if};
 use crate::metlog_json::{Refusal, timestamp};
-use chrono::{DateTime, MappedLocalTime, NaiveDate, NaiveDateTime, NaiveTime, Offset, TimeZone};
-use metlog_model::time::{HOUR, Hour, SECOND, civil_from_days};
+use chrono::{DateTime, Datelike, MappedLocalTime, NaiveDate, NaiveDateTime, NaiveTime, Offset, TimeZone};
+use metlog_model::time::{HOUR, Hour, SECOND};
 use nom::Parser;
 use nom::branch::alt;
 use nom::bytes::complete::{tag, take};
@@ -70,8 +70,7 @@ impl Time {
             Kind::Utc(_) => None,
             Kind::Local(local) => Some(local),
             Kind::WithoutYear { month, day, time } => {
-                let (year, _, _) = civil_from_days(Hour::of(latest).days());
-                let year = i32::try_from(year).ok()?;
+                let year = Hour::of(latest).calendar_day().year();
                 // Search back eight years, because 29 February can be that long ago: 2100, for example, is not a leap
                 // year.
                 let dates = (year - 8..=year).rev().filter_map(|year| NaiveDate::from_ymd_opt(year, month, day));
