@@ -1,7 +1,7 @@
 //! Tests the statements from `metlog ddl --dialect datafusion` by running them in a stock DataFusion.
 use super::*;
 use datafusion::prelude::SessionContext;
-use metlog_model::ddl::{Dialect, statements};
+use metlog_model::ddl::Engine as OtherEngine;
 use metlog_model::span::{SpanRows, Value};
 use metlog_model::window::{Metric, MetricData};
 use object_store::local::LocalFileSystem;
@@ -61,7 +61,7 @@ async fn datafusion_runs_the_statements_and_counts_the_rows() {
     for table in Table::ALL.into_iter().filter(|it| ![Table::Messages, Table::Metrics, Table::Spans].contains(it)) {
         put(&store, &key(table, HOUR, "a", 1), &no_rows(table)).await;
     }
-    let sql = statements(Dialect::Datafusion, &format!("file://{}", folder.path().display())).unwrap();
+    let sql = OtherEngine::Datafusion.statements(&format!("file://{}", folder.path().display())).unwrap();
     let lines: Vec<&str> = sql.lines().filter(|line| !line.starts_with("--")).collect();
     let context = SessionContext::new();
     for statement in lines.join("\n").split(';').map(str::trim).filter(|statement| !statement.is_empty()) {

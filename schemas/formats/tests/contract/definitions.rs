@@ -1,12 +1,12 @@
 //! Tests table definitions, both metlog's own and generated ones. A definition must follow the rules that
-//! `broken_rule` lists, and the `CREATE` statements for each SQL *dialect* (Hive, Spark, DuckDB and so on) must declare
+//! `broken_rule` lists, and the `CREATE` statements for each SQL *engine* (Hive, Spark, DuckDB and so on) must declare
 //! the definition's columns.
 //!
 //! `Column::lays` has one encoding per leaf.
 use crate::random_table;
 
 use arrow::datatypes::{DataType, Field, TimeUnit};
-use metlog_model::ddl::{Dialect, table_statements};
+use metlog_model::ddl::Engine;
 use metlog_model::table::{Column, ColumnEncoding, Definition, PARTITION_COLUMNS, Table, list_type, timestamp_type};
 use proptest::prelude::*;
 use random_table::{Cell, Random, cell, definition, encodings_for, leaf_types, nested_type, plain_type, rows};
@@ -78,15 +78,15 @@ fn with_key(definition: &Definition, name: &'static str) -> Definition {
 }
 
 /// If the text starts with this type in Hive or Spark syntax, returns the rest.
-fn strip_type<'t>(data_type: &DataType, text: &'t str, dialect: Dialect) -> Option<&'t str> {
+fn strip_type<'t>(data_type: &DataType, text: &'t str, engine: Engine) -> Option<&'t str> {
     let word = match data_type {
         DataType::List(item) => {
-            return strip_type(item.data_type(), text.strip_prefix("ARRAY<")?, dialect)?.strip_prefix('>');
+            return strip_type(item.data_type(), text.strip_prefix("ARRAY<")?, engine)?.strip_prefix('>');
         }
         DataType::Map(entries, _) => {
             let DataType::Struct(parts) = entries.data_type() else { return None };
-            let after_key = strip_type(parts[0].data_type(), text.strip_prefix("MAP<")?, dialect)?;
-            let after_value = strip_type(parts[1].data_type(), after_key.strip_prefix(", ")?, dialect)?;
+            let after_key = strip_type(parts[0].data_type(), text.strip_prefix("MAP<")?, engine)?;
+            let after_value = strip_type(parts[1].data_type(), after_key.strip_prefix(", ")?, engine)?;
             return after_value.strip_prefix('>');
         }
         DataType::Struct(parts) => {
@@ -96,7 +96,7 @@ fn strip_type<'t>(data_type: &DataType, text: &'t str, dialect: Dialect) -> Opti
                     rest = rest.strip_prefix(", ")?;
                 }
                 let after_name = rest.strip_prefix('`')?.strip_prefix(part.name().as_str())?.strip_prefix("`: ")?;
-                rest = strip_type(part.data_type(), after_name, dialect)?;
+                rest = strip_type(part.data_type(), after_name, engine)?;
             }
             return rest.strip_prefix('>');
         }
@@ -107,7 +107,7 @@ fn strip_type<'t>(data_type: &DataType, text: &'t str, dialect: Dialect) -> Opti
         DataType::Utf8 => "STRING",
         DataType::Binary => "BINARY",
         DataType::Date32 => "DATE",
-        DataType::Timestamp(..) if dialect == Dialect::Hive => "BIGINT",
+        DataType::Timestamp(..) if engine == Engine::Hive => "BIGINT",
         DataType::Timestamp(..) => "TIMESTAMP",
         _ => return None,
     };
@@ -129,25 +129,37 @@ fn partition_names<'n>() -> impl Iterator<Item = &'n str> {
     PARTITION_COLUMNS.into_iter().map(|(name, _)| name)
 }
 
-/// Checks that a dialect's statements list the definition's columns and the partition columns, in order.
-fn check_statements(definition: &Definition, dialect: Dialect) -> Result<(), TestCaseError> {
-    let sql = table_statements(dialect, "file:///w", "anything", definition.schema()).unwrap();
+/// Trino quotes names in its own way, and lists the partition columns last.
+fn check_trino_columns<'n>(sql: &str, columns: impl Iterator<Item = &'n str>) -> Result<(), TestCaseError> {
+    let names: Vec<&str> = column_lines(sql).iter().map(|line| line.split('"').nth(1).unwrap()).collect();
+    let mut expected: Vec<&str> = columns.collect();
+    for name in partition_names() {
+        expected.push(name);
+    }
+    prop_assert_eq!(names, expected, "{}", sql);
+    Ok(())
+}
+
+/// Checks that an engine's statements list the definition's columns and the partition columns, in order.
+fn check_statements(definition: &Definition, engine: Engine) -> Result<(), TestCaseError> {
+    let sql = engine.table_statements("file:///w", "anything", definition.schema()).unwrap();
     let column_names = || definition.columns.iter().map(|column| column.field.name().as_str());
-    // A dialect lists the columns in a table's declaration, in a view's `SELECT`, or in both.
-    let (table, view) = match dialect {
-        Dialect::Hive => {
+    // An engine lists the columns in a table's declaration, in a view's `SELECT`, or in both.
+    let (table, view) = match engine {
+        Engine::Hive => {
             let view_start = sql.find("CREATE VIEW").unwrap();
             (Some(&sql[..view_start]), Some(&sql[view_start..]))
         }
-        Dialect::Hive4 | Dialect::Spark => (Some(sql.as_str()), None),
-        Dialect::Duckdb | Dialect::Datafusion => (None, Some(&sql[sql.find("CREATE OR REPLACE VIEW").unwrap()..])),
+        Engine::Hive4 | Engine::Spark | Engine::Athena => (Some(sql.as_str()), None),
+        Engine::Trino => return check_trino_columns(&sql, column_names()),
+        Engine::Duckdb | Engine::Datafusion => (None, Some(&sql[sql.find("CREATE OR REPLACE VIEW").unwrap()..])),
     };
     if let Some(table) = table {
         // Each line is a name in backticks, and a type.
         let lines = column_lines(table);
         let names: Vec<&str> = lines.iter().map(|line| line.split('`').nth(1).unwrap()).collect();
         // Hive lists partition columns separately; Spark also appends them to this list.
-        let appended = partition_names().filter(|_| dialect == Dialect::Spark);
+        let appended = partition_names().filter(|_| engine == Engine::Spark);
         prop_assert_eq!(names, column_names().chain(appended).collect::<Vec<_>>(), "{}", sql);
         let (_, after_keyword) = table.split_once("PARTITIONED BY (").unwrap();
         let (partition_list, _) = after_keyword.split_once(')').unwrap();
@@ -155,7 +167,7 @@ fn check_statements(definition: &Definition, dialect: Dialect) -> Result<(), Tes
         prop_assert_eq!(quoted_names, partition_names().collect::<Vec<_>>());
         for (line, column) in lines.iter().zip(&definition.columns) {
             let r#type = line.strip_prefix(&format!("`{}` ", column.field.name())).unwrap();
-            prop_assert_eq!(strip_type(column.field.data_type(), r#type, dialect), Some(""), "{}", line);
+            prop_assert_eq!(strip_type(column.field.data_type(), r#type, engine), Some(""), "{}", line);
         }
     }
     if let Some(view) = view {
@@ -199,11 +211,11 @@ fn first_unsupported(data_type: &DataType, path: &str) -> Option<(String, String
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
-    /// Guarantees: every dialect names each column of any table once, in order, and writes its type.
+    /// Guarantees: every engine names each column of any table once, in order, and writes its type.
     #[test]
     fn every_dialect_declares_any_table(definition in definition()) {
-        for dialect in Dialect::ALL {
-            check_statements(definition, dialect)?;
+        for &engine in Engine::ALL {
+            check_statements(definition, engine)?;
         }
     }
 
@@ -215,13 +227,13 @@ proptest! {
     ) {
         let unsupported = first_unsupported(&data_type, "anything.new");
         let definition = with_column(definition, Column::new("new", data_type, &[], "may be of any type"));
-        for dialect in Dialect::ALL {
-            match (table_statements(dialect, "file:///w", "anything", definition.schema()), &unsupported) {
-                (Ok(_), None) => check_statements(&definition, dialect)?,
+        for &engine in Engine::ALL {
+            match (engine.table_statements("file:///w", "anything", definition.schema()), &unsupported) {
+                (Ok(_), None) => check_statements(&definition, engine)?,
                 (Err(error), Some((column, r#type))) => {
-                    prop_assert_eq!((&error.column, &error.r#type, error.dialect), (column, r#type, dialect.name()));
+                    prop_assert_eq!((&error.column, &error.r#type, error.dialect), (column, r#type, engine.name()));
                 }
-                (other, expected) => prop_assert!(false, "{dialect:?}: {other:?}, not {expected:?}"),
+                (other, expected) => prop_assert!(false, "{engine:?}: {other:?}, not {expected:?}"),
             }
         }
     }

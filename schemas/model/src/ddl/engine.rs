@@ -1,6 +1,6 @@
 //! The engines that statements can be generated for, and how to run the statements in each.
 
-/// A query engine that statements can be generated for. Unlike [`Dialect`], this enum may get more variants.
+/// A query engine that statements can be generated for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Engine {
     /// Hive before version 4, and anything else that reads Parquet with Hive's library.
@@ -107,48 +107,6 @@ impl Engine {
                  -- A cached list of files would hide new rows, and fail after merging, so the SET turns it off.\n\
                  -- Leave the SET out if your version does not know the setting: it has no such cache then.\n"
             }
-        }
-    }
-}
-
-/// The engines that [`super::statements`] accepts. Programs may match this enum exhaustively, so further engines are
-/// added only to [`Engine`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Dialect {
-    /// Hive before version 4, and anything else that uses its Parquet SerDe. The SerDe reads our timestamps only as
-    /// numbers, so views convert them.
-    Hive,
-    /// Hive 4 and later.
-    Hive4,
-    /// Spark SQL with its own Parquet reader.
-    Spark,
-    /// DuckDB.
-    Duckdb,
-    /// DataFusion, as in `datafusion-cli`.
-    Datafusion,
-}
-
-impl Dialect {
-    /// All dialects.
-    pub const ALL: [Dialect; 5] = [Dialect::Hive, Dialect::Hive4, Dialect::Spark, Dialect::Duckdb, Dialect::Datafusion];
-
-    /// The dialect's name on the command line.
-    pub const fn name(self) -> &'static str {
-        self.engine().name()
-    }
-
-    /// Looks up a dialect by name.
-    pub fn from_name(name: &str) -> Option<Dialect> {
-        Dialect::ALL.into_iter().find(|dialect| dialect.name() == name)
-    }
-
-    pub(super) const fn engine(self) -> Engine {
-        match self {
-            Dialect::Hive => Engine::Hive,
-            Dialect::Hive4 => Engine::Hive4,
-            Dialect::Spark => Engine::Spark,
-            Dialect::Duckdb => Engine::Duckdb,
-            Dialect::Datafusion => Engine::Datafusion,
         }
     }
 }

@@ -11,7 +11,7 @@
 mod engine;
 mod iceberg;
 
-pub use engine::{Dialect, Engine};
+pub use engine::Engine;
 pub use iceberg::{ICEBERG_CURRENT_METADATA, ICEBERG_DIRECTORY, IcebergError};
 
 use crate::object_path::UNKNOWN_PARTITION;
@@ -49,7 +49,11 @@ impl Engine {
         Ok(sql)
     }
 
-    fn table_statements(self, warehouse_url: &str, table: &str, schema: &Schema) -> Result<String, UnknownType> {
+    /// The statements for one table, given its name (also its folder name) and columns.
+    ///
+    /// # Errors
+    /// Same as [`Engine::statements`].
+    pub fn table_statements(self, warehouse_url: &str, table: &str, schema: &Schema) -> Result<String, UnknownType> {
         let folder = format!("{}/{table}", warehouse_url.trim_end_matches('/'));
         let ddl = TableDdl { engine: self, table, schema };
         match self {
@@ -62,27 +66,6 @@ impl Engine {
             Engine::Datafusion => ddl.datafusion(&folder),
         }
     }
-}
-
-/// [`Engine::statements`] for a dialect.
-///
-/// # Errors
-/// Same as [`Engine::statements`].
-pub fn statements(dialect: Dialect, warehouse_url: &str) -> Result<String, UnknownType> {
-    dialect.engine().statements(warehouse_url)
-}
-
-/// The statements for one table, given its name (also its folder name) and columns.
-///
-/// # Errors
-/// Same as [`statements`].
-pub fn table_statements(
-    dialect: Dialect,
-    warehouse_url: &str,
-    table: &str,
-    schema: &Schema,
-) -> Result<String, UnknownType> {
-    dialect.engine().table_statements(warehouse_url, table, schema)
 }
 
 /// Generates one table's statements for one engine.

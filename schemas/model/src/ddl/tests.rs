@@ -6,11 +6,11 @@ use arrow::datatypes::Fields;
 use std::sync::Arc;
 
 #[test]
-fn each_dialect_is_found_by_its_exact_name() {
-    for dialect in Dialect::ALL {
-        assert_eq!(Dialect::from_name(dialect.name()), Some(dialect));
+fn each_engine_is_found_by_its_exact_name() {
+    for &engine in Engine::ALL {
+        assert_eq!(Engine::from_name(engine.name()), Some(engine));
     }
-    assert_eq!(Dialect::from_name("Hive"), None);
+    assert_eq!(Engine::from_name("Hive"), None);
 }
 
 #[test]
@@ -46,16 +46,16 @@ fn nested() -> DataType {
 
 #[test]
 fn nested_types_keep_their_shape_and_names() {
-    for (dialect, expected) in [
-        (Dialect::Hive, "ARRAY<STRUCT<`at`: BIGINT, `notes`: ARRAY<STRING>, `sizes`: MAP<STRING, STRING>>>"),
-        (Dialect::Hive4, "ARRAY<STRUCT<`at`: TIMESTAMP, `notes`: ARRAY<STRING>, `sizes`: MAP<STRING, STRING>>>"),
-        (Dialect::Spark, "ARRAY<STRUCT<`at`: TIMESTAMP, `notes`: ARRAY<STRING>, `sizes`: MAP<STRING, STRING>>>"),
+    for (engine, expected) in [
+        (Engine::Hive, "ARRAY<STRUCT<`at`: BIGINT, `notes`: ARRAY<STRING>, `sizes`: MAP<STRING, STRING>>>"),
+        (Engine::Hive4, "ARRAY<STRUCT<`at`: TIMESTAMP, `notes`: ARRAY<STRING>, `sizes`: MAP<STRING, STRING>>>"),
+        (Engine::Spark, "ARRAY<STRUCT<`at`: TIMESTAMP, `notes`: ARRAY<STRING>, `sizes`: MAP<STRING, STRING>>>"),
         (
-            Dialect::Duckdb,
+            Engine::Duckdb,
             "STRUCT(\"at\" TIMESTAMP WITH TIME ZONE, \"notes\" VARCHAR[], \"sizes\" MAP(VARCHAR, VARCHAR))[]",
         ),
     ] {
-        assert_eq!(type_name(dialect.engine(), &nested(), "c").as_deref(), Ok(expected), "{dialect:?}");
+        assert_eq!(type_name(engine, &nested(), "c").as_deref(), Ok(expected), "{engine:?}");
     }
 }
 
@@ -64,8 +64,8 @@ fn an_unsupported_type_is_an_error_with_the_path_of_its_column() {
     for r#type in [DataType::UInt64, DataType::FixedSizeBinary(16), DataType::Timestamp(TimeUnit::Nanosecond, None)] {
         let item = Field::new("element", DataType::Struct(vec![Field::new("id", r#type.clone(), false)].into()), true);
         let list = DataType::List(Arc::new(item));
-        for dialect in Dialect::ALL {
-            let error = type_name(dialect.engine(), &list, "t.c").unwrap_err();
+        for &engine in Engine::ALL {
+            let error = type_name(engine, &list, "t.c").unwrap_err();
             assert_eq!((error.column.as_str(), &error.r#type), ("t.c.element.id", &r#type.to_string()));
         }
     }
@@ -74,28 +74,28 @@ fn an_unsupported_type_is_an_error_with_the_path_of_its_column() {
 #[cfg(feature = "toy")]
 #[test]
 fn the_toy_table_is_declared_like_any_other() {
-    for (dialect, expected) in [
-        (Dialect::Spark, "`marks` ARRAY<STRUCT<`at`: TIMESTAMP, `note`: STRING>>,\n  `sizes` MAP<STRING, BIGINT>"),
-        (Dialect::Hive, "`marks` ARRAY<STRUCT<`at`: BIGINT, `note`: STRING>>,\n  `sizes` MAP<STRING, BIGINT>"),
-        (Dialect::Duckdb, "CREATE OR REPLACE VIEW \"toy\""),
-        (Dialect::Datafusion, "CREATE OR REPLACE VIEW \"toy\""),
+    for (engine, expected) in [
+        (Engine::Spark, "`marks` ARRAY<STRUCT<`at`: TIMESTAMP, `note`: STRING>>,\n  `sizes` MAP<STRING, BIGINT>"),
+        (Engine::Hive, "`marks` ARRAY<STRUCT<`at`: BIGINT, `note`: STRING>>,\n  `sizes` MAP<STRING, BIGINT>"),
+        (Engine::Duckdb, "CREATE OR REPLACE VIEW \"toy\""),
+        (Engine::Datafusion, "CREATE OR REPLACE VIEW \"toy\""),
     ] {
-        let sql = statements(dialect, "file:///w").unwrap();
+        let sql = engine.statements("file:///w").unwrap();
         assert!(sql.contains(expected), "{sql}");
     }
 }
 
 #[test]
 fn hive_before_4_never_declares_a_timestamp() {
-    let sql = statements(Dialect::Hive, "file:///w").unwrap();
+    let sql = Engine::Hive.statements("file:///w").unwrap();
     assert!(sql.contains("`timestamp` BIGINT") && sql.contains("`received_at` BIGINT"), "{sql}");
     assert!(!sql.contains("` TIMESTAMP"), "{sql}");
-    assert!(statements(Dialect::Hive4, "file:///w").unwrap().contains("`timestamp` TIMESTAMP"));
+    assert!(Engine::Hive4.statements("file:///w").unwrap().contains("`timestamp` TIMESTAMP"));
 }
 
 #[test]
 fn hive_4_gets_the_settings_for_empty_maps_and_times() {
-    let sql = statements(Dialect::Hive4, "file:///w").unwrap();
+    let sql = Engine::Hive4.statements("file:///w").unwrap();
     assert_eq!(sql.lines().find(|line| !line.starts_with("--")), Some("SET hive.vectorized.execution.enabled=false;"));
     assert!(sql.contains(" -Duser.timezone=UTC"), "{sql}");
 }
@@ -103,19 +103,28 @@ fn hive_4_gets_the_settings_for_empty_maps_and_times() {
 #[test]
 fn a_url_cannot_break_out_of_its_string_literal() {
     let evil = "s3://b/x'; DROP TABLE messages; --\\'\n${system:x}%27\"`%0a%";
-    for dialect in Dialect::ALL {
-        let sql = statements(dialect, evil).unwrap();
-        match dialect {
-            Dialect::Hive | Dialect::Hive4 | Dialect::Spark => {
+    for &engine in Engine::ALL {
+        let sql = engine.statements(evil).unwrap();
+        match engine {
+            Engine::Hive | Engine::Hive4 | Engine::Spark => {
                 let literal = "'s3a://b/x\\u0027\\u003b DROP TABLE messages\\u003b --\\u005c\\u0027\\u000a\
                     \\u0024{system:x}\\u0027\\u0022\\u0060\\u000a%/messages'";
                 assert!(sql.contains(literal), "{sql}");
             }
-            Dialect::Duckdb => {
+            Engine::Athena => {
+                let literal = "'s3://b/x\\u0027\\u003b DROP TABLE messages\\u003b --\\u005c\\u0027\\u000a\
+                    \\u0024{system:x}\\u0027\\u0022\\u0060\\u000a%/messages/'";
+                assert!(sql.contains(literal), "{sql}");
+            }
+            Engine::Trino => {
+                let literal = "'s3://b/x''; DROP TABLE messages; --\\''\n${system:x}''\"`\n%/messages'";
+                assert!(sql.contains(literal), "{sql}");
+            }
+            Engine::Duckdb => {
                 let literal = "'s3://b/x''; DROP TABLE messages; --\\''\n${system:x}''\"`\n%/messages/*/*/*.parquet'";
                 assert!(sql.contains(literal), "{sql}");
             }
-            Dialect::Datafusion => {
+            Engine::Datafusion => {
                 let literal = "'s3://b/x''; DROP TABLE messages; --\\''\n${system:x}%27\"`%0a%/messages/'";
                 assert!(sql.contains(literal), "{sql}");
             }
@@ -125,9 +134,9 @@ fn a_url_cannot_break_out_of_its_string_literal() {
 
 #[test]
 fn file_urls_are_percent_decoded_and_duckdb_gets_a_path_with_escaped_wildcards() {
-    let sql = statements(Dialect::Duckdb, "file:///a%20b/[c]*").unwrap();
+    let sql = Engine::Duckdb.statements("file:///a%20b/[c]*").unwrap();
     assert!(sql.contains("read_parquet('/a b/[[]c][*]/messages/*/*/*.parquet',"), "{sql}");
-    assert!(statements(Dialect::Spark, "file:///a%20b").unwrap().contains("LOCATION 'file:///a b/messages';"));
+    assert!(Engine::Spark.statements("file:///a%20b").unwrap().contains("LOCATION 'file:///a b/messages';"));
     assert_eq!(decoded("%ff%zz%4"), "%ff%zz%4", "invalid escapes stay as they are");
 }
 
