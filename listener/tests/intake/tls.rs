@@ -31,6 +31,7 @@ fn with_tls(data: &Path, plain: &[&str]) -> Config {
 fn connect(to: &str, protocol: Option<&[u8]>) -> Client {
     let mut roots = RootCertStore::empty();
     roots.add(CERTIFIED.cert.der().clone()).unwrap();
+    #[expect(deprecated, reason = "object_store brings ring, and one TLS stack is enough")]
     let mut config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
     config.alpn_protocols = protocol.iter().map(|name| name.to_vec()).collect();
     let name = ServerName::try_from("localhost").unwrap();

@@ -56,6 +56,7 @@ impl Tls {
         if roots.is_empty() {
             return Err(unusable(&"no PEM certificate found"));
         }
+        #[expect(deprecated, reason = "object_store brings ring, and one TLS stack is enough")]
         let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
         let builder = builder.with_safe_default_protocol_versions().map_err(|error| Error::Tls(error.to_string()))?;
         let mut config = builder.with_root_certificates(roots).with_no_client_auth();

@@ -32,6 +32,7 @@ fn tls_file(name: &str) -> PathBuf {
 async fn server() -> (u16, Arc<AtomicUsize>) {
     let certificate = CertificateDer::from_pem_file(tls_file("certificate.pem")).expect("a certificate");
     let key = PrivateKeyDer::from_pem_file(tls_file("key.pem")).expect("a key");
+    #[expect(deprecated, reason = "object_store brings ring, and one TLS stack is enough")]
     let config = ServerConfig::builder().with_no_client_auth().with_single_cert(vec![certificate], key);
     let acceptor = TlsAcceptor::from(Arc::new(config.expect("a configuration")));
     let answered = Arc::new(AtomicUsize::new(0));

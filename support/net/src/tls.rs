@@ -128,6 +128,7 @@ impl Tls {
 
     fn read(certificate: &Path, key: &Path) -> Result<Tls, TlsError> {
         let resolver = Arc::new(CertificateResolver { current: Mutex::new(Current::read(certificate, key)?) });
+        #[expect(deprecated, reason = "object_store brings ring, and one TLS stack is enough")]
         let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .map_err(TlsError::Versions)?;
@@ -186,6 +187,7 @@ impl Files {
         }
         let key =
             PrivateKeyDer::from_pem_file(&self.key).map_err(|cause| TlsError::Pem { file: self.key.clone(), cause })?;
+        #[expect(deprecated, reason = "object_store brings ring, and one TLS stack is enough")]
         let certified = CertifiedKey::from_der(chain, key, &ring::default_provider());
         certified.map(Arc::new).map_err(|cause| TlsError::Key { file: self.key.clone(), cause })
     }

@@ -45,6 +45,7 @@ impl std::fmt::Debug for Files {
 impl Files {
     /// Configures an HTTP client with these files. Without `authorities`, the client keeps its default roots.
     pub fn configure(&self, client: ClientBuilder) -> Result<ClientBuilder, Error> {
+        #[expect(deprecated, reason = "object_store brings ring, and one TLS stack is enough")]
         let provider = Arc::new(ring::default_provider());
         let key = self.key.as_deref().unwrap_or_default();
         let mut client_identity = None;
@@ -151,6 +152,7 @@ mod tests {
         let trusted = vec![valid.clone(), expired.clone()];
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted.clone());
+        #[expect(deprecated, reason = "object_store brings ring, and one TLS stack is enough")]
         let standard = WebPkiServerVerifier::builder_with_provider(roots.into(), ring::default_provider().into());
         let verifier = Verifier { standard: standard.build().unwrap(), trusted };
         let accepts = |certificate, name: &str| {
