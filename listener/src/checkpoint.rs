@@ -44,7 +44,7 @@ struct Checkpoint {
 
 /// Produces the checkpoints of a data directory's segments, and holds those fetched from the store at start-up.
 #[derive(Debug)]
-pub struct Checkpoints {
+pub(crate) struct Checkpoints {
     data: PathBuf,
     /// The number of the last segment that the journal had before this process started.
     last_at_start: u64,
@@ -62,7 +62,7 @@ pub struct Checkpoints {
 impl Checkpoints {
     /// Creates the checkpoints of the data directory `data`. `active` is the first segment that this process writes. A
     /// directory without a key cannot decrypt any checkpoint, so it does not wait for the store.
-    pub fn new(data: &Path, active: u64) -> Checkpoints {
+    pub(crate) fn new(data: &Path, active: u64) -> Checkpoints {
         let checkpoints = Checkpoints {
             data: data.to_owned(),
             last_at_start: active.saturating_sub(1),
@@ -91,12 +91,12 @@ impl Checkpoints {
     }
 
     /// Records the positions at the end of a segment that is being sealed.
-    pub fn seal(&self, segment: u64, positions: Positions) {
+    pub(crate) fn seal(&self, segment: u64, positions: Positions) {
         *self.sealed.lock() = Some(Checkpoint { segment, positions });
     }
 
     /// The encrypted checkpoint to store with a sealed segment; `None` if no logs are followed.
-    pub fn for_segment(&self, segment: u64) -> Option<String> {
+    pub(crate) fn for_segment(&self, segment: u64) -> Option<String> {
         let key = self.key()?;
         let sealed = self.sealed.lock().clone().filter(|sealed| sealed.segment == segment);
         let positions = match sealed {
@@ -110,13 +110,13 @@ impl Checkpoints {
     }
 
     /// True until the store's checkpoints have been [received](Checkpoints::receive).
-    pub fn is_awaited(&self) -> bool {
+    pub(crate) fn is_awaited(&self) -> bool {
         self.stored_positions.get().is_none()
     }
 
     /// Accepts the checkpoints that were fetched from the store, which ends the wait in `wait_for_stored`. Returns true
     /// if any checkpoint can be decrypted, which means that it is from this directory or a copy of it.
-    pub fn receive(&self, stored: &[String]) -> bool {
+    pub(crate) fn receive(&self, stored: &[String]) -> bool {
         let key = self.key();
         let known: Vec<_> = stored.iter().filter_map(|text| decode(text, key.as_ref()?)).collect();
         let ahead = known.iter().filter(|checkpoint| checkpoint.segment >= self.last_at_start);
@@ -126,7 +126,7 @@ impl Checkpoints {
 
     /// Notes that a twin was discovered while this process ran. Sets `may_repeat_lines` unless a checkpoint was
     /// received at start-up.
-    pub fn note_twin(&self) {
+    pub(crate) fn note_twin(&self) {
         if self.stored_positions.get().is_none_or(Vec::is_empty) {
             self.may_repeat_lines.store(true, Ordering::Relaxed);
         }
@@ -135,7 +135,7 @@ impl Checkpoints {
     /// The stored positions that may be ahead of the journal's own. A thread calls this before it follows logs, and
     /// skips to these positions. Blocks until the store has responded or failed, or `end` is set. Also creates the
     /// directory's key if there is none yet.
-    pub fn wait_for_stored(&self, end: &AtomicBool) -> &[Positions] {
+    pub(crate) fn wait_for_stored(&self, end: &AtomicBool) -> &[Positions] {
         if let Err(error) = self.create_key() {
             tracing::warn!("{KEY_FILE} cannot be written, so a restore would read logs again: {error}");
         }

@@ -4,7 +4,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 /// One instant on both clocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Now {
+pub(crate) struct Now {
     /// System time in µs since 1970 UTC. May be set forwards or backwards.
     pub wall: i64,
     /// µs since an arbitrary origin. Never goes back or jumps.
@@ -12,14 +12,14 @@ pub struct Now {
 }
 
 /// A time source.
-pub trait Clock: Send + Sync + Debug {
+pub(crate) trait Clock: Send + Sync + Debug {
     /// The current time.
     fn now(&self) -> Now;
 }
 
 /// The system's clocks.
 #[derive(Debug)]
-pub struct SystemClock {
+pub(crate) struct SystemClock {
     started: Instant,
 }
 
@@ -36,11 +36,11 @@ impl Clock for SystemClock {
 }
 
 /// The system time in µs since 1970 UTC.
-pub fn wall() -> i64 {
+pub(crate) fn wall() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as i64)
 }
 
 /// Seconds since 1970 UTC, the unit in which tokens expire.
-pub fn wall_seconds() -> i64 {
+pub(crate) fn wall_seconds() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() as i64)
 }

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 /// The size of a sample, which gives a prefix's share to within a few percent.
-pub const SAMPLE_MAX: usize = 1_000;
+pub(crate) const SAMPLE_MAX: usize = 1_000;
 /// The characters at which a prefix may end.
 const SEPARATORS: [char; 4] = ['.', '_', '-', ':'];
 /// The most characters that are shown of a prefix.
-pub const SHOWN_MAX: usize = 128;
+pub(crate) const SHOWN_MAX: usize = 128;
 
 /// Picks [`SAMPLE_MAX`] items at even steps through their summed sizes, so that a large item is picked many times.
-pub fn sample<T: Copy>(items: impl Iterator<Item = (T, usize)> + Clone) -> Vec<T> {
+pub(crate) fn sample<T: Copy>(items: impl Iterator<Item = (T, usize)> + Clone) -> Vec<T> {
     let total: usize = items.clone().map(|(_, size)| size).sum();
     let mut picked = Vec::new();
     let mut passed = 0;
@@ -22,7 +22,7 @@ pub fn sample<T: Copy>(items: impl Iterator<Item = (T, usize)> + Clone) -> Vec<T
 }
 
 /// Describes the prefix that takes the most room, such as "`user.*` takes about 98%".
-pub fn describe(sample: &[&str]) -> String {
+pub(crate) fn describe(sample: &[&str]) -> String {
     let mut names = sample.to_vec();
     let mut prefix = "";
     // Lengthen the prefix for as long as most of its names agree on the next part.

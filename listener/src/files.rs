@@ -85,10 +85,10 @@ pub struct FilesFinished {
 }
 
 /// New settings for the thread that follows files; `None` once the thread has taken them.
-pub type Next = Arc<Mutex<Option<config::Options>>>;
+pub(crate) type Next = Arc<Mutex<Option<config::Options>>>;
 
 /// The state of the thread that follows the files.
-pub struct Files {
+pub(crate) struct Files {
     next: Next,
     pipeline: Arc<Pipeline>,
     /// The number of the pipeline's worker that journals the lines.
@@ -122,7 +122,7 @@ pub struct Files {
 impl Files {
     /// Starts the thread, which resumes from the positions in the journal and runs until `end` is set. `next` must hold
     /// the first settings. `pods` describes the containers of Kubernetes that the files belong to.
-    pub fn start(
+    pub(crate) fn start(
         next: Next,
         pods: Option<Arc<Pods>>,
         pipeline: Arc<Pipeline>,
@@ -423,7 +423,7 @@ fn undated_row((path, lines, advice): (&Path, u64, &str)) -> Undated {
 }
 
 /// The size at which a record of messages from logs is closed.
-pub fn record_bytes(pipeline: &Pipeline) -> usize {
+pub(crate) fn record_bytes(pipeline: &Pipeline) -> usize {
     RECORD_BYTES.min((pipeline.writer.budget_bytes() / RECORD_FRACTION) as usize).max(1)
 }
 

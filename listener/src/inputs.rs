@@ -23,7 +23,7 @@ use tower::ServiceExt;
 const THREAD_OF_FILES: Subject = (Level::Failure, "thread of files");
 
 /// The state of the inputs that survives a change of their settings.
-pub struct Inputs {
+pub(crate) struct Inputs {
     /// The routes of `listener.http`. Each request uses the current routes, even on a connection that is already open.
     routes: Arc<Mutex<Router>>,
     /// The active series of Prometheus's remote write and scraping.
@@ -40,7 +40,7 @@ pub struct Inputs {
 
 impl Inputs {
     /// `label_cache` limits and reports the memory in which remote write caches the labels of series.
-    pub fn new(options: &Options, logs_worker: usize, label_cache: Arc<CacheAccount>) -> Inputs {
+    pub(crate) fn new(options: &Options, logs_worker: usize, label_cache: Arc<CacheAccount>) -> Inputs {
         Inputs {
             routes: Arc::default(),
             series: Arc::new(ActiveSeries::new(options.remote_write_series_max, label_cache)),
@@ -53,7 +53,7 @@ impl Inputs {
 
     /// Stops accepting on inherited sockets, so that new connections wait for the next process. This process would
     /// refuse their requests.
-    pub fn stop_accepting(&self) {
+    pub(crate) fn stop_accepting(&self) {
         for task in self.accepting.lock().drain(..) {
             task.abort();
         }
@@ -69,7 +69,7 @@ impl Inputs {
 }
 
 /// Binds the addresses of the HTTP intake. Call this within a Tokio runtime.
-pub fn bind_http(addresses: &[SocketAddr]) -> io::Result<Vec<(SocketAddr, TcpListener)>> {
+pub(crate) fn bind_http(addresses: &[SocketAddr]) -> io::Result<Vec<(SocketAddr, TcpListener)>> {
     let bind = |address: &SocketAddr| {
         let named = |error: io::Error| io::Error::new(error.kind(), format!("HTTP {address}: {error}"));
         let listener = metlog_net::listen_tcp(*address).and_then(TcpListener::from_std).map_err(named)?;

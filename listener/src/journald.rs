@@ -59,7 +59,7 @@ struct Journald {
 }
 
 /// Starts the thread, which resumes from the positions in metlog's journal and runs until `end` is set.
-pub fn start(
+pub(crate) fn start(
     config: JournaldConfig,
     pipeline: Arc<Pipeline>,
     worker: usize,

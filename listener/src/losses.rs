@@ -24,7 +24,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const ROOM_IS_BACK_AFTER: i64 = 5 * MINUTE;
 
 /// The dates of one listener's losses.
-pub struct Losses {
+pub(crate) struct Losses {
     pipeline: Arc<Pipeline>,
     prometheus: Arc<ActiveSeries>,
     /// The kernel's drops in earlier processes, which the ledger does not count.
@@ -90,7 +90,7 @@ impl History {
 
 impl Losses {
     /// Reads the dates that earlier processes have saved.
-    pub fn new(pipeline: Arc<Pipeline>, prometheus: Arc<ActiveSeries>) -> Losses {
+    pub(crate) fn new(pipeline: Arc<Pipeline>, prometheus: Arc<ActiveSeries>) -> Losses {
         let path = pipeline.config.data.join("losses.json");
         let record = read(&path);
         Losses {
@@ -103,7 +103,7 @@ impl Losses {
     }
 
     /// An exact snapshot of the ledger, with the [`Run`] of each kind of loss that it has had.
-    pub fn dated_ledger(&self) -> Ledger {
+    pub(crate) fn dated_ledger(&self) -> Ledger {
         let mut seen = self.seen.lock();
         let mut ledger = self.pipeline.ledger();
         let now = clock::wall();
@@ -128,14 +128,14 @@ impl Losses {
     }
 
     /// Says why values found no room, if that loss was recent when the ledger was last looked at.
-    pub fn lack_of_room(&self) -> Option<String> {
+    pub(crate) fn lack_of_room(&self) -> Option<String> {
         let record = &self.seen.lock().record;
         let is_lasting = record.kinds.get(Kind::NoRoom.name())?.run().count > 0;
         (is_lasting && !record.no_room_cause.is_empty()).then(|| no_room_warning(&record.no_room_cause))
     }
 
     /// Calls [`Losses::save`], unless that was done within [`LOOK_INTERVAL`].
-    pub fn save_if_due(&self) {
+    pub(crate) fn save_if_due(&self) {
         let is_due = self.file.lock().looked_at.is_none_or(|at| at.elapsed() >= LOOK_INTERVAL);
         if is_due {
             self.save();
@@ -143,7 +143,7 @@ impl Losses {
     }
 
     /// Dates new losses, and saves the dates if they have changed. Blocking.
-    pub fn save(&self) {
+    pub(crate) fn save(&self) {
         let mut file = self.file.lock();
         file.looked_at = Some(Instant::now());
         self.dated_ledger();

@@ -12,22 +12,22 @@ const OLD_CURSOR: u64 = 1 << 62;
 
 /// The read positions by key. Cloning must be cheap, because each seal of a segment makes a clone while intake waits.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Positions(Arc<BTreeMap<u64, Arc<str>>>);
+pub(crate) struct Positions(Arc<BTreeMap<u64, Arc<str>>>);
 
 impl Positions {
     /// Encodes changes of positions for a journal record.
-    pub fn encode(changes: &[Change]) -> Vec<u8> {
+    pub(crate) fn encode(changes: &[Change]) -> Vec<u8> {
         // Serialising could only fail for a full buffer or a sequence of unknown length, and neither applies.
         postcard::to_vec(changes).unwrap_or_default()
     }
 
     /// The inverse of [`Positions::encode`].
-    pub fn decode(bytes: &[u8]) -> Vec<(u64, &str)> {
+    pub(crate) fn decode(bytes: &[u8]) -> Vec<(u64, &str)> {
         postcard::from_bytes(bytes).unwrap_or_default()
     }
 
     /// Applies the encoded changes of a record. An empty value removes its key.
-    pub fn apply(&mut self, bytes: &[u8]) {
+    pub(crate) fn apply(&mut self, bytes: &[u8]) {
         let map = Arc::make_mut(&mut self.0);
         for (key, value) in Positions::decode(bytes) {
             if value.is_empty() {
@@ -39,21 +39,21 @@ impl Positions {
     }
 
     /// The cursor in systemd's journal that an earlier release saved, if any.
-    pub fn old_cursor(&self) -> Option<&str> {
+    pub(crate) fn old_cursor(&self) -> Option<&str> {
         self.0.get(&OLD_CURSOR).map(|cursor| &**cursor)
     }
 
     /// The positions in systemd's journal.
-    pub fn journald(&self) -> impl Iterator<Item = (u64, &str)> {
+    pub(crate) fn journald(&self) -> impl Iterator<Item = (u64, &str)> {
         self.0.range(Journal::FIRST_KEY..).map(|(key, value)| (*key, &**value))
     }
 
     /// The positions in log files.
-    pub fn files(&self) -> impl Iterator<Item = (u64, &str)> {
+    pub(crate) fn files(&self) -> impl Iterator<Item = (u64, &str)> {
         self.0.range(..OLD_CURSOR).map(|(key, value)| (*key, &**value))
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// How bad a problem is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Level {
+pub(crate) enum Level {
     /// An input does not work now.
     Failure,
     /// An input works, but has lost or ignored something.
@@ -12,15 +12,15 @@ pub enum Level {
 }
 
 /// The level of a problem, and the part of an input that it is about.
-pub type Subject = (Level, &'static str);
+pub(crate) type Subject = (Level, &'static str);
 
 /// The current problems of each subject.
 #[derive(Debug, Default)]
-pub struct Problems(Mutex<BTreeMap<Subject, Vec<String>>>);
+pub(crate) struct Problems(Mutex<BTreeMap<Subject, Vec<String>>>);
 
 impl Problems {
     /// Replaces a subject's problems, and logs those that are new.
-    pub fn set(&self, subject: Subject, problems: impl IntoIterator<Item = String>) {
+    pub(crate) fn set(&self, subject: Subject, problems: impl IntoIterator<Item = String>) {
         let problems = Vec::from_iter(problems);
         let mut all = self.0.lock();
         let known = all.entry(subject).or_default();
@@ -33,7 +33,7 @@ impl Problems {
     }
 
     /// The current problems of all subjects with this level.
-    pub fn at_level(&self, level: Level) -> Vec<String> {
+    pub(crate) fn at_level(&self, level: Level) -> Vec<String> {
         let all = self.0.lock();
         let at_level = all.iter().filter(|((subject_level, _), _)| *subject_level == level);
         at_level.flat_map(|(_, problems)| problems).cloned().collect()

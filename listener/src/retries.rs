@@ -12,7 +12,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 /// The reason under which the items of a retry are counted.
-pub const DUPLICATE: &str = "duplicate";
+pub(crate) const DUPLICATE: &str = "duplicate";
 /// How long a request is remembered: twice as long as the OpenTelemetry Collector retries by default.
 const PERIOD_MICROS: u64 = 600_000_000;
 /// A request is remembered until at least this many later requests have arrived, and at most twice as many.
@@ -20,16 +20,16 @@ const GENERATION_REQUESTS: usize = 65_536;
 
 /// Identifies a request's content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Digest([u8; 16]);
+pub(crate) struct Digest([u8; 16]);
 
 impl Digest {
     /// The digest of a record with this code and payload.
-    pub fn new(code: u8, payload: &[u8]) -> Digest {
+    pub(crate) fn new(code: u8, payload: &[u8]) -> Digest {
         Digest::from_parts(&[&[code], payload])
     }
 
     /// The digest of a request. Equals the digest of the request's journal record, unless rules change the request.
-    pub fn from_request(code: u8, request: &[u8]) -> Digest {
+    pub(crate) fn from_request(code: u8, request: &[u8]) -> Digest {
         // In a record's payload, the request follows its length.
         let length = (request.len() as u32).to_le_bytes();
         Digest::from_parts(&[&[code], &length, request])
@@ -47,7 +47,7 @@ impl Digest {
     }
 
     /// The first 64 bits of the digest, which are enough to tell apart requests that rules have made identical.
-    pub fn short(self) -> u64 {
+    pub(crate) fn short(self) -> u64 {
         u128::from_le_bytes(self.0) as u64
     }
 }
@@ -55,7 +55,7 @@ impl Digest {
 /// A journal record, in JSON, that holds the original digest of a request that rules have changed. The note follows the
 /// request's own records.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Note {
+pub(crate) struct Note {
     pub request: Digest,
 }
 
@@ -93,7 +93,7 @@ struct Generation {
 
 /// Two generations of requests: when the newer is full or old, the older is forgotten as a whole.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct RecentRequests {
+pub(crate) struct RecentRequests {
     newer: Generation,
     older: Generation,
 }
@@ -106,7 +106,7 @@ fn is_recent(then: i64, now: i64) -> bool {
 impl RecentRequests {
     /// The journal position of a recent request with this digest. `original` is the short digest of the request before
     /// rules, which must match too if one was remembered.
-    pub fn find(&self, digest: Digest, original: Option<u64>, now: i64) -> Option<u64> {
+    pub(crate) fn find(&self, digest: Digest, original: Option<u64>, now: i64) -> Option<u64> {
         let seen = self.newer.requests.get(&digest).or_else(|| self.older.requests.get(&digest))?;
         let is_same = seen.original.is_none() || seen.original == original;
         (is_same && is_recent(seen.received_at, now)).then_some(seen.position)
@@ -114,12 +114,12 @@ impl RecentRequests {
 
     /// Remembers a request whose record ends at `position`. `original` is the short digest of the request before rules,
     /// which tells apart two requests that rules have turned into the same record.
-    pub fn insert(&mut self, digest: Digest, original: Option<u64>, received_at: i64, position: u64) {
+    pub(crate) fn insert(&mut self, digest: Digest, original: Option<u64>, received_at: i64, position: u64) {
         self.add(digest, Seen { received_at, position, original, is_secret: false });
     }
 
     /// Remembers a request whose digest must never be written to disk, because the digest could reveal a secret.
-    pub fn insert_secret(&mut self, digest: Digest, received_at: i64, position: u64) {
+    pub(crate) fn insert_secret(&mut self, digest: Digest, received_at: i64, position: u64) {
         self.add(digest, Seen { received_at, position, original: None, is_secret: true });
     }
 
@@ -134,7 +134,7 @@ impl RecentRequests {
     }
 
     /// Forgets a request of which nothing was accepted, so that a retry gets the same response.
-    pub fn remove(&mut self, digest: Digest) {
+    pub(crate) fn remove(&mut self, digest: Digest) {
         for generation in [&mut self.newer, &mut self.older] {
             if generation.requests.contains_key(&digest) {
                 Arc::make_mut(&mut generation.requests).remove(&digest);
@@ -143,7 +143,7 @@ impl RecentRequests {
     }
 
     /// Frees the generations that have no recent request.
-    pub fn expire(&mut self, now: i64) {
+    pub(crate) fn expire(&mut self, now: i64) {
         for generation in [&mut self.newer, &mut self.older] {
             if !is_recent(generation.last_at, now) {
                 generation.requests = Arc::default();
@@ -151,12 +151,12 @@ impl RecentRequests {
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.newer.requests.is_empty() && self.older.requests.is_empty()
     }
 
     /// Approximate memory use.
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         (self.newer.requests.capacity() + self.older.requests.capacity()) * size_of::<(Digest, Seen)>()
     }
 }

@@ -17,7 +17,7 @@ pub fn yield_to_intake() {
 
 /// How soon a thread needs a core.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Urgency {
+pub(crate) enum Urgency {
     /// The thread preempts others when it wakes, from Linux 6.12 on. Its share of the CPU stays the same.
     Urgent,
     /// The thread keeps the scheduling that it inherited.
@@ -31,7 +31,7 @@ pub enum Urgency {
 impl Urgency {
     /// Sets the urgency of the calling thread, unless the operator chose another scheduling policy.
     #[allow(unsafe_code, reason = "neither std nor nix wraps these calls; see `only_the_calling_thread_changes`")]
-    pub fn apply(self) {
+    pub(crate) fn apply(self) {
         let Some(mut attributes) = current() else { return };
         if attributes.sched_policy != libc::SCHED_OTHER as u32 {
             return;

@@ -99,19 +99,10 @@ impl Senders {
     /// reveal a duplicate, so its datagram is [`Verdict::Stale`] if the sender began to fill it (`header.opened_at`)
     /// longer ago than that. With `must_be_plausible`, a sequence number that no sender can have reached is
     /// [`Verdict::Implausible`].
-    pub fn enter(
-        &mut self,
-        header: &Header<'_>,
-        received_at: i64,
-        replay_window: Option<i64>,
-        must_be_plausible: bool,
-    ) -> Verdict {
-        self.enter_observed(header, received_at, replay_window, must_be_plausible, |_, _| ())
-    }
-
-    /// Records a datagram, which is the work of [`Senders::enter`]. If the sender's counts of lost datagrams or dropped
-    /// messages change, calls `observe` with the sender's logger (its service's name) and the change.
-    pub(crate) fn enter_observed(
+    ///
+    /// If the sender's counts of lost datagrams or dropped messages change, calls `observe` with the sender's logger
+    /// (its service's name) and the change.
+    pub(crate) fn enter(
         &mut self,
         header: &Header<'_>,
         received_at: i64,

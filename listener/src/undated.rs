@@ -29,7 +29,7 @@ impl fmt::Display for Undated {
 
 /// How lines were sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Protocol {
+pub(crate) enum Protocol {
     Syslog,
     Http,
     Shipper,
@@ -61,10 +61,10 @@ enum Sender {
 
 /// The number of undated lines for each protocol and sender.
 #[derive(Debug, Default)]
-pub struct UndatedSenders(Mutex<BTreeMap<(Protocol, Sender), u64>>);
+pub(crate) struct UndatedSenders(Mutex<BTreeMap<(Protocol, Sender), u64>>);
 
 impl UndatedSenders {
-    pub fn add(&self, protocol: Protocol, source: Option<SocketAddr>, lines: u64) {
+    pub(crate) fn add(&self, protocol: Protocol, source: Option<SocketAddr>, lines: u64) {
         if lines > 0 {
             let sender = source.map_or(Sender::UnixSocket, |source| Sender::Address(source.ip().to_canonical()));
             let mut counts = self.0.lock();
@@ -74,7 +74,7 @@ impl UndatedSenders {
         }
     }
 
-    pub fn rows(&self) -> Vec<Undated> {
+    pub(crate) fn rows(&self) -> Vec<Undated> {
         self.0.lock().iter().map(|((protocol, sender), lines)| row(*protocol, *sender, *lines)).collect()
     }
 }

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::time::SystemTime;
 
 /// The label that names a node's only protocol. A node without the label answers every kind of probe.
-pub const PROTOCOL_LABEL: &str = "protocol";
+pub(crate) const PROTOCOL_LABEL: &str = "protocol";
 /// The value of [`PROTOCOL_LABEL`] for a node that answers only the gRPC call `WorkerService.PingNode`.
-pub const PROTOCOL_GRPC: &str = "grpc";
+pub(crate) const PROTOCOL_GRPC: &str = "grpc";
 
 /// A node's liveness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -56,13 +56,13 @@ pub struct Node {
 impl Node {
     /// Whether the node is an agent of the [older heartbeat service](crate) that can share a mesh with this crate's
     /// agents. Such a node answers nothing but gRPC.
-    pub fn is_grpc_only(&self) -> bool {
+    pub(crate) fn is_grpc_only(&self) -> bool {
         self.labels.get(PROTOCOL_LABEL).is_some_and(|protocol| protocol == PROTOCOL_GRPC)
     }
 
     /// Whether the node is a *member*: joining or alive. Members are always probed. A lost node is not a member, but is
     /// probed too if its loss points to a fault, as it does with discovery by gossip.
-    pub fn is_probed(&self) -> bool {
+    pub(crate) fn is_probed(&self) -> bool {
         matches!(self.state, State::Joining | State::Alive)
     }
 }

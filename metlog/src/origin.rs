@@ -18,7 +18,7 @@ impl Origin {
     ///
     /// `RandomState` alone is not enough, because a forked child inherits its keys. So the pid, the time and a counter
     /// are hashed too.
-    pub fn new() -> Origin {
+    pub(crate) fn new() -> Origin {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let pid = std::process::id();
         let mut hasher = RandomState::new().build_hasher();

@@ -20,13 +20,13 @@ pub(crate) struct Slot<T> {
 }
 
 impl<T> Slot<T> {
-    pub const fn empty() -> Slot<T> {
+    pub(crate) const fn empty() -> Slot<T> {
         Slot { pointer: AtomicPtr::new(ptr::null_mut()), owns: PhantomData }
     }
 
     /// The newest value.
     #[inline]
-    pub fn get(&self) -> Option<&T> {
+    pub(crate) fn get(&self) -> Option<&T> {
         // SAFETY: by the invariant the value lives at least as long as the slot, which is borrowed; values are
         // only ever reached through shared references. Acquire pairs with the release in `replace`.
         #[allow(unsafe_code)]
@@ -37,7 +37,7 @@ impl<T> Slot<T> {
 
     /// Stores `new` if the slot still holds `current`, which is then leaked. Otherwise changes nothing and returns
     /// false.
-    pub fn replace(&self, current: Option<&T>, new: Option<Arc<T>>) -> bool {
+    pub(crate) fn replace(&self, current: Option<&T>, new: Option<Arc<T>>) -> bool {
         let expected = current.map_or(ptr::null_mut(), |current| ptr::from_ref(current).cast_mut());
         let offered = new.map_or(ptr::null_mut(), |new| Arc::into_raw(new).cast_mut());
         if self.pointer.compare_exchange(expected, offered, Ordering::AcqRel, Ordering::Acquire).is_ok() {
@@ -53,7 +53,7 @@ impl<T> Slot<T> {
     }
 
     /// Removes the newest value, so that it can be freed. The exclusive borrow proves that nobody is reading the value.
-    pub fn take(&mut self) -> Option<Arc<T>> {
+    pub(crate) fn take(&mut self) -> Option<Arc<T>> {
         let pointer = std::mem::replace(self.pointer.get_mut(), ptr::null_mut());
         // SAFETY: by the invariant, the pointer came from `into_raw`, and the slot still owns its reference count.
         #[allow(unsafe_code)]

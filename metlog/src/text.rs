@@ -27,7 +27,7 @@ impl<const N: usize> Default for InlineText<N> {
 
 impl<const N: usize> InlineText<N> {
     #[inline]
-    pub fn push_str(&mut self, text: &str) {
+    pub(crate) fn push_str(&mut self, text: &str) {
         let end = self.length + text.len();
         match self.bytes.get_mut(self.length..end) {
             Some(target) if self.long.is_none() => {
@@ -48,7 +48,7 @@ impl<const N: usize> InlineText<N> {
         }
     }
 
-    pub fn as_str(&self) -> &str {
+    pub(crate) fn as_str(&self) -> &str {
         match &self.long {
             Some(long) => long,
             // Only whole strings were copied in, so the bytes are always UTF-8.

@@ -10,10 +10,10 @@ use serde_json::json;
 use std::sync::Arc;
 
 /// The OpenAPI description of `/api/alerts`.
-pub const OPENAPI: Description = Description::new(include_str!("alerts.json"));
+pub(crate) const OPENAPI: Description = Description::new(include_str!("alerts.json"));
 
 /// Returns the route `/api/alerts`, which also works on a server without a listener.
-pub fn routes(rules: Option<Arc<Alerts>>) -> Router {
+pub(crate) fn routes(rules: Option<Arc<Alerts>>) -> Router {
     OPENAPI.register(Router::new(), Router::route, [("/api/alerts", get(alerts))]).with_state(rules)
 }
 

@@ -19,10 +19,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 /// The OpenAPI description of `/api/incidents`.
-pub const OPENAPI: Description = Description::new(include_str!("incidents.json"));
+pub(crate) const OPENAPI: Description = Description::new(include_str!("incidents.json"));
 
 /// Returns the route `/api/incidents`, whose queries run in `pool`.
-pub fn routes(pool: Arc<Pool>, alerts: Option<Arc<Alerts>>) -> Router {
+pub(crate) fn routes(pool: Arc<Pool>, alerts: Option<Arc<Alerts>>) -> Router {
     OPENAPI.register(Router::new(), Router::route, [("/api/incidents", get(incidents))]).with_state((pool, alerts))
 }
 

@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// The OpenAPI description of the routes.
-pub const OPENAPI: Description = Description::new(include_str!("prometheus_rules.json"));
+pub(crate) const OPENAPI: Description = Description::new(include_str!("prometheus_rules.json"));
 
-pub fn routes(evaluated: Option<Arc<Alerts>>) -> Router {
+pub(crate) fn routes(evaluated: Option<Arc<Alerts>>) -> Router {
     let routes = [("/prometheus/api/v1/rules", get(rules)), ("/prometheus/api/v1/alerts", get(alerts))];
     OPENAPI.register(Router::new(), Router::route, routes).with_state(evaluated)
 }

@@ -27,7 +27,7 @@ const PACKET_BYTES: u16 = 1_400;
 ///
 /// The status routes need a listener, and the query routes need `site.pool`, the pool of query workers. `gate` refuses
 /// new requests while the server stops. Only the routes that run queries are behind it, and the others keep answering.
-pub fn router(
+pub(crate) fn router(
     listener: Option<&Listener>,
     fleet: Option<Fleet>,
     warehouse: Option<Store>,

@@ -9,10 +9,10 @@ use metlog_runtime::openapi::Description;
 use std::sync::Arc;
 
 /// The OpenAPI description of `/api/fleet/servers`.
-pub const OPENAPI: Description = Description::new(include_str!("servers.json"));
+pub(crate) const OPENAPI: Description = Description::new(include_str!("servers.json"));
 
 /// Returns the route `/api/fleet/servers`, which refuses restricted users.
-pub fn routes(pool: Arc<Pool>) -> Router {
+pub(crate) fn routes(pool: Arc<Pool>) -> Router {
     OPENAPI.register(Router::new(), Router::route, [("/api/fleet/servers", get(servers))]).with_state(pool)
 }
 

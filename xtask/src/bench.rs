@@ -62,11 +62,11 @@ const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
 ];
 
 /// The options that `cargo xtask bench` accepts.
-pub fn options() -> Vec<&'static str> {
+pub(crate) fn options() -> Vec<&'static str> {
     [&["--binary", "--against"][..], &SWITCHES, &SETTINGS, &FILES].concat()
 }
 
-pub fn measure(arguments: &Arguments) -> TaskResult {
+pub(crate) fn measure(arguments: &Arguments) -> TaskResult {
     if let Some((name, python, file, before)) =
         SCRIPTS.iter().find(|(name, ..)| arguments.names.iter().any(|named| named == name))
     {

@@ -16,7 +16,7 @@ const QUOTED_LINES_MAX: usize = 48;
 ///
 /// # Errors
 /// If it cannot start or fails. Unless the output goes to a terminal, the error quotes the reported failures.
-pub fn run(command: &mut Command) -> Result<(), String> {
+pub(crate) fn run(command: &mut Command) -> Result<(), String> {
     let words: Vec<_> = std::iter::once(command.get_program()).chain(command.get_args()).collect();
     let line = words.join(OsStr::new(" ")).to_string_lossy().into_owned();
     eprintln!("+ {line}");
@@ -35,13 +35,13 @@ pub fn run(command: &mut Command) -> Result<(), String> {
 }
 
 /// Runs a command in the workspace root and returns its standard output.
-pub fn output(command: &mut Command) -> Result<String, String> {
+pub(crate) fn output(command: &mut Command) -> Result<String, String> {
     let (is_success, output) = output_of_any_status(command)?;
     if is_success { Ok(output) } else { Err(format!("{} failed:\n{output}", command.get_program().display())) }
 }
 
 /// Whether the command succeeded, and its standard output; after a failure, its standard error as well.
-pub fn output_of_any_status(command: &mut Command) -> Result<(bool, String), String> {
+pub(crate) fn output_of_any_status(command: &mut Command) -> Result<(bool, String), String> {
     let output = command.current_dir(crate::paths::root()).output();
     let mut output = output.map_err(|error| format!("{}: {error}", command.get_program().display()))?;
     if !output.status.success() {
@@ -51,7 +51,7 @@ pub fn output_of_any_status(command: &mut Command) -> Result<(bool, String), Str
 }
 
 /// Appends a command, with its environment, to the arguments of a script that will run it.
-pub fn wrap<'a>(script: &'a mut Command, inner: &Command) -> &'a mut Command {
+pub(crate) fn wrap<'a>(script: &'a mut Command, inner: &Command) -> &'a mut Command {
     for (name, value) in inner.get_envs() {
         match value {
             Some(value) => script.env(name, value),

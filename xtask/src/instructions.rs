@@ -26,7 +26,7 @@ const NOTHING: &str = "no such case";
 ///
 /// # Errors
 /// If valgrind is missing, or the benchmark cannot be run.
-pub fn run() -> Result<(), String> {
+pub(crate) fn run() -> Result<(), String> {
     let count = |case: &str| {
         let mut bench = cargo(&["bench", "--locked", "--quiet", "--package", "metlog-benches", "--features", "run"]);
         // Run only this case, once.

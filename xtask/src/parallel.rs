@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 /// The cores that this process may use. Tests mostly wait, so even one core runs as many as two.
-pub fn cores() -> usize {
+pub(crate) fn cores() -> usize {
     std::thread::available_parallelism().map_or(2, |cores| cores.get().max(2))
 }
 
-pub fn both<A: Send, B>(first: impl FnOnce() -> A + Send, second: impl FnOnce() -> B) -> (A, B) {
+pub(crate) fn both<A: Send, B>(first: impl FnOnce() -> A + Send, second: impl FnOnce() -> B) -> (A, B) {
     std::thread::scope(|scope| {
         let first = scope.spawn(first);
         let second = second();
@@ -17,7 +17,7 @@ pub fn both<A: Send, B>(first: impl FnOnce() -> A + Send, second: impl FnOnce() 
 }
 
 /// Does the work for each item, for at most `width` at a time. The results are in no particular order.
-pub fn in_parallel<I, R: Send>(
+pub(crate) fn in_parallel<I, R: Send>(
     width: usize,
     items: impl Iterator<Item = I> + Send,
     work: impl Fn(I) -> R + Sync,
@@ -32,7 +32,7 @@ pub fn in_parallel<I, R: Send>(
 }
 
 /// Like [`in_parallel`], but begins no further item once one has failed. Those that have begun still finish.
-pub fn until_failure<I, R: Send, E: Send>(
+pub(crate) fn until_failure<I, R: Send, E: Send>(
     width: usize,
     items: impl Iterator<Item = I> + Send,
     work: impl Fn(I) -> Result<R, E> + Sync,

@@ -14,7 +14,7 @@ const VERSIONED: [(&str, &str); 3] = [
     ("docker/helm/metlog/Chart.yaml", "appVersion: \""),
 ];
 
-pub fn build(arguments: &Arguments) -> TaskResult {
+pub(crate) fn build(arguments: &Arguments) -> TaskResult {
     if let Some(name) = arguments.names.first() {
         return Err(format!("unexpected `{name}`: a release has all files; `cargo xtask package` builds single ones"));
     }

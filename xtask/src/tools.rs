@@ -9,7 +9,7 @@ use std::process::Command;
 
 /// Something that a stage needs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Tool {
+pub(crate) enum Tool {
     /// A program on the PATH or an absolute path, and the Debian package that has it.
     System(&'static str, &'static str),
     /// A virtual environment with the packages of `tests/environments/python/NAME.txt`.
@@ -30,28 +30,28 @@ pub enum Tool {
     Root,
 }
 
-pub const PYTHON: Tool = Tool::System("python3", "python3");
-pub const NODE: Tool = Tool::System("node", "nodejs");
-pub const NPM: Tool = Tool::System("npm", "npm");
-pub const JAVA: Tool = Tool::System("javac", "default-jdk-headless");
+pub(crate) const PYTHON: Tool = Tool::System("python3", "python3");
+pub(crate) const NODE: Tool = Tool::System("node", "nodejs");
+pub(crate) const NPM: Tool = Tool::System("npm", "npm");
+pub(crate) const JAVA: Tool = Tool::System("javac", "default-jdk-headless");
 const GO: Tool = Tool::System("go", "golang-go");
 /// The last releases of graphite-web, carbon and Jaeger's clients do not run on a current Python.
 const OLD_ENVIRONMENTS: [&str; 2] = ["graphite", "tracers"];
 const OLD_PYTHON: Tool = Tool::Conda("old-python", &["python=3.11"]);
 /// Installs Python packages in a fraction of pip's time, and stores each once for all environments.
 const UV: &str = "uv==0.14.1";
-pub const CHROMIUM: Tool = Tool::System("chromium", "chromium");
-pub const ZOOKEEPER: Tool = Tool::System("/usr/share/java/zookeeper.jar", "zookeeper");
-pub const IP: Tool = Tool::System("ip", "iproute2");
-pub const NFTABLES: Tool = Tool::System("nft", "nftables");
+pub(crate) const CHROMIUM: Tool = Tool::System("chromium", "chromium");
+pub(crate) const ZOOKEEPER: Tool = Tool::System("/usr/share/java/zookeeper.jar", "zookeeper");
+pub(crate) const IP: Tool = Tool::System("ip", "iproute2");
+pub(crate) const NFTABLES: Tool = Tool::System("nft", "nftables");
 
 /// Installs whichever of these is missing.
-pub fn install(tools: &[Tool]) -> TaskResult {
+pub(crate) fn install(tools: &[Tool]) -> TaskResult {
     tools.iter().try_for_each(|tool| tool.install())
 }
 
 /// Installs the tools of several stages, and returns a result for each stage.
-pub fn install_each(stages: &[&[Tool]]) -> Vec<TaskResult> {
+pub(crate) fn install_each(stages: &[&[Tool]]) -> Vec<TaskResult> {
     // Each run of apt takes seconds. If this one fails, the stages that lack a package report why.
     _ = install_system_packages(stages.iter().copied().flatten());
     stages.iter().map(|tools| install(tools)).collect()
@@ -72,7 +72,7 @@ fn install_system_packages<'a>(tools: impl IntoIterator<Item = &'a Tool>) -> Tas
 
 impl Tool {
     /// Where it is once installed.
-    pub fn path(self) -> PathBuf {
+    pub(crate) fn path(self) -> PathBuf {
         match self {
             Tool::System(program, _) => program.into(),
             Tool::Python(name) => cache().join("python").join(name),
@@ -87,7 +87,7 @@ impl Tool {
     }
 
     /// A command for one of its programs.
-    pub fn command(self, program: &str) -> Command {
+    pub(crate) fn command(self, program: &str) -> Command {
         Command::new(match self {
             Tool::System(..) => program.into(),
             Tool::Node(_) => self.path().join(".bin").join(program),
@@ -211,7 +211,7 @@ fn uv() -> Result<Command, String> {
 }
 
 /// Removes `directory` and runs `install`, unless the stamp beside it shows that exactly these `pins` are installed.
-pub fn once(directory: &Path, pins: &str, install: impl FnOnce() -> TaskResult) -> TaskResult {
+pub(crate) fn once(directory: &Path, pins: &str, install: impl FnOnce() -> TaskResult) -> TaskResult {
     let stamp = directory.with_extension("installed");
     if directory.exists() && std::fs::read_to_string(&stamp).is_ok_and(|installed| installed == pins) {
         return Ok(());

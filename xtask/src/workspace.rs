@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 /// `cargo`, without the variables that `cargo run` set for this program; build scripts that watch them would rerun.
-pub fn cargo(arguments: &[&str]) -> Command {
+pub(crate) fn cargo(arguments: &[&str]) -> Command {
     let mut command = Command::new("cargo");
     for (name, _) in std::env::vars_os() {
         if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
@@ -19,7 +19,7 @@ pub fn cargo(arguments: &[&str]) -> Command {
 }
 
 /// The README's test command, with a time limit and the time of each test.
-pub fn cargo_test(arguments: &[&str]) -> Command {
+pub(crate) fn cargo_test(arguments: &[&str]) -> Command {
     let runner = "target.'cfg(unix)'.runner='.ci/timed-tests'";
     let mut test = cargo(&[&["test", "--workspace", "--locked", "--config", runner], arguments].concat());
     // Many tests wait for a window or a peer.
@@ -28,14 +28,14 @@ pub fn cargo_test(arguments: &[&str]) -> Command {
 }
 
 /// Builds `metlog` for benchmarks and the full tier, with `metlog-agent` beside it.
-pub fn checks_binaries() -> Result<PathBuf, String> {
+pub(crate) fn checks_binaries() -> Result<PathBuf, String> {
     let programs = ["--package", "metlog-cli", "--package", "metlog-agent"];
     run(cargo(&["build", "--profile", "checks", "--locked"]).args(programs))?;
     Ok(target().join("checks/metlog"))
 }
 
 /// Builds `metlog` as packages have it, with `metlog-agent` beside it.
-pub fn packaged_binaries() -> Result<PathBuf, String> {
+pub(crate) fn packaged_binaries() -> Result<PathBuf, String> {
     // The packages are built separately, so that the agent gets none of the features that only `metlog` needs.
     for package in ["metlog-cli", "metlog-agent"] {
         run(&mut cargo(&["build", "--profile", "dist", "--locked", "--package", package]))?;
@@ -44,13 +44,13 @@ pub fn packaged_binaries() -> Result<PathBuf, String> {
 }
 
 /// Builds an example of the Rust client, with the dependencies that the tests have built.
-pub fn example(name: &str) -> Result<PathBuf, String> {
+pub(crate) fn example(name: &str) -> Result<PathBuf, String> {
     run(&mut cargo(&["build", "--workspace", "--locked", "--example", name]))?;
     Ok(target().join("debug/examples").join(name))
 }
 
 /// Files that git tracks, plus new ones that it does not ignore, so that checks also see uncommitted files.
-pub fn files() -> Result<Vec<PathBuf>, String> {
+pub(crate) fn files() -> Result<Vec<PathBuf>, String> {
     let mut list = Command::new("git");
     let names = output(list.args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"]))?;
     let root = root();
@@ -58,13 +58,13 @@ pub fn files() -> Result<Vec<PathBuf>, String> {
 }
 
 /// Git's hash of each file's content.
-pub fn content_hashes(files: &[PathBuf]) -> Result<Vec<String>, String> {
+pub(crate) fn content_hashes(files: &[PathBuf]) -> Result<Vec<String>, String> {
     let hashes = output(Command::new("git").args(["hash-object", "--no-filters", "--"]).args(files))?;
     Ok(hashes.lines().map(str::to_owned).collect())
 }
 
 /// A hash of the names and contents of all [`files`].
-pub fn tree_hash() -> Result<String, String> {
+pub(crate) fn tree_hash() -> Result<String, String> {
     let mut files = files()?;
     // Git lists new files first, and committing a file must not change the hash.
     files.sort();

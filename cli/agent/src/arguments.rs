@@ -25,7 +25,7 @@ struct Arguments {
 
 /// The command to run.
 #[derive(Debug, Subcommand)]
-pub enum Command {
+pub(crate) enum Command {
     /// Receive and store messages. This is the default.
     Listen(ListenOptions),
     /// Show where every message is. Exits with 1 if something is wrong, or was lost within a day.
@@ -49,7 +49,7 @@ pub enum Command {
 }
 
 /// Returns the definition of the command line, with the exit codes appended to the program's and each command's help.
-pub fn command() -> clap::Command {
+pub(crate) fn command() -> clap::Command {
     with_exit_codes(Arguments::command())
 }
 
@@ -57,7 +57,7 @@ pub fn command() -> clap::Command {
 ///
 /// # Errors
 /// If the command line is invalid, or asks for the help or the version.
-pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<(LogOptions, Command), clap::Error> {
+pub(crate) fn parse(words: impl IntoIterator<Item = OsString>) -> Result<(LogOptions, Command), clap::Error> {
     let Arguments { listen, logs, command } = Arguments::from_arg_matches(&command().try_get_matches_from(words)?)?;
     match command {
         None => Ok((logs, Command::Listen(listen))),

@@ -3,7 +3,7 @@ use crate::arguments::command;
 use clap_complete::Shell;
 
 /// Generates the completion script for `shell`.
-pub fn script(shell: Shell) -> String {
+pub(crate) fn script(shell: Shell) -> String {
     // With a hyphen in the program's name, clap_complete's script for bash completes nothing after a command. So
     // generate that script for a name with `_`, and then register it for the real name.
     let name = if shell == Shell::Bash { "metlog_agent" } else { "metlog-agent" };

@@ -19,7 +19,7 @@ static OPENAPI: LazyLock<String> = LazyLock::new(|| openapi::document(&[]));
 ///
 /// # Errors
 /// Exit code 2 if the configuration is invalid, and 1 if the listener cannot start or messages remain in the journal.
-pub fn run(options: &ListenOptions) -> Result<(), Failure> {
+pub(crate) fn run(options: &ListenOptions) -> Result<(), Failure> {
     let file = options.config.config.as_deref();
     let data = options.config.data.as_deref();
     listen::run(config::load_for(Program::Agent, file, data, &options.addresses)?, bind, serve)

@@ -13,7 +13,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// Sends for less than one flush interval, and measures until brubeck has flushed that interval.
-pub fn run(program: &Path, shape: &Shape) -> RunResult {
+pub(crate) fn run(program: &Path, shape: &Shape) -> RunResult {
     let folder = tempfile::tempdir().unwrap();
     let carbon = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = free_port();

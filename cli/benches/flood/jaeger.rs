@@ -73,7 +73,7 @@ fn datagram(nth: u64) -> Vec<u8> {
 }
 
 /// Sends until the deadline; returns the number of spans sent.
-pub fn send(socket: &UdpSocket, until: Instant, spans_per_second: u64) -> u64 {
+pub(crate) fn send(socket: &UdpSocket, until: Instant, spans_per_second: u64) -> u64 {
     let datagrams: Vec<Vec<u8>> = (0..DATAGRAMS).map(datagram).collect();
     let begun = Instant::now();
     let mut sent = 0;

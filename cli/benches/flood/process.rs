@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 /// A running binary, killed on drop.
-pub struct Process {
+pub(crate) struct Process {
     child: Child,
     /// The UDP port for Metlog messages.
     pub metlog: u16,
@@ -17,13 +17,13 @@ pub struct Process {
     http: u16,
 }
 
-pub fn free_port() -> u16 {
+pub(crate) fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 impl Process {
     /// Starts `binary` with its data in the empty `folder`, and with `window` as the statsd flush interval.
-    pub fn start(binary: &Path, folder: &Path, window: &str) -> Process {
+    pub(crate) fn start(binary: &Path, folder: &Path, window: &str) -> Process {
         let [metlog, statsd, jaeger, http] = [(); 4].map(|()| free_port());
         let config = folder.join("metlog.toml");
         let text = format!(
@@ -46,7 +46,7 @@ impl Process {
     }
 
     /// Sends a request such as `GET /metrics`, and returns the response's body. HTTP/1.0 avoids chunked encoding.
-    pub fn request(&self, method_and_path: &str, body: &str) -> String {
+    pub(crate) fn request(&self, method_and_path: &str, body: &str) -> String {
         let mut stream = TcpStream::connect(("127.0.0.1", self.http)).unwrap();
         let headers = format!("host: localhost\r\ncontent-type: application/json\r\ncontent-length: {}", body.len());
         stream.write_all(format!("{method_and_path} HTTP/1.0\r\n{headers}\r\n\r\n{body}").as_bytes()).unwrap();
@@ -56,18 +56,18 @@ impl Process {
     }
 
     /// Runs a SQL query, and returns each row as a JSON object.
-    pub fn sql(&self, query: &str) -> Vec<serde_json::Value> {
+    pub(crate) fn sql(&self, query: &str) -> Vec<serde_json::Value> {
         let response = self.request("POST /api/sql", &serde_json::json!({ "query": query }).to_string());
         serde_json::from_str(&response).unwrap_or_else(|_| panic!("{response}"))
     }
 
     /// Fetches the server's ledger, which counts what became of the received messages.
-    pub fn ledger(&self) -> serde_json::Value {
+    pub(crate) fn ledger(&self) -> serde_json::Value {
         serde_json::from_str(&self.request("GET /api/ledger", "")).unwrap()
     }
 
     /// Waits until no received message is still waiting to be stored, and returns the ledger.
-    pub fn drained(&self) -> serde_json::Value {
+    pub(crate) fn drained(&self) -> serde_json::Value {
         loop {
             std::thread::sleep(Duration::from_millis(200));
             let ledger = self.ledger();
@@ -78,12 +78,12 @@ impl Process {
     }
 
     /// Returns the user and system CPU time of the process, in seconds.
-    pub fn cpu_seconds(&self) -> f64 {
+    pub(crate) fn cpu_seconds(&self) -> f64 {
         cpu_seconds(self.child.id())
     }
 
     /// Returns the sum of the peak resident memory of the process and of its children, in MiB.
-    pub fn peak_mib(&self) -> u64 {
+    pub(crate) fn peak_mib(&self) -> u64 {
         let id = self.child.id();
         let children = std::fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap_or_default();
         let children = children.split_whitespace().filter_map(|child| child.parse().ok());
@@ -91,14 +91,14 @@ impl Process {
     }
 }
 
-pub fn cpu_seconds(process: u32) -> f64 {
+pub(crate) fn cpu_seconds(process: u32) -> f64 {
     let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap();
     let fields: Vec<&str> = stat.rsplit_once(')').unwrap().1.split_whitespace().collect();
     let ticks: u64 = fields[11..13].iter().map(|ticks| ticks.parse::<u64>().unwrap()).sum();
     ticks as f64 / 100.0
 }
 
-pub fn peak_kib(process: u32) -> Option<u64> {
+pub(crate) fn peak_kib(process: u32) -> Option<u64> {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
     line.split_whitespace().next()?.parse().ok()

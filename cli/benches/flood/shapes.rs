@@ -6,20 +6,20 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 const DATAGRAM_BYTES: usize = 1_432;
 /// The rate at which memory and stalls are measured.
-pub const STEADY_MESSAGES_PER_SECOND: u64 = 300_000;
+pub(crate) const STEADY_MESSAGES_PER_SECOND: u64 = 300_000;
 const JAEGER_SPANS_PER_SECOND: u64 = 100_000;
 const STATSD_LINES_PER_SECOND: u64 = 2_500_000;
 
 /// The port of the server that a shape sends to.
 #[derive(Clone, Copy)]
-pub enum To {
+pub(crate) enum To {
     Metlog,
     Statsd,
     Jaeger,
 }
 
 /// One kind of traffic.
-pub struct Shape {
+pub(crate) struct Shape {
     /// The name that selects the shape on the command line.
     pub name: &'static str,
     /// The description in the table of results.
@@ -31,7 +31,7 @@ pub struct Shape {
 }
 
 /// The shapes, in the order of the table of results.
-pub const SHAPES: [Shape; 8] = [
+pub(crate) const SHAPES: [Shape; 8] = [
     Shape {
         name: "statsd",
         what: "statsd, 1,432-byte datagrams, 36 % timers, 2.5 million lines a second",
@@ -87,7 +87,7 @@ fn now() -> i64 {
 }
 
 /// Sleeps until `sent` items are due, at a rate of `per_second` since `begun`. With no rate, returns at once.
-pub fn pace(begun: Instant, sent: u64, per_second: Option<u64>) {
+pub(crate) fn pace(begun: Instant, sent: u64, per_second: Option<u64>) {
     let due = per_second.map(|rate| Duration::from_secs_f64(sent as f64 / rate as f64));
     if let Some(ahead) = due.and_then(|due| due.checked_sub(begun.elapsed())) {
         std::thread::sleep(ahead);
@@ -150,7 +150,7 @@ fn json_datagrams(nested: bool) -> Vec<Vec<u8>> {
 
 /// Sends messages in metlog's binary wire format, each with three tokens (labels) and a 100-byte payload. Returns the
 /// number of messages sent.
-pub fn send_wire(socket: &UdpSocket, until: Instant, per_second: Option<u64>) -> u64 {
+pub(crate) fn send_wire(socket: &UdpSocket, until: Instant, per_second: Option<u64>) -> u64 {
     let mut encoder = Encoder::new(DATAGRAM_BYTES, now() as u64, 1, "app1.web.dev.svc.example.com", "shop", None);
     let payload = "x".repeat(100);
     let mut sent = 0u64;

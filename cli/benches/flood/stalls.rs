@@ -27,10 +27,10 @@ const PAUSES: &str = "select micros from (select t - lag(t) over (order by t) as
                       from (select distinct cast(received_at as bigint) / 100 * 100 as t from messages)) where micros > 100";
 
 /// The header for the rows that [`run`] prints.
-pub const HEAD: &str = "| binary | pause p99.9 ms | delay p50 ms | p99 | p99.9 | max | dropped | `/metrics` p99 ms | peak MiB |\n|---|---|---|---|---|---|---|---|---|";
+pub(crate) const HEAD: &str = "| binary | pause p99.9 ms | delay p50 ms | p99 | p99.9 | max | dropped | `/metrics` p99 ms | peak MiB |\n|---|---|---|---|---|---|---|---|---|";
 
 /// Measures one run and prints its row.
-pub fn run(name: &str, binary: &Path) {
+pub(crate) fn run(name: &str, binary: &Path) {
     let folder = tempfile::tempdir().unwrap();
     let process = Process::start(binary, folder.path(), crate::WINDOW);
     let until = Instant::now() + DURATION;

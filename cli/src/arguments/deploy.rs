@@ -3,7 +3,7 @@ use clap::Args;
 
 /// The labels from which `metlog mesh` takes its location.
 #[derive(Debug, Args)]
-pub struct NodeLabelOptions {
+pub(crate) struct NodeLabelOptions {
     /// In a Kubernetes pod: take the zone from this label of the node that has the prober's name.
     #[arg(long, value_name = "LABEL")]
     pub zone_label: Option<String>,

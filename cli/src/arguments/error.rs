@@ -2,7 +2,7 @@
 use metlog_model::wire::Severity;
 
 #[derive(Debug, thiserror::Error)]
-pub enum InvalidValue {
+pub(super) enum InvalidValue {
     #[error("expected one of {}", .names.join(", "))]
     UnknownName { names: Vec<&'static str> },
     #[error("expected a number from 0 to 7, or one of {}", Severity::NAMES.map(|(_, names)| names[0]).join(", "))]

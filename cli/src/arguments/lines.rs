@@ -5,11 +5,11 @@ use metlog_logs::lines::Encoding;
 use metlog_logs::parse::{self, Format, Keys, Multiline, Scale, Zone};
 use regex::Regex;
 
-pub const FORMATS: &str = "What the lines are: auto, lines, json, logfmt, docker, cri, syslog or combined";
+pub(super) const FORMATS: &str = "What the lines are: auto, lines, json, logfmt, docker, cri, syslog or combined";
 
 /// How the parts of a plain line are extracted.
 #[derive(Debug, Clone, Default, Args)]
-pub struct TemplateOptions {
+pub(crate) struct TemplateOptions {
     #[arg(long = "format", value_name = "NAME", help = format!("{FORMATS} [default: auto]"))]
     pub input_format: Option<Format>,
     /// The key of JSON or logfmt, or the column of a table, that has the time. Nested keys are joined with dots.
@@ -53,13 +53,13 @@ pub struct TemplateOptions {
 impl TemplateOptions {
     /// Returns the settings for reading log files that these options give, without any paths yet. The format is
     /// `default` unless `--format` was given.
-    pub fn input(&self, default: Format) -> Input {
+    pub(crate) fn input(&self, default: Format) -> Input {
         let parse = parse::Options { format: default, r#type: "line".to_owned(), ..parse::Options::default() };
         self.override_input(Input { parse, ..Input::default() })
     }
 
     /// Overrides each setting of `input` for which an option was given.
-    pub fn override_input(&self, mut input: Input) -> Input {
+    pub(crate) fn override_input(&self, mut input: Input) -> Input {
         let multiline = self.multiline_start.clone().map(Multiline::Start).or(self.multiline.clone());
         let parse = &mut input.parse;
         parse.format = self.input_format.unwrap_or(parse.format);
@@ -72,12 +72,12 @@ impl TemplateOptions {
     }
 
     /// Returns the keys for time, severity and message that the options name.
-    pub fn keys(&self) -> Keys {
+    pub(crate) fn keys(&self) -> Keys {
         self.override_keys(Keys::default())
     }
 
     /// Overrides each field of `keys` for which an option was given.
-    pub fn override_keys(&self, mut keys: Keys) -> Keys {
+    pub(crate) fn override_keys(&self, mut keys: Keys) -> Keys {
         keys.time = self.time_key.clone().or(keys.time);
         keys.severity = self.severity_key.clone().or(keys.severity);
         keys.message = self.message_key.clone().or(keys.message);

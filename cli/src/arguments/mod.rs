@@ -11,14 +11,14 @@ mod ship;
 mod tests;
 mod warehouse;
 
-pub use deploy::NodeLabelOptions;
-pub use lines::TemplateOptions;
-pub use metlog_daemon::arguments::*;
-pub use open::{FromFilesOptions, ImportOptions, OpenOptions};
-pub use promql::PromqlOptions;
-pub use resend::ResendOptions;
-pub use ship::{ReplayOptions, SendOptions};
-pub use warehouse::{CompactOptions, DeleteOptions, VerifyOptions, WarehouseOptions};
+pub(crate) use deploy::NodeLabelOptions;
+pub(crate) use lines::TemplateOptions;
+pub(crate) use metlog_daemon::arguments::*;
+pub(crate) use open::{FromFilesOptions, ImportOptions, OpenOptions};
+pub(crate) use promql::PromqlOptions;
+pub(crate) use resend::ResendOptions;
+pub(crate) use ship::{ReplayOptions, SendOptions};
+pub(crate) use warehouse::{CompactOptions, DeleteOptions, VerifyOptions, WarehouseOptions};
 
 use clap::builder::TypedValueParser;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -37,7 +37,7 @@ use std::path::PathBuf;
     after_help = "Look at a log with `metlog open FILE`. Or start with `metlog up --demo`, then \
                   `metlog query \"select type, count(*) from messages group by type\"`."
 )]
-pub struct Arguments {
+pub(crate) struct Arguments {
     #[command(flatten)]
     pub logs: LogOptions,
     #[command(subcommand)]
@@ -46,7 +46,7 @@ pub struct Arguments {
 
 /// The command to run.
 #[derive(Debug, Subcommand)]
-pub enum Command {
+pub(crate) enum Command {
     /// Read log files, and serve the web UI on them. Needs no configuration, and leaves nothing behind.
     #[command(after_help = open::OPEN_HELP)]
     Open(OpenOptions),
@@ -189,7 +189,7 @@ fn tail_help() -> String {
 
 /// The options of `metlog up`.
 #[derive(Debug, Args)]
-pub struct UpOptions {
+pub(crate) struct UpOptions {
     #[command(flatten)]
     pub config: ConfigOptions,
     #[command(flatten)]
@@ -202,7 +202,7 @@ pub struct UpOptions {
 
 /// The options of `metlog mesh`.
 #[derive(Debug, Args)]
-pub struct MeshOptions {
+pub(crate) struct MeshOptions {
     /// Configuration file; if omitted, the defaults apply.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
@@ -224,7 +224,7 @@ pub struct MeshOptions {
 
 /// The options of `metlog serve`.
 #[derive(Debug, Args)]
-pub struct ServeOptions {
+pub(crate) struct ServeOptions {
     #[command(flatten)]
     pub config: ConfigOptions,
     #[command(flatten)]
@@ -236,7 +236,7 @@ pub struct ServeOptions {
 
 /// The options of `metlog query`.
 #[derive(Debug, Args)]
-pub struct QueryOptions {
+pub(crate) struct QueryOptions {
     #[command(flatten)]
     pub server: ServerOptions,
     /// Read this warehouse directly: a directory, s3://bucket/prefix, gs:// or az://. Only stored rows are visible.
@@ -271,7 +271,7 @@ fn printable_format(name: &str) -> Result<Format, InvalidValue> {
 
 /// The options of `metlog tail`.
 #[derive(Debug, Args)]
-pub struct TailOptions {
+pub(crate) struct TailOptions {
     #[command(flatten)]
     pub server: ServerOptions,
     /// Show only messages that match this filter; see below.
@@ -290,7 +290,7 @@ pub struct TailOptions {
 
 /// The options of `metlog incidents`.
 #[derive(Debug, Args)]
-pub struct IncidentsOptions {
+pub(crate) struct IncidentsOptions {
     #[command(flatten)]
     pub server: ServerOptions,
     /// Also list the incidents that have ended since this time.
@@ -306,7 +306,7 @@ pub struct IncidentsOptions {
 
 /// The options of `metlog top`.
 #[derive(Debug, Args)]
-pub struct TopOptions {
+pub(crate) struct TopOptions {
     #[command(flatten)]
     pub server: ServerOptions,
     /// Print everything once as plain text, and exit.
@@ -316,14 +316,14 @@ pub struct TopOptions {
 
 /// The options of `metlog decode`.
 #[derive(Debug, Args)]
-pub struct DecodeOptions {
+pub(crate) struct DecodeOptions {
     /// A datagram as sent on the wire, or a journal segment; `-` is stdin.
     pub file: PathBuf,
 }
 
 /// The options of `metlog ddl`.
 #[derive(Debug, Args)]
-pub struct DdlOptions {
+pub(crate) struct DdlOptions {
     /// hive (before version 4), hive4, spark, trino, athena, duckdb or datafusion.
     #[arg(long, value_parser = dialect)]
     pub dialect: Engine,
@@ -354,7 +354,7 @@ fn dialect(name: &str) -> Result<Engine, InvalidValue> {
 
 /// The options of `metlog token`.
 #[derive(Debug, Args)]
-pub struct TokenOptions {
+pub(crate) struct TokenOptions {
     /// Name of the program that will use the token.
     pub name: String,
     /// reader, editor or admin. Editors can save reports and dashboards. Admins can also see server-wide data, such as /api/rejected.
@@ -370,20 +370,20 @@ pub struct TokenOptions {
 
 /// The options of `metlog completions`.
 #[derive(Debug, Args)]
-pub struct CompletionsOptions {
+pub(crate) struct CompletionsOptions {
     /// The shell.
     #[arg(value_enum)]
     pub shell: clap_complete::Shell,
 }
 
 /// Returns the definition of the command line, with the exit codes appended to the program's and each command's help.
-pub fn command() -> clap::Command {
+pub(crate) fn command() -> clap::Command {
     with_exit_codes(Arguments::command())
 }
 
 impl Arguments {
     /// Parses this process's arguments. Exits the process if they are invalid or ask for help.
-    pub fn of_this_process() -> Arguments {
+    pub(crate) fn of_this_process() -> Arguments {
         let matches = command().get_matches();
         Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
     }

@@ -4,7 +4,7 @@ use clap::Args;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-pub const OPEN_HELP: &str = "Examples:
+pub(super) const OPEN_HELP: &str = "Examples:
   metlog open /var/log/nginx/access.log*
   metlog open --follow /var/log/app
   metlog open --data ~/.cache/app-logs 'app*.log'     (a second run reads only what is new)
@@ -12,7 +12,7 @@ pub const OPEN_HELP: &str = "Examples:
 
 Without --data, the rows are kept in a directory in TMPDIR, which is removed at the end.";
 
-pub const IMPORT_HELP: &str = "Examples:
+pub(super) const IMPORT_HELP: &str = "Examples:
   metlog import /var/log/nginx/access.log*
   metlog import --state app.state --time-zone Europe/Berlin /var/log/app
 
@@ -20,7 +20,7 @@ Lines are sent until the server has confirmed them. They are signed if METLOG_KE
 
 /// The options of `metlog open`.
 #[derive(Debug, Args)]
-pub struct OpenOptions {
+pub(crate) struct OpenOptions {
     /// Keep reading what is appended to the files, across rotations.
     #[arg(long)]
     pub follow: bool,
@@ -47,7 +47,7 @@ pub struct OpenOptions {
     mut_arg("input_format", |format| format.long("input-format")),
     mut_group("TemplateOptions", |group| group.requires("from_files")),
 )]
-pub struct FromFilesOptions {
+pub(crate) struct FromFilesOptions {
     /// Query these files, directories or patterns as the table `messages`, without a server; `-` is stdin.
     #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["server", "warehouse", "strict"])]
     pub from_files: Vec<PathBuf>,
@@ -60,7 +60,7 @@ pub struct FromFilesOptions {
 
 /// The options of `metlog import`.
 #[derive(Debug, Args)]
-pub struct ImportOptions {
+pub(crate) struct ImportOptions {
     /// Where the server takes Metlog messages: host:port, [::1]:port or unix:/path.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:5565")]
     pub to: String,

@@ -3,7 +3,7 @@ use clap::Args;
 
 /// Whether the query is PromQL, and when it is evaluated.
 #[derive(Debug, Args)]
-pub struct PromqlOptions {
+pub(crate) struct PromqlOptions {
     /// The query is one PromQL expression, not SQL.
     #[arg(long = "promql")]
     pub is_promql: bool,

@@ -15,7 +15,7 @@ range beyond carbon's finest retention is refused, because each coarser step wou
 
 /// The options of `metlog resend`.
 #[derive(Debug, Args)]
-pub struct ResendOptions {
+pub(crate) struct ResendOptions {
     #[command(flatten)]
     pub config: ConfigOptions,
     /// The first window, by its time in Graphite, such as -1h or 2026-01-02T03:00:00Z.

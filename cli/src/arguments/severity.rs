@@ -6,7 +6,7 @@ use metlog_model::wire::Severity;
 ///
 /// # Errors
 /// Lists the valid values.
-pub fn parse(text: &str) -> Result<Severity, InvalidValue> {
+pub(super) fn parse(text: &str) -> Result<Severity, InvalidValue> {
     Severity::find(text).ok_or(InvalidValue::UnknownSeverity)
 }
 

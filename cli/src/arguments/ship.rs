@@ -7,14 +7,14 @@ use clap::{ArgGroup, Args};
 use metlog_model::wire::Severity;
 use std::path::PathBuf;
 
-pub const SEND_HELP: &str = "Examples:
+pub(super) const SEND_HELP: &str = "Examples:
   metlog send --logger accounts --type login --token browserid --field user=25 \"signed in\"
   uptime | metlog send --type uptime -
 
 Messages are signed if METLOG_KEY_ID and METLOG_KEY are set. UDP does not confirm delivery, so the command checks with
 the server (on this host, or given by --server or --config) if it is reachable.";
 
-pub const REPLAY_HELP: &str = "Examples:
+pub(super) const REPLAY_HELP: &str = "Examples:
   metlog replay metrics_hdfs.log
   metlog replay --format auto '/var/log/app/*.log'
   metlog replay --type sshd --logger web1 --rate 1000 auth.log
@@ -35,7 +35,7 @@ Messages are signed if METLOG_KEY_ID and METLOG_KEY are set.";
 
 /// The options of `metlog send`.
 #[derive(Debug, Args)]
-pub struct SendOptions {
+pub(crate) struct SendOptions {
     /// host:port, [::1]:port or unix:/path.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:5565")]
     pub to: String,
@@ -78,7 +78,7 @@ fn key_and_value(text: &str) -> Result<(String, String), InvalidValue> {
     mut_arg("severity_key", |key| key.requires("input_format")),
     mut_arg("message_key", |key| key.requires("input_format")),
 )]
-pub struct ReplayOptions {
+pub(crate) struct ReplayOptions {
     /// host:port, [::1]:port or unix:/path.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:5565")]
     pub to: String,

@@ -26,7 +26,7 @@ It is safe while listeners, queries and compactors run. Without --repair or --ac
 
 /// The warehouse to change.
 #[derive(Debug, Args)]
-pub struct WarehouseOptions {
+pub(crate) struct WarehouseOptions {
     #[command(flatten)]
     pub config: ConfigOptions,
     /// The warehouse, instead of a configured one: a directory, s3://bucket/prefix, gs:// or az://.
@@ -36,7 +36,7 @@ pub struct WarehouseOptions {
 
 /// The options of `metlog compact`.
 #[derive(Debug, Args)]
-pub struct CompactOptions {
+pub(crate) struct CompactOptions {
     #[command(flatten)]
     pub target: WarehouseOptions,
     /// Show what would be done, and change nothing.
@@ -49,7 +49,7 @@ pub struct CompactOptions {
 
 /// The options of `metlog delete`.
 #[derive(Debug, Args)]
-pub struct DeleteOptions {
+pub(crate) struct DeleteOptions {
     #[command(flatten)]
     pub target: WarehouseOptions,
     /// The table to erase rows from.
@@ -71,7 +71,7 @@ pub struct DeleteOptions {
 
 /// The options of `metlog verify`.
 #[derive(Debug, Args)]
-pub struct VerifyOptions {
+pub(crate) struct VerifyOptions {
     #[command(flatten)]
     pub target: WarehouseOptions,
     /// Read only this table; can be repeated.

@@ -27,7 +27,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
 /// A server that can be asked what has arrived.
 #[derive(Debug)]
-pub struct Arrival {
+pub(crate) struct Arrival {
     server: ApiClient,
     runtime: Runtime,
 }
@@ -41,7 +41,7 @@ struct Row {
 
 /// The server's totals just before sending began, if the token may read them.
 #[derive(Debug, Clone, Copy)]
-pub struct Before(Option<Totals>);
+pub(crate) struct Before(Option<Totals>);
 
 /// The server's counts of all senders.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
@@ -53,7 +53,7 @@ struct Totals {
 
 /// What was sent.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Sent {
+pub(crate) struct Sent {
     /// The sender's id.
     pub sender: u64,
     /// The number of datagrams in the binary format, which carry the sender's ID and a sequence number.
@@ -77,7 +77,7 @@ impl Arrival {
     ///
     /// # Errors
     /// If the specified server is invalid.
-    pub fn from_options(options: &ServerOptions, to: &str) -> Result<Option<Arrival>, Failure> {
+    pub(crate) fn from_options(options: &ServerOptions, to: &str) -> Result<Option<Arrival>, Failure> {
         let runtime = runtime()?;
         if options.server.is_some() || options.config.is_some() {
             return Ok(Some(Arrival { server: ApiClient::new(options)?, runtime }));
@@ -92,7 +92,7 @@ impl Arrival {
     }
 
     /// The server's HTTP host and port, for use in messages.
-    pub fn address(&self) -> &str {
+    pub(crate) fn address(&self) -> &str {
         self.server.address()
     }
 
@@ -100,7 +100,7 @@ impl Arrival {
     ///
     /// # Errors
     /// If the server does not respond.
-    pub fn begin(&self) -> Result<Before, Failure> {
+    pub(crate) fn begin(&self) -> Result<Before, Failure> {
         self.totals().map(Before)
     }
 
@@ -125,7 +125,7 @@ impl Arrival {
     ///
     /// # Errors
     /// If the server does not respond.
-    pub fn synced(&self, sender: u64, from: u64) -> Result<Vec<u64>, Failure> {
+    pub(crate) fn synced(&self, sender: u64, from: u64) -> Result<Vec<u64>, Failure> {
         #[derive(Deserialize)]
         struct Synced {
             synced: Vec<u64>,
@@ -139,7 +139,7 @@ impl Arrival {
     ///
     /// # Errors
     /// If something is missing, or the server does not respond.
-    pub fn compare(&self, before: &Before, sent: &Sent) -> Result<String, Failure> {
+    pub(crate) fn compare(&self, before: &Before, sent: &Sent) -> Result<String, Failure> {
         let mut found = (Row::default(), before.0);
         let mut quiet = Duration::ZERO;
         let mut looked = Instant::now();

@@ -1,5 +1,5 @@
 //! How commands talk to a running server: with requests to its HTTP API, and with datagrams to its listener.
-pub mod arrival;
-pub mod transport;
+pub(crate) mod arrival;
+pub(crate) mod transport;
 
-pub use metlog_daemon::client::{ApiClient, TextOffset, root_cause, runtime};
+pub(crate) use metlog_daemon::client::{ApiClient, TextOffset, root_cause, runtime};

@@ -9,7 +9,7 @@ const REFUSAL_WAIT: Duration = Duration::from_millis(20);
 
 /// A datagram socket that is connected to one destination.
 #[derive(Debug)]
-pub enum Transport {
+pub(crate) enum Transport {
     /// A socket for a destination of the form `host:port`.
     Udp(UdpSocket),
     /// A socket for a destination of the form `unix:/path`.
@@ -21,7 +21,7 @@ impl Transport {
     ///
     /// # Errors
     /// If the destination is invalid, the name cannot be resolved, or the path is not a socket.
-    pub fn open(to: &str) -> Result<Transport, Error> {
+    pub(crate) fn open(to: &str) -> Result<Transport, Error> {
         if let Some(path) = to.strip_prefix("unix:") {
             let socket = UnixDatagram::unbound()?;
             socket.connect(path)?;
@@ -41,7 +41,7 @@ impl Transport {
     ///
     /// # Errors
     /// If the kernel refuses the datagram. `ConnectionRefused` means that nothing received an earlier datagram.
-    pub fn send(&self, datagram: &[u8]) -> Result<(), Error> {
+    pub(crate) fn send(&self, datagram: &[u8]) -> Result<(), Error> {
         match self {
             Transport::Udp(socket) => socket.send(datagram),
             Transport::Unix(socket) => socket.send(datagram),
@@ -53,7 +53,7 @@ impl Transport {
     ///
     /// # Errors
     /// `ConnectionRefused` if nothing is listening at the destination.
-    pub fn settle(&self) -> Result<(), Error> {
+    pub(crate) fn settle(&self) -> Result<(), Error> {
         // A Unix socket reports a refusal in the send call itself, so there is nothing to wait for.
         let Transport::Udp(socket) = self else { return Ok(()) };
         std::thread::sleep(REFUSAL_WAIT);

@@ -10,7 +10,7 @@ use std::path::Path;
 ///
 /// # Errors
 /// Exit code 2 if a Prometheus rule file has a rule that would not run. An invalid report in TOML is only a warning.
-pub fn run(config: &Config) -> Result<String, Failure> {
+pub(crate) fn run(config: &Config) -> Result<String, Failure> {
     let Some(folder) = &config.web.reports else { return Ok(String::new()) };
     // The folder may exist only on the hosts that the configuration is for.
     let Some(mut rules) = read_folder(folder).ok().filter(|_| folder.exists()) else {

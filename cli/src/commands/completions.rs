@@ -7,7 +7,7 @@ use crate::failure::Failure;
 ///
 /// # Errors
 /// If stdout cannot be written to.
-pub fn run(options: &CompletionsOptions) -> Result<(), Failure> {
+pub(crate) fn run(options: &CompletionsOptions) -> Result<(), Failure> {
     let mut script = Vec::new();
     clap_complete::generate(options.shell, &mut command(), "metlog", &mut script);
     print_bytes(&script)

@@ -8,7 +8,7 @@ use crate::failure::Failure;
 ///
 /// # Errors
 /// If the configuration is invalid, or the engine cannot declare the tables.
-pub fn run(options: &DdlOptions) -> Result<(), Failure> {
+pub(crate) fn run(options: &DdlOptions) -> Result<(), Failure> {
     let warehouse = match &options.warehouse {
         Some(url) => url.clone(),
         None => config::look_into(options.config.as_deref())?.sinks.parquet.require_url()?.to_owned(),

@@ -9,7 +9,7 @@ use std::io::{BufWriter, Write, stdout};
 ///
 /// # Errors
 /// If the file cannot be read, or is neither a segment nor a datagram.
-pub fn run(options: &DecodeOptions) -> Result<(), Failure> {
+pub(crate) fn run(options: &DecodeOptions) -> Result<(), Failure> {
     let failed = |error| Failure::failed(format!("{}: {error}", options.file.display()));
     let bytes = read_all(&options.file).map_err(failed)?;
     let mut out = BufWriter::new(stdout().lock());

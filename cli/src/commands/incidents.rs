@@ -10,7 +10,7 @@ use serde_json::Value;
 ///
 /// # Errors
 /// If the server cannot be reached, or responds with an error.
-pub fn run(options: &IncidentsOptions) -> Result<(), Failure> {
+pub(crate) fn run(options: &IncidentsOptions) -> Result<(), Failure> {
     let answer: Value = runtime()?.block_on(async {
         let server = ApiClient::new(&options.server)?;
         let response = server.get("/api/incidents", &[("from", &options.from), ("to", &options.to)]).await?;

@@ -1,25 +1,25 @@
 //! The commands of `metlog`. Most have a file or directory of their own name. `import` is in `open`, `listen` is in
 //! `up`, and `compact`, `delete` and `verify` are in `warehouse`. Most of the commands that `metlog-agent` also has are
 //! in the crate `metlog-daemon`.
-pub mod check_rules;
-pub mod completions;
-pub mod ddl;
-pub mod decode;
-pub mod incidents;
-pub mod mesh;
-pub mod open;
-pub mod password;
-pub mod query;
-pub mod query_worker;
-pub mod replay;
-pub mod resend;
-pub mod send;
-pub mod serve;
-pub mod tail;
-pub mod token;
-pub mod top;
-pub mod up;
-pub mod warehouse;
+pub(crate) mod check_rules;
+pub(crate) mod completions;
+pub(crate) mod ddl;
+pub(crate) mod decode;
+pub(crate) mod incidents;
+pub(crate) mod mesh;
+pub(crate) mod open;
+pub(crate) mod password;
+pub(crate) mod query;
+pub(crate) mod query_worker;
+pub(crate) mod replay;
+pub(crate) mod resend;
+pub(crate) mod send;
+pub(crate) mod serve;
+pub(crate) mod tail;
+pub(crate) mod token;
+pub(crate) mod top;
+pub(crate) mod up;
+pub(crate) mod warehouse;
 
 use metlog_daemon::commands::{print, print_bytes};
 use std::io::{Read, stdin};

@@ -9,7 +9,7 @@ use std::io::{IsTerminal, stdin};
 ///
 /// # Errors
 /// If no password is given, or the two differ.
-pub fn run() -> Result<(), Failure> {
+pub(crate) fn run() -> Result<(), Failure> {
     let password = if stdin().is_terminal() { typed()? } else { piped()? };
     if password.is_empty() || password.len() > PASSWORD_BYTES_MAX {
         return Err(Failure::failed(format!("the password must be 1 to {PASSWORD_BYTES_MAX} bytes long")));

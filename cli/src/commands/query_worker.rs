@@ -33,7 +33,7 @@ struct Store {
 }
 
 /// Extracts the settings of the PromQL evaluator from the configuration.
-pub fn promql_settings(config: &Config) -> metlog_promql::Settings {
+pub(crate) fn promql_settings(config: &Config) -> metlog_promql::Settings {
     let replica_label = config.query.replica_label.clone();
     metlog_promql::Settings { replica_label, idle_after: config.listener.statsd_windows.idle_after }
 }
@@ -45,7 +45,7 @@ pub fn promql_settings(config: &Config) -> metlog_promql::Settings {
 ///
 /// # Errors
 /// If the disk cache cannot be created.
-pub fn pool(
+pub(crate) fn pool(
     config: &Config,
     directory: Option<PathBuf>,
     hot: Option<Arc<dyn Hot>>,
@@ -74,7 +74,7 @@ pub fn pool(
 ///
 /// # Errors
 /// If there is no warehouse.
-pub fn follow_credentials(pool: &Arc<Pool>, config: &Config, reloader: &Reloader) -> Result<(), Failure> {
+pub(crate) fn follow_credentials(pool: &Arc<Pool>, config: &Config, reloader: &Reloader) -> Result<(), Failure> {
     let pool = Arc::downgrade(pool);
     let url = config.sinks.parquet.require_url()?.to_owned();
     let promql = promql_settings(config);
@@ -129,7 +129,7 @@ fn launch(config: &Config) -> Result<Launch, Failure> {
 }
 
 /// Runs queries until the server is gone.
-pub fn run() -> ExitCode {
+pub(crate) fn run() -> ExitCode {
     let evaluators: [(&str, Evaluator); 2] =
         [(DEFAULT_EVALUATOR, metlog_promql::evaluate), (metlog_graphite::EVALUATOR, metlog_graphite::evaluate)];
     let decoder = Arc::new(metlog_listener::decode_segment);

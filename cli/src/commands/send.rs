@@ -19,7 +19,7 @@ const ENCODE_TIMEOUT: Duration = Duration::from_secs(60);
 /// # Errors
 /// Exit code 2 if the options are invalid. Exit code 1 if the network refused the message, nothing is listening, or the
 /// message did not arrive.
-pub fn run(options: &SendOptions) -> Result<(), Failure> {
+pub(crate) fn run(options: &SendOptions) -> Result<(), Failure> {
     let _: Destination = options.to.parse().map_err(|error| Failure::usage(format!("--to: {error}")))?;
     let payload = payload(options)?;
     let datagrams = datagrams(options, &payload)?;

@@ -14,7 +14,7 @@ use tokio::runtime::Runtime;
 ///
 /// # Errors
 /// Exit code 2 if the configuration is invalid, and 1 if the server cannot start.
-pub fn run(options: &ServeOptions) -> Result<(), Failure> {
+pub(crate) fn run(options: &ServeOptions) -> Result<(), Failure> {
     let mut config =
         config::load(options.config.config.as_deref(), options.config.data.as_deref(), &options.addresses)?;
     server::require_memory_for_queries(&config)?;

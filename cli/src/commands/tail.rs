@@ -28,7 +28,7 @@ const TEXT_CHARACTERS_MAX: usize = 200;
 ///
 /// # Errors
 /// If the filter is invalid, the first request gets no response, or the server refuses a request.
-pub fn run(options: &TailOptions) -> Result<(), Failure> {
+pub(crate) fn run(options: &TailOptions) -> Result<(), Failure> {
     let written = typed::write_out(Table::Messages, &options.filter);
     let filter = Filter::parse(Table::Messages, &written).map_err(|error| Failure::usage(error.to_string()))?;
     if options.show_sql {

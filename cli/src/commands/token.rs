@@ -9,7 +9,7 @@ use toml::Value;
 ///
 /// # Errors
 /// If the date is invalid, or `--loggers` is given for an admin.
-pub fn run(options: &TokenOptions) -> Result<(), Failure> {
+pub(crate) fn run(options: &TokenOptions) -> Result<(), Failure> {
     if options.expires.as_ref().is_some_and(|expires| parse_time(expires).is_none()) {
         return Err(Failure::usage("--expires: must be a date such as 2027-12-31"));
     }

@@ -13,7 +13,7 @@ metlog help query                                # a command's part of this page
 
 Settings without a flag are in the [configuration file](configuration.md).";
 
-pub fn page() -> String {
+pub(super) fn page() -> String {
     let mut metlog = Arguments::command().disable_help_subcommand(true);
     metlog.build();
     let commands = || metlog.get_subcommands().filter(|command| !command.is_hide_set());

@@ -18,7 +18,7 @@ Routes are served at the address of `query.listen`, unless their section names a
 /// documentation, so their parameters are only named.
 const EXPLAINED: [&str; 2] = ["metlog", "intake_http"];
 
-pub fn page() -> String {
+pub(super) fn page() -> String {
     let document: Value = serde_json::from_str(metlog_server::openapi_document()).unwrap();
     let mut page = INTRODUCTION.to_owned();
     let mut rows = rows_by_tag(&document);

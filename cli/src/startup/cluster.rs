@@ -11,7 +11,7 @@ use metlog_store::Store;
 use std::sync::Arc;
 
 /// A server's part in distributed queries.
-pub struct Cluster {
+pub(crate) struct Cluster {
     /// Lets this server's queries use the workers of other servers, and their queries use this server's workers.
     pub relay: Relay,
     /// The server's announcement, by which the other servers find it.
@@ -23,7 +23,7 @@ pub struct Cluster {
 ///
 /// # Errors
 /// If the fleet's address or certificate is unusable.
-pub async fn join(config: &Config, warehouse: &Store, reloader: &Reloader) -> Result<Option<Cluster>, Failure> {
+pub(crate) async fn join(config: &Config, warehouse: &Store, reloader: &Reloader) -> Result<Option<Cluster>, Failure> {
     if !config.query.is_distributed {
         return Ok(None);
     }

@@ -27,7 +27,7 @@ const CRASHES_MAX: usize = 256;
 
 /// The child's instructions. The store's options may hold secrets, so the job is sent through the child's stdin.
 #[derive(Serialize, Deserialize)]
-pub struct Job {
+pub(crate) struct Job {
     pub url: String,
     pub options: Vec<(String, String)>,
     pub config: WarehouseConfig,
@@ -46,7 +46,7 @@ struct Supervised {
 
 /// A line of the child's output.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Event {
+pub(crate) enum Event {
     /// The step that the child takes next, or `None` if it is between steps.
     Step(Option<Step>),
     /// A pass has ended, with an error message if it failed.
@@ -55,7 +55,7 @@ pub enum Event {
 
 impl Event {
     /// Encodes the event as a line of JSON, including the line break.
-    pub fn line(&self) -> String {
+    pub(crate) fn line(&self) -> String {
         serde_json::to_string(self).unwrap_or_default() + "\n"
     }
 }
@@ -65,7 +65,7 @@ impl Event {
 ///
 /// # Errors
 /// If a thread cannot be started.
-pub fn start(
+pub(crate) fn start(
     config: &Config,
     store: Store,
     host: CompactorHost,
@@ -141,7 +141,7 @@ fn supervise(supervised: &Mutex<Supervised>, interval: Duration, passes: &mpsc::
 }
 
 /// Returns a command that runs this program with allocator settings that suit a memory limit.
-pub fn limited() -> Command {
+pub(crate) fn limited() -> Command {
     // The running binary itself, even if the file at its path has since been replaced.
     let mut command = Command::new("/proc/self/exe");
     // mimalloc normally takes memory from large regions, called arenas. The process's memory limit counts all that was
@@ -181,7 +181,7 @@ fn run_child(supervised: &Mutex<Supervised>, passes: &mpsc::Sender<Option<String
 }
 
 /// Reads a child's events until the child ends, and calls `on_pass` after each pass. Returns the child's last step.
-pub fn last_step(events: impl Read, mut on_pass: impl FnMut(Option<String>)) -> Option<Step> {
+pub(crate) fn last_step(events: impl Read, mut on_pass: impl FnMut(Option<String>)) -> Option<Step> {
     let mut last = None;
     for line in BufReader::new(events).lines().map_while(Result::ok) {
         match serde_json::from_str(&line) {
@@ -195,7 +195,7 @@ pub fn last_step(events: impl Read, mut on_pass: impl FnMut(Option<String>)) -> 
 }
 
 /// Describes how a child ended and at which step, with advice about memory.
-pub fn ended(status: ExitStatus, step: Option<&Step>) -> String {
+pub(crate) fn ended(status: ExitStatus, step: Option<&Step>) -> String {
     let place = step.map(|step| format!(" at {step}")).unwrap_or_default();
     // The child's own limit makes an allocation fail, which causes SIGABRT. SIGKILL points to the kernel's OOM killer.
     let advice = match status.signal() == Some(Signal::SIGKILL as i32) {

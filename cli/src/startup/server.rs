@@ -40,7 +40,7 @@ fn default_query_bytes(budget_bytes: u64) -> usize {
 }
 
 /// Returns the limits of the query engine. Unless `query.memory` is set, a query's memory follows the budget.
-pub fn engine_config(config: &Config) -> metlog_engine::Config {
+pub(crate) fn engine_config(config: &Config) -> metlog_engine::Config {
     let query = &config.query;
     let memory_bytes = query.memory_bytes.unwrap_or_else(|| default_query_bytes(config.listener.budget.bytes_max()));
     metlog_engine::Config {
@@ -54,7 +54,7 @@ pub fn engine_config(config: &Config) -> metlog_engine::Config {
 }
 
 /// Returns where and how much queries may spill. On the journal's disk, room is left for the journal's whole budget.
-pub fn spill(config: &Config) -> Spill {
+pub(crate) fn spill(config: &Config) -> Spill {
     let data = &config.listener.data;
     let default = || if data.is_dir() { data.clone() } else { std::env::temp_dir() };
     let directory = config.query.spill_directory.clone().unwrap_or_else(default);
@@ -68,7 +68,7 @@ pub fn spill(config: &Config) -> Spill {
 ///
 /// # Errors
 /// If `limits.memory` is so small that only a listener without SQL can work in it.
-pub fn require_memory_for_queries(config: &Config) -> Result<(), Failure> {
+pub(crate) fn require_memory_for_queries(config: &Config) -> Result<(), Failure> {
     let budget_bytes = config.listener.budget.bytes_max();
     if budget_bytes >= BUDGET_BYTES_MIN {
         return Ok(());
@@ -82,7 +82,7 @@ pub fn require_memory_for_queries(config: &Config) -> Result<(), Failure> {
 
 /// Returns the limits for a server's pool of query workers. Lowers `query.memory`, with a warning, if the budget is too
 /// small for it.
-pub fn pool_config(config: &Config) -> PoolConfig {
+pub(crate) fn pool_config(config: &Config) -> PoolConfig {
     let budget = config.listener.budget.clone();
     let mut query = engine_config(config);
     let most = query_bytes_max(budget.bytes_max());
@@ -101,7 +101,7 @@ pub fn pool_config(config: &Config) -> PoolConfig {
 ///
 /// # Errors
 /// If an address is in use, or the certificate or the sub-path is unusable.
-pub async fn bind(config: &Config) -> Result<Server, Failure> {
+pub(crate) async fn bind(config: &Config) -> Result<Server, Failure> {
     let mut server = Server::bind(ports::config(config)).await.map_err(ports::not_started)?;
     if let Some(sub_path) = config.web.sub_path.clone()
         && let Err(HiddenRoute(route)) = server.serve_under(sub_path)
@@ -116,7 +116,7 @@ pub async fn bind(config: &Config) -> Result<Server, Failure> {
 ///
 /// # Errors
 /// If the compactor cannot be started.
-pub fn serve(
+pub(crate) fn serve(
     mut server: Server,
     config: &Config,
     listener: Option<&Listener>,

@@ -8,24 +8,24 @@ use std::net::TcpStream;
 const SECRET: &str = "hunter2";
 
 /// An HTTP response, split into status, head and body.
-pub struct Response {
+pub(crate) struct Response {
     pub status: u16,
     pub head: String,
     pub body: String,
 }
 
 impl Response {
-    pub fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap()
     }
 }
 
-pub fn send(address: &str, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Response {
+pub(crate) fn send(address: &str, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Response {
     send_bytes(address, method, path, headers, body.as_bytes())
 }
 
 /// Sends a request whose body is any bytes. Invalid UTF-8 in the response is replaced.
-pub fn send_bytes(address: &str, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Response {
+pub(crate) fn send_bytes(address: &str, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Response {
     let mut stream = TcpStream::connect(address).unwrap();
     let mut request = format!("{method} {path} HTTP/1.0\r\ncontent-length: {}\r\n", body.len());
     for (name, value) in headers {
@@ -59,7 +59,7 @@ fn token(arguments: &[&str]) -> (String, String) {
 
 /// A server with two users: `ann`, a reader of the logger `sync`, and `root`, an admin. The fields `ann` and `root` are
 /// tokens with those users' permissions, and `old` is an expired token.
-pub struct Server {
+pub(crate) struct Server {
     pub running: Running,
     pub ann: String,
     pub root: String,
@@ -73,7 +73,7 @@ impl Server {
 
     /// Starts the server with the extra lines `listener` in `[listener]`, and with `more` appended to the
     /// configuration.
-    pub fn with(listener: &str, more: &str) -> Server {
+    pub(crate) fn with(listener: &str, more: &str) -> Server {
         let (ann, ann_lines) = token(&["--loggers", "sync", "ann's"]);
         let (root, root_lines) = token(&["--role", "admin", "root's"]);
         let (old, old_lines) = token(&["--expires", "2020-01-01", "old"]);
@@ -87,15 +87,15 @@ impl Server {
         Server { running, ann, root, old }
     }
 
-    pub fn ask(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Response {
+    pub(crate) fn ask(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Response {
         send(&self.running.http(), method, path, headers, body)
     }
 
-    pub fn get(&self, path: &str, token: &str) -> Response {
+    pub(crate) fn get(&self, path: &str, token: &str) -> Response {
         self.ask("GET", path, &[("authorization", &format!("Bearer {token}"))], "")
     }
 
-    pub fn sql(&self, sql: &str, token: &str) -> Response {
+    pub(crate) fn sql(&self, sql: &str, token: &str) -> Response {
         let body = json!({"query": sql}).to_string();
         self.ask("POST", "/api/sql", &[("authorization", &format!("Bearer {token}"))], &body)
     }

@@ -19,7 +19,7 @@ const OTHER: &str = "browserid";
 
 /// What is expected of a request.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Expect {
+pub(crate) enum Expect {
     /// The admin sees the secret, and the reader sees data from `sync`.
     Rows,
     /// The admin sees the secret; the reader does not, and need not get any rows here.
@@ -38,7 +38,7 @@ const ALONE: &str = "00000000000000000000000000000022";
 
 /// One entry of a table: the route as `METHOD pattern`, what is expected, and the request's path, optionally followed
 /// by a space and a body.
-pub type Line = (&'static str, Expect, &'static str);
+pub(crate) type Line = (&'static str, Expect, &'static str);
 
 const OWN: &[Line] = &[
     ("GET /api", Nothing, "/api"),
@@ -173,7 +173,7 @@ const PROMETHEUS: &[Line] = &[
 ];
 
 /// The views of the web UI. `{row}` stands for the address of the message from `browserid`.
-pub const VIEWS: &[Line] = &[
+pub(crate) const VIEWS: &[Line] = &[
     ("GET /", Rows, "/"),
     ("GET /overview/rejected", NotTheirs, "/overview/rejected"),
     ("GET /overview/pipeline", Rows, "/overview/pipeline"),

@@ -13,26 +13,26 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// How long a test waits for anything before it fails.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// An address where nothing listens. A port that was bound and released would not do: it could be taken again, or stay
 /// open in a forked child.
-pub const NOBODY: &str = "127.0.0.1:1";
+pub(crate) const NOBODY: &str = "127.0.0.1:1";
 
 /// Returns a command for the binary under test, without the developer's log filter and signing key.
-pub fn metlog() -> Command {
+pub(crate) fn metlog() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_metlog"));
     command.env_remove("METLOG_LOG").env_remove("METLOG_KEY").env_remove("METLOG_KEY_ID");
     command
 }
 
 /// Runs a subcommand to completion.
-pub fn run(arguments: &[&str]) -> Output {
+pub(crate) fn run(arguments: &[&str]) -> Output {
     metlog().args(arguments).output().unwrap()
 }
 
 /// Runs a subcommand with input on stdin.
-pub fn with_stdin(arguments: &[&str], input: &[u8]) -> Output {
+pub(crate) fn with_stdin(arguments: &[&str], input: &[u8]) -> Output {
     let mut command = metlog();
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut process = command.spawn().unwrap();
@@ -42,7 +42,7 @@ pub fn with_stdin(arguments: &[&str], input: &[u8]) -> Output {
 
 /// The stdout of a command that must succeed.
 #[track_caller]
-pub fn stdout_of(arguments: &[&str]) -> String {
+pub(crate) fn stdout_of(arguments: &[&str]) -> String {
     let output = run(arguments);
     assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
@@ -50,7 +50,7 @@ pub fn stdout_of(arguments: &[&str]) -> String {
 
 /// Waits until a condition holds.
 #[track_caller]
-pub fn until(what: &str, mut is_true: impl FnMut() -> bool) {
+pub(crate) fn until(what: &str, mut is_true: impl FnMut() -> bool) {
     let started = Instant::now();
     while !is_true() {
         assert!(started.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
@@ -61,19 +61,19 @@ pub fn until(what: &str, mut is_true: impl FnMut() -> bool) {
 /// Waits until a client has sent everything. On a busy machine, that can take longer than the client's own `flush`
 /// waits.
 #[track_caller]
-pub fn flush(client: &metlog::Client) {
+pub(crate) fn flush(client: &metlog::Client) {
     assert!(client.flush_timeout(PATIENCE), "the client has not sent everything within {PATIENCE:?}");
 }
 
 /// The peak resident memory of a running process, in bytes.
-pub fn peak_memory(pid: u32) -> u64 {
+pub(crate) fn peak_memory(pid: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
     line.trim().trim_end_matches("kB").trim().parse::<u64>().unwrap() << 10
 }
 
 /// Sends a signal to a child.
-pub fn signal(process: &Child, which: Signal) {
+pub(crate) fn signal(process: &Child, which: Signal) {
     kill(Pid::from_raw(process.id().cast_signed()), which).unwrap();
 }
 
@@ -88,7 +88,7 @@ fn without_defaults(lines: &str) -> String {
 }
 
 /// A running server. Unless the test kills it, the server must stop cleanly on drop, with all received messages stored.
-pub struct Running {
+pub(crate) struct Running {
     pub folder: TempDir,
     /// The text that the server printed at start-up.
     pub start_text: String,
@@ -118,13 +118,13 @@ impl Running {
     /// Runs `metlog up` with `more` appended to the common configuration, whose last table is `[sink.parquet]`.
     /// Anything before a line of three dashes goes into `[listener]` instead. For example,
     /// `"workers = 2\n---\nroll_after = '1h'\n"` sets `listener.workers` and `sink.parquet.roll_after`.
-    pub fn up(more: &str) -> Running {
+    pub(crate) fn up(more: &str) -> Running {
         Running::start(tempfile::tempdir().unwrap(), more, &["up"])
     }
 
     /// Runs `metlog up` on an address that nobody else takes while the server is down: a loopback address made from
     /// this process's ID, and a port below the range that the kernel hands out.
-    pub fn restartable() -> Running {
+    pub(crate) fn restartable() -> Running {
         static PORT: AtomicU16 = AtomicU16::new(4_700);
         let [_, a, b, c] = std::process::id().to_be_bytes();
         let address = format!("127.{}.{b}.{c}:{}", a + 1, PORT.fetch_add(1, Ordering::Relaxed));
@@ -132,12 +132,12 @@ impl Running {
     }
 
     /// The peak memory of the server process, without its workers.
-    pub fn peak_memory(&self) -> u64 {
+    pub(crate) fn peak_memory(&self) -> u64 {
         peak_memory(self.process.id())
     }
 
     /// Runs the command `arguments` in a folder, which can have data from an earlier run. `more` is as for `up`.
-    pub fn start(folder: TempDir, more: &str, arguments: &[&str]) -> Running {
+    pub(crate) fn start(folder: TempDir, more: &str, arguments: &[&str]) -> Running {
         let config = folder.path().join("metlog.toml");
         let data = folder.path().join("data");
         let (listener, more) = more.split_once("---\n").unwrap_or(("", more));
@@ -171,7 +171,7 @@ impl Running {
     }
 
     /// Returns the address that the start-up text lists under `name`, such as `statsd`.
-    pub fn address(&self, name: &str) -> String {
+    pub(crate) fn address(&self, name: &str) -> String {
         let line =
             self.start_text.lines().find_map(|line| line.strip_prefix("  ")?.strip_prefix(name)?.strip_prefix(' '));
         let address = line.and_then(|line| line.split_whitespace().next()).unwrap();
@@ -179,18 +179,18 @@ impl Running {
     }
 
     /// The address of the HTTP server.
-    pub fn http(&self) -> String {
+    pub(crate) fn http(&self) -> String {
         self.address("http")
     }
 
     /// Sends one datagram to the socket named `to`, such as `metlog` or `statsd`.
-    pub fn send(&self, to: &str, datagram: &str) {
+    pub(crate) fn send(&self, to: &str, datagram: &str) {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         socket.send_to(datagram.as_bytes(), self.address(to)).unwrap();
     }
 
     /// Sends a GET request, and returns the response's status and body.
-    pub fn get(&self, path: &str) -> (u16, String) {
+    pub(crate) fn get(&self, path: &str) -> (u16, String) {
         self.exchange(&format!("GET {path} HTTP/1.0\r\nhost: localhost\r\n\r\n"))
     }
 
@@ -206,59 +206,59 @@ impl Running {
 
     /// Runs a query without spawning a process, for when timing matters, and returns its rows.
     #[track_caller]
-    pub fn ask(&self, sql: &str) -> Value {
+    pub(crate) fn ask(&self, sql: &str) -> Value {
         let (status, answer) = self.post_sql(sql);
         assert_eq!(status, 200, "{sql}: {answer}");
         serde_json::from_str(&answer).unwrap()
     }
 
     /// Posts a query, and returns the response's status and body.
-    pub fn post_sql(&self, sql: &str) -> (u16, String) {
+    pub(crate) fn post_sql(&self, sql: &str) -> (u16, String) {
         let body = json!({ "query": sql }).to_string();
         let head = format!("POST /api/sql HTTP/1.0\r\nhost: localhost\r\ncontent-length: {}\r\n\r\n", body.len());
         self.exchange(&(head + &body))
     }
 
     /// Fetches the server's ledger.
-    pub fn ledger(&self) -> Value {
+    pub(crate) fn ledger(&self) -> Value {
         serde_json::from_str(&self.get("/api/ledger").1).unwrap()
     }
 
     /// The rows that `metlog query` prints.
     #[track_caller]
-    pub fn query(&self, sql: &str) -> Value {
+    pub(crate) fn query(&self, sql: &str) -> Value {
         serde_json::from_str(&stdout_of(&["query", "--server", &self.http(), "--format", "json", sql])).unwrap()
     }
 
     /// Sends a signal, given by its name without `SIG`, such as `TERM` or `KILL`.
-    pub fn signal(&self, name: &str) {
+    pub(crate) fn signal(&self, name: &str) {
         signal(&self.process, format!("SIG{name}").parse().unwrap());
     }
 
     /// Kills the server, for tests that leave messages unstored on purpose.
-    pub fn kill(&mut self) {
+    pub(crate) fn kill(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 
     /// Declares that the server is expected to reject this many more messages, for the check at its exit.
-    pub fn expect_rejected(&self, count: u64) {
+    pub(crate) fn expect_rejected(&self, count: u64) {
         self.rejected.fetch_add(count, Ordering::Relaxed);
     }
 
     /// The server's process ID.
-    pub fn pid(&self) -> u32 {
+    pub(crate) fn pid(&self) -> u32 {
         self.process.id()
     }
 
     /// Kills the server, and restarts it with the same folder and addresses.
-    pub fn kill_and_start(&mut self, more: &str) {
+    pub(crate) fn kill_and_start(&mut self, more: &str) {
         self.kill();
         self.start_again(more);
     }
 
     /// Restarts an exited server with the same folder and addresses; see [`Running::restartable`].
-    pub fn start_again(&mut self, more: &str) {
+    pub(crate) fn start_again(&mut self, more: &str) {
         let metlog = self.address("metlog");
         let http = self.http();
         let folder = std::mem::replace(&mut self.folder, tempfile::tempdir().unwrap());
@@ -266,7 +266,7 @@ impl Running {
     }
 
     /// Waits for the server to exit. If the exit code is 0, asserts that everything is stored.
-    pub fn wait(&mut self) -> ExitStatus {
+    pub(crate) fn wait(&mut self) -> ExitStatus {
         let mut ended = None;
         until("it ends", || {
             ended = self.process.try_wait().unwrap();
@@ -290,12 +290,12 @@ impl Running {
     }
 
     /// What the server has written to stderr so far.
-    pub fn stderr(&self) -> String {
+    pub(crate) fn stderr(&self) -> String {
         stderr_in(&self.folder)
     }
 
     /// The directory of the server's warehouse.
-    pub fn warehouse(&self) -> PathBuf {
+    pub(crate) fn warehouse(&self) -> PathBuf {
         self.folder.path().join("data/warehouse")
     }
 }

@@ -14,7 +14,7 @@ use std::process::{Child, Command, ExitStatus};
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
 /// A program on a terminal of 80 by 24.
-pub struct Terminal {
+pub(crate) struct Terminal {
     process: Child,
     master: File,
     initial_modes: libc::tcflag_t,
@@ -32,7 +32,7 @@ impl Drop for Terminal {
 }
 
 impl Terminal {
-    pub fn spawn(mut command: Command) -> Terminal {
+    pub(crate) fn spawn(mut command: Command) -> Terminal {
         let master = OpenOptions::new().read(true).write(true).custom_flags(libc::O_NOCTTY).open("/dev/ptmx").unwrap();
         let size = libc::winsize { ws_row: 24, ws_col: 80, ws_xpixel: 0, ws_ypixel: 0 };
         // SAFETY: the descriptor is open, `size` outlives the call, and the new descriptor has no other owner.
@@ -64,7 +64,7 @@ impl Terminal {
     }
 
     /// Types keys. Output from before this call no longer satisfies [`Terminal::expect`].
-    pub fn type_keys(&mut self, keys: &str) {
+    pub(crate) fn type_keys(&mut self, keys: &str) {
         self.read();
         self.position = self.output.len();
         self.master.write_all(keys.as_bytes()).unwrap();
@@ -72,7 +72,7 @@ impl Terminal {
 
     /// Waits until the text is drawn, after whatever was expected before.
     #[track_caller]
-    pub fn expect(&mut self, text: &str) {
+    pub(crate) fn expect(&mut self, text: &str) {
         until(&format!("{text:?} is drawn"), || {
             let is_open = self.read();
             let found = self.output[self.position..].windows(text.len()).position(|window| window == text.as_bytes());
@@ -82,19 +82,19 @@ impl Terminal {
         });
     }
 
-    pub fn signal(&self, which: Signal) {
+    pub(crate) fn signal(&self, which: Signal) {
         signal(&self.process, which);
     }
 
     /// Waits for the program to exit, and returns all that it drew.
     #[track_caller]
-    pub fn finish(&mut self) -> (ExitStatus, String) {
+    pub(crate) fn finish(&mut self) -> (ExitStatus, String) {
         until("it closes the terminal", || !self.read());
         (self.process.wait().unwrap(), String::from_utf8_lossy(&self.output).into_owned())
     }
 
     /// True if echo, line editing and signal keys are as they were before the program started.
-    pub fn has_initial_modes(&self) -> bool {
+    pub(crate) fn has_initial_modes(&self) -> bool {
         local_modes(&self.master) == self.initial_modes
     }
 

@@ -12,7 +12,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// The field for the container's service in Docker Compose.
-pub const SERVICE: &str = "compose.service";
+pub(crate) const SERVICE: &str = "compose.service";
 const CONFIG_FILE: &str = "config.v2.json";
 const HOST_CONFIG_FILE: &str = "hostconfig.json";
 const LOG_SUFFIX: &str = "-json.log";
@@ -58,7 +58,7 @@ struct LogConfig {
 }
 
 /// Why a container has no readable log. Each variant holds a message for the user.
-pub enum Unread {
+pub(crate) enum Unread {
     Denied(String),
     OtherDriver(String),
 }
@@ -89,7 +89,7 @@ pub(crate) struct Containers(HashMap<PathBuf, Container>);
 impl Containers {
     /// The fields for a log's messages, or `None` if the log is not Docker's. A removed container keeps its last
     /// fields.
-    pub fn fields(&mut self, log: &Path) -> Option<&Fields> {
+    pub(crate) fn fields(&mut self, log: &Path) -> Option<&Fields> {
         let (directory, id) = container_of(log)?;
         let container = self.0.entry(directory.to_owned()).or_default();
         let path = directory.join(CONFIG_FILE);
@@ -105,7 +105,7 @@ impl Containers {
 
     /// Forgets every container except those of `logs`, and reads the configuration of unknown containers while they
     /// still exist. Returns the problems of the containers that are new.
-    pub fn keep<'l>(&mut self, logs: impl Iterator<Item = &'l Path>) -> Vec<String> {
+    pub(crate) fn keep<'l>(&mut self, logs: impl Iterator<Item = &'l Path>) -> Vec<String> {
         let mut before = std::mem::take(&mut self.0);
         let mut problems = Vec::new();
         for log in logs {
@@ -127,7 +127,7 @@ impl Containers {
     }
 
     /// Why some containers are named by their IDs.
-    pub fn problems(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn problems(&self) -> impl Iterator<Item = &String> {
         self.0.values().filter_map(|container| container.problem.as_ref())
     }
 }
@@ -177,7 +177,7 @@ fn container_of(log: &Path) -> Option<(&Path, &str)> {
 }
 
 /// The expected log path of each container, if the pattern is meant for Docker's logs.
-pub fn expected_logs(pattern: &str) -> impl Iterator<Item = PathBuf> {
+pub(crate) fn expected_logs(pattern: &str) -> impl Iterator<Item = PathBuf> {
     let directories = match pattern.rsplit_once('/') {
         Some((directories, name)) if name.contains(LOG_SUFFIX) || directories.ends_with("containers/*") => {
             glob::glob(directories).ok()
@@ -193,7 +193,7 @@ pub fn expected_logs(pattern: &str) -> impl Iterator<Item = PathBuf> {
 
 /// Explains why one of the [`expected_logs`] is missing. Returns `None` if the log exists, may still appear, or was
 /// turned off on purpose.
-pub fn why_unread(log: &Path) -> Option<Unread> {
+pub(crate) fn why_unread(log: &Path) -> Option<Unread> {
     let error = log.metadata().err()?;
     let (directory, id) = container_of(log)?;
     if error.kind() == ErrorKind::PermissionDenied {

@@ -10,14 +10,14 @@ use serde::de::IgnoredAny;
 use std::collections::HashMap;
 
 /// How many bytes at the start of a text are examined to detect its framing.
-pub const START_BYTES_MAX: usize = 64 << 10;
+pub(crate) const START_BYTES_MAX: usize = 64 << 10;
 
 /// The text that precedes the objects of [`Framing::Records`], ignoring case and white space.
 const OPENINGS: [&str; 4] = [r#"{"records":["#, r#"{"events":["#, r#"{"entries":["#, r#"{"logs":["#];
 
 /// How the lines of a text are delimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Framing {
+pub(crate) enum Framing {
     /// LF or CRLF. A lone CR is text, as in a progress bar.
     Newlines,
     /// CR, LF or CRLF.
@@ -32,7 +32,7 @@ pub enum Framing {
 /// The key of one of the [`OPENINGS`], padded with spaces. Keeps the file's spelling, because privacy rules are
 /// case-sensitive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ListKey([u8; 8]);
+pub(crate) struct ListKey([u8; 8]);
 
 impl ListKey {
     fn from_start(start: &str) -> ListKey {
@@ -40,25 +40,25 @@ impl ListKey {
         ListKey(std::array::from_fn(|_| letters.next().unwrap_or(b' ')))
     }
 
-    pub fn as_str(&self) -> &str {
+    pub(crate) fn as_str(&self) -> &str {
         str::from_utf8(self.0.trim_ascii_end()).unwrap_or_default()
     }
 }
 
 impl Framing {
     /// Whether the lines are the objects of a JSON array.
-    pub fn is_array(self) -> bool {
+    pub(crate) fn is_array(self) -> bool {
         matches!(self, Framing::Array | Framing::Records(..))
     }
 
     /// The key of the array, unless the key is `records`, which is only the envelope around a cloud provider's events.
-    pub fn list(self) -> Option<ListKey> {
+    pub(crate) fn list(self) -> Option<ListKey> {
         let Framing::Records(_, key) = self else { return None };
         (!key.as_str().eq_ignore_ascii_case("records")).then_some(key)
     }
 
     /// Detects the framing of a text from its start. JSON arrays are only considered if `takes_arrays`.
-    pub fn detect(start: &str, takes_arrays: bool) -> Framing {
+    pub(crate) fn detect(start: &str, takes_arrays: bool) -> Framing {
         if takes_arrays && first_item(start).is_some_and(may_be_object) && !has_text_after_array(start) {
             Framing::Array
         } else if takes_arrays && let Some(opening) = OPENINGS.into_iter().find(|known| has_records(start, known)) {
@@ -71,7 +71,7 @@ impl Framing {
     }
 
     /// Whether `start` is enough to detect the framing, so that later lines cannot change the result.
-    pub fn is_decided(start: &str) -> bool {
+    pub(crate) fn is_decided(start: &str) -> bool {
         let may_have_records =
             OPENINGS.iter().any(|expected| expected.starts_with(&opening(start, expected))) && start.contains('{');
         start.contains('\n')
@@ -98,7 +98,7 @@ fn has_records(start: &str, expected: &str) -> bool {
 
 /// True for the start of a request with logs in OTLP's JSON.
 #[inline]
-pub fn is_otlp(line: &[u8]) -> bool {
+pub(crate) fn is_otlp(line: &[u8]) -> bool {
     line.strip_prefix(b"{").is_some_and(|members| members.trim_ascii_start().starts_with(b"\"resourceLogs\""))
 }
 
@@ -126,7 +126,7 @@ fn has_text_after_array(start: &str) -> bool {
 
 /// What to do with the next *unit* of input: a byte, or a code unit of UTF-16.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Step {
+pub(crate) enum Step {
     /// Append the unit to the line.
     Keep,
     /// Drop the unit.
@@ -157,7 +157,7 @@ enum State {
 
 /// A state machine that finds the end of one line.
 #[derive(Debug)]
-pub struct Splitter {
+pub(crate) struct Splitter {
     framing: Framing,
     state: State,
     /// How many objects are open.
@@ -167,17 +167,17 @@ pub struct Splitter {
 }
 
 impl Splitter {
-    pub fn new(framing: Framing) -> Splitter {
+    pub(crate) fn new(framing: Framing) -> Splitter {
         Splitter { framing, state: State::Start, depth: 0, matched: Some(0) }
     }
 
     /// Whether everything so far was an array's punctuation.
-    pub fn is_between_objects(&self) -> bool {
+    pub(crate) fn is_between_objects(&self) -> bool {
         self.framing.is_array() && self.state == State::Start
     }
 
     /// Takes the next unit of input, and says what to do with it.
-    pub fn step(&mut self, unit: u16) -> Step {
+    pub(crate) fn step(&mut self, unit: u16) -> Step {
         let character = char::from_u32(u32::from(unit)).unwrap_or(char::REPLACEMENT_CHARACTER);
         let (state, step) = match (self.framing, self.state, character) {
             // NULs before a line are the hole that a writer leaves when its file is truncated.

@@ -326,7 +326,7 @@ pub(crate) fn is_compressed(start: &[u8]) -> io::Result<bool> {
 }
 
 /// True if a file that starts with these bytes is neither text, nor compressed in a known way.
-pub fn is_binary(start: &[u8]) -> bool {
+pub(crate) fn is_binary(start: &[u8]) -> bool {
     // UTF-16 has NULs too, but never three in a row.
     is_compressed(start).is_ok_and(|is_compressed| !is_compressed) && start.windows(3).any(|bytes| bytes == [0; 3])
 }
@@ -367,7 +367,7 @@ pub(crate) mod tests {
     use super::*;
     use std::io::Write;
 
-    pub fn gzip(bytes: &[u8]) -> Vec<u8> {
+    pub(crate) fn gzip(bytes: &[u8]) -> Vec<u8> {
         let mut writer = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         writer.write_all(bytes).unwrap();
         writer.finish().unwrap()

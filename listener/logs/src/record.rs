@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// The largest size of a record on the wire. A record can outgrow its line through decoding, and through a pattern's
 /// groups that repeat the line.
-pub const RECORD_BYTES_MAX: usize = 7 << 20;
+pub(crate) const RECORD_BYTES_MAX: usize = 7 << 20;
 /// The room that a record must leave for the fields that are added later, such as its file's path.
 pub(crate) const SOURCE_FIELDS_BYTES: usize = 64 << 10;
 /// The most bytes on the wire for a message's length, flags, timestamp and two counts.

@@ -7,11 +7,9 @@
 use crate::files::{Extent, Identity};
 use crate::lines::{Encoding, Lines};
 use crate::parse::{Joiner, Parsed, Parser, Plan, Planner, Previous, Progress, Settled};
-use metlog_formats::metlog_json::as_json;
 use metlog_model::time::SECOND;
 use std::fs::File;
-use std::io::{self, Cursor, Read};
-use std::ops::ControlFlow;
+use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -120,33 +118,4 @@ impl Stream {
             }
         }
     }
-}
-
-/// Passes on each message of a text in memory as Metlog JSON, until `each` breaks.
-///
-/// # Errors
-/// If the text is compressed in a way that is invalid or not supported.
-pub fn to_metlog_json(
-    text: Vec<u8>,
-    parser: &mut Parser,
-    now: i64,
-    mut each: impl FnMut(Vec<u8>) -> ControlFlow<()>,
-) -> io::Result<()> {
-    let mut stream = Stream::open(Cursor::new(text), Path::new(""), Encoding::Utf8)?;
-    let mut items = Vec::new();
-    let mut has_more = true;
-    while has_more {
-        has_more = stream.step(parser, now, &mut |parsed| {
-            items.push(match parsed {
-                Parsed::Text(record) => as_json(&record.to_message(), Some(record.timestamp)),
-                Parsed::Json(_, text) | Parsed::Statistic(text) => text.into(),
-            });
-        })?;
-        for item in items.drain(..) {
-            if each(item).is_break() {
-                return Ok(());
-            }
-        }
-    }
-    Ok(())
 }

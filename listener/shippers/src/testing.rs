@@ -7,13 +7,13 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 
 /// The time at which every request is received: 2025-03-04T05:06:07Z, in µs since 1970 UTC.
-pub const NOW: i64 = 1_741_064_767_000_000;
+pub(crate) const NOW: i64 = 1_741_064_767_000_000;
 /// The start of the year 10000, in µs since 1970 UTC. No message may be as late.
 const YEAR_10000: i64 = 253_402_300_800_000_000;
 
 /// The messages, rejections and response that a request produced.
 #[derive(Debug, PartialEq)]
-pub struct DecodedRequest<T> {
+pub(crate) struct DecodedRequest<T> {
     pub messages: Vec<Message>,
     /// Each reason for a rejection, with the number of items that were rejected for that reason.
     pub rejected: Vec<(&'static str, u64)>,
@@ -21,7 +21,7 @@ pub struct DecodedRequest<T> {
 }
 
 /// Runs a decoder, and reads its datagrams as a listener would. Panics if a listener would reject any message.
-pub fn decode<T>(read: impl FnOnce(&mut Batch<'_>) -> Result<T, Error>) -> Result<DecodedRequest<T>, Error> {
+pub(crate) fn decode<T>(read: impl FnOnce(&mut Batch<'_>) -> Result<T, Error>) -> Result<DecodedRequest<T>, Error> {
     let mut reserve = |_| true;
     let mut batch = Batch::new(NOW, &mut reserve);
     let response = read(&mut batch)?;
@@ -40,12 +40,12 @@ pub fn decode<T>(read: impl FnOnce(&mut Batch<'_>) -> Result<T, Error>) -> Resul
 }
 
 /// The key and value of each of a message's fields.
-pub fn fields(message: &Message) -> Vec<(&str, &str)> {
+pub(crate) fn fields(message: &Message) -> Vec<(&str, &str)> {
     message.fields.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect()
 }
 
 /// The body after a few bytes were replaced, added or removed, or its end was cut off.
-pub fn damaged(body: Vec<u8>) -> impl Strategy<Value = Vec<u8>> {
+pub(crate) fn damaged(body: Vec<u8>) -> impl Strategy<Value = Vec<u8>> {
     let byte = prop_oneof![any::<u8>(), prop::sample::select(b"\"\\{}[],:=\n-9u\0\x7f\x80\xff".to_vec())];
     prop::collection::vec((any::<Index>(), byte, 0..10), 1..4).prop_map(move |edits| {
         let mut body = body.clone();

@@ -8,7 +8,7 @@ use metlog_formats::statsd::MetricKind;
 use std::collections::BTreeMap;
 
 /// The limit on the text of all names and tags together, which keeps the saved state small whatever names are sent.
-pub const TEXT_BYTES_MAX: usize = 64 << 20;
+pub(crate) const TEXT_BYTES_MAX: usize = 64 << 20;
 
 // The next three constants decide which series a replay accepts, so they are part of the journal's format.
 /// Estimated memory of a series, without its text.
@@ -21,7 +21,7 @@ const TEXT_COPIES: usize = 4;
 
 /// The size of a set of series, or a limit on it.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Load {
+pub(super) struct Load {
     pub series: usize,
     pub text_bytes: usize,
     pub memory_bytes: usize,
@@ -31,19 +31,19 @@ pub struct Load {
 
 impl Load {
     /// The size of one series.
-    pub fn from_identity(identity: &Identity) -> Load {
+    pub(crate) fn from_identity(identity: &Identity) -> Load {
         let text_bytes = identity.text_bytes();
         let memory_bytes = SERIES_BYTES + identity.tags.len() * TAG_BYTES + text_bytes * TEXT_COPIES;
         Load { series: 1, text_bytes, memory_bytes, gauges: usize::from(identity.kind == MetricKind::Gauge) }
     }
 
     /// The limit for at most `series` series, in at most `memory_bytes` of memory.
-    pub fn limit(series: usize, memory_bytes: Option<usize>) -> Load {
+    pub(super) fn limit(series: usize, memory_bytes: Option<usize>) -> Load {
         Load { series, text_bytes: TEXT_BYTES_MAX, memory_bytes: memory_bytes.unwrap_or(usize::MAX), gauges: 0 }
     }
 
     /// A tenth of each amount.
-    pub fn tenth(self) -> Load {
+    pub(crate) fn tenth(self) -> Load {
         self.combine(self, |amount, _| amount / 10)
     }
 
@@ -59,37 +59,37 @@ impl Load {
 
 /// The total size of the live series. A window is identified by its end, in µs since 1970 UTC.
 #[derive(Debug, Default)]
-pub struct Census {
+pub(crate) struct Census {
     by_window: BTreeMap<i64, Load>,
     total: Load,
 }
 
 impl Census {
-    pub fn total(&self) -> Load {
+    pub(super) fn total(&self) -> Load {
         self.total
     }
 
     /// True if `added` can be added without exceeding `limit`.
-    pub fn has_room(&self, added: Load, limit: Load) -> bool {
+    pub(crate) fn has_room(&self, added: Load, limit: Load) -> bool {
         let total = self.total.combine(added, usize::saturating_add);
         total.series <= limit.series && total.text_bytes <= limit.text_bytes && total.memory_bytes <= limit.memory_bytes
     }
 
     /// True if any gauge had its last value in a window that ended at or before `until`.
-    pub fn has_gauges_until(&self, until: i64) -> bool {
+    pub(crate) fn has_gauges_until(&self, until: i64) -> bool {
         self.by_window.range(..=until).any(|(_, load)| load.gauges > 0)
     }
 
-    pub fn add(&mut self, window: i64, load: Load) {
+    pub(super) fn add(&mut self, window: i64, load: Load) {
         self.change(window, load, usize::saturating_add);
     }
 
-    pub fn remove(&mut self, window: i64, load: Load) {
+    pub(super) fn remove(&mut self, window: i64, load: Load) {
         self.change(window, load, usize::saturating_sub);
     }
 
     /// Removes all series whose last window is `until` or earlier.
-    pub fn expire(&mut self, until: i64) {
+    pub(super) fn expire(&mut self, until: i64) {
         while let Some((&window, &load)) = self.by_window.first_key_value() {
             if window > until {
                 break;

@@ -43,7 +43,7 @@ pub(crate) struct Closed {
 impl Closed {
     /// The window's rows for the table `metrics`. An ended gauge gets a row without a value, so that queries stop
     /// repeating its previous value.
-    pub fn rows(&self) -> Result<RecordBatch, ArrowError> {
+    pub(crate) fn rows(&self) -> Result<RecordBatch, ArrowError> {
         let Window { end, length, hostname, .. } = &self.window;
         let mut rows = MetricRows::default();
         rows.push_window(&self.window);

@@ -60,7 +60,7 @@ fn to_tag(key: &str, value: &str) -> Option<(String, String)> {
 
 impl Constants {
     /// The current record's constant fields, as tags.
-    pub fn tags(&self) -> &[(String, String)] {
+    pub(super) fn tags(&self) -> &[(String, String)] {
         self.current.map_or(&[], |index| &self.known[index].tags)
     }
 

@@ -25,7 +25,7 @@
 //! Rows store increases. A *reader* is a query that adds those increases up to get the total again.
 mod succession;
 
-pub use succession::Histories;
+pub(crate) use succession::Histories;
 
 use metlog_formats::{Buckets, Delta, SeriesId, Total};
 use metlog_model::sent::rescaled;
@@ -45,7 +45,7 @@ type Key = [u8; 16];
 
 /// The last total of each writer. Cheap to clone: copy-on-write.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Totals {
+pub(crate) struct Totals {
     writers: Arc<HashMap<Key, Last>>,
     /// How fast each writer has grown, and each series' newest writer. Saved in a separate section of the state file.
     #[serde(skip)]
@@ -75,7 +75,7 @@ struct Last {
 
 impl Totals {
     /// True if no series is known.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.writers.is_empty()
     }
 
@@ -92,7 +92,7 @@ impl Totals {
     ///
     /// # Errors
     /// The reason why the total was rejected.
-    pub fn advance(
+    pub(crate) fn advance(
         &mut self,
         series: SeriesId<'_>,
         total: Total,
@@ -157,7 +157,7 @@ impl Totals {
     ///
     /// # Errors
     /// The reason why the total was rejected.
-    pub fn increase(
+    pub(crate) fn increase(
         &mut self,
         series: SeriesId<'_>,
         total: Total,
@@ -204,7 +204,7 @@ impl Totals {
     ///
     /// # Errors
     /// The reason why the total was rejected.
-    pub fn first_revision_increase(
+    pub(crate) fn first_revision_increase(
         &mut self,
         series: &[u8],
         total: Total,

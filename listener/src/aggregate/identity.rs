@@ -5,7 +5,7 @@ use std::sync::Arc;
 /// Maximum length of a series name, in bytes.
 pub const NAME_BYTES_MAX: usize = 1_024;
 /// Maximum length of a series' tags, keys and values combined, in bytes.
-pub const TAGS_BYTES_MAX: usize = 4_096;
+pub(crate) const TAGS_BYTES_MAX: usize = 4_096;
 
 /// What uniquely identifies a series. Tags are sorted by key.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -17,13 +17,13 @@ pub struct Identity {
 
 impl Identity {
     /// The combined length of the name and the tags, in bytes.
-    pub fn text_bytes(&self) -> usize {
+    pub(crate) fn text_bytes(&self) -> usize {
         self.name.len() + self.tags.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>()
     }
 }
 
 /// True if a name exceeds [`NAME_BYTES_MAX`] or its tags [`TAGS_BYTES_MAX`].
-pub fn is_too_long(name: &str, tags: &[(String, String)]) -> bool {
+pub(crate) fn is_too_long(name: &str, tags: &[(String, String)]) -> bool {
     name.len() > NAME_BYTES_MAX
         || tags.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() > TAGS_BYTES_MAX
 }

@@ -35,11 +35,11 @@ const SWEPT_PER_WINDOW: usize = 4_096;
 const SWEPT_PER_NEW: usize = 4;
 /// The value of a gauge that has none, because the gauge is new or its value has moved to another series. No arithmetic
 /// produces this particular NaN.
-pub const UNSET: f64 = f64::from_bits(0x7ff8_0000_0000_0002);
+pub(crate) const UNSET: f64 = f64::from_bits(0x7ff8_0000_0000_0002);
 
 /// True for [`UNSET`].
 #[inline(always)]
-pub fn is_unset(value: f64) -> bool {
+pub(crate) fn is_unset(value: f64) -> bool {
     value.to_bits() == UNSET.to_bits()
 }
 
@@ -49,7 +49,7 @@ static VACANT: LazyLock<Arc<Identity>> =
 
 /// One series, as intake sees it.
 #[derive(Debug)]
-pub struct Series {
+pub(super) struct Series {
     pub identity: Arc<Identity>,
     /// A time, not a value: the end of the last window that had a value, in µs. 0 marks a series that is still new.
     pub last_value: i64,
@@ -79,7 +79,7 @@ struct Spelling {
 
 /// All series, and the cache of their spellings.
 #[derive(Debug, Default)]
-pub struct Index {
+pub(super) struct Index {
     series: Vec<Series>,
     /// The positions in `series` that can be reused.
     free: Vec<u32>,
@@ -102,29 +102,29 @@ pub struct Index {
 
 impl Index {
     /// An empty index whose live series stay within `limit`.
-    pub fn new(limit: Load) -> Index {
+    pub(super) fn new(limit: Load) -> Index {
         Index { limit, ..Index::default() }
     }
 
     /// Estimated memory of the series that are alive, in bytes.
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         self.alive.total().memory_bytes
     }
 
     /// Number of live series.
-    pub fn alive(&self) -> usize {
+    pub(crate) fn alive(&self) -> usize {
         self.alive.total().series
     }
 
     /// The series at a position returned by [`Index::find`] or [`Index::admit`].
     #[inline(always)]
-    pub fn at(&mut self, at: u32) -> &mut Series {
+    pub(super) fn at(&mut self, at: u32) -> &mut Series {
         &mut self.series[at as usize]
     }
 
     /// The position of the series with this spelling, if the spelling is cached.
     #[inline(always)]
-    pub fn find(&self, kind: MetricKind, name: &[u8], tags: &[u8]) -> Option<u32> {
+    pub(super) fn find(&self, kind: MetricKind, name: &[u8], tags: &[u8]) -> Option<u32> {
         let hash = spelling_hash(&self.hasher, kind, name, tags);
         for known in self.spellings.iter_hash(widened(hash)) {
             if equal(&known.name, name) && known.kind == kind && equal(&known.tags, tags) {
@@ -139,7 +139,7 @@ impl Index {
     ///
     /// # Errors
     /// If the name or its tags are too long, or there is no room for another series.
-    pub fn admit(
+    pub(super) fn admit(
         &mut self,
         kind: MetricKind,
         (raw_name, raw_tags): (&[u8], &[u8]),
@@ -155,7 +155,7 @@ impl Index {
 
     /// The position of the series with this identity, which is created if it is new. Caches no spelling, because the
     /// listener's own series have none. Fails if a new series is too long, or there is no room for it.
-    pub fn find_or_create(&mut self, identity: Identity) -> Result<u32, Refused> {
+    pub(crate) fn find_or_create(&mut self, identity: Identity) -> Result<u32, Refused> {
         let hash = self.identity_hash(&identity);
         if let Some(at) = self.position_of(&identity, hash) {
             return Ok(at);
@@ -165,7 +165,7 @@ impl Index {
     }
 
     /// Restores a series from a saved [`super::State`], even if the series exceeds the current limits.
-    pub fn restore(&mut self, identity: Arc<Identity>, last_value: i64, gauge: f64) {
+    pub(super) fn restore(&mut self, identity: Arc<Identity>, last_value: i64, gauge: f64) {
         self.alive.add(last_value, Load::from_identity(&identity));
         let hash = self.identity_hash(&identity);
         let at = self.insert(identity, hash);
@@ -235,7 +235,7 @@ impl Index {
     /// whose last window ended at or before `expired_until` has expired.
     ///
     /// Returns false, and changes nothing, if the series is new or expired and there is no room.
-    pub fn revive(&mut self, at: u32, end: i64, expired_until: i64) -> bool {
+    pub(crate) fn revive(&mut self, at: u32, end: i64, expired_until: i64) -> bool {
         let series = &mut self.series[at as usize];
         let was_alive = series.last_value > expired_until.max(self.swept_until) && series.last_value > 0;
         let load = Load::from_identity(&series.identity);
@@ -253,7 +253,7 @@ impl Index {
     }
 
     /// Keeps a series alive by making the window that ends at `end` its last one. The series must not have been swept.
-    pub fn prolong(&mut self, at: u32, end: i64) {
+    pub(crate) fn prolong(&mut self, at: u32, end: i64) {
         let series = &mut self.series[at as usize];
         let load = Load::from_identity(&series.identity);
         self.alive.remove(series.last_value, load);
@@ -262,7 +262,7 @@ impl Index {
     }
 
     /// The position of a series, if it is alive.
-    pub fn find_alive(&self, identity: &Identity) -> Option<u32> {
+    pub(crate) fn find_alive(&self, identity: &Identity) -> Option<u32> {
         let at = self.position_of(identity, self.identity_hash(identity))?;
         let last_window = self.series[at as usize].last_value;
         let is_alive = last_window > 0 && last_window > self.swept_until;
@@ -271,7 +271,7 @@ impl Index {
 
     /// The gauges that have a value, and whose last window ended after `after` but not after `until`. If there are any,
     /// this scans all series.
-    pub fn gauges_between(&self, after: i64, until: i64) -> Vec<u32> {
+    pub(crate) fn gauges_between(&self, after: i64, until: i64) -> Vec<u32> {
         if !self.alive.has_gauges_until(until) {
             return Vec::new();
         }
@@ -284,18 +284,18 @@ impl Index {
     }
 
     /// The identities of the live series.
-    pub fn alive_identities(&self) -> impl Iterator<Item = &Arc<Identity>> + Clone {
+    pub(crate) fn alive_identities(&self) -> impl Iterator<Item = &Arc<Identity>> + Clone {
         let alive = self.series.iter().filter(|series| !series.is_free && series.last_value > self.swept_until.max(0));
         alive.map(|series| &series.identity)
     }
 
     /// True if less than a tenth of the room for series is left.
-    pub fn is_nearly_full(&self) -> bool {
+    pub(crate) fn is_nearly_full(&self) -> bool {
         !self.alive.has_room(self.limit.tenth(), self.limit)
     }
 
     /// At the start of a window, stops counting expired series and frees some of them.
-    pub fn sweep(&mut self, expired_until: i64) {
+    pub(crate) fn sweep(&mut self, expired_until: i64) {
         self.swept_until = self.swept_until.max(expired_until);
         self.alive.expire(self.swept_until);
         self.free_some_expired(SWEPT_PER_WINDOW);
@@ -315,7 +315,7 @@ impl Index {
 
     /// After the wall clock is set back, clamps each series' last value time to `latest`. A series would otherwise stay
     /// alive until the clock caught up. Scans all series.
-    pub fn clock_was_set_back(&mut self, latest: i64) {
+    pub(crate) fn clock_was_set_back(&mut self, latest: i64) {
         for at in 0..self.series.len() {
             let series = &mut self.series[at];
             if series.is_free || series.last_value == 0 {
@@ -336,7 +336,7 @@ impl Index {
     }
 
     /// Removes the limits on the length of a name and on the total text of all names, which version 0.1 did not have.
-    pub fn without_bounds(&mut self) {
+    pub(crate) fn without_bounds(&mut self) {
         self.is_unbounded = true;
         self.limit.text_bytes = usize::MAX;
     }

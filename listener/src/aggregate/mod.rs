@@ -30,11 +30,11 @@ mod room;
 mod state;
 mod timer;
 
-pub use census::TEXT_BYTES_MAX;
 pub use closer::Closer;
 pub(crate) use gauges::Gauges;
-pub use identity::{NAME_BYTES_MAX, TAGS_BYTES_MAX};
-pub use state::{State, v01};
+pub use identity::NAME_BYTES_MAX;
+pub use state::State;
+pub(crate) use state::v01;
 pub(crate) use timer::Weights;
 
 use crate::config::WindowConfig;
@@ -53,7 +53,7 @@ const OVERFLOW_NAMES_MAX: usize = 1_000;
 /// Maximum length of an individually counted name, in bytes; longer ones are truncated.
 const OVERFLOW_NAME_BYTES_MAX: usize = 128;
 /// Memory limit for the open window. Values that do not fit are refused and counted.
-pub const WINDOW_BYTES_MAX: usize = 256 << 20;
+pub(crate) const WINDOW_BYTES_MAX: usize = 256 << 20;
 /// The open window gets 1/n of [`WindowConfig::memory_bytes`], and the series get the rest.
 const WINDOW_FRACTION: usize = 4;
 
@@ -62,9 +62,9 @@ const WINDOW_FRACTION: usize = 4;
 pub enum Refused {
     /// The name or a tag cannot be used.
     Name(Reason),
-    /// The name or its tags are longer than [`NAME_BYTES_MAX`] or [`TAGS_BYTES_MAX`].
+    /// The name or its tags are longer than [`NAME_BYTES_MAX`] or [`identity::TAGS_BYTES_MAX`].
     NameTooLong,
-    /// The series is new, and `series_max`, [`TEXT_BYTES_MAX`] or the memory for series is used up.
+    /// The series is new, and `series_max`, [`census::TEXT_BYTES_MAX`] or the memory for series is used up.
     TooManySeries,
     /// More than `tags_max` tags.
     TooManyTags,
@@ -174,17 +174,17 @@ impl Aggregator {
     }
 
     /// The open window's serial number, for [`Aggregator::close_into`].
-    pub fn window_serial(&self) -> u64 {
+    pub(crate) fn window_serial(&self) -> u64 {
         self.open.serial
     }
 
     /// The open window's length, in µs.
-    pub fn window_length(&self) -> i64 {
+    pub(crate) fn window_length(&self) -> i64 {
         self.open.length
     }
 
     /// Values in the open window.
-    pub fn open_values(&self) -> u64 {
+    pub(crate) fn open_values(&self) -> u64 {
         self.open.values
     }
 
@@ -206,18 +206,18 @@ impl Aggregator {
     }
 
     /// How many values were refused for too many series or tags, by name; `*` stands for all further names.
-    pub fn overflow(&self) -> &BTreeMap<String, u64> {
+    pub(crate) fn overflow(&self) -> &BTreeMap<String, u64> {
         &self.overflow
     }
 
     /// Records a datagram (or stream read) with this many lines.
-    pub fn packet(&mut self, lines: u64) {
+    pub(crate) fn packet(&mut self, lines: u64) {
         self.open.packets += 1;
         self.open.lines += lines;
     }
 
     /// Records a refused line or value.
-    pub fn bad_line(&mut self) {
+    pub(crate) fn bad_line(&mut self) {
         self.open.bad_lines += 1;
     }
 
@@ -379,7 +379,7 @@ impl Aggregator {
 
     /// Ends the open window, and opens the window with this end and serial number. For replay, where the journal
     /// specifies them.
-    pub fn close_into(&mut self, end: i64, serial: u64) -> Closing {
+    pub(crate) fn close_into(&mut self, end: i64, serial: u64) -> Closing {
         // A window's end is exclusive, so `end - 1` is the last moment in the window.
         let closing = self.close(end - 1);
         self.open.serial = serial;
@@ -392,13 +392,13 @@ impl Aggregator {
     }
 
     /// Removes the limits on names and memory, as in version 0.1.
-    pub fn without_bounds(&mut self) {
+    pub(crate) fn without_bounds(&mut self) {
         self.window_bytes_max = usize::MAX;
         self.index.without_bounds();
     }
 
     /// Overrides the open window's serial number. For replay, where the state may be missing.
-    pub fn set_window_serial(&mut self, serial: u64) {
+    pub(crate) fn set_window_serial(&mut self, serial: u64) {
         self.open.serial = serial;
     }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// A series' aggregate within a portion.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub enum Data {
+pub(super) enum Data {
     Counter(f64),
     Gauge(f64),
     Timer(Samples),
@@ -20,13 +20,13 @@ pub enum Data {
 }
 
 /// Approximate fixed size of a series in a portion.
-pub const SLOT_BYTES: usize = 96;
+pub(crate) const SLOT_BYTES: usize = 96;
 /// Approximate overhead of a set member, excluding its text.
-pub const MEMBER_BYTES: usize = 32;
+pub(crate) const MEMBER_BYTES: usize = 32;
 
 impl Data {
     /// An empty aggregate.
-    pub fn new(kind: MetricKind) -> Data {
+    pub(super) fn new(kind: MetricKind) -> Data {
         match kind {
             MetricKind::Counter => Data::Counter(0.0),
             MetricKind::Gauge => Data::Gauge(0.0),
@@ -36,7 +36,7 @@ impl Data {
     }
 
     /// The kind of metric that this aggregates.
-    pub fn kind(&self) -> MetricKind {
+    pub(super) fn kind(&self) -> MetricKind {
         match self {
             Data::Counter(_) => MetricKind::Counter,
             Data::Gauge(_) => MetricKind::Gauge,
@@ -48,7 +48,7 @@ impl Data {
     /// Adds a plain number: an increment, a gauge value or a sample. `rate` is the fraction of events that the client
     /// sends, so an increment counts `1 / rate` times. Returns the growth in bytes.
     #[inline(always)]
-    pub fn number(&mut self, value: f64, rate: f64) -> usize {
+    pub(super) fn number(&mut self, value: f64, rate: f64) -> usize {
         match self {
             Data::Counter(count) => *count += value / rate,
             Data::Gauge(gauge) => *gauge = value,
@@ -59,7 +59,7 @@ impl Data {
     }
 
     /// Adds a value to a set. Returns the growth in bytes.
-    pub fn member(&mut self, member: &[u8]) -> usize {
+    pub(super) fn member(&mut self, member: &[u8]) -> usize {
         match self {
             Data::Set(members) if !members.contains(member) => {
                 members.insert(member.into());
@@ -82,7 +82,7 @@ impl Data {
     }
 
     /// Converts the aggregate to the data of the window's row.
-    pub fn row(self, percentiles: &[f64]) -> MetricData {
+    pub(super) fn row(self, percentiles: &[f64]) -> MetricData {
         match self {
             Data::Counter(count) => MetricData::Counter { count },
             Data::Gauge(value) => MetricData::Gauge { value },
@@ -94,7 +94,7 @@ impl Data {
 
 /// The series that had values, in order of first appearance.
 #[derive(Debug, Clone, Default)]
-pub struct Portion {
+pub(super) struct Portion {
     /// One slot for each series: its identity and its aggregate.
     pub slots: Vec<(Arc<Identity>, Data)>,
     /// Approximate memory use.
@@ -103,7 +103,7 @@ pub struct Portion {
 
 impl Portion {
     /// Adds a slot and returns its index.
-    pub fn push(&mut self, identity: Arc<Identity>) -> u32 {
+    pub(super) fn push(&mut self, identity: Arc<Identity>) -> u32 {
         let data = Data::new(identity.kind);
         self.slots.push((identity, data));
         self.bytes += SLOT_BYTES;
@@ -111,7 +111,7 @@ impl Portion {
     }
 
     /// Merges consecutive portions, keeping each series' values in order.
-    pub fn merged(portions: &[Arc<Portion>]) -> Vec<(Arc<Identity>, Data)> {
+    pub(super) fn merged(portions: &[Arc<Portion>]) -> Vec<(Arc<Identity>, Data)> {
         let Some((first, later)) = portions.split_first() else { return Vec::new() };
         let mut merged = first.slots.clone();
         if later.is_empty() {
@@ -136,7 +136,7 @@ impl Portion {
 
     /// Merges consecutive portions, and consumes them. A single portion that nothing else refers to is moved, and not
     /// copied.
-    pub fn into_merged(mut portions: Vec<Arc<Portion>>) -> Vec<(Arc<Identity>, Data)> {
+    pub(crate) fn into_merged(mut portions: Vec<Arc<Portion>>) -> Vec<(Arc<Identity>, Data)> {
         if portions.len() == 1
             && let Some(only) = portions.pop()
         {

@@ -41,12 +41,12 @@ pub(super) struct SeriesState {
 const KINDS: [MetricKind; 4] = [MetricKind::Counter, MetricKind::Gauge, MetricKind::Timer, MetricKind::Set];
 
 impl SeriesState {
-    pub fn new(identity: &Identity, last_value: i64, gauge: f64) -> SeriesState {
+    pub(super) fn new(identity: &Identity, last_value: i64, gauge: f64) -> SeriesState {
         let kind = KINDS.iter().position(|kind| *kind == identity.kind).unwrap_or_default() as u8;
         SeriesState { kind, name: identity.name.clone(), tags: identity.tags.clone(), last_value, gauge }
     }
 
-    pub fn identity(&self) -> Arc<Identity> {
+    pub(super) fn identity(&self) -> Arc<Identity> {
         let kind = KINDS.get(usize::from(self.kind)).copied().unwrap_or(MetricKind::Counter);
         Arc::new(Identity { kind, name: self.name.clone(), tags: self.tags.clone() })
     }
@@ -68,7 +68,7 @@ impl State {
     }
 
     /// The number of values in the state's open window.
-    pub fn open_values(&self) -> u64 {
+    pub(crate) fn open_values(&self) -> u64 {
         self.open.values
     }
 
@@ -78,7 +78,7 @@ impl State {
     }
 
     /// The open window's serial number.
-    pub fn window_serial(&self) -> u64 {
+    pub(crate) fn window_serial(&self) -> u64 {
         self.open.serial
     }
 
@@ -122,7 +122,7 @@ impl State {
 }
 
 /// The state as version 0.1 wrote it.
-pub mod v01 {
+pub(crate) mod v01 {
     use super::*;
 
     /// The saved state of version 0.1: the open window, and each series together with its data.

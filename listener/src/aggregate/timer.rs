@@ -24,7 +24,7 @@ const PENDING_MAX: usize = 1_024;
 
 /// Samples of one timer.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Samples {
+pub(super) struct Samples {
     /// The samples that have not been sorted into `runs` yet.
     pending: Vec<f64>,
     /// Each distinct value with its number of samples, ascending.
@@ -42,7 +42,7 @@ pub struct Samples {
 impl Samples {
     /// Adds one sample taken at `rate`. Returns the growth in bytes.
     #[inline(always)]
-    pub fn add(&mut self, value: f64, rate: f64) -> usize {
+    pub(super) fn add(&mut self, value: f64, rate: f64) -> usize {
         let mut added_bytes = 0;
         // The usual case, a timer that is not sampled, needs no weights.
         if rate == 1.0 && self.weights.is_none() {
@@ -91,7 +91,7 @@ impl Samples {
     }
 
     /// Merges in later samples from the same window.
-    pub fn merge(&mut self, later: &Samples) {
+    pub(super) fn merge(&mut self, later: &Samples) {
         if self.weights.is_some() || later.weights.is_some() {
             self.merge_weights(later.clone());
         }
@@ -132,7 +132,7 @@ impl Samples {
 
     /// The statistics, or `None` if there are no samples. `percents` are as configured; negative ones count from the
     /// top.
-    pub fn statistics(&mut self, percents: &[f64]) -> Option<Timer> {
+    pub(super) fn statistics(&mut self, percents: &[f64]) -> Option<Timer> {
         self.sort_pending();
         let &(lower, _) = self.runs.first()?;
         let &(upper, _) = self.runs.last()?;

@@ -117,7 +117,7 @@ impl SubmitConfig {
     ///
     /// # Errors
     /// [`Denied`], if the origin is not allowed, or the request lacks a required token for all loggers.
-    pub fn allow_any(&self, headers: &HeaderMap, now: i64) -> Result<(), Denied> {
+    pub(crate) fn allow_any(&self, headers: &HeaderMap, now: i64) -> Result<(), Denied> {
         if !self.is_on() {
             return Ok(());
         }
@@ -138,7 +138,7 @@ impl SubmitConfig {
     ///
     /// # Errors
     /// [`Denied::Origin`].
-    pub fn allow_origin(&self, headers: &HeaderMap) -> Result<Option<HeaderValue>, Denied> {
+    pub(crate) fn allow_origin(&self, headers: &HeaderMap) -> Result<Option<HeaderValue>, Denied> {
         let Some(origin) = headers.get(header::ORIGIN) else { return Ok(None) };
         if super::is_listed_origin(&self.origins, origin) { Ok(Some(origin.clone())) } else { Err(Denied::Origin) }
     }

@@ -26,7 +26,7 @@ use std::io;
 use std::sync::Arc;
 
 /// Forwards the next sealed segment.
-pub async fn segment(
+pub(super) async fn segment(
     outbox: &Arc<Outbox>,
     syncer: &Arc<Syncer>,
     sink: &mut Forward,
@@ -156,7 +156,13 @@ async fn offer(
 ///
 /// A gateway may finish an attempt after the host has restarted and sent the segment again, so both attempts must have
 /// the same content. Without the sync, a power cut could change where the segment ends.
-pub fn pack(outbox: &Outbox, syncer: &Syncer, number: u64, messages: u64, history: History) -> io::Result<Vec<u8>> {
+pub(crate) fn pack(
+    outbox: &Outbox,
+    syncer: &Syncer,
+    number: u64,
+    messages: u64,
+    history: History,
+) -> io::Result<Vec<u8>> {
     // Ignore a failed sync: it is reported elsewhere, and makes it more urgent to get the segment off this disk.
     syncer.sync();
     envelope::pack(&outbox.cold(number)?, &outbox.stored_name(), messages, history)

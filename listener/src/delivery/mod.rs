@@ -17,11 +17,11 @@ mod forward;
 mod probe;
 mod reports;
 mod resume;
-pub mod store;
+pub(crate) mod store;
 
 #[cfg(test)]
-pub use forward::pack;
-pub use reports::Reports;
+pub(crate) use forward::pack;
+pub(crate) use reports::Reports;
 
 use crate::config::Config;
 use crate::config::scale::replayed_bytes_max;
@@ -56,7 +56,7 @@ static NOTE_LOCK: Mutex<()> = Mutex::new(());
 
 /// The state of a sink, as reported to users.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct SinkState {
+pub(crate) struct SinkState {
     /// Batches delivered.
     pub batches: u64,
     /// Messages or metrics delivered.
@@ -83,7 +83,7 @@ impl SinkState {
 }
 
 /// The state of all sinks, by name.
-pub type SinkStates = Arc<Mutex<BTreeMap<&'static str, SinkState>>>;
+pub(crate) type SinkStates = Arc<Mutex<BTreeMap<&'static str, SinkState>>>;
 
 /// What one step of a sink's task has done.
 #[derive(Debug, Clone, Copy)]
@@ -95,7 +95,7 @@ enum Delivery {
 }
 
 /// Opens the queues of the sinks that have one. The data directory must be locked.
-pub fn open_queues(config: &Config, sinks: &mut [AnySink]) -> std::io::Result<Queues> {
+pub(crate) fn open_queues(config: &Config, sinks: &mut [AnySink]) -> std::io::Result<Queues> {
     let mut queues = Queues::new();
     for sink in sinks {
         if let AnySink::Graphite(graphite) = sink {
@@ -108,7 +108,7 @@ pub fn open_queues(config: &Config, sinks: &mut [AnySink]) -> std::io::Result<Qu
 
 /// Serves a sink until its task is aborted: feeds it from the journal and, if it has a queue, sends what is queued.
 /// `syncer` syncs the journal to disk.
-pub async fn deliver(outbox: Arc<Outbox>, syncer: Arc<Syncer>, sink: AnySink, states: SinkStates) {
+pub(crate) async fn deliver(outbox: Arc<Outbox>, syncer: Arc<Syncer>, sink: AnySink, states: SinkStates) {
     let name = sink.name();
     let from_queue = async {
         if let Some(queue) = outbox.queue(name) {

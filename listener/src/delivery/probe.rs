@@ -10,19 +10,19 @@ use tokio::time::Instant;
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The schedule of one sink's check.
-pub struct Probe {
+pub(super) struct Probe {
     /// When the next check is due; `None` once a check has passed.
     next: Option<Instant>,
 }
 
 impl Probe {
     /// A schedule whose first check is due immediately.
-    pub fn new() -> Probe {
+    pub(super) fn new() -> Probe {
         Probe { next: Some(Instant::now()) }
     }
 
     /// Waits until a check is due. Never completes if the last check passed.
-    pub async fn due(&self) {
+    pub(super) async fn due(&self) {
         match self.next {
             Some(next) => tokio::time::sleep_until(next).await,
             None => std::future::pending().await,
@@ -30,7 +30,7 @@ impl Probe {
     }
 
     /// Runs the check if it is due, and reports the result.
-    pub async fn run(&mut self, sink: &mut AnySink, states: &SinkStates) {
+    pub(super) async fn run(&mut self, sink: &mut AnySink, states: &SinkStates) {
         if self.next.is_none_or(|next| next > Instant::now()) {
             return;
         }

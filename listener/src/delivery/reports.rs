@@ -18,7 +18,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(15);
 const STOP_WAIT: Duration = Duration::from_secs(5);
 
 /// A task that sends reports periodically, until this handle is stopped or dropped.
-pub struct Reports {
+pub(crate) struct Reports {
     stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
 }
@@ -31,14 +31,14 @@ struct Host {
 }
 
 impl Reports {
-    pub fn start(reporter: Reporter, pipeline: Arc<Pipeline>, losses: Arc<Losses>, runtime: &Handle) -> Reports {
+    pub(crate) fn start(reporter: Reporter, pipeline: Arc<Pipeline>, losses: Arc<Losses>, runtime: &Handle) -> Reports {
         let (stop, stopped) = oneshot::channel();
         let task = runtime.spawn(report_until_stopped(reporter, Host { pipeline, losses }, stopped));
         Reports { stop, task }
     }
 
     /// Reports that the listener has stopped, with its final ledger.
-    pub async fn stop(mut self) {
+    pub(crate) async fn stop(mut self) {
         let _ = self.stop.send(());
         if timeout(STOP_WAIT, &mut self.task).await.is_err() {
             self.task.abort();

@@ -15,7 +15,7 @@ const LONG_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Fetches the stored checkpoints (read positions in logs) for the threads that follow logs, and reports the objects
 /// that this directory has stored but that the warehouse lacks.
-pub async fn compare_with_store(outbox: &Outbox, sink: &mut AnySink) {
+pub(crate) async fn compare_with_store(outbox: &Outbox, sink: &mut AnySink) {
     let (owner, is_local) = match sink {
         AnySink::Gateways(gateways) => (gateways.owner(), false),
         AnySink::Parquet(store) => (store.owner(), store.is_local()),

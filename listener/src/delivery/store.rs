@@ -20,7 +20,7 @@ const REMOTE_INTERVAL: Duration = Duration::from_secs(120);
 const TWIN_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Retries a segment until the store has it; an error means a permanent refusal.
-pub async fn write(
+pub(crate) async fn write(
     outbox: &Arc<Outbox>,
     syncer: &Arc<Syncer>,
     store: &mut Parquet,
@@ -55,14 +55,14 @@ pub async fn write(
 
 /// Syncs a sealed segment and computes its origin, which includes a fingerprint of the file. Without the sync, a power
 /// cut could shorten the segment, and a retry would then look like a twin's segment.
-pub fn origin(outbox: &Outbox, syncer: &Syncer, number: u64, messages: u64) -> io::Result<Origin> {
+pub(crate) fn origin(outbox: &Outbox, syncer: &Syncer, number: u64, messages: u64) -> io::Result<Origin> {
     syncer.sync();
     let origin = outbox.cold(number)?.origin(messages, History::Own)?;
     Ok(Origin { checkpoint: outbox.checkpoints.for_segment(number), ..origin })
 }
 
 /// Makes one attempt to store a segment. If a twin has used the segment's number, the listener takes a new name.
-pub async fn attempt(
+pub(crate) async fn attempt(
     outbox: &Outbox,
     store: &mut Parquet,
     batch: &Batch,
@@ -91,19 +91,19 @@ async fn store_under_current_name(
 }
 
 /// Whether a segment in the journal is this directory's own, or began under a name that a twin has too.
-pub fn history(owner: Option<&Owner>, segment: u64) -> History {
+pub(crate) fn history(owner: Option<&Owner>, segment: u64) -> History {
     owner.map_or(History::Own, |owner| owner.history(segment))
 }
 
 /// How long the listener may be idle before it looks for a twin.
-pub fn twin_check_interval(store: &Parquet) -> Duration {
+pub(crate) fn twin_check_interval(store: &Parquet) -> Duration {
     if store.is_local() { LOCAL_INTERVAL } else { REMOTE_INTERVAL }
 }
 
 /// Takes a new name if a twin has stored segment numbers that this listener has not reached yet. Queries on this
 /// listener would otherwise mistake the twin's objects for copies of the rows that are still in memory, and leave them
 /// out. Must only be called while no segment is waiting for the store.
-pub async fn look_for_twin(outbox: &Outbox, store: &mut Parquet) {
+pub(crate) async fn look_for_twin(outbox: &Outbox, store: &mut Parquet) {
     let first_unstored = outbox.last_stored().map_or(0, |last| last + 1);
     // Errors are ignored here: a failing store is reported when there is something to store.
     let is_used = tokio::time::timeout(TWIN_CHECK_TIMEOUT, store.is_used(first_unstored)).await;

@@ -29,7 +29,7 @@ const STATE_COPIES: u64 = 8;
 const SERIES_BYTES: u64 = 512;
 
 /// The decoded content of an envelope.
-pub struct Decoded {
+pub(super) struct Decoded {
     pub batch: Batch,
     /// Identifies the segment, so that the store can recognise a retry.
     pub origin: Origin,
@@ -38,7 +38,7 @@ pub struct Decoded {
 
 /// Decodes an envelope, growing the reservation `room` as needed. `allow` checks the label, which names the listener
 /// and the segment, before anything else is read.
-pub fn decode(
+pub(super) fn decode(
     envelope: Vec<u8>,
     room: &mut Room,
     allow: impl FnOnce(&Label) -> Result<(), Refusal>,

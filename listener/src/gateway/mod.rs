@@ -12,7 +12,8 @@ mod memory;
 mod refusal;
 mod routes;
 
-pub use routes::{OPENAPI, router};
+pub use routes::OPENAPI;
+pub(crate) use routes::router;
 
 use crate::config::submit::{SubmitConfig, SubmitToken};
 use crate::journal::envelope::Label;
@@ -36,7 +37,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Stores the segments that forwarding hosts send, under those hosts' names.
 #[derive(Debug)]
-pub struct Gateway {
+pub(crate) struct Gateway {
     /// Writes to the warehouse on behalf of hosts.
     relay: Relay,
     /// The hosts' tokens. Their `loggers` patterns match the names of hosts.
@@ -58,7 +59,7 @@ struct Counts {
 }
 
 impl Gateway {
-    pub fn new(relay: Relay, tokens: Vec<SubmitToken>, budget: &Budget) -> Arc<Gateway> {
+    pub(crate) fn new(relay: Relay, tokens: Vec<SubmitToken>, budget: &Budget) -> Arc<Gateway> {
         let tokens = Mutex::new(SubmitConfig { tokens, ..SubmitConfig::default() });
         let segment_permits = Semaphore::new(SEGMENTS_MAX);
         Arc::new(Gateway {
@@ -70,12 +71,12 @@ impl Gateway {
         })
     }
 
-    pub fn replace_tokens(&self, tokens: Vec<SubmitToken>) {
+    pub(crate) fn replace_tokens(&self, tokens: Vec<SubmitToken>) {
         self.tokens.lock().tokens = tokens;
     }
 
     /// True if any token is configured; otherwise the gateway is not served.
-    pub fn is_on(&self) -> bool {
+    pub(crate) fn is_on(&self) -> bool {
         self.tokens.lock().is_on()
     }
 
@@ -145,7 +146,7 @@ impl Gateway {
     }
 
     /// The gateway's metrics in Prometheus's text format; empty if the gateway is off.
-    pub fn metrics_text(&self) -> String {
+    pub(crate) fn metrics_text(&self) -> String {
         if !self.is_on() {
             return String::new();
         }

@@ -8,7 +8,7 @@ use metlog_sink::{Next, SinkError};
 use serde_json::json;
 
 /// Each kind of refusal, with its HTTP status and its name in metrics.
-pub const KINDS: [(Kind, StatusCode, &str); 10] = [
+pub(crate) const KINDS: [(Kind, StatusCode, &str); 10] = [
     (Kind::Token, StatusCode::FORBIDDEN, "token"),
     (Kind::Name, StatusCode::CONFLICT, "name"),
     (Kind::Reused, StatusCode::CONFLICT, "reused"),
@@ -23,7 +23,7 @@ pub const KINDS: [(Kind, StatusCode, &str); 10] = [
 
 /// Why a gateway refuses a request. The host shows the message to its operator.
 #[derive(Debug, thiserror::Error)]
-pub enum Refusal {
+pub(crate) enum Refusal {
     #[error("{}", .0.message())]
     Token(Denied),
     #[error("this token is not valid for the name `{0}`")]
@@ -56,7 +56,7 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    pub fn kind(&self) -> Kind {
+    pub(crate) fn kind(&self) -> Kind {
         match self {
             Refusal::Token(_) | Refusal::OtherName(_) => Kind::Token,
             Refusal::Unclaimed => Kind::Name,
@@ -71,7 +71,7 @@ impl Refusal {
         }
     }
 
-    pub fn damaged(reason: impl ToString) -> Refusal {
+    pub(crate) fn damaged(reason: impl ToString) -> Refusal {
         Refusal::Damaged(reason.to_string())
     }
 }

@@ -39,7 +39,7 @@ const JSON_BYTES_MAX: usize = 8 << 10;
 /// How long a check waits for the store. Hosts wait three seconds for the response.
 const STORE_WAIT: Duration = Duration::from_secs(2);
 
-pub fn router(gateway: Arc<Gateway>) -> Router {
+pub(crate) fn router(gateway: Arc<Gateway>) -> Router {
     let routes =
         [("/api/forward/v1/{name}", get(check)), ("/api/forward/v1/{name}/{id}/{action}", post(handle_action))];
     OPENAPI.register(Router::new(), Router::route, routes).with_state(gateway)

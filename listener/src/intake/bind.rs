@@ -14,14 +14,14 @@ use std::path::Path;
 use std::time::Duration;
 
 /// How often a receiver checks whether it should stop.
-pub const RECEIVE_TIMEOUT: Duration = Duration::from_millis(400);
+pub(crate) const RECEIVE_TIMEOUT: Duration = Duration::from_millis(400);
 /// A UDP buffer of this size, as the kernel counts it, holds more than any link delivers in 1 ms. A receiver with such
 /// a buffer can pause between reads.
 const PAUSABLE_BUFFER_BYTES: usize = 4 << 20;
 
 /// A bound datagram socket.
 #[derive(Debug)]
-pub struct Bound {
+pub(crate) struct Bound {
     /// The socket, blocking, with [`RECEIVE_TIMEOUT`].
     pub socket: Socket,
     /// The bound address, as text.
@@ -38,7 +38,7 @@ pub struct Bound {
 ///
 /// # Errors
 /// Kernel errors, with the address.
-pub fn udp(mut address: SocketAddr, workers: usize, receive_buffer: usize) -> io::Result<Vec<Bound>> {
+pub(crate) fn udp(mut address: SocketAddr, workers: usize, receive_buffer: usize) -> io::Result<Vec<Bound>> {
     let take_over = |socket: io::Result<Socket>| socket.and_then(|socket| finish_udp(socket, receive_buffer));
     let mut sockets: Vec<Bound> = inherited::at(Type::DGRAM, address).map(take_over).collect::<io::Result<_>>()?;
     if !sockets.is_empty() {
@@ -97,7 +97,7 @@ fn finish_udp(socket: Socket, receive_buffer: usize) -> io::Result<Bound> {
 ///
 /// # Errors
 /// Kernel errors, with the path.
-pub fn unix(path: &Path, permissions: &UnixPermissions, receive_buffer: usize) -> io::Result<Bound> {
+pub(crate) fn unix(path: &Path, permissions: &UnixPermissions, receive_buffer: usize) -> io::Result<Bound> {
     let bind = || {
         let socket = match inherited::at_path(Type::DGRAM, path)? {
             Some(socket) => socket,
@@ -112,7 +112,7 @@ pub fn unix(path: &Path, permissions: &UnixPermissions, receive_buffer: usize) -
 ///
 /// # Errors
 /// Kernel errors, with the address.
-pub fn tcp(address: SocketAddr) -> io::Result<Socket> {
+pub(crate) fn tcp(address: SocketAddr) -> io::Result<Socket> {
     listen_tcp(address).map(Socket::from).map_err(|error| with_context(&format!("TCP {address}"), &error))
 }
 
@@ -120,7 +120,7 @@ pub fn tcp(address: SocketAddr) -> io::Result<Socket> {
 ///
 /// # Errors
 /// Kernel errors, with the path.
-pub fn unix_stream(path: &Path, permissions: &UnixPermissions) -> io::Result<Socket> {
+pub(crate) fn unix_stream(path: &Path, permissions: &UnixPermissions) -> io::Result<Socket> {
     let bind = || {
         if let Some(socket) = inherited::at_path(Type::STREAM, path)? {
             return Ok(socket);
@@ -181,7 +181,7 @@ fn finish(socket: Socket, address: String, receive_buffer: usize) -> io::Result<
 
 /// Makes the kernel record when each datagram arrives. Returning the timestamps with each read takes time, so the
 /// kernel returns them only while `is_wanted` is true.
-pub fn report_arrivals(bound: &Bound, is_wanted: bool) {
+pub(crate) fn report_arrivals(bound: &Bound, is_wanted: bool) {
     let flags = kernel::TimestampingFlag::SOF_TIMESTAMPING_RX_SOFTWARE;
     // A Unix socket records arrival times only while it also returns them, so a Unix socket always returns them.
     let is_timestamping =
@@ -195,7 +195,7 @@ pub fn report_arrivals(bound: &Bound, is_wanted: bool) {
 ///
 /// The number is kept as the seconds of the send timeout. These sockets never send, and unlike a file the timeout lasts
 /// exactly as long as the counter.
-pub fn note_counted(socket: &Socket, drops: u32) {
+pub(crate) fn note_counted(socket: &Socket, drops: u32) {
     // If this fails, the only harm is that the next process counts the same drops again.
     let _ = socket.set_write_timeout(Some(Duration::from_secs(drops.into())));
 }
@@ -207,7 +207,7 @@ fn with_context(what: &str, error: &io::Error) -> io::Error {
 /// Datagrams dropped by the kernel at a socket (`sk_drops`): the count that `SO_RXQ_OVFL` reports with each datagram,
 /// read here without one.
 #[expect(unsafe_code, reason = "no kept crate has SO_MEMINFO; without it drops after the last datagram go unseen")]
-pub fn kernel_drops(socket: &Socket) -> Option<u32> {
+pub(crate) fn kernel_drops(socket: &Socket) -> Option<u32> {
     // Source: linux/sock_diag.h, SK_MEMINFO_VARS and SK_MEMINFO_DROPS.
     const DROPS: usize = 8;
     let mut values = [0u32; DROPS + 1];

@@ -83,7 +83,12 @@ pub(super) fn split_within<'t>(text: &'t [u8], items_max: usize, room: &mut Room
 ///
 /// # Errors
 /// If the body is too long or incomplete, or there is no memory for it.
-pub async fn read(submit: &Submit, head: &Parts, body: Incoming, bytes_max: usize) -> Result<(Vec<u8>, Room), Failure> {
+pub(crate) async fn read(
+    submit: &Submit,
+    head: &Parts,
+    body: Incoming,
+    bytes_max: usize,
+) -> Result<(Vec<u8>, Room), Failure> {
     let length =
         head.headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
     let check = |bytes: usize| {
@@ -116,7 +121,7 @@ pub async fn read(submit: &Submit, head: &Parts, body: Incoming, bytes_max: usiz
 ///
 /// # Errors
 /// The error from `reserve`, or the result of `read_error` if the body does not arrive whole.
-pub async fn collect<E>(
+pub(crate) async fn collect<E>(
     body: Incoming,
     expected: usize,
     mut reserve: impl FnMut(usize) -> Result<(), E>,

@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use std::sync::Arc;
 
 /// How long a browser may cache a preflight response, in seconds.
-pub const PREFLIGHT_SECONDS: &str = "7200";
+pub(crate) const PREFLIGHT_SECONDS: &str = "7200";
 /// The refusal of a preflight, after which the page cannot send its data.
 const NOT_ALLOWED: Failure = Failure::Forbidden {
     reason: WRONG_ORIGIN,
@@ -18,10 +18,10 @@ const NOT_ALLOWED: Failure = Failure::Forbidden {
 };
 
 /// Origins such as `https://www.example.org`, or `*` for any.
-pub type Origins = Arc<[String]>;
+pub(crate) type Origins = Arc<[String]>;
 
 /// Lets the page at `origin`, if any, read a response.
-pub fn allow(headers: &mut HeaderMap, origin: Option<HeaderValue>) {
+pub(super) fn allow(headers: &mut HeaderMap, origin: Option<HeaderValue>) {
     if let Some(origin) = origin {
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
         // Cookies are ignored here, but browsers require this header for `sendBeacon`, which sends cookies.
@@ -32,7 +32,7 @@ pub fn allow(headers: &mut HeaderMap, origin: Option<HeaderValue>) {
 
 /// Middleware that allows POST from pages of the listed origins. Other methods stay closed to those pages, because
 /// Zipkin's read API shares its paths with intake.
-pub async fn open_posts(State(submit): State<Submit>, request: Request, next: Next) -> Response {
+pub(crate) async fn open_posts(State(submit): State<Submit>, request: Request, next: Next) -> Response {
     let origins = &submit.cors_origins;
     let headers = request.headers();
     let is_preflight = request.method() == Method::OPTIONS

@@ -9,25 +9,25 @@ use std::sync::atomic::{AtomicBool, Ordering};
 ///
 /// Each reader holds a reference to the flag until it has caught up, so the reference count shows when all have.
 #[derive(Debug, Default)]
-pub struct Barrier(Arc<AtomicBool>);
+pub(crate) struct Barrier(Arc<AtomicBool>);
 
 impl Barrier {
     /// Registers a reader that runs until `end` is set, and returns the reader's handle.
-    pub fn add_reader(&self, end: Arc<AtomicBool>) -> Ending {
+    pub(crate) fn add_reader(&self, end: Arc<AtomicBool>) -> Ending {
         Ending { end, barrier: Some(Arc::clone(&self.0)) }
     }
 
     /// Asks the readers to catch up.
-    pub fn raise(&self) {
+    pub(crate) fn raise(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    pub fn is_raised(&self) -> bool {
+    pub(crate) fn is_raised(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 
     /// True once each reader has caught up, or has ended.
-    pub fn is_passed(&self) -> bool {
+    pub(crate) fn is_passed(&self) -> bool {
         Arc::strong_count(&self.0) == 1
     }
 }
@@ -35,24 +35,24 @@ impl Barrier {
 /// One reader's handle for a stop. A clone represents another reader, which the stop also waits for, unless the
 /// original had already caught up.
 #[derive(Debug, Clone)]
-pub struct Ending {
+pub(crate) struct Ending {
     end: Arc<AtomicBool>,
     barrier: Option<Arc<AtomicBool>>,
 }
 
 impl Ending {
     /// True if the reader must read the remaining input, and close its socket.
-    pub fn is_due(&self) -> bool {
+    pub(crate) fn is_due(&self) -> bool {
         self.end.load(Ordering::Relaxed)
     }
 
     /// True if a stop is waiting for this reader to catch up.
-    pub fn is_awaited(&self) -> bool {
+    pub(crate) fn is_awaited(&self) -> bool {
         self.barrier.as_ref().is_some_and(|is_raised| is_raised.load(Ordering::Relaxed))
     }
 
     /// Reports that the reader has caught up: a read that began after the barrier was raised found the socket empty.
-    pub fn caught_up(&mut self) {
+    pub(crate) fn caught_up(&mut self) {
         self.barrier = None;
     }
 }

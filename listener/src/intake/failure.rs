@@ -7,7 +7,7 @@ use std::time::Duration;
 /// Retry delay while the listener is stopping, or cannot store.
 const OUTAGE_WAIT: Duration = Duration::from_secs(5);
 /// The reason for a request from a web page whose origin is not allowed.
-pub const WRONG_ORIGIN: &str = "wrong_origin";
+pub(crate) const WRONG_ORIGIN: &str = "wrong_origin";
 
 /// Why no part of a request was accepted. The request can be retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub enum Unavailable {
 
 /// Why a request failed. Only a request whose failure has a [`Failure::retry_after`] can succeed if it is sent again.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Failure {
+pub(crate) enum Failure {
     /// The body has more than this many bytes, before or after decompression.
     #[error("the body exceeds {0} bytes")]
     TooLong(usize),
@@ -89,19 +89,19 @@ impl From<Denied> for Failure {
 
 /// The reasons under which one protocol's requests are counted if they are too large, or cannot be read.
 #[derive(Debug, Clone, Copy)]
-pub struct Reasons {
+pub(crate) struct Reasons {
     pub too_long: &'static str,
     pub unreadable: &'static str,
 }
 
 impl Reasons {
     /// For a protocol without reasons of its own.
-    pub const GENERAL: Reasons = Reasons { too_long: "request_too_long", unreadable: "request_unreadable" };
+    pub(crate) const GENERAL: Reasons = Reasons { too_long: "request_too_long", unreadable: "request_unreadable" };
 }
 
 impl Failure {
     /// Every failure that asks for a retry is 503. Prometheus and many OTLP exporters drop a request after 429.
-    pub fn status(&self) -> StatusCode {
+    pub(crate) fn status(&self) -> StatusCode {
         match self {
             Failure::TooLong(_) | Failure::TooMany(_) | Failure::OverBudget => StatusCode::PAYLOAD_TOO_LARGE,
             Failure::Invalid(_) | Failure::Empty | Failure::CutOff(_) => StatusCode::BAD_REQUEST,
@@ -113,7 +113,7 @@ impl Failure {
     }
 
     /// When to send the request again; `None` if it would fail again.
-    pub fn retry_after(&self) -> Option<Duration> {
+    pub(crate) fn retry_after(&self) -> Option<Duration> {
         match self {
             Failure::Unavailable(Unavailable::Busy(wait) | Unavailable::Full(wait)) => Some(*wait),
             Failure::Unavailable(Unavailable::Stopping) | Failure::NotStoring | Failure::NotSynced => Some(OUTAGE_WAIT),
@@ -122,7 +122,7 @@ impl Failure {
     }
 
     /// The reason under which the refusal is counted.
-    pub fn reason(&self, reasons: Reasons) -> &'static str {
+    pub(crate) fn reason(&self, reasons: Reasons) -> &'static str {
         match self {
             Failure::TooLong(_) | Failure::TooMany(_) | Failure::OverBudget => reasons.too_long,
             Failure::Invalid(_) | Failure::Unsupported(_) => reasons.unreadable,
@@ -140,7 +140,7 @@ impl Failure {
     }
 
     /// Gives a response its status and `Retry-After`.
-    pub fn respond_with(&self, mut response: Response) -> Response {
+    pub(crate) fn respond_with(&self, mut response: Response) -> Response {
         *response.status_mut() = self.status();
         if let Some(wait) = self.retry_after() {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(wait.as_secs().max(1)));

@@ -50,7 +50,7 @@ type Fields = Arc<[(String, String)]>;
 
 /// The current and former constant fields of each input's metrics, by the input's key in `[listener]`.
 #[derive(Debug, Default)]
-pub struct FormerFields(Mutex<HashMap<Option<&'static str>, History>>);
+pub(crate) struct FormerFields(Mutex<HashMap<Option<&'static str>, History>>);
 
 #[derive(Debug)]
 struct History {
@@ -70,7 +70,7 @@ struct Former {
 impl FormerFields {
     /// Journals an end marker for the old series of each gauge in a protobuf `request`. Call this before journaling the
     /// request itself. `ingest` is the pipeline, and `inlet` says which input the request came from.
-    pub fn end_series(&self, ingest: &Ingest, inlet: Inlet<'_>, request: &[u8]) {
+    pub(crate) fn end_series(&self, ingest: &Ingest, inlet: Inlet<'_>, request: &[u8]) {
         let checks = ingest.admission.current();
         for (fields, ends) in self.ends(inlet.input, &checks.rules.constants(inlet.input, &[]), request) {
             // `exact` gives the markers the former fields in place of the configured ones. If the journal refuses the

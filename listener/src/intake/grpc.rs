@@ -39,7 +39,7 @@ const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 /// The gRPC status codes used here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(i32)]
-pub enum Code {
+pub(crate) enum Code {
     /// The request is invalid.
     InvalidArgument = 3,
     /// The requested path does not exist.
@@ -54,7 +54,7 @@ pub enum Code {
 
 /// How a call failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Status {
+pub(crate) struct Status {
     /// The status code.
     pub code: Code,
     /// A description for logs.
@@ -65,12 +65,12 @@ pub struct Status {
 
 impl Status {
     /// A non-retryable status.
-    pub fn new(code: Code, message: impl Into<String>) -> Status {
+    pub(crate) fn new(code: Code, message: impl Into<String>) -> Status {
         Status { code, message: message.into(), retry: None }
     }
 
     /// Encodes the status as `google.rpc.Status`, with `RetryInfo` if the call can be retried.
-    pub fn to_protobuf(&self) -> Vec<u8> {
+    pub(crate) fn to_protobuf(&self) -> Vec<u8> {
         let mut status = Vec::new();
         put_number(STATUS_CODE, self.code as u64, &mut status);
         put_bytes(STATUS_MESSAGE, self.message.as_bytes(), &mut status);
@@ -152,7 +152,7 @@ pub(super) async fn receive(
 }
 
 /// The response to a successful call.
-pub fn respond(message: &[u8]) -> Response {
+pub(crate) fn respond(message: &[u8]) -> Response {
     let mut framed = Vec::with_capacity(PREFIX_BYTES + message.len());
     framed.push(UNCOMPRESSED);
     framed.extend_from_slice(&(message.len() as u32).to_be_bytes());
@@ -174,12 +174,12 @@ impl IntoResponse for Status {
 }
 
 /// True if the request is a gRPC call.
-pub fn is_call(request: &Request) -> bool {
+pub(crate) fn is_call(request: &Request) -> bool {
     request.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
 /// The response for a path that no service handles.
-pub fn unimplemented(request: &Request) -> Response {
+pub(crate) fn unimplemented(request: &Request) -> Response {
     if is_call(request) {
         Status::new(Code::Unimplemented, format!("no such method: {}", request.uri().path())).into_response()
     } else {

@@ -28,7 +28,7 @@ const NO_MESSAGEPACK: &str = "MessagePack is not supported: send JSON or lines o
 const NOT_FOUND: &str = "not found: send messages to /api/messages; /api at the web UI's address lists all paths";
 
 /// This intake's routes.
-pub fn router(submit: Submit, config: Arc<SubmitConfig>, series: Arc<ActiveSeries>, repeats: Repeats) -> Router {
+pub(crate) fn router(submit: Submit, config: Arc<SubmitConfig>, series: Arc<ActiveSeries>, repeats: Repeats) -> Router {
     let methods = post(messages).fallback(|| async {
         let answer = refusal(StatusCode::METHOD_NOT_ALLOWED, "POST Metlog JSON: one message, an array, or lines");
         ([(header::ALLOW, "POST")], answer).into_response()

@@ -13,11 +13,11 @@ const COPIES: usize = 2;
 const SNAPPY_FRAMED: &[u8] = b"\xff\x06\0\0sNaPpY";
 
 /// The error for an unknown content encoding.
-pub const UNSUPPORTED: &str = "the content encoding must be gzip, deflate, zstd, snappy or identity";
+pub(crate) const UNSUPPORTED: &str = "the content encoding must be gzip, deflate, zstd, snappy or identity";
 
 /// How a body is compressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Encoding {
+pub(crate) enum Encoding {
     /// Uncompressed.
     Identity,
     /// `gzip`
@@ -32,7 +32,7 @@ pub enum Encoding {
 
 impl Encoding {
     /// Parses the name in a header; `None` if it is unknown.
-    pub fn from_name(name: &str) -> Option<Encoding> {
+    pub(crate) fn from_name(name: &str) -> Option<Encoding> {
         match name.trim().to_ascii_lowercase().as_str() {
             "" | "identity" => Some(Encoding::Identity),
             "gzip" | "x-gzip" => Some(Encoding::Gzip),
@@ -44,7 +44,7 @@ impl Encoding {
     }
 
     /// The encoding of an HTTP body; `None` if it is unknown.
-    pub fn from_headers(headers: &HeaderMap) -> Option<Encoding> {
+    pub(crate) fn from_headers(headers: &HeaderMap) -> Option<Encoding> {
         match headers.get(header::CONTENT_ENCODING) {
             Some(name) => Encoding::from_name(name.to_str().ok()?),
             None => Some(Encoding::Identity),
@@ -56,7 +56,12 @@ impl Encoding {
 ///
 /// # Errors
 /// If the body is invalid or exceeds `bytes_max`, or there is no memory for it.
-pub fn inflate(encoding: Encoding, body: Vec<u8>, bytes_max: usize, room: &mut Room) -> Result<Vec<u8>, Failure> {
+pub(crate) fn inflate(
+    encoding: Encoding,
+    body: Vec<u8>,
+    bytes_max: usize,
+    room: &mut Room,
+) -> Result<Vec<u8>, Failure> {
     match encoding {
         Encoding::Identity if body.len() > bytes_max => Err(Failure::TooLong(bytes_max)),
         Encoding::Identity => Ok(body),

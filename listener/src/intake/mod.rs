@@ -5,36 +5,36 @@
 //! configuration decides where they listen. Protocols that send a response, such as HTTP and gRPC, are in the
 //! submodules, and reach the pipeline through `submit`.
 mod backlog;
-pub mod bagheera;
-pub mod bind;
-pub mod body;
+pub(crate) mod bagheera;
+pub(crate) mod bind;
+pub(crate) mod body;
 mod cors;
 mod derived;
-pub mod ending;
-pub mod failure;
+pub(crate) mod ending;
+pub(crate) mod failure;
 mod former;
-pub mod grpc;
-pub mod http;
-pub mod inflate;
-pub mod openapi;
+pub(crate) mod grpc;
+pub(crate) mod http;
+pub(crate) mod inflate;
+pub(crate) mod openapi;
 mod otlp;
 mod peer;
 mod permissions;
 mod receive;
-pub mod remote_write;
+pub(crate) mod remote_write;
 mod response;
 pub mod sampling;
-pub mod scrape;
-pub mod server;
+pub(crate) mod scrape;
+pub(crate) mod server;
 mod service;
 mod shippers;
 mod split;
 mod stream;
-pub mod submit;
+pub(crate) mod submit;
 mod syslog;
 mod traces;
 
-pub use receive::SocketState;
+pub(crate) use receive::SocketState;
 
 use crate::config::{At, Config, Listen, Options};
 use crate::pipeline::{Ingest, Inlet};
@@ -47,7 +47,7 @@ use std::thread::JoinHandle;
 
 /// A bound socket.
 #[derive(Debug)]
-pub struct Source {
+pub(crate) struct Source {
     /// The socket's entry in the format registry.
     pub socket: Socket,
     /// The bound address, as text.
@@ -70,7 +70,7 @@ enum SourceKind {
 ///
 /// # Errors
 /// The first bind failure, with its address.
-pub fn bind_all(config: &Config, options: &Options, left_out: &mut Vec<String>) -> std::io::Result<Vec<Source>> {
+pub(crate) fn bind_all(config: &Config, options: &Options, left_out: &mut Vec<String>) -> std::io::Result<Vec<Source>> {
     let mut sources = Vec::new();
     let raise_backlog = Once::new();
     // Bind the configured addresses first, so that a default never takes an address that was asked for.
@@ -133,7 +133,7 @@ fn bind_one(
 
 impl Source {
     /// False for a stream socket.
-    pub fn receives_datagrams(&self) -> bool {
+    pub(crate) fn receives_datagrams(&self) -> bool {
         matches!(self.kind, SourceKind::Datagrams(_))
     }
 
@@ -142,7 +142,7 @@ impl Source {
     ///
     /// # Errors
     /// If the thread cannot be spawned.
-    pub fn start(
+    pub(crate) fn start(
         self,
         ingest: Arc<Ingest>,
         worker: usize,

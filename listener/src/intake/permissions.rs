@@ -14,7 +14,7 @@ const GROUP_MODE: u32 = 0o660;
 const GROUP_BYTES_MAX: usize = 1 << 20;
 
 /// Binds a socket to a path and gives the file its group and mode.
-pub fn bind(socket: &Socket, path: &Path, permissions: &UnixPermissions) -> io::Result<()> {
+pub(super) fn bind(socket: &Socket, path: &Path, permissions: &UnixPermissions) -> io::Result<()> {
     let group = match permissions.group.as_deref() {
         Some(name) => Some((name, group_id(name)?)),
         None => None,

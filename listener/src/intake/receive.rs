@@ -55,7 +55,7 @@ const ARRIVAL_STEP: i64 = 10_000;
 
 /// The state of a receiving socket.
 #[derive(Debug)]
-pub struct SocketState {
+pub(crate) struct SocketState {
     /// The bound address, as text.
     pub address: String,
     /// Bytes of receive buffer that the kernel granted.
@@ -129,7 +129,7 @@ impl LateReading {
 ///
 /// `inlet` selects the pipeline's worker and the configured fields of the rows, and `code` is the format's code in the
 /// journal. `syslog` is set for a socket of syslog.
-pub fn receive(
+pub(super) fn receive(
     ingest: &Ingest,
     inlet: Inlet<'static>,
     code: u8,

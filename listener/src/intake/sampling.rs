@@ -12,7 +12,7 @@ use axum::{Json, Router};
 use metlog_formats::otlp::proto::{Cursor, put_bytes, put_fixed64, put_number};
 
 /// This server's entry in `SERVERS`.
-pub static SAMPLING: Server = Server {
+pub(crate) static SAMPLING: Server = Server {
     key: "sampling",
     name: "listener.sampling",
     default_port: 5778,
@@ -20,30 +20,30 @@ pub static SAMPLING: Server = Server {
 };
 
 /// The method path of Jaeger's sampling manager.
-pub const GRPC_PATH: &str = "/jaeger.api_v2.SamplingManager/GetSamplingStrategy";
+pub(crate) const GRPC_PATH: &str = "/jaeger.api_v2.SamplingManager/GetSamplingStrategy";
 /// Maximum length of a gRPC request and of a service name.
 const NAME_BYTES_MAX: usize = 4096;
 
 /// Field numbers and values from jaeger-idl, proto/api_v2/sampling.proto.
 mod idl {
-    pub const REQUEST_SERVICE: u32 = 1;
+    pub(crate) const REQUEST_SERVICE: u32 = 1;
 
-    pub const RESPONSE_TYPE: u32 = 1;
-    pub const RESPONSE_PROBABILISTIC: u32 = 2;
-    pub const RESPONSE_RATE_LIMITING: u32 = 3;
-    pub const RESPONSE_PER_OPERATION: u32 = 4;
+    pub(crate) const RESPONSE_TYPE: u32 = 1;
+    pub(crate) const RESPONSE_PROBABILISTIC: u32 = 2;
+    pub(crate) const RESPONSE_RATE_LIMITING: u32 = 3;
+    pub(crate) const RESPONSE_PER_OPERATION: u32 = 4;
     /// A value of the response's type.
-    pub const TYPE_RATE_LIMITING: u64 = 1;
+    pub(crate) const TYPE_RATE_LIMITING: u64 = 1;
 
-    pub const PROBABILISTIC_RATE: u32 = 1;
-    pub const RATE_LIMITING_TRACES_PER_SECOND: u32 = 1;
+    pub(crate) const PROBABILISTIC_RATE: u32 = 1;
+    pub(crate) const RATE_LIMITING_TRACES_PER_SECOND: u32 = 1;
 
-    pub const PER_OPERATION_DEFAULT_PROBABILITY: u32 = 1;
-    pub const PER_OPERATION_LOWER_BOUND: u32 = 2;
-    pub const PER_OPERATION_STRATEGIES: u32 = 3;
+    pub(crate) const PER_OPERATION_DEFAULT_PROBABILITY: u32 = 1;
+    pub(crate) const PER_OPERATION_LOWER_BOUND: u32 = 2;
+    pub(crate) const PER_OPERATION_STRATEGIES: u32 = 3;
 
-    pub const OPERATION_NAME: u32 = 1;
-    pub const OPERATION_PROBABILISTIC: u32 = 2;
+    pub(crate) const OPERATION_NAME: u32 = 1;
+    pub(crate) const OPERATION_PROBABILISTIC: u32 = 2;
 }
 
 fn router(submit: Submit) -> Router {

@@ -7,7 +7,7 @@ const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// Why a body cannot be split into messages.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unsplit {
+pub(crate) enum Unsplit {
     #[error("the body is empty")]
     Empty,
     #[error("the body is not a valid JSON array: {0}")]
@@ -31,7 +31,7 @@ impl From<Unsplit> for Failure {
 }
 
 /// Converts a body to UTF-8 if its byte order mark says that it is UTF-16, as in files that Windows tools write.
-pub fn to_utf8(body: Vec<u8>) -> Vec<u8> {
+pub(crate) fn to_utf8(body: Vec<u8>) -> Vec<u8> {
     match Encoding::for_bom(&body) {
         Some((encoding, _)) if encoding != UTF_8 => encoding.decode_with_bom_removal(&body).0.into_owned().into_bytes(),
         _ => body,
@@ -39,7 +39,7 @@ pub fn to_utf8(body: Vec<u8>) -> Vec<u8> {
 }
 
 /// Text without a leading byte order mark.
-pub fn without_mark(text: &[u8]) -> &[u8] {
+pub(crate) fn without_mark(text: &[u8]) -> &[u8] {
     text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text)
 }
 
@@ -47,7 +47,7 @@ pub fn without_mark(text: &[u8]) -> &[u8] {
 ///
 /// # Errors
 /// If the body is empty, is not JSON, or has too many messages.
-pub fn messages(body: &[u8], items_max: usize) -> Result<Vec<&[u8]>, Unsplit> {
+pub(super) fn messages(body: &[u8], items_max: usize) -> Result<Vec<&[u8]>, Unsplit> {
     let text = without_mark(body).trim_ascii();
     let items: Vec<_> = match text.first() {
         None => return Err(Unsplit::Empty),

@@ -60,7 +60,7 @@ const WARN_EVERY: Duration = Duration::from_secs(10);
 ///
 /// `socket` describes the input and its format, and `listener` is the bound socket. `collector` is set in syslog
 /// mode.
-pub fn accept(
+pub(super) fn accept(
     ingest: &Arc<Ingest>,
     worker: usize,
     socket: &metlog_formats::Socket,

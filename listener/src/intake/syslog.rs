@@ -10,7 +10,7 @@ use std::net::IpAddr;
 
 /// Collects the messages of one socket in batches.
 #[derive(Debug)]
-pub struct Collector {
+pub(super) struct Collector {
     parser: SyslogParser,
     senders: SenderNames,
     bulk: Bulk,
@@ -18,13 +18,13 @@ pub struct Collector {
 
 impl Collector {
     /// `zone` is that of times which name none, and `hostname` is the name of senders on this host.
-    pub fn new(zone: &str, hostname: &str) -> Collector {
+    pub(super) fn new(zone: &str, hostname: &str) -> Collector {
         let senders = SenderNames { local: hostname.to_owned(), last_remote: None };
         Collector { parser: SyslogParser::new(zone), senders, bulk: Bulk::new("") }
     }
 
     /// Adds a message that arrived at `now`, in µs since 1970 UTC. Counts it in `ingest` if it is empty, or has no time.
-    pub fn push(&mut self, message: &[u8], source: Source, now: i64, ingest: &Ingest) {
+    pub(super) fn push(&mut self, message: &[u8], source: Source, now: i64, ingest: &Ingest) {
         let Some((record, has_time)) = self.parser.parse(message, self.senders.name(source), now) else {
             return ingest.reject("empty", 1, source, b"");
         };
@@ -33,12 +33,12 @@ impl Collector {
     }
 
     /// The size of the messages since the last batch.
-    pub fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         self.bulk.bytes()
     }
 
     /// Takes the messages since the last batch, if there are any. `source` is their sender, if they have only one.
-    pub fn take(&mut self, source: Source) -> Option<Batch> {
+    pub(super) fn take(&mut self, source: Source) -> Option<Batch> {
         let mut datagrams = self.bulk.take();
         if datagrams.is_empty() {
             return None;
@@ -50,19 +50,19 @@ impl Collector {
 }
 
 /// The content of one record of the journal. Syslog has no signatures, so a batch needs none.
-pub struct Batch {
+pub(super) struct Batch {
     datagrams: Vec<Vec<u8>>,
     source: Source,
 }
 
 impl Batch {
     /// Journals the batch as [`Ingest::offer`] does.
-    pub fn offer(&self, ingest: &Ingest, inlet: Inlet<'_>) -> IngestOutcome {
+    pub(crate) fn offer(&self, ingest: &Ingest, inlet: Inlet<'_>) -> IngestOutcome {
         ingest.offer(inlet, code::LOGS, self.datagrams(), Trust::Authorised)
     }
 
     /// Journals the batch, or else counts its messages as dropped.
-    pub fn journal_or_drop(&self, ingest: &Ingest, inlet: Inlet<'_>) {
+    pub(crate) fn journal_or_drop(&self, ingest: &Ingest, inlet: Inlet<'_>) {
         ingest.take_authorised(inlet, code::LOGS, self.datagrams());
     }
 

@@ -42,11 +42,11 @@ mod gauge_deltas {
     use serde::{Deserializer, Serializer};
     use std::borrow::Cow;
 
-    pub fn serialize<S: Serializer>(deltas: &GaugeDeltas, serializer: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(deltas: &GaugeDeltas, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(deltas.name())
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<GaugeDeltas, D::Error> {
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<GaugeDeltas, D::Error> {
         Ok(GaugeDeltas::named(&Cow::<str>::deserialize(deserializer)?).unwrap_or_default())
     }
 }
@@ -102,7 +102,7 @@ pub struct Begin {
 
 impl Begin {
     /// The number of facts (accepted messages and values) before the segment, excluding the values in the open window.
-    pub fn closed_facts(&self) -> u64 {
+    pub(crate) fn closed_facts(&self) -> u64 {
         self.totals.facts.saturating_sub(self.open_values)
     }
 

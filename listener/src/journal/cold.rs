@@ -25,7 +25,7 @@ const PIECE_BYTES: usize = 128 << 10;
 
 /// A segment's state file and segment file, which are read as one sequence of bytes in that order.
 #[derive(Debug)]
-pub struct Cold {
+pub(crate) struct Cold {
     /// Opened when the segment was found: the file may be deleted before it is read.
     segment: io::Result<File>,
     /// The state file. After an error, `rebuilt_state` takes its place.

@@ -25,7 +25,7 @@ const WINDOW_LOG_MAX: u32 = 23;
 
 /// The first line of an envelope, which describes the segment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Label {
+pub(crate) struct Label {
     version: u32,
     /// The listener's name, as used in the keys of the segment's objects.
     pub listener: String,
@@ -49,7 +49,7 @@ impl Label {
     ///
     /// # Errors
     /// If `segment` is not a valid segment file.
-    pub fn origin(&self, segment: &[u8]) -> io::Result<Origin> {
+    pub(crate) fn origin(&self, segment: &[u8]) -> io::Result<Origin> {
         super::origin::from_file(io::Cursor::new(segment), self.sealed, self.messages, self.history.clone())
     }
 }
@@ -58,7 +58,7 @@ impl Label {
 ///
 /// # Errors
 /// If the files cannot be read.
-pub fn pack(cold: &Cold, listener: &str, messages: u64, history: History) -> io::Result<Vec<u8>> {
+pub(crate) fn pack(cold: &Cold, listener: &str, messages: u64, history: History) -> io::Result<Vec<u8>> {
     let label = Label {
         version: VERSION,
         listener: listener.to_owned(),
@@ -77,7 +77,7 @@ pub fn pack(cold: &Cold, listener: &str, messages: u64, history: History) -> io:
 }
 
 /// An envelope of which only the label has been read, so that the caller can check the size before decompressing.
-pub struct Opened<'b> {
+pub(crate) struct Opened<'b> {
     pub label: Label,
     reader: BufReader<zstd::Decoder<'static, &'b [u8]>>,
 }
@@ -87,7 +87,7 @@ impl<'b> Opened<'b> {
     ///
     /// # Errors
     /// If the envelope does not begin with a label of this version.
-    pub fn new(envelope: &'b [u8]) -> io::Result<Opened<'b>> {
+    pub(crate) fn new(envelope: &'b [u8]) -> io::Result<Opened<'b>> {
         let mut frame = zstd::Decoder::with_buffer(envelope)?;
         frame.window_log_max(WINDOW_LOG_MAX)?;
         let mut reader = BufReader::new(frame);
@@ -105,7 +105,7 @@ impl<'b> Opened<'b> {
     ///
     /// # Errors
     /// If the length or the checksum is wrong.
-    pub fn content(mut self) -> io::Result<Vec<u8>> {
+    pub(crate) fn content(mut self) -> io::Result<Vec<u8>> {
         let mut content = vec![0; usize::try_from(self.label.bytes).map_err(io::Error::other)?];
         self.reader.read_exact(&mut content)?;
         // The decoder verifies the checksum only when it reaches the end of the frame.

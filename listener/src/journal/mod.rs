@@ -20,8 +20,8 @@ pub(crate) mod replay;
 pub mod reserve;
 pub(crate) mod segment;
 pub(crate) mod set_aside;
-pub mod state_file;
-pub mod v01;
+pub(crate) mod state_file;
+pub(crate) mod v01;
 
 pub use metlog_runtime::atomic_file::replace;
 
@@ -187,7 +187,7 @@ impl Journal {
 
     /// Records the start of a statsd window, so that a replay puts each value into the same window. `end` and `now` are
     /// in µs since 1970, and `serial` numbers the windows. If the write fails, it is retried before the next append.
-    pub fn window_began(&mut self, end: i64, serial: u64, now: i64) {
+    pub(crate) fn window_began(&mut self, end: i64, serial: u64, now: i64) {
         self.unrecorded_windows.push((end, serial));
         let _ = self.write_windows(now);
     }
@@ -235,7 +235,7 @@ impl Journal {
     ///
     /// # Errors
     /// If the write fails; the spare is returned and the old segment stays active.
-    pub fn switch(&mut self, spare: Spare, begin: &Begin, now: i64) -> Result<(), (Spare, io::Error)> {
+    pub(crate) fn switch(&mut self, spare: Spare, begin: &Begin, now: i64) -> Result<(), (Spare, io::Error)> {
         let bytes = match write_begin(&spare, begin, now) {
             Ok(bytes) => bytes,
             Err(error) => return Err((spare, error)),
@@ -258,7 +258,7 @@ impl Journal {
 
     /// Returns the files written since the last call, and the position reached. Syncing is slow, so the caller syncs
     /// the files without holding the journal's lock, and passes those that fail to [`Journal::sync_failed`].
-    pub fn take_unsynced(&mut self) -> (Vec<Arc<File>>, u64) {
+    pub(crate) fn take_unsynced(&mut self) -> (Vec<Arc<File>>, u64) {
         let mut files = std::mem::take(&mut self.unsynced);
         if self.dirty {
             self.dirty = false;
@@ -268,7 +268,7 @@ impl Journal {
     }
 
     /// Marks a file as unsynced again after its sync has failed.
-    pub fn sync_failed(&mut self, file: Arc<File>) {
+    pub(crate) fn sync_failed(&mut self, file: Arc<File>) {
         self.unsynced.push(file);
     }
 

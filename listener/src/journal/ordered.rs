@@ -22,7 +22,7 @@ use metlog_model::wire::v1::{Header, Heartbeat};
 
 /// The state to which records must be applied in journal order, both live and in a replay.
 #[derive(Debug)]
-pub struct Ordered {
+pub(crate) struct Ordered {
     /// The senders and their sequence numbers.
     pub senders: Senders,
     /// The series and the open window.
@@ -35,7 +35,7 @@ pub struct Ordered {
 
 impl Ordered {
     /// The first record of a segment that a running listener begins now: the settings, counts and open window.
-    pub fn first_record(&self, totals: Totals, receipts: Receipts) -> Begin {
+    pub(crate) fn first_record(&self, totals: Totals, receipts: Receipts) -> Begin {
         Begin {
             context: self.context.clone(),
             by_start: false,
@@ -54,7 +54,7 @@ impl InOrder for Ordered {
     /// has lost is added to the loss counters of its logger.
     fn sender(&mut self, header: &Header<'_>, received_at: i64) -> Verdict {
         let add_losses = |logger: &str, change| self.aggregator.add_losses(self.context.revision, logger, change);
-        self.senders.enter_observed(header, received_at, self.context.replay_window, !self.is_v1, add_losses)
+        self.senders.enter(header, received_at, self.context.replay_window, !self.is_v1, add_losses)
     }
 
     /// Records how many datagrams a sender says that it has sent, which may reveal further losses.
@@ -109,7 +109,7 @@ impl InOrder for Ordered {
 /// The first phase, which must run in journal order: sets the record's constant fields, and lets the decoder of each
 /// datagram update `ordered`. `input` is the number in the record's header that identifies the listener's input, or 0
 /// if that is unknown. Calls `observe` after each datagram with the datagram's index and the output so far.
-pub fn enter(
+pub(crate) fn enter(
     record: &Record<'_>,
     input: u16,
     ordered: &mut Ordered,
@@ -146,7 +146,7 @@ pub fn enter(
 
 /// The second phase: decodes the record into rows, in any order. Calls `observe` after each datagram with the
 /// datagram's index and the output so far. Returns true if there are metric values for [`settle`].
-pub fn decode(
+pub(crate) fn decode(
     record: &Record<'_>,
     scratch: &mut Scratch,
     decoded: &mut Decoded,
@@ -162,7 +162,7 @@ pub fn decode(
 }
 
 /// The third phase: adds the values that [`decode`] found to the open window.
-pub fn settle(record: &Record<'_>, ordered: &mut Ordered, decoded: &mut Decoded) {
+pub(crate) fn settle(record: &Record<'_>, ordered: &mut Ordered, decoded: &mut Decoded) {
     let Opened { constants, input, .. } = record.open();
     ordered.aggregator.set_constants(&constants);
     // These values are not attributed to an input: 0 stands for an unknown one.

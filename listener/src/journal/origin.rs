@@ -9,7 +9,7 @@ use std::io::{self, Read, Seek};
 ///
 /// # Errors
 /// If the file cannot be read, or is not a segment.
-pub fn from_file(
+pub(crate) fn from_file(
     segment: impl Read + Seek,
     sealed: Option<Sealed>,
     messages: u64,

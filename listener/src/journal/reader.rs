@@ -12,7 +12,7 @@ const FILE_HEAD_BYTES_MAX: usize = 16;
 
 /// What a range of a segment holds.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Entry<'r> {
+pub(crate) enum Entry<'r> {
     /// An intact record, and its raw bytes.
     Record(Record<'r>, &'r [u8]),
     /// Invalid bytes, up to the next intact record.
@@ -23,7 +23,7 @@ pub enum Entry<'r> {
 
 /// Reads the entries of a segment in order. Bytes appended after the reader was opened are not read.
 #[derive(Debug)]
-pub struct Reader<R> {
+pub(crate) struct Reader<R> {
     input: Input<R>,
     /// The magic number that starts each record of this file, and the seed of its checksums.
     framing: Framing,
@@ -33,26 +33,26 @@ pub struct Reader<R> {
 
 impl Reader<File> {
     /// Opens a file; `None` if it is not a segment.
-    pub fn open(path: &Path) -> io::Result<Option<Reader<File>>> {
+    pub(crate) fn open(path: &Path) -> io::Result<Option<Reader<File>>> {
         Reader::new(File::open(path)?)
     }
 }
 
 impl<R: Read + Seek> Reader<R> {
     /// Starts at the first record; `None` if the source is not a segment.
-    pub fn new(mut source: R) -> io::Result<Option<Reader<R>>> {
+    pub(crate) fn new(mut source: R) -> io::Result<Option<Reader<R>>> {
         let len = source.seek(SeekFrom::End(0))?;
         let mut input = Input { source, len, buffer: Vec::new(), buffer_at: 0 };
         let head = Framing::of(input.get(0, FILE_HEAD_BYTES_MAX)?);
         Ok(head.map(|(framing, start)| Reader { input, framing, at: start as u64 }))
     }
 
-    pub fn framing(&self) -> Framing {
+    pub(crate) fn framing(&self) -> Framing {
         self.framing
     }
 
     /// The next entry and its byte range in the file; `None` at the end.
-    pub fn next(&mut self) -> io::Result<Option<(Range<u64>, Entry<'_>)>> {
+    pub(crate) fn next(&mut self) -> io::Result<Option<(Range<u64>, Entry<'_>)>> {
         let start = self.at;
         if start >= self.input.len {
             return Ok(None);
@@ -69,7 +69,7 @@ impl<R: Read + Seek> Reader<R> {
     }
 
     /// Calls `consume` with successive chunks of a byte range of the file.
-    pub fn read_range(
+    pub(crate) fn read_range(
         &mut self,
         range: Range<u64>,
         mut consume: impl FnMut(&[u8]) -> io::Result<()>,

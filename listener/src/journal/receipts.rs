@@ -16,7 +16,7 @@ fn path(data: &Path) -> PathBuf {
 ///
 /// # Errors
 /// On a disk error; see [`journal::replace`] for the state of the file afterwards.
-pub fn write_receipts(data: &Path, receipts: &Receipts) -> io::Result<()> {
+pub(crate) fn write_receipts(data: &Path, receipts: &Receipts) -> io::Result<()> {
     journal::replace(&path(data), &serde_json::to_vec_pretty(receipts)?)
 }
 
@@ -24,7 +24,7 @@ pub fn write_receipts(data: &Path, receipts: &Receipts) -> io::Result<()> {
 ///
 /// # Errors
 /// On a disk error.
-pub fn read_receipts(data: &Path) -> io::Result<Option<Receipts>> {
+pub(crate) fn read_receipts(data: &Path) -> io::Result<Option<Receipts>> {
     let path = path(data);
     let bytes = match fs::read(&path) {
         Ok(bytes) => bytes,
@@ -51,7 +51,7 @@ pub fn read_receipts(data: &Path) -> io::Result<Option<Receipts>> {
 ///
 /// If there are no receipts on disk, everything before the oldest segment counts as stored, since a segment's file is
 /// deleted only when every sink has the segment.
-pub fn for_sinks(
+pub(crate) fn for_sinks(
     saved: Option<Receipts>,
     sinks: &[&'static str],
     store: &str,
@@ -91,12 +91,12 @@ pub fn for_sinks(
 /// True if the sink `name`, as found in a receipt or a set-aside note, refers to the sink `store`. All kinds of store
 /// count as the same, because offering a new store the segments that the previous one has would count them as stored
 /// twice.
-pub fn is_same_store(name: &str, store: &str) -> bool {
+pub(crate) fn is_same_store(name: &str, store: &str) -> bool {
     name == store || (STORES.contains(&name) && STORES.contains(&store))
 }
 
 /// The last segment that the store has.
-pub fn last_stored(receipts: &Receipts, store: &str) -> Option<u64> {
+pub(crate) fn last_stored(receipts: &Receipts, store: &str) -> Option<u64> {
     receipts.sinks.iter().find(|(name, _)| is_same_store(name, store)).map(|(_, last)| *last)
 }
 

@@ -26,9 +26,9 @@ use std::ops::Range;
 /// The codes for the kinds of record. Records of datagrams may also have the code of their format.
 pub mod code {
     /// Version 0.1: all state; the first record of a segment.
-    pub const CHECKPOINT: u8 = 1;
+    pub(crate) const CHECKPOINT: u8 = 1;
     /// Version 0.1: counts of what was refused before it could be journaled.
-    pub const TALLY: u8 = 4;
+    pub(crate) const TALLY: u8 = 4;
     /// How the segment is read, and counts of everything before it; the first record of a segment.
     pub const BEGIN: u8 = 5;
     /// Counts of what was refused before it could be journaled, or the digest of a request that rules have changed.
@@ -37,12 +37,12 @@ pub mod code {
     pub const WINDOW: u8 = 7;
     /// Datagrams made from log files, which have no sender. The first datagram holds no message, but the positions, if
     /// any, up to which the logs were read for this record.
-    pub const FILES: u8 = 8;
+    pub(crate) const FILES: u8 = 8;
     /// Datagrams made from logs, after a first one with the read positions. Streams may hold values that lines share.
-    pub const LOGS: u8 = 9;
+    pub(crate) const LOGS: u8 = 9;
     /// Wraps a record of datagrams whose rows all get the same constant fields. The first datagram holds the code of
     /// the wrapped record and the fields.
-    pub const CONSTANTS: u8 = 10;
+    pub(crate) const CONSTANTS: u8 = 10;
 }
 
 /// First bytes of a version 0.1 segment file, which has no salt.
@@ -54,7 +54,7 @@ const SALTED_HEAD_BYTES: usize = 16;
 /// Starts every record in a version 0.1 file.
 const RECORD_MAGIC_V1: [u8; 4] = [0xF5, b'R', b'E', b'C'];
 /// Bytes before the payload.
-pub const HEADER_BYTES: usize = 24;
+pub(crate) const HEADER_BYTES: usize = 24;
 /// Where the header has its magic number, the payload's length, the checksum, and the time of receipt.
 const MAGIC: Range<usize> = 0..4;
 const LENGTH: Range<usize> = 4..8;
@@ -89,10 +89,10 @@ pub struct Framing {
 
 impl Framing {
     /// The version 0.1 framing.
-    pub const V1: Framing = Framing { magic: RECORD_MAGIC_V1, seed: 0, salt: None };
+    pub(crate) const V1: Framing = Framing { magic: RECORD_MAGIC_V1, seed: 0, salt: None };
 
     /// The framing for a file with this salt, which must be random. Half is the magic, and half the seed.
-    pub fn salted(salt: u64) -> Framing {
+    pub(crate) fn salted(salt: u64) -> Framing {
         let [a, b, c, d, e, f, g, h] = salt.to_le_bytes();
         Framing { magic: [a, b, c, d], seed: u32::from_le_bytes([e, f, g, h]), salt: Some(salt) }
     }
@@ -121,7 +121,7 @@ impl Framing {
     }
 
     /// True for a version 0.1 file.
-    pub fn is_v1(&self) -> bool {
+    pub(crate) fn is_v1(&self) -> bool {
         self.salt.is_none()
     }
 
@@ -158,12 +158,12 @@ pub(super) struct Check {
 
 impl Check {
     /// Adds the next piece of the payload.
-    pub fn add(&mut self, piece: &[u8]) {
+    pub(super) fn add(&mut self, piece: &[u8]) {
         self.crc = crc32c::crc32c_append(self.crc, piece);
     }
 
     /// True if the payload is complete and unchanged.
-    pub fn is_intact(&self) -> bool {
+    pub(crate) fn is_intact(&self) -> bool {
         self.crc == self.expected
     }
 }
@@ -253,7 +253,7 @@ impl Builder {
     }
 
     /// Begins a record of datagrams whose rows all get these fields.
-    pub fn begin_with(&mut self, code: u8, constants: &[(String, String)]) {
+    pub(crate) fn begin_with(&mut self, code: u8, constants: &[(String, String)]) {
         if constants.is_empty() {
             return self.begin(code);
         }
@@ -305,7 +305,7 @@ impl Builder {
     }
 
     /// Frees the memory of an unusually large record that is no longer needed.
-    pub fn shrink(&mut self) {
+    pub(crate) fn shrink(&mut self) {
         if self.bytes.capacity() > KEPT_BYTES_MAX {
             self.bytes = Vec::new();
         }
@@ -369,7 +369,7 @@ pub fn read(framing: Framing, bytes: &[u8]) -> Option<Read<'_>> {
 }
 
 /// The record size declared by the header at the start of the bytes; not validated.
-pub fn length_of(header: &[u8]) -> Option<usize> {
+pub(crate) fn length_of(header: &[u8]) -> Option<usize> {
     let length = u32::from_le_bytes(*header.get(LENGTH)?.first_chunk()?) as usize;
     (length <= PAYLOAD_BYTES_MAX).then_some(HEADER_BYTES + length)
 }

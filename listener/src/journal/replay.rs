@@ -58,7 +58,7 @@ pub struct Sealed {
 
 /// The decoded first record of a segment.
 #[derive(Debug, Clone)]
-pub struct Head {
+pub(crate) struct Head {
     /// The settings and counts at the segment's start.
     pub begin: Begin,
     /// The start state, which only version 0.1 wrote into the first record.
@@ -68,7 +68,7 @@ pub struct Head {
 }
 
 /// Receives the rows and windows of a replay.
-pub trait Collector {
+pub(crate) trait Collector {
     /// Receives a batch of rows.
     fn rows(&mut self, table: Table, batch: RecordBatch);
     /// Receives a closed window, with its `metrics` rows, if any.
@@ -79,7 +79,7 @@ pub trait Collector {
 
 /// A collector that keeps everything in memory. Its batches may be [compact](metlog_model::streams).
 #[derive(Debug, Default)]
-pub struct Collected {
+pub(crate) struct Collected {
     /// The rows of every table. The `metrics` rows include those of the closed windows.
     pub rows: TableMap<Vec<RecordBatch>>,
     /// Closed windows, oldest first.
@@ -91,7 +91,7 @@ impl Collected {
     ///
     /// # Errors
     /// If Arrow refuses the rows, which would be a bug.
-    pub fn expand(&mut self) -> io::Result<()> {
+    pub(crate) fn expand(&mut self) -> io::Result<()> {
         self.rows.expand().map_err(arrow_to_io)
     }
 }
@@ -110,7 +110,7 @@ impl Collector for Collected {
 
 /// A collector that keeps nothing, for callers that only want the final state.
 #[derive(Debug)]
-pub struct Discard;
+pub(crate) struct Discard;
 
 impl Collector for Discard {
     fn rows(&mut self, _: Table, _: RecordBatch) {}
@@ -119,7 +119,7 @@ impl Collector for Discard {
 
 /// The result of replaying a segment.
 #[derive(Debug)]
-pub struct Replayed {
+pub(crate) struct Replayed {
     /// The senders and the open window at the segment's end.
     pub ordered: Ordered,
     /// Builds rows for windows that close afterwards.
@@ -144,7 +144,7 @@ pub struct Replayed {
 
 impl Replayed {
     /// The state at the segment's end, which is the start state of the next segment.
-    pub fn state(&mut self) -> StateAt {
+    pub(crate) fn state(&mut self) -> StateAt {
         let aggregate = self.closer.state(&self.ordered.aggregator.cut());
         StateAt { aggregate, senders: self.ordered.senders.clone() }
     }
@@ -153,7 +153,7 @@ impl Replayed {
     ///
     /// # Errors
     /// If Arrow refuses the window's rows, which would be a bug.
-    pub fn close_window(&mut self, now: i64, collector: &mut dyn Collector) -> io::Result<()> {
+    pub(crate) fn close_window(&mut self, now: i64, collector: &mut dyn Collector) -> io::Result<()> {
         let closing = self.ordered.aggregator.close(now);
         self.emit_window(closing, collector)
     }
@@ -173,7 +173,7 @@ impl Replayed {
 ///
 /// # Errors
 /// If the file cannot be read.
-pub fn head(path: &Path) -> io::Result<Option<Head>> {
+pub(crate) fn head(path: &Path) -> io::Result<Option<Head>> {
     Ok(read_head(File::open(path)?)?.map(|(head, _)| head))
 }
 
@@ -200,7 +200,11 @@ fn read_head<R: Read + Seek>(segment: R) -> io::Result<Option<(Head, Reader<R>)>
 ///
 /// # Errors
 /// If a file cannot be read.
-pub fn state_within(folder: &Path, segment: u64, record_bytes_max: Option<usize>) -> io::Result<Option<StateAt>> {
+pub(crate) fn state_within(
+    folder: &Path,
+    segment: u64,
+    record_bytes_max: Option<usize>,
+) -> io::Result<Option<StateAt>> {
     let Some(mut head) = head(&journal::path(folder, segment))? else { return Ok(None) };
     // Go back to a segment that has a state, then replay forwards. Recursion could be deep if many states are missing.
     let mut from = segment;
@@ -226,7 +230,7 @@ pub fn state_within(folder: &Path, segment: u64, record_bytes_max: Option<usize>
 ///
 /// # Errors
 /// If the file is not a segment, or its first record or start state cannot be read.
-pub fn segment(
+pub(crate) fn segment(
     folder: &Path,
     number: u64,
     sealed: Option<Sealed>,
@@ -238,7 +242,7 @@ pub fn segment(
 
 /// How to handle a missing state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum MissingState {
+pub(crate) enum MissingState {
     /// Return an error, since the segment cannot be decoded as it was originally.
     Fail,
     /// Start with no series and no senders. Used at start-up, when there is no better option.
@@ -250,7 +254,7 @@ pub enum MissingState {
 ///
 /// # Errors
 /// If the file is not a segment, its first record cannot be read, or a start state is required and missing.
-pub fn segment_from(
+pub(crate) fn segment_from(
     folder: &Path,
     number: u64,
     sealed: Option<Sealed>,
@@ -278,7 +282,7 @@ pub fn segment_from(
 }
 
 /// The state in a segment's first record, if version 0.1 wrote it.
-pub fn state_in(segment: &[u8]) -> Option<StateAt> {
+pub(crate) fn state_in(segment: &[u8]) -> Option<StateAt> {
     let Ok(Some((head, _))) = read_head(io::Cursor::new(segment)) else { return None };
     head.state.map(|state| *state)
 }
@@ -287,7 +291,7 @@ pub fn state_in(segment: &[u8]) -> Option<StateAt> {
 ///
 /// # Errors
 /// If the bytes are not a segment, the first record cannot be read, or Arrow refuses the rows.
-pub fn replay(
+pub(crate) fn replay(
     segment: impl Read + Seek,
     state: StateAt,
     sealed: Option<Sealed>,

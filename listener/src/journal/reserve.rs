@@ -64,12 +64,12 @@ impl Reserve {
 
     /// True from when the file was deleted, or could not be created, until it exists again. Meanwhile no message may be
     /// journaled, because the released space is only for work that frees more space.
-    pub fn is_given_up(&self) -> bool {
+    pub(crate) fn is_given_up(&self) -> bool {
         self.given_up.load(Ordering::Relaxed)
     }
 
     /// Like [`Reserve::restore`], but rate-limited, because each failed attempt fills the disk for a moment.
-    pub fn restore_at_times(&self) {
+    pub(crate) fn restore_at_times(&self) {
         let mut tried_at = self.tried_at.lock();
         if tried_at.is_none_or(|at| at.elapsed() >= RESTORE_INTERVAL) {
             *tried_at = Some(Instant::now());
@@ -78,7 +78,7 @@ impl Reserve {
     }
 
     /// Grows the reserve, so that this many bytes can be written on a full disk.
-    pub fn want(&self, bytes: u64) {
+    pub(crate) fn want(&self, bytes: u64) {
         let bytes = usize::try_from(bytes).unwrap_or(RESERVE_BYTES).clamp(RESERVE_BYTES, RESERVE_BYTES_MAX);
         // Never shrink: a state that was large once will be large again.
         let previous_bytes = self.bytes.fetch_max(bytes, Ordering::Relaxed);

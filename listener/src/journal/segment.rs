@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 /// A segment's decoded rows and windows, or only their counts if the segment is not in memory.
 #[derive(Debug, Clone, Default)]
-pub struct Content {
+pub(crate) struct Content {
     /// Rows of every table, which may be [compact](metlog_model::streams); `None` if they are only in the journal.
     pub rows: Option<TableMap<Vec<RecordBatch>>>,
     /// The windows that closed in the segment, for window sinks; `None` if they are only in the journal.
@@ -46,28 +46,28 @@ pub struct Content {
 
 impl Content {
     /// Empty content that is in memory.
-    pub fn empty() -> Content {
+    pub(crate) fn empty() -> Content {
         Content { rows: Some(TableMap::default()), windows: Some(Vec::new()), has_no_rows: true, ..Content::default() }
     }
 
     /// Content that has this many facts, and is only in the journal.
-    pub fn cold(facts: u64) -> Content {
+    pub(crate) fn cold(facts: u64) -> Content {
         Content { facts, ..Content::default() }
     }
 
     /// True if the content is known to have nothing for the store.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.facts == 0 && self.has_no_rows
     }
 
     /// Adds decoded rows.
-    pub fn add_rows(&mut self, table: Table, batch: RecordBatch) {
+    pub(crate) fn add_rows(&mut self, table: Table, batch: RecordBatch) {
         self.facts += table.definition().counted(batch.num_rows() as u64);
         self.put(table, batch);
     }
 
     /// Adds a closed window with its rows. Each value in the window counts as one fact.
-    pub fn add_window(&mut self, window: Arc<Window>, rows: RecordBatch) {
+    pub(crate) fn add_window(&mut self, window: Arc<Window>, rows: RecordBatch) {
         self.facts += window.values;
         self.add_bytes(window_bytes(&window));
         if let Some(windows) = &mut self.windows {
@@ -98,12 +98,12 @@ impl Content {
     }
 
     /// True while rows and windows are in memory.
-    pub fn is_resident(&self) -> bool {
+    pub(crate) fn is_resident(&self) -> bool {
         self.rows.is_some() && self.windows.is_some()
     }
 
     /// Frees the rows and windows. Those that are added later are only counted too.
-    pub fn evict(&mut self) {
+    pub(crate) fn evict(&mut self) {
         self.evicted_bytes += self.memory_bytes;
         self.rows = None;
         self.windows = None;
@@ -113,7 +113,7 @@ impl Content {
 
 /// A collector that keeps content up to a memory limit, and only the counts beyond the limit.
 #[derive(Debug)]
-pub struct Bounded {
+pub(crate) struct Bounded {
     /// The content collected so far.
     pub content: Content,
     /// The memory limit.
@@ -155,7 +155,7 @@ fn row_bytes(row: &Metric) -> usize {
 
 /// A segment that is being written or that some sink still needs.
 #[derive(Debug)]
-pub struct Segment {
+pub(crate) struct Segment {
     pub number: u64,
     /// The path of the segment's file.
     pub path: PathBuf,
@@ -174,18 +174,18 @@ pub struct Segment {
 
 impl Segment {
     /// A newly started segment.
-    pub fn new(number: u64, path: PathBuf) -> Segment {
+    pub(crate) fn new(number: u64, path: PathBuf) -> Segment {
         let content = Content::empty();
         Segment { number, path, content, sealed: None, bytes: 0, closing: 0, closing_values: 0, has_state: false }
     }
 
     /// True if the segment is sealed and all its rows are built, so it can be handed to sinks.
-    pub fn is_whole(&self) -> bool {
+    pub(crate) fn is_whole(&self) -> bool {
         self.sealed.is_some() && self.closing == 0
     }
 
     /// Removes the segment's file and its state file. A failure is only logged.
-    pub fn remove_files(&self, folder: &Path) {
+    pub(crate) fn remove_files(&self, folder: &Path) {
         if let Err(error) = super::remove_files(&[self.path.clone(), state_file::path(folder, self.number)]) {
             tracing::warn!("{} cannot be removed: {error}", self.path.display());
         }
@@ -209,7 +209,7 @@ impl Segment {
 
 /// All segments, oldest first; the last is the active one.
 #[derive(Debug)]
-pub struct Segments {
+pub(crate) struct Segments {
     /// Never empty once the pipeline is open.
     pub list: VecDeque<Segment>,
     /// The sinks' progress.
@@ -220,34 +220,34 @@ pub struct Segments {
 
 impl Segments {
     /// The segment being written.
-    pub fn active(&mut self) -> Option<&mut Segment> {
+    pub(crate) fn active(&mut self) -> Option<&mut Segment> {
         self.list.back_mut()
     }
 
     /// The segment with this number.
-    pub fn get(&mut self, number: u64) -> Option<&mut Segment> {
+    pub(crate) fn get(&mut self, number: u64) -> Option<&mut Segment> {
         self.list.iter_mut().find(|segment| segment.number == number)
     }
 
     /// The first segment that a sink has no receipt for.
-    pub fn first_without(&self, sink: &str) -> u64 {
+    pub(crate) fn first_without(&self, sink: &str) -> u64 {
         self.receipts.sinks.get(sink).map_or(0, |last| last + 1)
     }
 
     /// Segments whose content is not in the store.
-    pub fn unstored(&self) -> impl Iterator<Item = &Segment> {
+    pub(crate) fn unstored(&self) -> impl Iterator<Item = &Segment> {
         let first = self.first_without(self.store);
         self.list.iter().filter(move |segment| segment.number >= first)
     }
 
     /// The number of rows, and of values in closed windows, that are not in the store.
-    pub fn held(&self) -> u64 {
+    pub(crate) fn held(&self) -> u64 {
         self.unstored().map(Segment::held).sum()
     }
 
     /// Removes and returns the segments that every sink has, so that their files can be deleted. A segment stays until
     /// the next segment's start state is on disk, since rebuilding that state would need the segment.
-    pub fn take_retired(&mut self) -> Vec<Segment> {
+    pub(crate) fn take_retired(&mut self) -> Vec<Segment> {
         let Some(last_delivered) = self.receipts.sinks.values().min().copied() else { return Vec::new() };
         let delivered =
             self.list.iter().take_while(|segment| segment.is_whole() && segment.number <= last_delivered).count();
@@ -257,13 +257,13 @@ impl Segments {
     }
 
     /// Approximate memory used by sealed segments.
-    pub fn resident_bytes(&self) -> usize {
+    pub(crate) fn resident_bytes(&self) -> usize {
         self.list.iter().filter(|segment| segment.sealed.is_some()).map(|segment| segment.content.memory_bytes).sum()
     }
 
     /// Evicts sealed segments' rows beyond `memory_bytes`, keeping the newest in memory. The segment that the store is
     /// writing is counted first, evicted or not, because the store holds its rows either way.
-    pub fn evict(&mut self, memory_bytes: usize) {
+    pub(crate) fn evict(&mut self, memory_bytes: usize) {
         let being_stored = self.unstored().next().filter(|segment| segment.is_whole()).map(|segment| segment.number);
         let mut used = 0;
         if let Some(segment) = being_stored.and_then(|number| self.get(number)) {

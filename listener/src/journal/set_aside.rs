@@ -9,14 +9,14 @@ use std::path::{Path, PathBuf};
 
 /// The number and size of the files in the directory, including the subdirectories of sinks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Usage {
+pub(crate) struct Usage {
     pub files: u64,
     pub bytes: u64,
 }
 
 impl Usage {
     /// Measures a directory. Operators may delete files at any time, so what cannot be read is skipped.
-    pub fn measure(folder: &Path) -> Usage {
+    pub(crate) fn measure(folder: &Path) -> Usage {
         let mut usage = Usage::default();
         let Ok(entries) = fs::read_dir(folder) else { return usage };
         for entry in entries.flatten() {
@@ -34,7 +34,7 @@ impl Usage {
 
 /// Metadata for a segment that was set aside, kept in a file next to it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Note {
+pub(crate) struct Note {
     /// The sink that the segment was not delivered to.
     pub sink: String,
     /// The number of the segment's messages that count as set aside.
@@ -57,7 +57,7 @@ pub struct Note {
 
 impl Note {
     /// The path of a segment's note in the `set_aside` directory.
-    pub fn path(folder: &Path, number: u64) -> PathBuf {
+    pub(crate) fn path(folder: &Path, number: u64) -> PathBuf {
         folder.join(format!("segment-{number:012}.json"))
     }
 
@@ -66,7 +66,7 @@ impl Note {
     ///
     /// # Errors
     /// On a disk error.
-    pub fn keep(&self, data: &Path, number: u64, record_bytes_max: Option<usize>) -> io::Result<()> {
+    pub(crate) fn keep(&self, data: &Path, number: u64, record_bytes_max: Option<usize>) -> io::Result<()> {
         let journal = data.join("journal");
         let folder = data.join("set_aside");
         // The state file may not be written yet, or may have been deleted to save space. Rebuild the state now, before
@@ -95,14 +95,14 @@ impl Note {
     ///
     /// # Errors
     /// On a disk error.
-    pub fn write(&self, folder: &Path, number: u64) -> io::Result<()> {
+    pub(crate) fn write(&self, folder: &Path, number: u64) -> io::Result<()> {
         super::replace(&Note::path(folder, number), &serde_json::to_vec_pretty(self)?)
     }
 
     /// Combines this note with an `earlier` note of the same segment, so that one note lists all sinks. The listener's
     /// message counts follow the store, so the store's note takes precedence. `is_store` is true if `self` is the
     /// store's note.
-    pub fn merge(self, earlier: Option<Note>, is_store: bool) -> Note {
+    pub(crate) fn merge(self, earlier: Option<Note>, is_store: bool) -> Note {
         let Some(earlier) = earlier else { return self };
         let (mut note, other) = if is_store { (self, earlier) } else { (earlier, self) };
         for sink in other.other_sinks.into_iter().chain([other.sink]) {
@@ -114,7 +114,7 @@ impl Note {
     }
 
     /// Reads the note of a segment; `None` if the note is missing or invalid.
-    pub fn read(folder: &Path, number: u64) -> Option<Note> {
+    pub(crate) fn read(folder: &Path, number: u64) -> Option<Note> {
         serde_json::from_slice(&fs::read(Note::path(folder, number)).ok()?).ok()
     }
 }

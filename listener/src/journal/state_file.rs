@@ -37,7 +37,7 @@ const POSITIONS: (&str, u32) = ("positions", 1);
 
 /// All state that depends on journal order.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct StateAt {
+pub(crate) struct StateAt {
     /// Series and the open window.
     pub aggregate: State,
     /// The senders, with their running totals and recent requests, and the positions in logs.
@@ -45,7 +45,7 @@ pub struct StateAt {
 }
 
 /// The path of a segment's state file.
-pub fn path(folder: &Path, segment: u64) -> PathBuf {
+pub(crate) fn path(folder: &Path, segment: u64) -> PathBuf {
     folder.join(format!("segment-{segment:012}.state"))
 }
 
@@ -53,7 +53,7 @@ pub fn path(folder: &Path, segment: u64) -> PathBuf {
 ///
 /// # Errors
 /// On a disk error; no partial file is left.
-pub fn write(folder: &Path, segment: u64, state: &StateAt) -> io::Result<u64> {
+pub(crate) fn write(folder: &Path, segment: u64, state: &StateAt) -> io::Result<u64> {
     let bytes = encode(state)?;
     super::replace(&path(folder, segment), &bytes)?;
     Ok(bytes.len() as u64)
@@ -63,7 +63,7 @@ pub fn write(folder: &Path, segment: u64, state: &StateAt) -> io::Result<u64> {
 ///
 /// # Errors
 /// If serialisation fails, for which there is no known cause.
-pub fn encode(state: &StateAt) -> io::Result<Vec<u8>> {
+pub(crate) fn encode(state: &StateAt) -> io::Result<Vec<u8>> {
     let mut bytes = MAGIC.to_vec();
     let StateAt { aggregate, senders } = state;
     push_serialized(&mut bytes, AGGREGATE, aggregate)?;
@@ -97,12 +97,12 @@ pub fn encode(state: &StateAt) -> io::Result<Vec<u8>> {
 }
 
 /// Reads a segment's start state; `None` if the file is missing or this version cannot read it.
-pub fn read(folder: &Path, segment: u64) -> Option<StateAt> {
+pub(crate) fn read(folder: &Path, segment: u64) -> Option<StateAt> {
     decode(&fs::read(path(folder, segment)).ok()?)
 }
 
 /// Decodes a state file; `None` if it is not intact.
-pub fn decode(bytes: &[u8]) -> Option<StateAt> {
+pub(crate) fn decode(bytes: &[u8]) -> Option<StateAt> {
     let mut rest = bytes.strip_prefix(&MAGIC)?;
     // A section that ends up as `None` makes the file unreadable. Required sections start as `None`, and optional ones
     // with their default. Only `requests` may also be invalid, and is then empty.

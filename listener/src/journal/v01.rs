@@ -91,7 +91,7 @@ struct Sender {
 
 /// Converts a checkpoint to the current first record and start state; `None` if the checkpoint is invalid or has
 /// another version.
-pub fn checkpoint(payload: &[u8]) -> Option<(Begin, StateAt)> {
+pub(crate) fn checkpoint(payload: &[u8]) -> Option<(Begin, StateAt)> {
     let (version, _) = postcard::take_from_bytes::<u32>(payload).ok()?;
     if version != CHECKPOINT_VERSION {
         return None;
@@ -121,7 +121,7 @@ pub fn checkpoint(payload: &[u8]) -> Option<(Begin, StateAt)> {
 }
 
 /// Reads counts of what was refused before it could be journaled.
-pub fn tally(payload: &[u8]) -> Option<Totals> {
+pub(crate) fn tally(payload: &[u8]) -> Option<Totals> {
     postcard::from_bytes::<Tally>(payload).ok().map(Totals::from)
 }
 

@@ -49,7 +49,7 @@ struct Event {
 }
 
 /// Keeps `pods` up to date, for as long as this future is polled.
-pub async fn watch(config: KubernetesConfig, pods: Arc<Pods>) {
+pub(crate) async fn watch(config: KubernetesConfig, pods: Arc<Pods>) {
     tokio::join!(follow(&config, &pods), look_for_unknown(&config, &pods));
 }
 

@@ -11,10 +11,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const NODE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Why a request to the API has failed.
-pub type Failure = Box<dyn std::error::Error + Send + Sync>;
+pub(super) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// A client of one API server.
-pub struct Client {
+pub(super) struct Client {
     http: reqwest::Client,
     /// The server's URL, without a final slash.
     server: String,
@@ -23,7 +23,7 @@ pub struct Client {
 }
 
 impl Client {
-    pub fn new(config: &KubernetesConfig) -> Result<Client, Failure> {
+    pub(super) fn new(config: &KubernetesConfig) -> Result<Client, Failure> {
         // Use the service account's files only with the pod's own API server, so that the token goes nowhere else.
         let service_account_file = |name: &str| config.url.is_none().then(|| Path::new(SERVICE_ACCOUNT).join(name));
         let server = match &config.url {
@@ -46,7 +46,7 @@ impl Client {
 
     /// Gets a resource of the core API. `permission` names what the account needs, for the error message. `customize`
     /// adds to the request before it is sent.
-    pub async fn get(
+    pub(super) async fn get(
         &self,
         resource: &str,
         permission: &str,

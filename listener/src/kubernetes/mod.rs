@@ -8,6 +8,6 @@ mod client;
 mod pods;
 mod unknown;
 
-pub use api::watch;
+pub(crate) use api::watch;
 pub use client::node;
-pub use pods::Pods;
+pub(crate) use pods::Pods;

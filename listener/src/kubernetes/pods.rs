@@ -136,7 +136,7 @@ impl Pod {
 
 /// The pods that the listener knows, in which the pod of each log is looked up.
 #[derive(Debug)]
-pub struct Pods {
+pub(crate) struct Pods {
     /// The pods by `namespace/name`. Among pods with the same name, the latest comes last.
     known: Mutex<BTreeMap<String, Vec<Pod>>>,
     /// The file that keeps the annotations, for a start while the API is unreachable.
@@ -150,7 +150,7 @@ pub struct Pods {
 
 impl Pods {
     /// Starts with the annotations that were saved in this data directory.
-    pub fn open(data: &Path, problems: Arc<Problems>) -> Pods {
+    pub(crate) fn open(data: &Path, problems: Arc<Problems>) -> Pods {
         let file = data.join("pods.json");
         let mut known = BTreeMap::<_, Vec<_>>::new();
         let saved = std::fs::read(&file).unwrap_or_else(|_| b"[]".to_vec());
@@ -167,7 +167,7 @@ impl Pods {
 
     /// Describes a container for its log. If the pod is awaited, the result has `is_pending` set, and the log must not
     /// be read yet. Returns `None` if the pod is unknown, and no longer awaited.
-    pub fn describe(&self, name: ContainerName<'_>, now: Instant) -> Option<Container> {
+    pub(crate) fn describe(&self, name: ContainerName<'_>, now: Instant) -> Option<Container> {
         let full_name = format!("{}/{}", name.namespace, name.pod);
         let known = self.known.lock();
         let pod =

@@ -28,7 +28,7 @@ struct Lookup {
 
 /// The pods that have logs, and that the API has not described.
 #[derive(Debug, Default)]
-pub struct Unknown {
+pub(super) struct Unknown {
     /// The unknown pods by `namespace/name` and UID.
     pods: BTreeMap<(String, Option<String>), Lookup>,
     /// True while the watch of pods works.
@@ -43,7 +43,7 @@ pub struct Unknown {
 
 impl Unknown {
     /// Notes that an unknown pod has new lines. Returns true if the lines must wait.
-    pub fn is_awaited(&mut self, name: &str, uid: Option<&str>, now: Instant) -> bool {
+    pub(crate) fn is_awaited(&mut self, name: &str, uid: Option<&str>, now: Instant) -> bool {
         let key = (name.to_owned(), uid.map(str::to_owned));
         let lookup = self.pods.entry(key).or_insert(Lookup {
             first_seen: now,
@@ -67,7 +67,7 @@ impl Unknown {
     }
 
     /// Notes that the API has described a pod. Returns true if the pod was unknown.
-    pub fn found(&mut self, name: &str, uid: &str) -> bool {
+    pub(super) fn found(&mut self, name: &str, uid: &str) -> bool {
         let with_uid = self.pods.remove(&(name.to_owned(), Some(uid.to_owned())));
         let without_uid = self.pods.remove(&(name.to_owned(), None));
         let was_unknown = with_uid.is_some() || without_uid.is_some();
@@ -76,20 +76,20 @@ impl Unknown {
     }
 
     /// Records whether the latest attempt to watch the pods has failed.
-    pub fn set_failing(&mut self, is_failing: bool, now: Instant) {
+    pub(crate) fn set_failing(&mut self, is_failing: bool, now: Instant) {
         self.is_watching = !is_failing;
         let first_failure = self.failures.map_or(now, |(first, _)| first);
         self.failures = is_failing.then_some((first_failure, now));
     }
 
     /// True if the logs of any pod are still waiting.
-    pub fn has_awaited(&self, now: Instant) -> bool {
+    pub(crate) fn has_awaited(&self, now: Instant) -> bool {
         self.pods.values().any(|lookup| !lookup.is_given_up && now.duration_since(lookup.first_seen) < WAIT_MAX)
     }
 
     /// True if the watch works, but has not reported a pod in time, and no list has been requested since that pod
     /// appeared.
-    pub fn needs_list(&self, now: Instant) -> bool {
+    pub(crate) fn needs_list(&self, now: Instant) -> bool {
         let is_overdue = |lookup: &Lookup| {
             let waited = now.duration_since(lookup.first_seen);
             (LIST_AFTER..WAIT_MAX).contains(&waited) && self.listed_at.is_none_or(|at| at < lookup.first_seen)
@@ -98,7 +98,7 @@ impl Unknown {
     }
 
     /// The names of the unknown pods whose logs were read without metadata, unless an outage of the API explains that.
-    pub fn given_up(&mut self, now: Instant) -> Vec<String> {
+    pub(crate) fn given_up(&mut self, now: Instant) -> Vec<String> {
         self.pods.retain(|_, lookup| now.duration_since(lookup.last_seen) < FORGET_AFTER);
         let given_up = self.pods.iter().filter(|(_, lookup)| self.is_watching && lookup.is_unexplained);
         given_up.map(|((name, _), _)| name.clone()).collect()

@@ -87,7 +87,7 @@ impl Slot {
     }
 
     /// Empties the caches of the row builders if the caches are old, and no row needs them. `now` is in monotonic µs.
-    pub fn expire_caches(&mut self, now: i64) {
+    pub(crate) fn expire_caches(&mut self, now: i64) {
         if now >= self.caches_expire_at && self.decoded.rows.is_empty() {
             self.decoded.rows = Default::default();
             self.caches_expire_at = now + CACHE_AGE_MAX;
@@ -95,20 +95,20 @@ impl Slot {
     }
 
     /// Starts a record whose rows get these constant fields.
-    pub fn begin(&mut self, code: u8, constants: &[(String, String)]) {
+    pub(super) fn begin(&mut self, code: u8, constants: &[(String, String)]) {
         self.builder.begin_with(code, constants);
         self.sources.clear();
     }
 
     /// Frees the memory of an unusually large record that is no longer needed.
-    pub fn shrink(&mut self) {
+    pub(crate) fn shrink(&mut self) {
         self.builder.shrink();
         self.sources.clear();
         self.sources.shrink_to(SLOT_ROWS_MAX);
     }
 
     /// The number of messages in the record being built.
-    pub fn messages(&self) -> u64 {
+    pub(super) fn messages(&self) -> u64 {
         let Some(record) = self.builder.record().map(|record| record.open().input) else { return 0 };
         record.datagrams().map(|datagram| metlog_formats::count(record.code, datagram)).sum()
     }
@@ -126,7 +126,7 @@ pub(super) struct Fill {
 
 /// The part of the active segment that still changes. Finished rows go to `outbox`, and closed windows to `background`.
 #[derive(Debug)]
-pub struct Active {
+pub(crate) struct Active {
     pub(super) gate: Gate,
     /// One slot for each worker.
     pub(super) slots: Vec<Ranked<Slot>>,
@@ -173,17 +173,17 @@ impl Active {
     }
 
     /// Reads the state that depends on journal order.
-    pub fn with_ordered<T>(&self, read: impl FnOnce(&Ordered) -> T) -> T {
+    pub(crate) fn with_ordered<T>(&self, read: impl FnOnce(&Ordered) -> T) -> T {
         read(&self.ordered.lock())
     }
 
     /// Explains the aggregator's refusals for lack of room since the last call.
-    pub fn explain_lack_of_room(&self) -> Vec<String> {
+    pub(crate) fn explain_lack_of_room(&self) -> Vec<String> {
         self.ordered.lock().aggregator.explain_lack_of_room()
     }
 
     /// Subscribes to rows as they arrive.
-    pub fn subscribe(&self) -> Live {
+    pub(crate) fn subscribe(&self) -> Live {
         self.live.subscribe()
     }
 
@@ -277,7 +277,7 @@ impl Active {
     }
 
     /// True if the active segment has anything to store.
-    pub fn has_content(&self) -> bool {
+    pub(crate) fn has_content(&self) -> bool {
         self.fill().has_content
     }
 
@@ -313,19 +313,19 @@ impl Active {
     }
 
     /// Registers a timed reader, and returns the number by which the reader identifies itself.
-    pub fn add_timed_reader(&self) -> usize {
+    pub(crate) fn add_timed_reader(&self) -> usize {
         self.window.add_reader()
     }
 
     /// True if this timed reader may still have datagrams that queued up during a pause of the process. The reader must
     /// then call [`Active::wait_for_window`] before it passes datagrams on.
-    pub fn is_catching_up(&self, reader: usize) -> bool {
+    pub(crate) fn is_catching_up(&self, reader: usize) -> bool {
         self.window.is_catching_up(reader, self.clock.now())
     }
 
     /// Waits until all windows before the time `arrived_at`, in µs since 1970, have closed. Those windows close once
     /// the other timed readers have reached that time too.
-    pub fn wait_for_window(&self, reader: usize, arrived_at: i64) {
+    pub(crate) fn wait_for_window(&self, reader: usize, arrived_at: i64) {
         let now = self.clock.now();
         // Windows are due by the monotonic (`steady`) clock, so convert the arrival time to that clock.
         let age = (now.wall - arrived_at).max(0);
@@ -342,7 +342,7 @@ impl Active {
 
     /// True if the open window holds values or losses, or the rows of a closed window with values are still being
     /// built.
-    pub fn has_open_data(&self) -> bool {
+    pub(crate) fn has_open_data(&self) -> bool {
         let segments = self.outbox.segments.lock();
         segments.list.iter().any(|segment| segment.closing_values > 0) || self.ordered.lock().aggregator.has_open_data()
     }

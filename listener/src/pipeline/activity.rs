@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// Tracks whether input has arrived since the clock thread last rested.
 #[derive(Debug, Default)]
-pub struct Activity {
+pub(crate) struct Activity {
     has_input: AtomicBool,
     /// Input that ends before this journal position is *light*: it does not wake the clock thread.
     light_until: AtomicU64,
@@ -17,7 +17,7 @@ pub struct Activity {
 
 impl Activity {
     /// Notes that input has arrived: wakes the clock thread, or prevents its next rest.
-    pub fn note(&self) {
+    pub(crate) fn note(&self) {
         if !self.has_input.load(Ordering::Relaxed) {
             self.has_input.store(true, Ordering::SeqCst);
             if let Some(sleeper) = self.sleeper.get() {
@@ -27,19 +27,19 @@ impl Activity {
     }
 
     /// Sets the journal position up to which input is light, and so does not wake the clock thread.
-    pub fn set_light_until(&self, position: u64) {
+    pub(crate) fn set_light_until(&self, position: u64) {
         self.light_until.store(position, Ordering::Relaxed);
     }
 
     /// True if input that ends at this position need not wake the clock thread, provided that no live subscriber is
     /// waiting for rows.
-    pub fn is_light(&self, position: u64) -> bool {
+    pub(crate) fn is_light(&self, position: u64) -> bool {
         position < self.light_until.load(Ordering::Relaxed)
     }
 
     /// Sleeps until input arrives or for the time that `at_most` returns. Returns at once if input has arrived since
     /// the last call. Only one thread may call this.
-    pub fn rest(&self, at_most: impl FnOnce() -> Duration) {
+    pub(crate) fn rest(&self, at_most: impl FnOnce() -> Duration) {
         self.sleeper.get_or_init(std::thread::current);
         let had_input = self.has_input.swap(false, Ordering::SeqCst);
         if !had_input {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 /// Holds the current [`Checks`], which a reload can replace at any time.
 #[derive(Debug)]
-pub struct Admission {
+pub(crate) struct Admission {
     current: RwLock<Arc<Checks>>,
     /// The checks for [`Trust::Derived`], which have no rules.
     none: Arc<Checks>,
@@ -16,7 +16,7 @@ pub struct Admission {
 
 /// The signing keys and rules. One batch is checked against the same set throughout.
 #[derive(Debug)]
-pub struct Checks {
+pub(crate) struct Checks {
     keys: Vec<SigningKey>,
     pub rules: Rules,
 }
@@ -24,7 +24,7 @@ pub struct Checks {
 /// Says where a batch enters the pipeline: which worker handles it, and which constant fields (configured keys and
 /// values) its rows get.
 #[derive(Debug, Clone, Copy)]
-pub struct Inlet<'f> {
+pub(crate) struct Inlet<'f> {
     /// The index of the worker that handles the batch.
     pub worker: usize,
     /// The input's key in `[listener]`, if constant fields can be configured for that key.
@@ -37,7 +37,7 @@ pub struct Inlet<'f> {
 
 impl Inlet<'static> {
     /// The inlet for the input with this key in `[listener]`.
-    pub fn for_input(worker: usize, input: &'static str) -> Inlet<'static> {
+    pub(crate) fn for_input(worker: usize, input: &'static str) -> Inlet<'static> {
         Inlet { input: Some(input), ..worker.into() }
     }
 }
@@ -50,7 +50,7 @@ impl From<usize> for Inlet<'_> {
 
 /// How the sender of a batch is authorised.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Trust {
+pub(crate) enum Trust {
     /// By a signature, if keys are configured.
     Signature,
     /// The input has already authorised the sender, so no signature is needed.
@@ -62,7 +62,7 @@ pub enum Trust {
 
 /// The outcome for a datagram.
 #[derive(Debug)]
-pub enum Admitted {
+pub(crate) enum Admitted {
     /// The datagram is journaled unchanged.
     AsItIs,
     /// Rules have changed the datagram, and the result is journaled.
@@ -73,22 +73,22 @@ pub enum Admitted {
 
 impl Admission {
     /// Starts with the signing keys and privacy rules of the configuration.
-    pub fn new(config: &Config) -> Admission {
+    pub(crate) fn new(config: &Config) -> Admission {
         let none = Arc::new(Checks { keys: Vec::new(), rules: Rules::new(&[], &Settings::default()) });
         Admission { current: RwLock::new(Checks::new(config, &Settings::default())), none }
     }
 
     /// Replaces the checks for the batches that begin later.
-    pub fn replace(&self, config: &Config, settings: &Settings) {
+    pub(crate) fn replace(&self, config: &Config, settings: &Settings) {
         let checks = Checks::new(config, settings);
         *self.current.write() = checks;
     }
 
-    pub fn current(&self) -> Arc<Checks> {
+    pub(crate) fn current(&self) -> Arc<Checks> {
         self.current.read().clone()
     }
 
-    pub fn checks_for(&self, trust: Trust) -> Arc<Checks> {
+    pub(crate) fn checks_for(&self, trust: Trust) -> Arc<Checks> {
         if trust == Trust::Derived { Arc::clone(&self.none) } else { self.current() }
     }
 }
@@ -100,13 +100,13 @@ impl Checks {
 
     /// The part of rejected input that is safe to show to users. With privacy rules that is nothing, since the rules
     /// were not applied to the input.
-    pub fn shown<'b>(&self, bytes: &'b [u8]) -> &'b [u8] {
+    pub(crate) fn shown<'b>(&self, bytes: &'b [u8]) -> &'b [u8] {
         if self.rules.privacy.is_empty() { bytes } else { b"" }
     }
 
     /// Verifies a datagram's signature and applies the rules. `code` identifies the datagram's format. If the journal
     /// `is_low_on_space`, a datagram that decoding would reject later is refused now.
-    pub fn admit(
+    pub(crate) fn admit(
         &self,
         code: u8,
         datagram: &[u8],

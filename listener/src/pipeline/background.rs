@@ -38,7 +38,7 @@ const STATES_KEPT_EVERY: u64 = 16;
 
 /// The queues of the two background threads, and the parts of the pipeline that their work needs.
 #[derive(Debug)]
-pub struct Background {
+pub(crate) struct Background {
     cpu_jobs: Queue<CpuJob>,
     disk_jobs: Queue<DiskJob>,
     /// Builds the rows of closed windows, and the aggregation part of a start state.
@@ -150,13 +150,13 @@ impl Background {
     }
 
     /// Wakes both background threads.
-    pub fn wake(&self) {
+    pub(crate) fn wake(&self) {
         self.cpu_jobs.wake();
         self.disk_jobs.wake();
     }
 
     /// One round of the CPU thread: builds rows or a state, or waits briefly if no job is pending.
-    pub fn make(&self) {
+    pub(crate) fn make(&self) {
         if !self.make_once() {
             self.cpu_jobs.wait(IDLE_WAIT);
         }
@@ -164,7 +164,7 @@ impl Background {
 
     /// One round of the disk thread: checks the data directory and the size of what is set aside, then writes a file,
     /// or waits briefly if no job is pending.
-    pub fn write(&self) {
+    pub(crate) fn write(&self) {
         self.writer.check_directory();
         self.outbox.quota.measure_if_due();
         match self.write_once() {
@@ -178,7 +178,7 @@ impl Background {
     }
 
     /// Builds the next rows or state; false if nothing is pending.
-    pub fn make_once(&self) -> bool {
+    pub(crate) fn make_once(&self) -> bool {
         let mut closer = self.closer.lock();
         match self.cpu_jobs.pop() {
             None => return false,
@@ -196,7 +196,7 @@ impl Background {
     ///
     /// # Errors
     /// On a disk error; the write will be retried.
-    pub fn write_once(&self) -> io::Result<bool> {
+    pub(crate) fn write_once(&self) -> io::Result<bool> {
         let folder = &self.writer.folder;
         let reserve = &self.writer.reserve;
         match self.disk_jobs.pop() {

@@ -13,7 +13,7 @@ const RECENT_MICROS: i64 = 10_000_000;
 /// The pipeline's counts. They change only while the pipeline's gate (see `lock`) is held, so that a snapshot for the
 /// ledger is consistent.
 #[derive(Debug)]
-pub struct Counters {
+pub(crate) struct Counters {
     pub(super) totals: Ranked<Totals>,
     /// The part of `totals` that the journal does not have yet.
     pub(super) unjournaled: Ranked<Totals>,
@@ -67,12 +67,12 @@ impl Counters {
     }
 
     /// The current counts.
-    pub fn totals(&self) -> Totals {
+    pub(crate) fn totals(&self) -> Totals {
         self.totals.lock().clone()
     }
 
     /// A sample of rejected input, newest first.
-    pub fn rejected(&self) -> Vec<Rejected> {
+    pub(crate) fn rejected(&self) -> Vec<Rejected> {
         self.rejects.kept()
     }
 

@@ -11,12 +11,12 @@ pub(super) struct Failure {
 
 impl Failure {
     /// `problem` is the description that `/health` shows while the failure lasts.
-    pub fn new(problem: &'static str) -> Failure {
+    pub(super) fn new(problem: &'static str) -> Failure {
         Failure { is_failing: AtomicBool::new(false), problem }
     }
 
     /// Marks the operation as failing. Logs `what`, unless the operation was failing already.
-    pub fn began(&self, what: impl Display) {
+    pub(super) fn began(&self, what: impl Display) {
         let was_failing = self.is_failing.swap(true, Ordering::Relaxed);
         if !was_failing {
             tracing::error!("{what}");
@@ -24,17 +24,17 @@ impl Failure {
     }
 
     /// Marks the operation as working again.
-    pub fn ended(&self) {
+    pub(super) fn ended(&self) {
         self.is_failing.store(false, Ordering::Relaxed);
     }
 
     /// True while the operation is failing.
-    pub fn is_failing(&self) -> bool {
+    pub(crate) fn is_failing(&self) -> bool {
         self.is_failing.load(Ordering::Relaxed)
     }
 
     /// The description of the problem, while the failure lasts.
-    pub fn problem(&self) -> Option<String> {
+    pub(super) fn problem(&self) -> Option<String> {
         self.is_failing().then(|| self.problem.to_owned())
     }
 }

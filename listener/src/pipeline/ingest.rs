@@ -17,7 +17,8 @@ mod append;
 mod charge;
 mod outcome;
 
-pub use outcome::{Contents, IngestOutcome};
+pub(crate) use outcome::Contents;
+pub(crate) use outcome::IngestOutcome;
 
 use super::active::{Active, Slot};
 use super::admission::{Admission, Admitted, Checks, Inlet, Trust};
@@ -99,7 +100,7 @@ struct BatchContext<'t> {
 
 /// The entry point through which all inputs feed the pipeline.
 #[derive(Debug)]
-pub struct Ingest {
+pub(crate) struct Ingest {
     pub admission: Admission,
     writer: Arc<Writer>,
     pub active: Arc<Active>,
@@ -129,17 +130,17 @@ impl Ingest {
     }
 
     /// The memory budget, which inputs charge for data that they buffer before passing it on.
-    pub fn budget(&self) -> &Budget {
+    pub(crate) fn budget(&self) -> &Budget {
         self.memory.budget()
     }
 
     /// The privacy rules, which are applied to all input before it is journaled.
-    pub fn privacy_rules(&self) -> Arc<metlog_rules::privacy::Rules> {
+    pub(crate) fn privacy_rules(&self) -> Arc<metlog_rules::privacy::Rules> {
         self.admission.current().rules.privacy.clone()
     }
 
     /// Checks, journals and applies a socket's input. Whatever the journal refuses is counted as dropped.
-    pub fn take<'d, 'i>(
+    pub(crate) fn take<'d, 'i>(
         &self,
         inlet: impl Into<Inlet<'i>>,
         code: u8,
@@ -155,13 +156,18 @@ impl Ingest {
     }
 
     /// Like [`Ingest::take`], for datagrams that the listener has made itself, and that need no signature.
-    pub fn take_authorised<'d>(&self, inlet: Inlet<'_>, code: u8, datagrams: impl Iterator<Item = (&'d [u8], Source)>) {
+    pub(crate) fn take_authorised<'d>(
+        &self,
+        inlet: Inlet<'_>,
+        code: u8,
+        datagrams: impl Iterator<Item = (&'d [u8], Source)>,
+    ) {
         self.ingest(inlet, code, datagrams, Trust::Authorised, Retry::Never, None);
     }
 
     /// Checks, journals and applies the input of a source that can wait. If the journal refuses the batch, nothing is
     /// counted, and the outcome is [`IngestOutcome::TryAgain`].
-    pub fn offer<'d, 'i>(
+    pub(crate) fn offer<'d, 'i>(
         &self,
         inlet: impl Into<Inlet<'i>>,
         code: u8,
@@ -173,7 +179,7 @@ impl Ingest {
 
     /// Offers a request that differs from all others by its ids or times. If a recent request was identical, the items
     /// count as duplicates, and the outcome has the earlier request's position.
-    pub fn offer_unique<'i>(
+    pub(crate) fn offer_unique<'i>(
         &self,
         inlet: impl Into<Inlet<'i>>,
         code: u8,
@@ -185,7 +191,7 @@ impl Ingest {
     }
 
     /// Offers a request with one datagram for each item. The outcome lists each item of which nothing was accepted.
-    pub fn offer_items<'d, 'i>(
+    pub(crate) fn offer_items<'d, 'i>(
         &self,
         inlet: impl Into<Inlet<'i>>,
         code: u8,
@@ -196,7 +202,7 @@ impl Ingest {
     }
 
     /// True if log files may add this many bytes to the journal.
-    pub fn has_room_for_files(&self, bytes: usize) -> bool {
+    pub(crate) fn has_room_for_files(&self, bytes: usize) -> bool {
         let total = self.writer.total_bytes();
         let budget = self.writer.budget_bytes();
         total <= budget - budget / FILES_HEADROOM_FRACTION && total + bytes as u64 <= budget
@@ -204,7 +210,7 @@ impl Ingest {
 
     /// Offers messages from logs and the encoded read positions after those messages, which become one record. Returns
     /// false if the caller must try again.
-    pub fn offer_files<'i>(&self, inlet: impl Into<Inlet<'i>>, positions: &[u8], datagrams: &[Vec<u8>]) -> bool {
+    pub(crate) fn offer_files<'i>(&self, inlet: impl Into<Inlet<'i>>, positions: &[u8], datagrams: &[Vec<u8>]) -> bool {
         let all = std::iter::once(positions).chain(datagrams.iter().map(Vec::as_slice));
         if !self.has_room_for_files(all.clone().map(<[u8]>::len).sum()) {
             return false;
@@ -219,7 +225,7 @@ impl Ingest {
     }
 
     /// Counts input that is rejected before it becomes a datagram.
-    pub fn reject(&self, reason: &'static str, messages: u64, source: Source, bytes: &[u8]) {
+    pub(crate) fn reject(&self, reason: &'static str, messages: u64, source: Source, bytes: &[u8]) {
         let mut unrecorded = Totals::default();
         self.count_rejected(&[(reason, messages)], source, self.admission.current().shown(bytes), &mut unrecorded);
         let _gate = self.active.gate.shared();
@@ -227,7 +233,7 @@ impl Ingest {
     }
 
     /// Records more datagrams dropped by the kernel at one of our sockets.
-    pub fn kernel_dropped(&self, socket: &str, datagrams: u64) {
+    pub(crate) fn kernel_dropped(&self, socket: &str, datagrams: u64) {
         if datagrams > 0 {
             self.counters.add_kernel_drops(socket, datagrams);
         }
@@ -433,7 +439,7 @@ impl Ingest {
     }
 
     /// Journals counts of input that never reached a record, so that they survive a kill.
-    pub fn journal_counts(&self) {
+    pub(crate) fn journal_counts(&self) {
         // Take the counts under the gate: a segment that started before the append would count them twice.
         let _gate = self.active.gate.shared();
         let counts = std::mem::take(&mut *self.counters.unjournaled.lock());

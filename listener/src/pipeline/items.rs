@@ -27,26 +27,26 @@ pub(super) struct Items {
 
 impl Items {
     /// Notes that the next item became one datagram of the record.
-    pub fn journaled(&mut self) {
+    pub(super) fn journaled(&mut self) {
         self.in_record.push(self.outcomes.len());
         self.outcomes.push(ItemOutcome::Undecided);
     }
 
     /// Notes that rules turned the next item into this many datagrams of the record. `is_accepted` is true if the item
     /// counts as accepted whatever becomes of the datagrams, as when a part of the item went into another record.
-    pub fn rewritten(&mut self, datagrams: usize, is_accepted: bool) {
+    pub(super) fn rewritten(&mut self, datagrams: usize, is_accepted: bool) {
         self.in_record.extend(std::iter::repeat_n(self.outcomes.len(), datagrams));
         self.outcomes.push(if is_accepted { ItemOutcome::Accepted } else { ItemOutcome::Undecided });
     }
 
     /// Notes that admission refused the next item.
-    pub fn refused(&mut self, reasons: &[(&'static str, u64)]) {
+    pub(super) fn refused(&mut self, reasons: &[(&'static str, u64)]) {
         self.outcomes.push(ItemOutcome::Rejected(reasons.first().map_or("empty", |(reason, _)| reason)));
     }
 
     /// Attributes the change in the counts since the last call to the datagram at `index`. An item counts as rejected
     /// only if no part of it is accepted.
-    pub fn observe(&mut self, index: usize, decoded: &Decoded) {
+    pub(crate) fn observe(&mut self, index: usize, decoded: &Decoded) {
         let Some(outcome) = self.in_record.get(index).map(|item| &mut self.outcomes[*item]) else { return };
         let accepted = decoded.counts.facts + decoded.samples.len() as u64;
         if accepted > self.accepted {
@@ -65,12 +65,12 @@ impl Items {
 
     /// Stops observing, because the request's own record is done. Any later records hold messages that rules have
     /// converted to another format.
-    pub fn end_record(&mut self) {
+    pub(crate) fn end_record(&mut self) {
         self.in_record = Vec::new();
     }
 
     /// The index and reason of each rejected item.
-    pub fn rejected(self) -> Vec<(usize, &'static str)> {
+    pub(super) fn rejected(self) -> Vec<(usize, &'static str)> {
         let rejected = |(index, outcome)| match outcome {
             ItemOutcome::Rejected(reason) => Some((index, reason)),
             _ => None,

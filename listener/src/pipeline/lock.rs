@@ -6,7 +6,7 @@ use std::ops::{Deref, DerefMut};
 
 /// All pipeline locks, in acquisition order: a thread that holds one lock may take only later ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Rank {
+pub(super) enum Rank {
     /// Held while building the rows of closed windows and segment states.
     Background,
     /// Held while receipts are written, which takes as long as the disk does.
@@ -39,7 +39,7 @@ thread_local! {
 
 /// Marks a rank as held.
 #[derive(Debug)]
-pub struct Held(Rank);
+pub(super) struct Held(Rank);
 
 impl Held {
     #[track_caller]
@@ -65,32 +65,32 @@ impl Drop for Held {
 /// A ranked mutex. It stays usable after a panic, because every change under the lock is either complete or
 /// counted.
 #[derive(Debug)]
-pub struct Ranked<T> {
+pub(super) struct Ranked<T> {
     rank: Rank,
     inner: Mutex<T>,
 }
 
 /// A lock guard.
 #[derive(Debug)]
-pub struct Guard<'l, T> {
+pub(super) struct Guard<'l, T> {
     inner: MutexGuard<'l, T>,
     _held: Held,
 }
 
 impl<T> Ranked<T> {
     /// Wraps a value.
-    pub const fn new(rank: Rank, value: T) -> Ranked<T> {
+    pub(super) const fn new(rank: Rank, value: T) -> Ranked<T> {
         Ranked { rank, inner: Mutex::new(value) }
     }
 
     /// Takes the lock if it is free. This never waits, so it is safe in any order.
-    pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
+    pub(super) fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
         self.inner.try_lock()
     }
 
     /// Blocks until the lock is acquired.
     #[track_caller]
-    pub fn lock(&self) -> Guard<'_, T> {
+    pub(super) fn lock(&self) -> Guard<'_, T> {
         let held = Held::take(self.rank);
         Guard { inner: self.inner.lock(), _held: held }
     }
@@ -111,19 +111,19 @@ impl<T> DerefMut for Guard<'_, T> {
 
 /// The read-write lock that separates appends from closing a window or sealing a segment; see [`Rank::Gate`].
 #[derive(Debug, Default)]
-pub struct Gate(RwLock<()>);
+pub(super) struct Gate(RwLock<()>);
 
 impl Gate {
     /// Takes the gate shared, to append and apply a batch.
     #[track_caller]
-    pub fn shared(&self) -> (Held, RwLockReadGuard<'_, ()>) {
+    pub(super) fn shared(&self) -> (Held, RwLockReadGuard<'_, ()>) {
         let held = Held::take(Rank::Gate);
         (held, self.0.read())
     }
 
     /// Takes the gate exclusively. While it is held, every appended record has been applied.
     #[track_caller]
-    pub fn exclusive(&self) -> (Held, RwLockWriteGuard<'_, ()>) {
+    pub(crate) fn exclusive(&self) -> (Held, RwLockWriteGuard<'_, ()>) {
         let held = Held::take(Rank::Gate);
         (held, self.0.write())
     }

@@ -44,14 +44,14 @@ const RECENT_MICROS: i64 = 10_000_000;
 
 /// The limit of a cache outside the pipeline, and the size that the cache reports.
 #[derive(Debug, Default)]
-pub struct CacheAccount {
+pub(crate) struct CacheAccount {
     pub bytes_max: usize,
     pub bytes: AtomicU64,
 }
 
 /// Measures the pipeline's memory, and decides when intake must wait or drop messages.
 #[derive(Debug)]
-pub struct Memory {
+pub(crate) struct Memory {
     config: Arc<Config>,
     active: Arc<Active>,
     /// Set while intake is stopped: decoded data uses too much memory, and none of it can be freed.

@@ -38,12 +38,15 @@ mod sync;
 mod windows;
 mod writer;
 
-pub use admission::{Inlet, Trust};
-pub use ingest::{Contents, Ingest, IngestOutcome};
-pub use memory::CacheAccount;
-pub use outbox::{ClosedWindows, Outbox, Queues, WindowCursor};
-pub use rejects::{Rejected, Source};
-pub use sync::Syncer;
+pub(crate) use admission::{Inlet, Trust};
+pub(crate) use ingest::IngestOutcome;
+pub(crate) use ingest::{Contents, Ingest};
+pub(crate) use memory::CacheAccount;
+pub(crate) use outbox::ClosedWindows;
+pub(crate) use outbox::{Outbox, Queues, WindowCursor};
+pub use rejects::Rejected;
+pub(crate) use rejects::Source;
+pub(crate) use sync::Syncer;
 
 use crate::clock::Clock;
 use crate::config::Config;
@@ -69,7 +72,7 @@ const LONG_LIVED_RESTS: u32 = 10;
 
 /// Everything between the sockets and the sinks, wired together. Intake needs only `ingest`, delivery only `outbox`.
 #[derive(Debug)]
-pub struct Pipeline {
+pub(crate) struct Pipeline {
     pub config: Arc<Config>,
     pub writer: Arc<Writer>,
     pub syncer: Arc<Syncer>,
@@ -84,7 +87,7 @@ pub struct Pipeline {
 
 impl Pipeline {
     /// A pipeline with this many workers that resumes from what was recovered.
-    pub fn new(config: Config, workers: usize, recovered: Recovered, clock: Arc<dyn Clock>) -> Pipeline {
+    pub(crate) fn new(config: Config, workers: usize, recovered: Recovered, clock: Arc<dyn Clock>) -> Pipeline {
         let Recovered { journal, ordered, closer, totals, segments, reserve } = recovered;
         let config = Arc::new(config);
         let writer = Arc::new(Writer::new(&config, journal, reserve));
@@ -102,7 +105,7 @@ impl Pipeline {
 
     /// Periodic work: closes the window, seals the segment if it is old or large, feeds live subscribers, and journals
     /// counts. Called every few ms.
-    pub fn tick(&self) {
+    pub(crate) fn tick(&self) {
         self.active.close_window_if_due();
         self.sealer.seal_if_due();
         self.active.feed_subscribers();
@@ -115,7 +118,7 @@ impl Pipeline {
 
     /// Rests the clock thread: if little input has arrived since the last call, sleeps until more arrives or a tick has
     /// work to do.
-    pub fn rest(&self) {
+    pub(crate) fn rest(&self) {
         let limits = &self.config.journal;
         let has_long_lived_segments = limits.roll_after >= LONG_LIVED_RESTS * REST_MAX;
         // Ignoring light input can delay a seal, which is not acceptable with a small budget or short-lived segments.

@@ -31,7 +31,7 @@ use tokio::sync::watch;
 
 /// The next delivery for a window sink.
 #[derive(Debug)]
-pub struct ClosedWindows {
+pub(crate) struct ClosedWindows {
     /// The number of the segment that the windows closed in.
     pub segment: u64,
     /// The windows that the sink has not received.
@@ -44,7 +44,7 @@ pub struct ClosedWindows {
 
 /// The sealed segments that one sink has not received.
 #[derive(Debug)]
-pub struct SinkBacklog {
+pub(crate) struct SinkBacklog {
     /// The sink's name.
     pub sink: String,
     /// The number of sealed segments that the sink lacks.
@@ -54,11 +54,11 @@ pub struct SinkBacklog {
 }
 
 /// The queues of the sinks that have one, by name. Such a sink's receipt only says that a segment is in its queue.
-pub type Queues = BTreeMap<&'static str, Arc<Queue>>;
+pub(crate) type Queues = BTreeMap<&'static str, Arc<Queue>>;
 
 /// How far a sink of windows has come.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct WindowCursor {
+pub(crate) struct WindowCursor {
     /// The number of the segment that the sink is at.
     pub segment: u64,
     /// How many of that segment's windows the sink has taken.
@@ -67,7 +67,7 @@ pub struct WindowCursor {
 
 /// Holds each segment until every sink has it.
 #[derive(Debug)]
-pub struct Outbox {
+pub(crate) struct Outbox {
     config: Arc<Config>,
     writer: Arc<Writer>,
     /// The listener's name in the warehouse; see [`Outbox::stored_name`].
@@ -111,31 +111,31 @@ impl Outbox {
         }
     }
 
-    pub fn config(&self) -> &Config {
+    pub(crate) fn config(&self) -> &Config {
         &self.config
     }
 
     /// The listener's name in the warehouse. Other sinks keep using the name that the process started with.
-    pub fn stored_name(&self) -> Arc<str> {
+    pub(crate) fn stored_name(&self) -> Arc<str> {
         self.name.borrow().clone()
     }
 
     /// Changes the listener's name in the warehouse. Nothing may be stored under the new name yet, or queries would see
     /// those rows twice.
-    pub fn rename(&self, name: &str) {
+    pub(crate) fn rename(&self, name: &str) {
         self.name.send_replace(name.into());
         // A rename means that a twin uses the former name.
         self.checkpoints.note_twin();
     }
 
     /// The number of the active segment.
-    pub fn active_segment(&self) -> u64 {
+    pub(crate) fn active_segment(&self) -> u64 {
         self.segments.lock().active().map_or(0, |segment| segment.number)
     }
 
     /// Asks for the active segment to be sealed and stored soon, because a request's response waits for that. Returns
     /// the segment's number.
-    pub fn await_active(&self) -> u64 {
+    pub(crate) fn await_active(&self) -> u64 {
         let number = self.active_segment();
         self.awaited_below.fetch_max(number + 1, Ordering::SeqCst);
         number
@@ -154,13 +154,13 @@ impl Outbox {
 
     /// True if a request whose record ends at `position`, and which waited for the store, may have been set aside
     /// instead of stored.
-    pub fn may_have_refused(&self, position: u64) -> bool {
+    pub(crate) fn may_have_refused(&self, position: u64) -> bool {
         // `refused_up_to` is 0 until a segment is refused, so the position 0 must not match.
         self.refused_up_to.load(Ordering::SeqCst) >= position.max(1)
     }
 
     /// A channel that signals whenever a sink may have work to do.
-    pub fn watch(&self) -> watch::Receiver<()> {
+    pub(crate) fn watch(&self) -> watch::Receiver<()> {
         self.progress.subscribe()
     }
 
@@ -169,12 +169,12 @@ impl Outbox {
     }
 
     /// The number of segments in the journal, including the active one.
-    pub fn segment_count(&self) -> u64 {
+    pub(crate) fn segment_count(&self) -> u64 {
         self.segments.lock().list.len() as u64
     }
 
     /// The next segment for a sink that takes whole segments, once that segment is whole.
-    pub fn next_segment(&self, sink: &str) -> Option<u64> {
+    pub(crate) fn next_segment(&self, sink: &str) -> Option<u64> {
         let segments = self.segments.lock();
         let first = segments.first_without(sink);
         let next = segments.list.iter().find(|segment| segment.number >= first)?;
@@ -186,7 +186,7 @@ impl Outbox {
     ///
     /// # Errors
     /// If a segment must be read back from the journal and cannot be. `cursor` then holds that segment's number.
-    pub fn next_windows(&self, sink: &str, cursor: &mut WindowCursor) -> io::Result<Option<ClosedWindows>> {
+    pub(crate) fn next_windows(&self, sink: &str, cursor: &mut WindowCursor) -> io::Result<Option<ClosedWindows>> {
         let segments = self.segments.lock();
         let first = segments.first_without(sink);
         let Some(segment) = segments.list.iter().find(|segment| segment.number >= first) else { return Ok(None) };
@@ -228,7 +228,7 @@ impl Outbox {
     ///
     /// # Errors
     /// If the segment must be read back and cannot be.
-    pub fn batch(&self, number: u64, in_order: bool) -> io::Result<Batch> {
+    pub(crate) fn batch(&self, number: u64, in_order: bool) -> io::Result<Batch> {
         let mut batch = self.compact_batch(number, in_order)?;
         batch.rows.expand().map_err(io::Error::other)?;
         Ok(batch)
@@ -239,7 +239,7 @@ impl Outbox {
     ///
     /// # Errors
     /// If the segment must be read back and cannot be.
-    pub fn compact_batch(&self, number: u64, in_order: bool) -> io::Result<Batch> {
+    pub(crate) fn compact_batch(&self, number: u64, in_order: bool) -> io::Result<Batch> {
         let Collected { rows, windows } = self.content_of(number, in_order)?;
         Ok(Batch { listener: self.config.name.as_str().into(), segment: number, rows, windows })
     }
@@ -271,7 +271,7 @@ impl Outbox {
     ///
     /// # Errors
     /// If the segment no longer exists.
-    pub fn cold(&self, number: u64) -> io::Result<Cold> {
+    pub(crate) fn cold(&self, number: u64) -> io::Result<Cold> {
         let sealed = self.sealed(number).ok_or(io::ErrorKind::NotFound)?;
         Ok(Cold::in_folder(&self.writer.folder, number, Some(sealed)).within(&self.config.budget))
     }
@@ -280,18 +280,18 @@ impl Outbox {
     ///
     /// # Errors
     /// If the segment cannot be read at all.
-    pub fn recount(&self, number: u64) -> io::Result<u64> {
+    pub(crate) fn recount(&self, number: u64) -> io::Result<u64> {
         let limit = Some(replayed_bytes_max(&self.config.budget));
         Ok(replay::segment(&self.writer.folder, number, self.sealed(number), limit, &mut replay::Discard)?.facts)
     }
 
     /// True if a sealed segment is known to have nothing for the store.
-    pub fn has_no_rows(&self, number: u64) -> bool {
+    pub(crate) fn has_no_rows(&self, number: u64) -> bool {
         self.segments.lock().get(number).is_some_and(|segment| segment.content.is_empty())
     }
 
     /// The last segment that the store has.
-    pub fn last_stored(&self) -> Option<u64> {
+    pub(crate) fn last_stored(&self) -> Option<u64> {
         let segments = self.segments.lock();
         segments.first_without(segments.store).checked_sub(1)
     }
@@ -301,7 +301,7 @@ impl Outbox {
     ///
     /// # Errors
     /// If the receipt cannot be written; the sink will then get the segment again.
-    pub fn acknowledge(&self, sink: &str, number: u64, is_set_aside: bool, unreadable: u64) -> io::Result<()> {
+    pub(crate) fn acknowledge(&self, sink: &str, number: u64, is_set_aside: bool, unreadable: u64) -> io::Result<()> {
         if is_set_aside || unreadable > 0 {
             self.record_refusal(sink);
         }
@@ -357,31 +357,31 @@ impl Outbox {
     }
 
     /// The state of the windows when a segment was sealed; `None` for an active or unknown segment.
-    pub fn sealed(&self, number: u64) -> Option<Sealed> {
+    pub(crate) fn sealed(&self, number: u64) -> Option<Sealed> {
         self.segments.lock().get(number)?.sealed
     }
 
     /// The size of a sealed segment's files.
-    pub fn bytes(&self, number: u64) -> u64 {
+    pub(crate) fn bytes(&self, number: u64) -> u64 {
         self.segments.lock().get(number).map_or(0, |segment| segment.bytes)
     }
 
     /// True for the sink whose receipt makes a message stored.
-    pub fn is_store(&self, sink: &str) -> bool {
+    pub(crate) fn is_store(&self, sink: &str) -> bool {
         self.segments.lock().store == sink
     }
 
     /// The number of accepted messages that were counted in a segment.
-    pub fn expected(&self, number: u64) -> u64 {
+    pub(crate) fn expected(&self, number: u64) -> u64 {
         self.segments.lock().get(number).map_or(0, |segment| segment.content.facts)
     }
 
     /// Registers the sinks' queues, before deliveries begin. Only the first call has an effect.
-    pub fn set_queues(&self, queues: Queues) {
+    pub(crate) fn set_queues(&self, queues: Queues) {
         self.queues.get_or_init(|| queues);
     }
 
-    pub fn queue(&self, sink: &str) -> Option<&Arc<Queue>> {
+    pub(crate) fn queue(&self, sink: &str) -> Option<&Arc<Queue>> {
         self.queues.get()?.get(sink)
     }
 
@@ -390,24 +390,24 @@ impl Outbox {
     }
 
     /// Tells the queues not to send the windows of segments after this one.
-    pub fn end_queues_with(&self, number: u64) {
+    pub(crate) fn end_queues_with(&self, number: u64) {
         for (_, queue) in self.all_queues() {
             queue.end_with(number);
         }
     }
 
     /// True if a queue has yet to deliver a window of this segment, or of an earlier one.
-    pub fn is_queued(&self, number: u64) -> bool {
+    pub(crate) fn is_queued(&self, number: u64) -> bool {
         self.all_queues().filter_map(|(_, queue)| queue.oldest()).any(|(oldest, _)| oldest <= number)
     }
 
     /// Describes the queued windows that an outage delays, or that were given up.
-    pub fn queue_problems(&self) -> Vec<String> {
+    pub(crate) fn queue_problems(&self) -> Vec<String> {
         self.describe_queues(Queue::problems)
     }
 
     /// Describes the windows that count as delivered, but whose delivery is in doubt.
-    pub fn queue_warnings(&self) -> Vec<String> {
+    pub(crate) fn queue_warnings(&self) -> Vec<String> {
         self.describe_queues(Queue::warnings)
     }
 
@@ -420,23 +420,23 @@ impl Outbox {
     }
 
     /// The sinks that lack a sealed segment.
-    pub fn waiting(&self) -> Vec<String> {
+    pub(crate) fn waiting(&self) -> Vec<String> {
         self.backlog().into_iter().filter(|backlog| backlog.segments > 0).map(|backlog| backlog.sink).collect()
     }
 
     /// The sinks that have yet to take this sealed segment from the journal.
-    pub fn lacking(&self, number: u64) -> Vec<String> {
+    pub(crate) fn lacking(&self, number: u64) -> Vec<String> {
         let segments = self.segments.lock();
         segments.receipts.sinks.iter().filter(|(_, last)| **last < number).map(|(sink, _)| sink.clone()).collect()
     }
 
     /// True if every sink has every segment before the active one.
-    pub fn is_drained(&self) -> bool {
+    pub(crate) fn is_drained(&self) -> bool {
         self.waiting().is_empty()
     }
 
     /// The backlog of each sink.
-    pub fn backlog(&self) -> Vec<SinkBacklog> {
+    pub(crate) fn backlog(&self) -> Vec<SinkBacklog> {
         let segments = self.segments.lock();
         segments.receipts.sinks.iter().map(|(sink, receipt)| self.sink_backlog(&segments, sink, *receipt)).collect()
     }

@@ -18,7 +18,7 @@ const REST_FACTOR: u32 = 20;
 /// Measures the `set_aside` directory, which sinks add to and operators delete from, and deducts its size from the
 /// journal's budget.
 #[derive(Debug)]
-pub struct SetAsideQuota {
+pub(crate) struct SetAsideQuota {
     folder: PathBuf,
     budget_bytes: u64,
     writer: Arc<Writer>,
@@ -41,7 +41,7 @@ impl SetAsideQuota {
     }
 
     /// Measures the directory now. Blocking.
-    pub fn measure(&self) -> Usage {
+    pub(crate) fn measure(&self) -> Usage {
         let started = Instant::now();
         let usage = Usage::measure(&self.folder);
         *self.measured.lock() = (usage, started + MEASURE_INTERVAL.max(started.elapsed() * REST_FACTOR));
@@ -57,7 +57,7 @@ impl SetAsideQuota {
     }
 
     /// Whether this many more bytes may be set aside. An empty directory takes a segment of any size. Blocking.
-    pub fn has_room(&self, bytes: u64) -> bool {
+    pub(crate) fn has_room(&self, bytes: u64) -> bool {
         let usage = self.measure();
         usage.files == 0 || usage.bytes + bytes <= self.bytes_max()
     }

@@ -13,7 +13,7 @@ const BYTES_MAX: usize = 256;
 const PER_SECOND_MAX: u64 = 20;
 
 /// A datagram's source, if known.
-pub type Source = Option<SocketAddr>;
+pub(crate) type Source = Option<SocketAddr>;
 
 /// One rejected datagram, line or message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -39,7 +39,7 @@ pub(super) struct Rejects {
 
 impl Rejects {
     /// Records a rejection, unless this second's limit has been reached.
-    pub fn note(&self, reason: &'static str, source: Source, bytes: &[u8], now: i64) {
+    pub(super) fn note(&self, reason: &'static str, source: Source, bytes: &[u8], now: i64) {
         let second = now / 1_000_000;
         let previous_second = self.second.swap(second, Ordering::Relaxed);
         if previous_second != second {
@@ -60,7 +60,7 @@ impl Rejects {
     }
 
     /// The sampled entries, newest first.
-    pub fn kept(&self) -> Vec<Rejected> {
+    pub(super) fn kept(&self) -> Vec<Rejected> {
         let kept = self.kept.lock();
         kept.iter().rev().cloned().collect()
     }

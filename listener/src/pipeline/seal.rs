@@ -30,7 +30,7 @@ const AWAITED_AGE_MIN: i64 = 1_000_000;
 
 /// Seals the active segment.
 #[derive(Debug)]
-pub struct Sealer {
+pub(crate) struct Sealer {
     config: Arc<Config>,
     active: Arc<Active>,
     counters: Arc<Counters>,
@@ -60,7 +60,7 @@ impl Sealer {
 
     /// Evicts the rows of all segments from memory, now and from now on: see
     /// [`Options::drops_rows`](crate::config::Options::drops_rows).
-    pub fn drop_rows(&mut self) {
+    pub(crate) fn drop_rows(&mut self) {
         self.drops_rows = true;
         for segment in &mut self.active.outbox.segments.lock().list {
             segment.content.evict();
@@ -108,7 +108,7 @@ impl Sealer {
     ///
     /// # Errors
     /// If the next file is not ready or cannot be written; the old segment stays active.
-    pub fn seal(&self) -> io::Result<()> {
+    pub(crate) fn seal(&self) -> io::Result<()> {
         let sealed = self.switch();
         let failure = &self.active.background.failure;
         match &sealed {

@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 impl Pipeline {
     /// A snapshot of the rows that are not in the store yet. Includes the number of the first unstored segment, and the
     /// segments whose rows must be read back from the journal.
-    pub fn hot(&self) -> HotRows {
+    pub(crate) fn hot(&self) -> HotRows {
         let mut segments = self.outbox.segments.lock();
         self.active.flush_slots(&mut segments);
         let mut batches: TableMap<Vec<RecordBatch>> = TableMap::default();
@@ -34,7 +34,7 @@ impl Pipeline {
     }
 
     /// A sender's accepted sequence numbers from `from` on, once they are on disk; `None` if the sync fails.
-    pub async fn synced_sequences(&self, sender: u64, from: u64) -> Option<Vec<u64>> {
+    pub(crate) async fn synced_sequences(&self, sender: u64, from: u64) -> Option<Vec<u64>> {
         let accepted = self.active.with_ordered(|ordered| ordered.senders.accepted(sender, from));
         // A datagram is appended before it is accepted, so the current position is beyond all accepted datagrams.
         let position = if accepted.is_empty() { 0 } else { self.writer.journal.lock().position() };
@@ -43,7 +43,7 @@ impl Pipeline {
     }
 
     /// An exact snapshot of the ledger.
-    pub fn ledger(&self) -> Ledger {
+    pub(crate) fn ledger(&self) -> Ledger {
         let _gate = self.active.gate.exclusive();
         let segments = self.outbox.segments.lock();
         let rows: usize = self.active.slots.iter().map(|slot| slot.lock().decoded.rows.len()).sum();
@@ -74,7 +74,7 @@ impl Pipeline {
     }
 
     /// Describes the current problems.
-    pub fn problems(&self) -> Vec<String> {
+    pub(crate) fn problems(&self) -> Vec<String> {
         let failures = [
             &self.writer.gone,
             &self.memory.failure,
@@ -89,7 +89,7 @@ impl Pipeline {
 
     /// The warning for a restored or cloned data directory that follows logs, if no checkpoint says how far the other
     /// copy of the directory has read them.
-    pub fn restore_warning(&self) -> Option<String> {
+    pub(crate) fn restore_warning(&self) -> Option<String> {
         let may_repeat = self.outbox.checkpoints.may_repeat_lines.load(Ordering::Relaxed);
         let repeats_lines = may_repeat && self.active.with_ordered(|ordered| !ordered.senders.positions.is_empty());
         if !repeats_lines {
@@ -103,7 +103,7 @@ impl Pipeline {
     }
 
     /// True if messages were lost recently: refused by the disk or dropped by the kernel.
-    pub fn is_losing(&self) -> bool {
+    pub(crate) fn is_losing(&self) -> bool {
         self.writer.is_gone()
             || self.writer.failure.is_failing()
             || self.memory.failure.is_failing()

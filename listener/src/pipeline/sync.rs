@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 /// Requested and completed syncs.
 #[derive(Debug)]
-pub struct Syncer {
+pub(crate) struct Syncer {
     writer: Arc<Writer>,
     /// Set from a failed sync until the next successful one.
     pub(super) failure: Failure,
@@ -41,7 +41,7 @@ struct Reached {
 
 /// Waits until what was appended up to a position is on disk.
 #[derive(Debug)]
-pub struct Synced {
+pub(crate) struct Synced {
     /// The journal position to wait for; 0 if there is nothing to wait for.
     position: u64,
     reached: watch::Receiver<Reached>,
@@ -49,14 +49,14 @@ pub struct Synced {
 
 impl Synced {
     /// Returns true once the appends are on disk; false if their sync failed or the pipeline is gone.
-    pub async fn wait(mut self) -> bool {
+    pub(crate) async fn wait(mut self) -> bool {
         let position = self.position;
         let reached = self.reached.wait_for(|reached| reached.synced >= position || reached.failed >= position).await;
         reached.is_ok_and(|reached| position == 0 || reached.failed < position)
     }
 
     /// True if the appends are already on disk.
-    pub fn is_done(&self) -> bool {
+    pub(crate) fn is_done(&self) -> bool {
         let reached = self.reached.borrow();
         self.position == 0 || (reached.synced >= self.position && reached.failed < self.position)
     }
@@ -76,7 +76,7 @@ impl Syncer {
     }
 
     /// Requests an immediate sync, for callers that must not respond until their appends up to `position` are durable.
-    pub fn synced(&self, position: u64) -> Synced {
+    pub(crate) fn synced(&self, position: u64) -> Synced {
         let synced = Synced { position, reached: self.reached.subscribe() };
         if !synced.is_done() {
             self.wake();
@@ -85,7 +85,7 @@ impl Syncer {
     }
 
     /// Wakes the thread in [`Syncer::wait_for_request`].
-    pub fn wake(&self) {
+    pub(crate) fn wake(&self) {
         *self.is_requested.lock() = true;
         self.request.notify_one();
     }
@@ -96,7 +96,7 @@ impl Syncer {
     }
 
     /// Waits up to `at_most` for a sync request.
-    pub fn wait_for_request(&self, at_most: Duration) {
+    pub(crate) fn wait_for_request(&self, at_most: Duration) {
         let mut is_requested = self.is_requested.lock();
         self.request.wait_while_for(&mut is_requested, |is_requested| !*is_requested, at_most);
         *is_requested = false;
@@ -106,14 +106,14 @@ impl Syncer {
     ///
     /// The kernel reports a failed write only once, so nothing appended before a failure is ever considered durable,
     /// and its waiters are told so.
-    pub fn sync(&self) -> bool {
+    pub(crate) fn sync(&self) -> bool {
         self.sync_locked(self.syncing.lock())
     }
 
     /// Syncs on the calling thread, unless `position` is on disk or another sync is running. For a small request,
     /// switching to the sync thread and back costs more than decoding. [`Syncer::synced`] reports the outcome either
     /// way.
-    pub fn sync_if_idle(&self, position: u64) {
+    pub(crate) fn sync_if_idle(&self, position: u64) {
         let is_synced = self.reached.borrow().synced >= position;
         if !is_synced && let Some(syncing) = self.syncing.try_lock() {
             self.sync_locked(syncing);

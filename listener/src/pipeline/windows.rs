@@ -49,7 +49,7 @@ pub(super) struct WindowClock {
 }
 
 impl WindowClock {
-    pub fn new(aggregator: &Aggregator, now: Now) -> WindowClock {
+    pub(super) fn new(aggregator: &Aggregator, now: Now) -> WindowClock {
         let clock = WindowClock { due: AtomicI64::new(0), pause: Mutex::default() };
         clock.schedule_end(aggregator, now);
         clock
@@ -57,26 +57,26 @@ impl WindowClock {
 
     /// Schedules the end of a new window. The end follows the wall clock as it is now, and comes after two window
     /// lengths at most.
-    pub fn schedule_end(&self, aggregator: &Aggregator, now: Now) {
+    pub(crate) fn schedule_end(&self, aggregator: &Aggregator, now: Now) {
         let remaining = (aggregator.window_end() - now.wall).clamp(0, 2 * aggregator.window_length());
         self.due.store(now.steady + remaining, Ordering::Relaxed);
     }
 
     /// The end of the open window, in monotonic µs.
-    pub fn due_at(&self) -> i64 {
+    pub(crate) fn due_at(&self) -> i64 {
         self.due.load(Ordering::Relaxed)
     }
 
     /// The time at which the next window begins; `None` if the open window is not due yet. The time is `now`, except
     /// after a pause, when it is the time that the slowest reader has reached.
-    pub fn next_start(&self, now: Now) -> Option<Now> {
+    pub(crate) fn next_start(&self, now: Now) -> Option<Now> {
         let lag = self.slowest_reader(now).map_or(0, |reached| (now.steady - reached).max(0));
         let reached = Now { wall: now.wall - lag, steady: now.steady - lag };
         (reached.steady >= self.due_at()).then_some(reached)
     }
 
     /// True while a reader must report the arrival times that it [reaches](WindowClock::reach).
-    pub fn is_catching_up(&self, reader: usize, now: Now) -> bool {
+    pub(crate) fn is_catching_up(&self, reader: usize, now: Now) -> bool {
         if self.slowest_reader(now).is_some() {
             return true;
         }
@@ -105,14 +105,14 @@ impl WindowClock {
     }
 
     /// Adds a reader that windows wait for after a pause, and returns its number.
-    pub fn add_reader(&self) -> usize {
+    pub(crate) fn add_reader(&self) -> usize {
         let mut pause = self.pause.lock();
         pause.reached.push(0);
         pause.reached.len() - 1
     }
 
     /// Notes that a reader has taken all datagrams that arrived before this monotonic time.
-    pub fn reach(&self, reader: usize, steady: i64) {
+    pub(super) fn reach(&self, reader: usize, steady: i64) {
         self.pause.lock().reached[reader] = steady;
     }
 }

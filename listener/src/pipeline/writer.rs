@@ -19,7 +19,7 @@ const GONE: &str =
 
 /// The journal, shared between threads.
 #[derive(Debug)]
-pub struct Writer {
+pub(crate) struct Writer {
     pub(super) journal: Ranked<Journal>,
     pub reserve: Reserve,
     /// Set while the disk or its budget refuses appends.
@@ -65,7 +65,7 @@ impl Writer {
     }
 
     /// True if the last check found the `journal` directory moved or deleted.
-    pub fn is_gone(&self) -> bool {
+    pub(crate) fn is_gone(&self) -> bool {
         self.gone.is_failing()
     }
 
@@ -79,17 +79,17 @@ impl Writer {
     }
 
     /// The size of all segments and states.
-    pub fn total_bytes(&self) -> u64 {
+    pub(crate) fn total_bytes(&self) -> u64 {
         self.journal.lock().total_bytes()
     }
 
     /// The journal's budget, less the space that `set_aside` takes.
-    pub fn budget_bytes(&self) -> u64 {
+    pub(crate) fn budget_bytes(&self) -> u64 {
         self.journal.lock().budget_bytes()
     }
 
     /// True while the disk or its budget refuses writes.
-    pub fn is_failing(&self) -> bool {
+    pub(crate) fn is_failing(&self) -> bool {
         self.failure.is_failing()
     }
 

@@ -15,7 +15,7 @@ use std::path::Path;
 
 /// Damage found in the journal; all of it is counted, and none of it prevents start-up.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Damage {
+pub(crate) struct Damage {
     /// Torn records at the end.
     pub torn_tails: u64,
     /// Segments whose first record was corrupt and was rebuilt. The corrupt bytes are in `set_aside`.
@@ -27,7 +27,7 @@ pub struct Damage {
 }
 
 /// Logs which segments are missing between the existing ones, or since the last one that the store received.
-pub fn log_gaps(numbers: &[u64], receipts: &Receipts, store: &str) {
+pub(crate) fn log_gaps(numbers: &[u64], receipts: &Receipts, store: &str) {
     let stored = receipts.sinks.get(store).copied().unwrap_or_default();
     let mut expected = stored + 1;
     for number in numbers {
@@ -42,7 +42,7 @@ pub fn log_gaps(numbers: &[u64], receipts: &Receipts, store: &str) {
 /// Makes the ledger balance again, whatever happened to the disk. Received messages that cannot be found are counted as
 /// missing, and messages found but not counted are counted now. `open_values` is the number of values in the open
 /// statsd window, and `healed` is [`Damage::healed`].
-pub fn reconcile(totals: &mut Totals, open_values: u64, healed: u64, segments: &mut Segments) {
+pub(crate) fn reconcile(totals: &mut Totals, open_values: u64, healed: u64, segments: &mut Segments) {
     totals.corrupt_records += healed;
     totals.received += healed;
     let receipts = &segments.receipts;
@@ -70,7 +70,7 @@ pub fn reconcile(totals: &mut Totals, open_values: u64, healed: u64, segments: &
 ///
 /// # Errors
 /// On a disk error.
-pub fn keep_region(
+pub(crate) fn keep_region(
     config: &Config,
     number: u64,
     segment: &mut Reader<File>,
@@ -94,7 +94,12 @@ fn write_copy(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> i
 ///
 /// # Errors
 /// On a disk error.
-pub fn keep_unknown(config: &Config, number: u64, segment: &mut Reader<File>, ranges: &[Range<u64>]) -> io::Result<()> {
+pub(crate) fn keep_unknown(
+    config: &Config,
+    number: u64,
+    segment: &mut Reader<File>,
+    ranges: &[Range<u64>],
+) -> io::Result<()> {
     if ranges.is_empty() {
         return Ok(());
     }

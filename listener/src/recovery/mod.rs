@@ -13,7 +13,7 @@ mod damage;
 mod redeliver;
 mod watch;
 
-pub use damage::Damage;
+pub(crate) use damage::Damage;
 pub use redeliver::{Redelivered, redeliver};
 
 use crate::aggregate::{Aggregator, Closer};
@@ -63,7 +63,7 @@ pub fn lock(data: &Path) -> io::Result<File> {
 
 /// The state that recovery rebuilt from the disk, from which the pipeline starts.
 #[derive(Debug)]
-pub struct Recovered {
+pub(crate) struct Recovered {
     /// The journal, open for writing.
     pub journal: Journal,
     /// The senders and the open window at the start of the new segment.
@@ -114,7 +114,7 @@ struct OnDisk {
 ///
 /// # Errors
 /// On a disk error. Damage is not an error.
-pub fn open(
+pub(crate) fn open(
     config: &Config,
     options: &Options,
     sinks: &[&'static str],

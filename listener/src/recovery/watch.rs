@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// A collector that notes which record is being decoded, if the previous start did not finish its replay.
-pub struct Watched<C> {
+pub(super) struct Watched<C> {
     collector: C,
     segment: u64,
     path: PathBuf,
@@ -35,7 +35,7 @@ impl<C> Watched<C> {
     ///
     /// # Errors
     /// If the segment cannot be read or written.
-    pub fn new(collector: C, data: &Path, segment: u64, segment_path: &Path) -> io::Result<Watched<C>> {
+    pub(super) fn new(collector: C, data: &Path, segment: u64, segment_path: &Path) -> io::Result<Watched<C>> {
         let path = data.join("replaying");
         let previous = fs::read(&path).ok();
         if let Some(note) = &previous
@@ -50,7 +50,7 @@ impl<C> Watched<C> {
     }
 
     /// Ends the watch, since the process has survived the replay.
-    pub fn finish(self) -> C {
+    pub(super) fn finish(self) -> C {
         let _ = fs::remove_file(&self.path);
         self.collector
     }

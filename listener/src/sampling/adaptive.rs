@@ -9,7 +9,7 @@
 //! Every [`STEP_SECONDS`], an operation's traffic is estimated from the root spans received. A span that reports its
 //! sampling probability is weighted by the inverse of that probability. A span that does not, like OpenTelemetry's, is
 //! weighted by the inverse of the probability that clients were using: the mean of the probabilities served over the
-//! last [`POLL_SECONDS`], weighted by the number of polls. So nothing depends on tags that only Jaeger's clients send.
+//! last minute, weighted by the number of polls. So nothing depends on tags that only Jaeger's clients send.
 //!
 //! A pause says nothing about the traffic that follows it, and clients keep a probability until their next poll. So the
 //! estimate changes only when something arrives.
@@ -20,10 +20,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// How often probabilities are adjusted.
-pub const STEP_SECONDS: f64 = 10.0;
-/// The default polling interval of both Jaeger and OpenTelemetry clients.
-pub const POLL_SECONDS: f64 = 60.0;
-/// Steps per polling interval.
+pub(crate) const STEP_SECONDS: f64 = 10.0;
+/// Steps per polling interval, which is a minute by default in both Jaeger's and OpenTelemetry's clients.
 const POLL_STEPS: usize = 6;
 /// Weight of the previous estimate in the moving average of traffic; the newest step weighs most.
 const PREVIOUS_WEIGHT: f64 = 0.5;

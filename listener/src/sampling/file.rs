@@ -74,7 +74,7 @@ struct OperationEntry {
 
 impl Strategies {
     /// The same probability for every service.
-    pub fn of_probability(probability: f64) -> Strategies {
+    pub(crate) fn of_probability(probability: f64) -> Strategies {
         Strategies { default: Strategy::of_probability(probability), services: HashMap::new(), warnings: Vec::new() }
     }
 

@@ -32,7 +32,7 @@ pub struct Strategy {
 
 impl Strategy {
     /// The same probability for every operation.
-    pub fn of_probability(probability: f64) -> Strategy {
+    pub(crate) fn of_probability(probability: f64) -> Strategy {
         Strategy { pick: Pick::Probability(probability), operations: None }
     }
 
@@ -42,7 +42,7 @@ impl Strategy {
     }
 
     /// The format of the Jaeger agent's `/`, with numeric kinds.
-    pub fn legacy_json(&self) -> Value {
+    pub(crate) fn legacy_json(&self) -> Value {
         self.json_with(0.into(), 1.into())
     }
 

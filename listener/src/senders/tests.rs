@@ -19,7 +19,7 @@ proptest! {
         let mut senders = Senders::default();
         let mut came = BTreeSet::new();
         for sequence in &sequences {
-            let verdict = senders.enter(&header(*sequence), 0, None, true);
+            let verdict = senders.enter(&header(*sequence), 0, None, true, |_, _| ());
             let highest = came.last().copied();
             let expected = if !came.insert(*sequence) { Verdict::Duplicate }
                 else if highest.is_some_and(|highest| *sequence < highest) { Verdict::Late }
@@ -47,7 +47,7 @@ proptest! {
                 listeners[at].heartbeat(&Header { dropped: left_at[at] + 1, ..header(0) }, &beat(1, next), 0, None);
             }
             for sequence in next..=next + arriving {
-                prop_assert_eq!(listeners[at].enter(&header(sequence), 0, None, true), Verdict::New);
+                prop_assert_eq!(listeners[at].enter(&header(sequence), 0, None, true, |_, _| ()), Verdict::New);
             }
             next += arriving + 1 + lost;
             left_at[at] = next;
@@ -60,7 +60,7 @@ proptest! {
 #[test]
 fn a_listener_with_a_new_address_counts_what_went_to_its_old_one() {
     let mut senders = Senders::default();
-    senders.enter(&header(0), 0, None, true);
+    senders.enter(&header(0), 0, None, true, |_, _| ());
     senders.heartbeat(&Header { dropped: 1, ..header(0) }, &beat(1, 50), 0, None);
     assert_eq!(senders.lost(), 49);
 }
@@ -74,7 +74,7 @@ fn far_jumps_and_far_repeats() {
         (5_001, Verdict::Duplicate, 3 * SEEN - 1),
         (4_999 + 3 * SEEN, Verdict::Late, 3 * SEEN - 2),
     ] {
-        assert_eq!(senders.enter(&header(sequence), 0, None, true), verdict);
+        assert_eq!(senders.enter(&header(sequence), 0, None, true, |_, _| ()), verdict);
         assert_eq!(senders.lost(), lost);
     }
 }
@@ -82,15 +82,15 @@ fn far_jumps_and_far_repeats() {
 #[test]
 fn an_old_datagram_of_nobody_is_stale() {
     let mut senders = Senders::default();
-    assert_eq!(senders.enter(&header(1), 100, Some(50), true), Verdict::Stale);
-    assert_eq!(senders.enter(&header(1), 40, Some(50), true), Verdict::New);
+    assert_eq!(senders.enter(&header(1), 100, Some(50), true, |_, _| ()), Verdict::Stale);
+    assert_eq!(senders.enter(&header(1), 40, Some(50), true, |_, _| ()), Verdict::New);
 }
 
 #[test]
 fn the_silent_are_forgotten_but_not_their_losses() {
     let mut senders = Senders::default();
     for id in 0..=SENDERS_MAX as u64 {
-        senders.enter(&Header { sender: id, ..header(2) }, id as i64, None, true);
+        senders.enter(&Header { sender: id, ..header(2) }, id as i64, None, true, |_, _| ());
     }
     assert_eq!(senders.rows().len(), SENDERS_MAX + 1 - SENDERS_FORGOTTEN);
     assert_eq!(senders.rows()[0].first_seen, SENDERS_FORGOTTEN as i64, "the longest silent go");
@@ -100,13 +100,13 @@ fn the_silent_are_forgotten_but_not_their_losses() {
 #[test]
 fn the_end_of_a_stream_shows_what_was_lost_last() {
     let mut senders = Senders::default();
-    senders.enter(&header(0), 0, None, true);
+    senders.enter(&header(0), 0, None, true, |_, _| ());
     for _ in 0..3 {
         senders.heartbeat(&header(0), &beat(1, 5), 0, None);
         assert_eq!(senders.lost(), 4);
     }
-    assert_eq!(senders.enter(&header(3), 0, None, true), Verdict::Late);
-    assert_eq!(senders.enter(&header(5), 0, None, true), Verdict::New);
+    assert_eq!(senders.enter(&header(3), 0, None, true, |_, _| ()), Verdict::Late);
+    assert_eq!(senders.enter(&header(5), 0, None, true, |_, _| ()), Verdict::New);
     senders.heartbeat(&header(0), &beat(1, 2), 0, None);
     assert_eq!(senders.lost(), 3);
     senders.heartbeat(&header(0), &beat(9, 7), 0, None);
@@ -116,17 +116,20 @@ fn the_end_of_a_stream_shows_what_was_lost_last() {
 #[test]
 fn forged_numbers_stay_small() {
     let mut senders = Senders::default();
-    senders.enter(&header(0), 0, None, true);
+    senders.enter(&header(0), 0, None, true, |_, _| ());
     for _ in 0..5 {
-        assert_eq!(senders.enter(&header(u64::MAX), 0, None, true), Verdict::Implausible);
-        assert_eq!(senders.enter(&header(1 << 61), 0, None, true), Verdict::Implausible);
-        assert_eq!(senders.enter(&Header { sender: 2, ..header(u64::MAX) }, 0, None, true), Verdict::Implausible);
+        assert_eq!(senders.enter(&header(u64::MAX), 0, None, true, |_, _| ()), Verdict::Implausible);
+        assert_eq!(senders.enter(&header(1 << 61), 0, None, true, |_, _| ()), Verdict::Implausible);
+        assert_eq!(
+            senders.enter(&Header { sender: 2, ..header(u64::MAX) }, 0, None, true, |_, _| ()),
+            Verdict::Implausible
+        );
         senders.heartbeat(&header(0), &beat(1, u64::MAX), 0, None);
     }
     assert_eq!((senders.lost(), senders.rows()[0].implausible, senders.count()), (0, 10, 1));
     let hour = 3_600 * SECOND;
     assert_eq!(
-        senders.enter(&header(1_000_000_000), hour, None, true),
+        senders.enter(&header(1_000_000_000), hour, None, true, |_, _| ()),
         Verdict::New,
         "of an hour in which we were away"
     );

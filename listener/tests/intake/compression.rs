@@ -9,7 +9,7 @@ use std::io::Write;
 
 type Compress = fn(&[u8]) -> Vec<u8>;
 
-pub const EXPORT_TRACES: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
+pub(crate) const EXPORT_TRACES: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 
 // Status codes of gRPC.
 const GRPC_OK: &str = "0";
@@ -57,7 +57,7 @@ async fn grpc(listener: &Listener, encoding: &str, message: &[u8]) -> String {
 }
 
 /// Calls the gRPC method at `path` with a compressed message; returns the call's status code.
-pub async fn grpc_at(to: &str, path: &str, encoding: &str, message: &[u8]) -> String {
+pub(crate) async fn grpc_at(to: &str, path: &str, encoding: &str, message: &[u8]) -> String {
     let stream = TokioIo::new(tokio::net::TcpStream::connect(to).await.unwrap());
     let (mut client, connection) = hyper::client::conn::http2::handshake(TokioExecutor::new(), stream).await.unwrap();
     tokio::spawn(connection);

@@ -9,7 +9,7 @@ use std::net::TcpStream;
 use std::sync::atomic::AtomicU64;
 
 /// Copies the folder as a kill would leave it: the journal and receipts as they were at one moment.
-pub fn killed(data: &Path, to: &Path) {
+pub(crate) fn killed(data: &Path, to: &Path) {
     std::fs::create_dir_all(to.join("journal")).unwrap();
     // A running listener may seal or delete a segment between two reads; two equal passes show that it did not.
     let begun = Instant::now();
@@ -36,7 +36,7 @@ fn read_folder(data: &Path) -> std::io::Result<BTreeMap<PathBuf, Vec<u8>>> {
 /// Runs several rounds of concurrent senders, with a kill after each round, then restarts and stores everything.
 /// `send` gets the address of `server`, the round and the sender's number, and returns the items that the listener has
 /// acknowledged. Returns the acknowledged items of all rounds, sorted.
-pub async fn answered_over_kills<S>(
+pub(crate) async fn answered_over_kills<S>(
     store: &Store,
     configured: impl Fn(&Path) -> Config,
     server: &str,

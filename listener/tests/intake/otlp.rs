@@ -11,14 +11,14 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 /// A configuration with the servers for OTLP and for the other tracing protocols, each on a free port.
-pub fn with_otlp(data: &Path) -> Config {
+pub(crate) fn with_otlp(data: &Path) -> Config {
     let serve = |key| Serve { key, addresses: vec!["127.0.0.1:0".parse().unwrap()], is_default: false };
     let keys = ["otlp_http", "otlp_grpc", "zipkin", "jaeger_http", "scribe"];
     Config { servers: keys.map(serve).into(), ..config(data) }
 }
 
 /// Posts a body; returns the response's status, lower-cased headers and body.
-pub fn post(to: &str, path: &str, headers: &str, body: &[u8]) -> (u16, String, Vec<u8>) {
+pub(crate) fn post(to: &str, path: &str, headers: &str, body: &[u8]) -> (u16, String, Vec<u8>) {
     let mut stream = TcpStream::connect(to).unwrap();
     let length = body.len();
     let head = format!(
@@ -34,13 +34,13 @@ pub fn post(to: &str, path: &str, headers: &str, body: &[u8]) -> (u16, String, V
     (status, head, answer[end + 4..].to_vec())
 }
 
-pub const JSON: &str = "Content-Type: application/json; charset=utf-8";
+pub(crate) const JSON: &str = "Content-Type: application/json; charset=utf-8";
 const PROTOBUF: &str = "Content-Type: application/x-protobuf";
 /// The gRPC status code in the body of a 503 response.
 const UNAVAILABLE: i32 = 14;
 
 /// A request in OTLP's JSON with `count` spans of this name, each in a trace of its own.
-pub fn spans(count: u64, name: &str) -> Value {
+pub(crate) fn spans(count: u64, name: &str) -> Value {
     let span = |nth| {
         json!({"traceId": format!("{:032x}", nth + 1), "spanId": format!("{:016x}", nth + 1), "name": name,
             "startTimeUnixNano": "1544712660000000000", "endTimeUnixNano": "1544712661000000000"})
@@ -49,14 +49,14 @@ pub fn spans(count: u64, name: &str) -> Value {
     json!({"resourceSpans": [{"scopeSpans": [{"spans": spans}]}]})
 }
 
-pub fn gzip(bytes: &[u8]) -> Vec<u8> {
+pub(crate) fn gzip(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
     encoder.write_all(bytes).unwrap();
     encoder.finish().unwrap()
 }
 
 /// The names of all stored spans, sorted.
-pub fn names(store: &Store) -> Vec<String> {
+pub(crate) fn names(store: &Store) -> Vec<String> {
     texts(&store.rows(Table::Spans), "name")
 }
 

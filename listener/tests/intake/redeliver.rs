@@ -16,7 +16,7 @@ const JSON_CODE: u8 = 2;
 
 /// A store that refuses every batch for good, so that the batch is set aside, until `takes` is set.
 #[derive(Clone, Default)]
-pub struct Fussy {
+pub(crate) struct Fussy {
     pub store: Store,
     pub takes: Arc<AtomicBool>,
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// The values that all rows of one round share.
 #[derive(Debug, Clone, Copy)]
-pub struct Round<'a> {
+pub(super) struct Round<'a> {
     /// The source and the target. The `kind` is filled in for each row.
     pub pair: Pair<'a>,
     /// Start of the interval, µs since 1970 UTC.
@@ -30,7 +30,7 @@ fn micros(time: Duration) -> u64 {
 
 /// Sends the rows for one kind of probe: a summary, and a row for each probe that is remarkable or sampled. `singles`
 /// has one result per probe, and `client` delivers the rows to metlog's tables.
-pub fn send(client: &Client, round: &Round<'_>, kind: ProbeKind, singles: &[ProbeResult]) {
+pub(super) fn send(client: &Client, round: &Round<'_>, kind: ProbeKind, singles: &[ProbeResult]) {
     if singles.is_empty() {
         return;
     }
@@ -48,7 +48,7 @@ pub fn send(client: &Client, round: &Round<'_>, kind: ProbeKind, singles: &[Prob
 
 /// Adds a row to `probes` to report a *black hole*: a network path that drops all datagrams with certain addresses and
 /// ports. `train` is the burst of UDP probes that was lost on that path.
-pub fn send_black_hole(client: &Client, round: &Round<'_>, train: &[ProbeResult]) {
+pub(crate) fn send_black_hole(client: &Client, round: &Round<'_>, train: &[ProbeResult]) {
     if let Some(last) = train.last() {
         let pair = Pair { kind: ProbeKind::Udp.name(), ..round.pair };
         client.probe(&Probe { outcome: "black_hole", ..row(round, pair, train.len(), last) });

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 const FIRST_POLL: Duration = Duration::from_millis(50);
 
 /// What all rounds of an agent use.
-pub struct Shared {
+pub(super) struct Shared {
     pub config: Config,
     /// Delivers the rows of results to metlog's tables.
     pub client: Client,
@@ -41,7 +41,7 @@ struct Probes<'a> {
 ///
 /// `began` is when the agent started this round, along with any others that were due. All these rounds count
 /// [`FIRST_POLL`] from that same time, so that one wake-up serves them all.
-pub async fn run(shared: Arc<Shared>, node: Node, round: Round, limits: ProbeLimits, began: Instant) {
+pub(super) async fn run(shared: Arc<Shared>, node: Node, round: Round, limits: ProbeLimits, began: Instant) {
     let Config { own, probing, .. } = &shared.config;
     let order = Order {
         to: node.address,

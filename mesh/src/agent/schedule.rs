@@ -19,7 +19,7 @@ const SLOT_PEERS: usize = 8;
 
 /// A round that is due.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Round {
+pub(super) struct Round {
     /// The peer to probe.
     pub target: String,
     /// Start of the interval, µs since 1970 UTC.
@@ -45,7 +45,7 @@ struct Peer {
 /// The methods take `now` from two clocks. The wall clock places the intervals, and the monotonic clock times the
 /// waits.
 #[derive(Debug)]
-pub struct Schedule {
+pub(super) struct Schedule {
     own: String,
     is_batched: bool,
     interval: Duration,
@@ -55,7 +55,7 @@ pub struct Schedule {
 
 impl Schedule {
     /// Creates a schedule without peers, for the node named `own`.
-    pub fn new(own: &str) -> Schedule {
+    pub(super) fn new(own: &str) -> Schedule {
         Schedule {
             own: own.to_owned(),
             is_batched: false,
@@ -67,7 +67,7 @@ impl Schedule {
 
     /// If `is_batched`, groups the peers into slots, so that one wake-up serves several peers. Each agent has its slots
     /// at different times.
-    pub fn batched(self, is_batched: bool) -> Schedule {
+    pub(crate) fn batched(self, is_batched: bool) -> Schedule {
         Schedule { is_batched, ..self }
     }
 
@@ -83,7 +83,7 @@ impl Schedule {
     }
 
     /// From now on, probes exactly these targets, each once per interval.
-    pub fn set(&mut self, targets: &[&str], interval: Duration, now: (Instant, SystemTime)) {
+    pub(super) fn set(&mut self, targets: &[&str], interval: Duration, now: (Instant, SystemTime)) {
         let interval = interval.max(PAIR_INTERVAL_MIN);
         let has_changed = interval != self.interval;
         self.interval = interval;
@@ -103,17 +103,17 @@ impl Schedule {
     }
 
     /// Number of peers being probed.
-    pub fn peers(&self) -> usize {
+    pub(super) fn peers(&self) -> usize {
         self.peers.len()
     }
 
     /// When the next round is due.
-    pub fn next(&self, now: Instant) -> Instant {
+    pub(super) fn next(&self, now: Instant) -> Instant {
         self.due.peek().map_or(now + IDLE, |Reverse((due, _))| *due)
     }
 
     /// Takes a round that is due, if there is one, and schedules that peer's next round.
-    pub fn take(&mut self, now: (Instant, SystemTime)) -> Option<Round> {
+    pub(super) fn take(&mut self, now: (Instant, SystemTime)) -> Option<Round> {
         loop {
             let Reverse((due, _)) = self.due.peek()?;
             if *due > now.0 {

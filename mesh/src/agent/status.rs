@@ -15,7 +15,7 @@ const USAGE_INTERVALS: u32 = 6;
 const STARTUP: Duration = Duration::from_secs(15);
 
 /// Periodically reports the CPU time and memory that the process has used, with the node's labels. Never returns.
-pub async fn report_usage(shared: Arc<Shared>) {
+pub(crate) async fn report_usage(shared: Arc<Shared>) {
     let own = &shared.config.own;
     let labels: Vec<_> = own.labels.iter().map(|(key, value)| (format!("label.{key}"), value.as_str())).collect();
     loop {
@@ -37,7 +37,7 @@ pub async fn report_usage(shared: Arc<Shared>) {
 }
 
 /// Logs each node whose state has changed to joining, leaving or lost between two lists of the mesh's nodes.
-pub fn report_changes(client: &Client, before: &View, after: &View, uptime: Duration) {
+pub(crate) fn report_changes(client: &Client, before: &View, after: &View, uptime: Duration) {
     for node in after.nodes.iter().filter(|node| node.state != State::Alive) {
         if before.node(&node.name).map_or(uptime >= STARTUP, |known| known.state != node.state) {
             let text = format!("{} is {}", node.name, node.state.name());

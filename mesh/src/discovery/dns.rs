@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
 /// How often the name is resolved.
-pub const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A name resolver: the system's, or a test's fake.
 #[async_trait::async_trait]
@@ -56,7 +56,7 @@ impl<R: Resolve> Dns<R> {
     ///
     /// # Errors
     /// Same as [`Dns::new`].
-    pub fn with_resolver(
+    pub(crate) fn with_resolver(
         own: &Identity,
         names: &[String],
         resolver: R,

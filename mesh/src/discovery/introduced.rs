@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout};
 
 /// The request for a node's name. The response is an [`Introduction`] as JSON, after which the node closes the
 /// connection.
-pub const WHO: [u8; 4] = *b"MLI1";
+pub(crate) const WHO: [u8; 4] = *b"MLI1";
 const RESPONSE_BYTES_MAX: u64 = 8_192;
 /// The longest name, zone or rack that fits in the messages in which probe results are reported.
 const NAME_BYTES_MAX: usize = 255;
@@ -35,7 +35,7 @@ const ASKING_MAX: Duration = Duration::from_secs(3);
 
 /// A node's answer to [`WHO`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Introduction {
+pub(crate) struct Introduction {
     name: String,
     zone: String,
     rack: String,
@@ -45,7 +45,7 @@ pub struct Introduction {
 
 impl Introduction {
     /// Creates this agent's introduction, with a new random `instance`.
-    pub fn of(own: &Identity) -> Introduction {
+    pub(crate) fn of(own: &Identity) -> Introduction {
         Introduction {
             name: own.name.clone(),
             zone: own.zone.clone(),
@@ -55,7 +55,7 @@ impl Introduction {
     }
 
     /// Encodes the introduction as the response to [`WHO`].
-    pub fn to_bytes(&self) -> Vec<u8> {
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
         serde_json::to_vec(self).unwrap_or_default()
     }
 
@@ -85,7 +85,7 @@ impl Contact {
 }
 
 /// The views of another discovery, with names, zones and racks in place of addresses.
-pub struct Introduced {
+pub(crate) struct Introduced {
     inner: Running,
     own: Introduction,
     contacts: HashMap<SocketAddr, Contact>,
@@ -95,7 +95,7 @@ pub struct Introduced {
 
 impl Introduced {
     /// Starts `inner`. Needs a Tokio runtime.
-    pub fn new(inner: Box<dyn Discovery>, own: Introduction) -> Introduced {
+    pub(crate) fn new(inner: Box<dyn Discovery>, own: Introduction) -> Introduced {
         Introduced { inner: Running::start(inner), own, contacts: HashMap::new(), incomplete: None }
     }
 

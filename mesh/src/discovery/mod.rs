@@ -13,7 +13,7 @@
 //! asks nodes that are known only by address for their names.
 pub mod dns;
 pub mod gossip;
-pub mod introduced;
+pub(crate) mod introduced;
 pub mod listed;
 mod roster;
 mod running;
@@ -22,7 +22,7 @@ pub mod zookeeper;
 #[cfg(test)]
 mod tests;
 
-pub use roster::{JOINING_TIME, Roster, Sighting};
+pub(crate) use roster::{Roster, Sighting};
 pub use running::Running;
 
 use crate::node::View;

@@ -16,7 +16,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
 /// How long a new node is joining.
-pub const JOINING_TIME: Duration = Duration::from_secs(30);
+pub(crate) const JOINING_TIME: Duration = Duration::from_secs(30);
 
 /// How long a node that left or was lost stays in the view.
 const REMEMBERED: Duration = Duration::from_secs(3_600);
@@ -27,7 +27,7 @@ const NODES_MAX: usize = 50_000;
 
 /// A node that is currently present.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Sighting {
+pub(crate) struct Sighting {
     /// The node's name, which is unique in the mesh.
     pub name: String,
     /// The address at which the node answers probes.
@@ -44,7 +44,7 @@ pub struct Sighting {
 
 /// The nodes that are present, and those that left or were lost within the last hour.
 #[derive(Debug, Default)]
-pub struct Roster {
+pub(crate) struct Roster {
     nodes: BTreeMap<String, Node>,
     version: u64,
     /// False until the first call of [`Roster::look`]. The nodes of that call are alive rather than joining, because
@@ -55,7 +55,7 @@ pub struct Roster {
 impl Roster {
     /// Updates the nodes' states from the complete set of current sightings, and returns the new view. A joining or
     /// alive node that is not among the sightings becomes lost.
-    pub fn look(&mut self, seen: impl IntoIterator<Item = Sighting>, now: SystemTime) -> View {
+    pub(crate) fn look(&mut self, seen: impl IntoIterator<Item = Sighting>, now: SystemTime) -> View {
         let mut missing: Vec<String> = self.nodes.keys().cloned().collect();
         for sighting in seen {
             if let Ok(at) = missing.binary_search(&sighting.name) {

@@ -10,8 +10,6 @@
 mod record;
 mod session;
 
-pub use crate::node::{PROTOCOL_GRPC, PROTOCOL_LABEL};
-
 use super::{Discovery, Identity, Roster, Sighting};
 use crate::node::View;
 use metlog_runtime::backoff::Backoff;

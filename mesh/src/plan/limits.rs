@@ -2,22 +2,22 @@
 use std::time::Duration;
 
 /// The shortest time between two rounds of probes from one node to another.
-pub const PAIR_INTERVAL_MIN: Duration = Duration::from_secs(1);
+pub(crate) const PAIR_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// Maximum probe payload, in bytes: with headers it fits in one Ethernet frame.
-pub const PAYLOAD_BYTES_MAX: usize = 1_400;
+pub(crate) const PAYLOAD_BYTES_MAX: usize = 1_400;
 
 /// Maximum probe packets that one agent sends per second.
-pub const AGENT_PACKETS_PER_SECOND_MAX: u32 = 2_000;
+pub(crate) const AGENT_PACKETS_PER_SECOND_MAX: u32 = 2_000;
 
 /// How often a working discovery is expected to confirm its view.
 ///
 /// [`ProbeLimits::is_blind`] uses this in place of a shorter probe interval, so that a view does not expire between two
 /// confirmations.
-pub const VIEW_CONFIRMED: Duration = Duration::from_secs(10);
+pub(crate) const VIEW_CONFIRMED: Duration = Duration::from_secs(10);
 
 /// For how many intervals an agent keeps probing the nodes of its last view, if discovery does not confirm the view.
-pub const VIEW_INTERVALS_MAX: u32 = 3;
+pub(crate) const VIEW_INTERVALS_MAX: u32 = 3;
 
 /// The settings that decide an agent's load on the network. [`ProbeLimits::kept`] clamps them to the limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl ProbeLimits {
 
     /// Whether an agent must stop probing, because its view was last confirmed `view_age` ago. With an interval of 10 s
     /// or less, probing stops after 30 s.
-    pub fn is_blind(self, view_age: Duration) -> bool {
+    pub(crate) fn is_blind(self, view_age: Duration) -> bool {
         view_age > self.interval.max(VIEW_CONFIRMED).saturating_mul(VIEW_INTERVALS_MAX)
     }
 }

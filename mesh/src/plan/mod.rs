@@ -17,19 +17,18 @@ mod ports;
 #[cfg(test)]
 mod tests;
 
-pub use limits::{
-    AGENT_PACKETS_PER_SECOND_MAX, PAIR_INTERVAL_MIN, PAYLOAD_BYTES_MAX, ProbeLimits, VIEW_CONFIRMED, VIEW_INTERVALS_MAX,
-};
-pub use ports::{PORTS_MAX, Walk, ports_for};
+pub use limits::ProbeLimits;
+pub(crate) use limits::{AGENT_PACKETS_PER_SECOND_MAX, PAIR_INTERVAL_MIN, PAYLOAD_BYTES_MAX};
+pub use ports::Walk;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Maximum number of nodes that all probe each other, regardless of zone.
-pub const FULL_MESH_NODES_MAX: usize = 128;
+pub(crate) const FULL_MESH_NODES_MAX: usize = 128;
 
 /// Edges between two zones in a larger mesh: enough to detect a loss of one probe in a thousand within ten minutes.
-pub const EDGES_BETWEEN_ZONES: usize = 16;
+pub(crate) const EDGES_BETWEEN_ZONES: usize = 16;
 
 /// A node, as far as the plan is concerned. Names are unique.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,27 +4,6 @@
 //! source port to cover all paths.
 use super::hash;
 
-/// The largest number that [`ports_for`] returns.
-pub const PORTS_MAX: u16 = 256;
-
-/// Returns how many source ports are needed so that, with the given `probability`, each of `paths` equal-cost paths is
-/// used by at least one port. The result is between 1 and [`PORTS_MAX`].
-///
-/// For m paths and the probability p, the count is ⌈ln(1 − p^(1/m)) / ln((m−1)/m)⌉.
-///
-/// For example, 16 paths need 78 ports for a probability of 0.9.
-///
-/// `probability` is clamped to between 0.5 and 0.9999.
-pub fn ports_for(paths: u16, probability: f64) -> u16 {
-    if paths <= 1 {
-        return 1;
-    }
-    let m = f64::from(paths);
-    let p = probability.clamp(0.5, 0.9999);
-    let n = ((1.0 - p.powf(1.0 / m)).ln() / ((m - 1.0) / m).ln()).ceil();
-    (n as u16).clamp(1, PORTS_MAX)
-}
-
 /// The source ports that the probes from one node to another cycle through.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Walk {

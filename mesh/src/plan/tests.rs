@@ -1,4 +1,5 @@
 //! Property tests on generated plans, large and small.
+use super::limits::{VIEW_CONFIRMED, VIEW_INTERVALS_MAX};
 use super::*;
 use proptest::prelude::*;
 use std::collections::HashMap;
@@ -135,16 +136,4 @@ proptest! {
         prop_assert_eq!(ports.len(), usize::from(walk.count()));
         prop_assert!(ports.iter().all(|port| *port >= first));
     }
-}
-
-#[test]
-fn ports_are_those_of_the_formula() {
-    assert_eq!((ports_for(16, 0.9), ports_for(1, 0.9), ports_for(2, 0.9), ports_for(0, 0.9)), (78, 1, 5, 1));
-    assert_eq!(ports_for(500, 0.99), PORTS_MAX);
-    // With our own hash, that many ports do cover all paths as often as promised.
-    let touched = (0..2_000).filter(|pair| {
-        let paths: BTreeSet<u64> = (0..u64::from(ports_for(8, 0.9))).map(|port| hash::with(*pair, port) % 8).collect();
-        paths.len() == 8
-    });
-    assert!((touched.count() as f64 / 2_000.0 - 0.9).abs() < 0.04);
 }

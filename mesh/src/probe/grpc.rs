@@ -10,13 +10,13 @@ use tonic::transport::Endpoint;
 use tonic_prost::ProstCodec;
 
 /// The older system's fully qualified service name.
-pub const SERVICE: &str = "message.WorkerService";
+pub(crate) const SERVICE: &str = "message.WorkerService";
 /// The path of the service's `PingNode` method.
 pub const PATH: &str = "/message.WorkerService/PingNode";
 
 /// The request of `PingNode`.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct PingMsg {
+pub(crate) struct PingMsg {
     /// The address that is being called. Responders ignore this field.
     #[prost(string, tag = "1")]
     pub host_addr: String,
@@ -24,7 +24,7 @@ pub struct PingMsg {
 
 /// The response of `PingNode`.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct PingMsgResp {
+pub(crate) struct PingMsgResp {
     /// True if the node is up. This crate's responder always sets it.
     #[prost(bool, tag = "1")]
     pub is_success: bool,

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 /// The error message for a process that may not send echo requests.
-pub const NOT_ALLOWED: &str =
+pub(crate) const NOT_ALLOWED: &str =
     "this process may not send ICMP: its group has to be within net.ipv4.ping_group_range, such as \"0 2147483647\"";
 const ECHO_REQUEST_V4: u8 = 8;
 const ECHO_REQUEST_V6: u8 = 128;
@@ -19,7 +19,12 @@ const HEADER_BYTES: usize = 8;
 ///
 /// # Errors
 /// [`NOT_ALLOWED`] if this process is not allowed to send one, or the kernel's error if the socket cannot be set up.
-pub async fn echo(to: SocketAddr, payload_bytes: usize, timeout: Duration, late: Duration) -> io::Result<ProbeResult> {
+pub(crate) async fn echo(
+    to: SocketAddr,
+    payload_bytes: usize,
+    timeout: Duration,
+    late: Duration,
+) -> io::Result<ProbeResult> {
     let socket = Stamped::icmp(to.is_ipv4()).map_err(|error| match error.kind() {
         io::ErrorKind::PermissionDenied => io::Error::new(error.kind(), NOT_ALLOWED),
         _ => error,

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 /// If the source or the target delays a probe by at least this long, the probe has measured a busy host, not the
 /// network.
-pub const HOST_LATE_MIN: Duration = Duration::from_millis(20);
+pub(crate) const HOST_LATE_MIN: Duration = Duration::from_millis(20);
 
 /// Whether a probe got a reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -62,17 +62,17 @@ impl ProbeResult {
     }
 
     /// True if the source or the target delayed the probe so much that its time says nothing about the network.
-    pub fn is_host_late(&self) -> bool {
+    pub(crate) fn is_host_late(&self) -> bool {
         self.source_late.max(self.target_late) >= HOST_LATE_MIN
     }
 
     /// The round-trip time, unless a late host or a retransmission has distorted it.
-    pub fn network_rtt(&self) -> Option<Duration> {
+    pub(crate) fn network_rtt(&self) -> Option<Duration> {
         self.rtt.filter(|_| !self.is_host_late() && self.syn_retransmits == 0)
     }
 
     /// True if something went wrong, so that the probe gets a row of its own in the table `probes`.
-    pub fn is_remarkable(&self) -> bool {
+    pub(crate) fn is_remarkable(&self) -> bool {
         self.outcome != Outcome::Received
             || self.is_host_late()
             || self.syn_retransmits > 0

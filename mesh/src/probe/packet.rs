@@ -21,9 +21,9 @@
 use std::time::Duration;
 
 /// The most probes in a train. A reply or report has one bit for each.
-pub const TRAIN_MAX: u8 = 64;
+pub(crate) const TRAIN_MAX: u8 = 64;
 /// The smallest payload of a probe. A reply needs this many bytes, and may not be longer than its probe.
-pub const PAYLOAD_BYTES_MIN: usize = HEADER_BYTES + 8 + 4;
+pub(crate) const PAYLOAD_BYTES_MIN: usize = HEADER_BYTES + 8 + 4;
 
 const MAGIC: [u8; 4] = *b"MLP1";
 const HEADER_BYTES: usize = 24;
@@ -93,13 +93,19 @@ fn write_stay(stay: Option<Duration>, bytes: &mut Vec<u8>) {
 }
 
 /// Writes a probe of this size.
-pub fn write_probe(head: Head, payload_bytes: usize, bytes: &mut Vec<u8>) {
+pub(crate) fn write_probe(head: Head, payload_bytes: usize, bytes: &mut Vec<u8>) {
     write_head(Head { kind: PacketKind::Probe, ..head }, bytes);
     bytes.resize(payload_bytes.max(PAYLOAD_BYTES_MIN), 0);
 }
 
 /// Writes the reply to a probe, with the same length.
-pub fn write_reply(head: Head, received: u64, stay: Option<Duration>, payload_bytes: usize, bytes: &mut Vec<u8>) {
+pub(crate) fn write_reply(
+    head: Head,
+    received: u64,
+    stay: Option<Duration>,
+    payload_bytes: usize,
+    bytes: &mut Vec<u8>,
+) {
     write_head(Head { kind: PacketKind::Reply, ..head }, bytes);
     bytes.extend_from_slice(&received.to_le_bytes());
     write_stay(stay, bytes);
@@ -107,13 +113,13 @@ pub fn write_reply(head: Head, received: u64, stay: Option<Duration>, payload_by
 }
 
 /// Writes the query about a train.
-pub fn write_query(head: Head, bytes: &mut Vec<u8>) {
+pub(crate) fn write_query(head: Head, bytes: &mut Vec<u8>) {
     write_head(Head { kind: PacketKind::Query, number: 0, ..head }, bytes);
     bytes.resize(report_bytes(head.count), 0);
 }
 
 /// Writes a report.
-pub fn write_report(head: Head, heard: &Heard, bytes: &mut Vec<u8>) {
+pub(crate) fn write_report(head: Head, heard: &Heard, bytes: &mut Vec<u8>) {
     write_head(Head { kind: PacketKind::Report, number: 0, ..head }, bytes);
     bytes.extend_from_slice(&heard.received.to_le_bytes());
     for at in 0..usize::from(head.count) {
@@ -122,7 +128,7 @@ pub fn write_report(head: Head, heard: &Heard, bytes: &mut Vec<u8>) {
 }
 
 /// Reads the header; `None` if the datagram is not of this protocol, is too short, or has an invalid header.
-pub fn read_head(bytes: &[u8]) -> Option<Head> {
+pub(crate) fn read_head(bytes: &[u8]) -> Option<Head> {
     let head = bytes.get(..HEADER_BYTES).filter(|head| head.starts_with(&MAGIC))?;
     let count = head[5];
     let number = head[6];
@@ -139,7 +145,7 @@ pub fn read_head(bytes: &[u8]) -> Option<Head> {
 }
 
 /// Reads the body of a reply or report, given its header.
-pub fn read_heard(head: Head, bytes: &[u8]) -> Option<Heard> {
+pub(crate) fn read_heard(head: Head, bytes: &[u8]) -> Option<Heard> {
     let rest = bytes.get(HEADER_BYTES..)?;
     let (received, rest) = rest.split_first_chunk::<8>()?;
     let stays = if head.kind == PacketKind::Report { usize::from(head.count) } else { 1 };

@@ -52,7 +52,7 @@ pub enum Event<'a> {
 }
 
 /// The current time, in ns since 1970 UTC.
-pub fn wall_nanos() -> u64 {
+pub(crate) fn wall_nanos() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |age| u64::try_from(age.as_nanos()).unwrap_or(u64::MAX))
 }
 
@@ -142,7 +142,7 @@ impl Stamped {
     }
 
     /// Passes only the send timestamps to `with`, without waiting.
-    pub fn stamps(&self, mut with: impl FnMut(Event<'_>)) {
+    pub(crate) fn stamps(&self, mut with: impl FnMut(Event<'_>)) {
         while let Ok(entry) = receive(&self.socket, &mut [0; 1], MsgFlags::MSG_ERRQUEUE) {
             if let (_, _, Some(stamp), Some(number)) = entry {
                 with(Event::Sent(number, stamp));

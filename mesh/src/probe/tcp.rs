@@ -19,7 +19,7 @@ use tokio::time::timeout;
 pub const GREETING: [u8; 4] = *b"MLT1";
 /// The size of the response: the greeting again, then two little-endian `u32`s with the SYN-ACKs retransmitted, and the
 /// ms that the greeting waited.
-pub const RESPONSE_BYTES: usize = 12;
+pub(crate) const RESPONSE_BYTES: usize = 12;
 /// A handshake that took at least this long has waited for a retransmission, which TCP first sends after one second.
 const RETRANSMITTED_MICROS: u32 = 900_000;
 

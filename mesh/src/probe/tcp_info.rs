@@ -6,7 +6,7 @@ use std::os::fd::{AsFd, AsRawFd};
 
 /// The part of `TCP_INFO` that a probe uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct TcpInfo {
+pub(crate) struct TcpInfo {
     /// The smoothed round-trip time in µs. Until data is sent, this is the time of the handshake.
     pub rtt_micros: u32,
     /// The number of retransmitted segments. Until data is sent these are SYNs, or SYN-ACKs on the accepting side.
@@ -25,7 +25,7 @@ const TCP_ESTABLISHED: u8 = 1;
 ///
 /// # Errors
 /// If the socket is not a TCP socket.
-pub fn defer_accept(listener: impl AsFd, seconds: libc::c_int) -> io::Result<()> {
+pub(crate) fn defer_accept(listener: impl AsFd, seconds: libc::c_int) -> io::Result<()> {
     let fd = listener.as_fd().as_raw_fd();
     let length = size_of::<libc::c_int>() as libc::socklen_t;
     // SAFETY: the pointer and the length describe `seconds`, which outlives the call; the kernel only reads it.
@@ -39,7 +39,7 @@ pub fn defer_accept(listener: impl AsFd, seconds: libc::c_int) -> io::Result<()>
 ///
 /// # Errors
 /// If the socket is not a TCP socket.
-pub fn tcp_info(socket: impl AsFd) -> io::Result<TcpInfo> {
+pub(crate) fn tcp_info(socket: impl AsFd) -> io::Result<TcpInfo> {
     let mut info = MaybeUninit::<libc::tcp_info>::zeroed();
     let mut length = size_of::<libc::tcp_info>() as libc::socklen_t;
     // SAFETY: the pointer and length describe a live, unshared buffer, and the kernel writes at most `length` bytes.

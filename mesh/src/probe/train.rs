@@ -91,12 +91,12 @@ impl Train {
     ///
     /// The first report is requested right after the last probe, and that request may overtake a probe. So a probe that
     /// is missing from the first report need not be lost.
-    pub fn expect_report(&mut self) {
+    pub(crate) fn expect_report(&mut self) {
         self.has_report = false;
     }
 
     /// True if the responder has reported what it received.
-    pub fn has_report(&self) -> bool {
+    pub(crate) fn has_report(&self) -> bool {
         self.has_report
     }
 
@@ -104,7 +104,7 @@ impl Train {
     ///
     /// A reply also lists the probes that had arrived before it. A probe that is in no such list may still have arrived
     /// after the last reply was sent. So without a report, the direction of its loss is unknown.
-    pub fn singles(&self, source_port: u16, source_late: Duration) -> Vec<ProbeResult> {
+    pub(crate) fn singles(&self, source_port: u16, source_late: Duration) -> Vec<ProbeResult> {
         let single = |(number, probe): (usize, &Sent)| {
             let outcome = match probe.came {
                 Some(_) => Outcome::Received,

@@ -28,7 +28,7 @@ const BLACK_HOLE_TRIES: usize = 2;
 /// The fewest probes with which a train is checked for a black hole. Shorter trains are too often lost whole by chance.
 const BLACK_HOLE_TRAIN_MIN: u8 = 5;
 /// The most queries that one train causes.
-pub const QUERIES_MAX: u32 = (1 + REPORT_TRIES + BLACK_HOLE_TRIES) as u32;
+pub(crate) const QUERIES_MAX: u32 = (1 + REPORT_TRIES + BLACK_HOLE_TRIES) as u32;
 /// A socket that expects more replies than this is not just polled, but read whenever a reply arrives, so that its
 /// buffer cannot overflow.
 const UNWATCHED_REPLIES_MAX: usize = 48;

@@ -30,7 +30,7 @@ struct Seen {
 
 /// The recent trains that a responder remembers for its reports.
 #[derive(Debug, Default)]
-pub struct Trains {
+pub(crate) struct Trains {
     seen: HashMap<Key, Seen>,
     /// The keys of `seen`, oldest first.
     order: VecDeque<Key>,

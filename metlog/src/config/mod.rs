@@ -437,7 +437,7 @@ pub(crate) struct Settings {
 
 impl Settings {
     /// The bytes that a datagram takes besides its messages: the header and any signature.
-    pub fn header_bytes(&self) -> usize {
+    pub(crate) fn header_bytes(&self) -> usize {
         let key_bytes = self.key.as_ref().map_or(0, |key| key.id.len() + MAC_BYTES);
         HEADER_BYTES_FIXED + self.hostname.len() + self.logger.len() + key_bytes
     }

@@ -6,7 +6,7 @@ use metlog_wire::v1::Draft;
 
 impl Emitter {
     #[inline]
-    pub fn send<S: AsRef<str>>(&self, tokens: &[S], payload: &str) -> Outcome {
+    pub(crate) fn send<S: AsRef<str>>(&self, tokens: &[S], payload: &str) -> Outcome {
         let severity = self.settings.severity;
         let r#type = self.settings.r#type.as_str();
         let draft = Draft { severity, r#type, payload, ..Draft::default() };
@@ -16,7 +16,7 @@ impl Emitter {
     /// Filters and queues a message. Without a `timestamp`, the message gets the current time. `tokens` and `fields`
     /// are functions that return iterators, because a message is encoded again if the current datagram is full.
     #[inline]
-    pub fn emit<'t, T, F>(
+    pub(crate) fn emit<'t, T, F>(
         &self,
         timestamp: Option<i64>,
         draft: Draft<'_>,

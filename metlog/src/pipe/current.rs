@@ -16,7 +16,7 @@ pub(crate) struct Pipes {
 }
 
 impl Pipes {
-    pub fn start(settings: Arc<Settings>) -> Pipes {
+    pub(crate) fn start(settings: Arc<Settings>) -> Pipes {
         fork::watch();
         let newest = Slot::empty();
         newest.replace(None, Some(Pipe::start(&settings, fork::generation())));
@@ -25,7 +25,7 @@ impl Pipes {
 
     /// This process's pipe.
     #[inline]
-    pub fn current(&self) -> &Pipe {
+    pub(crate) fn current(&self) -> &Pipe {
         self.started().unwrap_or_else(|| self.renew())
     }
 
@@ -48,17 +48,17 @@ impl Pipes {
     }
 
     /// Flushes with the configured timeout.
-    pub fn flush(&self) -> bool {
+    pub(crate) fn flush(&self) -> bool {
         self.flush_timeout(self.settings.flush_timeout)
     }
 
     /// Waits up to `limit` until this process's pipe, if there is one, is empty.
-    pub fn flush_timeout(&self, limit: Duration) -> bool {
+    pub(crate) fn flush_timeout(&self, limit: Duration) -> bool {
         self.started().is_none_or(|pipe| pipe.flush(limit))
     }
 
     /// Closes this process's pipe, if there is one.
-    pub fn close(&self, limit: Duration) -> bool {
+    pub(crate) fn close(&self, limit: Duration) -> bool {
         self.started().is_none_or(|pipe| pipe.close(limit))
     }
 

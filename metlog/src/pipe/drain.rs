@@ -137,7 +137,7 @@ enum Tick {
 
 impl Sender {
     /// Starts the sender thread. If no thread can be started, the pipe is marked as failed.
-    pub fn spawn(mut self, pipe: Arc<Pipe>) {
+    pub(super) fn spawn(mut self, pipe: Arc<Pipe>) {
         let guard = ExitGuard(pipe);
         // If the thread cannot start, the closure is dropped. That drops `guard`, which marks the pipe as failed.
         drop(std::thread::Builder::new().name("metlog-sender".into()).spawn(move || self.run(&guard)));

@@ -32,17 +32,17 @@ pub(super) struct Schedule {
 
 impl Schedule {
     /// Restarts the schedule after datagrams with messages were sent.
-    pub fn after_traffic(&mut self, now: Instant) {
+    pub(super) fn after_traffic(&mut self, now: Instant) {
         self.next = Some((now + PAUSES[AFTER_TRAFFIC], AFTER_TRAFFIC));
     }
 
     /// Restarts the schedule after a flush has emptied the queue.
-    pub fn after_flush(&mut self, now: Instant) {
+    pub(super) fn after_flush(&mut self, now: Instant) {
         self.next = Some((now, AFTER_FLUSH));
     }
 
     /// Returns true if a heartbeat must be sent now, and then schedules the next one.
-    pub fn take_due(&mut self, now: Instant) -> bool {
+    pub(super) fn take_due(&mut self, now: Instant) -> bool {
         let Some((due, pause_index)) = self.next else { return false };
         if now < due {
             return false;
@@ -54,7 +54,7 @@ impl Schedule {
     }
 
     /// How long the sender thread may sleep; `None`: until there is traffic.
-    pub fn pause(&self, now: Instant) -> Option<Duration> {
+    pub(super) fn pause(&self, now: Instant) -> Option<Duration> {
         self.next.map(|(due, _)| due.saturating_duration_since(now))
     }
 }

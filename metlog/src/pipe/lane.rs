@@ -83,12 +83,12 @@ pub(crate) struct Lines {
 }
 
 impl Lines {
-    pub fn new(capacity: usize) -> Lines {
+    pub(crate) fn new(capacity: usize) -> Lines {
         Lines { bytes: Vec::with_capacity(capacity), capacity, values: 0 }
     }
 
     /// Appends the concatenation of `parts`, which is one value's lines. If that does not fit, nothing is added.
-    pub fn push(&mut self, parts: &[&str]) -> Result<(), DoesNotFit> {
+    pub(crate) fn push(&mut self, parts: &[&str]) -> Result<(), DoesNotFit> {
         let needs_newline = !self.bytes.is_empty();
         let length: usize = parts.iter().map(|part| part.len()).sum();
         if self.bytes.len() + usize::from(needs_newline) + length > self.capacity {
@@ -147,7 +147,7 @@ pub(crate) struct Lane<D> {
 impl<D: Datagram> Lane<D> {
     /// Creates `datagrams` datagrams with `make`. Returns the lane, and the one datagram that is the sender thread's
     /// spare.
-    pub fn new(datagrams: usize, make: impl Fn() -> D) -> (Lane<D>, D) {
+    pub(super) fn new(datagrams: usize, make: impl Fn() -> D) -> (Lane<D>, D) {
         // Two of the datagrams are not free: the current one and the spare.
         let free_count = datagrams.saturating_sub(2).max(1);
         let free = (0..free_count).map(|_| make()).collect();
@@ -163,7 +163,7 @@ impl<D: Datagram> Lane<D> {
     /// `write` has a single call site and is inlined. The loop ends because an empty datagram either takes the item or
     /// reports that the item will `never` fit.
     #[inline]
-    pub fn push(&mut self, mut write: impl FnMut(&mut D, bool) -> Result<(), DoesNotFit>) -> (Outcome, bool) {
+    pub(super) fn push(&mut self, mut write: impl FnMut(&mut D, bool) -> Result<(), DoesNotFit>) -> (Outcome, bool) {
         let mut urgent = false;
         let mut is_long = false;
         loop {
@@ -213,7 +213,7 @@ impl<D: Datagram> Lane<D> {
     }
 
     /// Queues the current datagram and begins a free one. Returns false if none is free.
-    pub fn rotate(&mut self) -> bool {
+    pub(super) fn rotate(&mut self) -> bool {
         let Some(next) = self.free.pop() else { return false };
         self.full.push_back(std::mem::replace(&mut self.current, next));
         if let Some(following) = self.free.last() {
@@ -223,17 +223,17 @@ impl<D: Datagram> Lane<D> {
     }
 
     /// True if more than half of the pool is full, so that the sender thread should be woken before its next round.
-    pub fn is_urgent(&self) -> bool {
+    pub(super) fn is_urgent(&self) -> bool {
         self.full.len() > self.free.len()
     }
 
     /// The share of the pool that is full.
-    pub fn share(&self) -> f64 {
+    pub(super) fn share(&self) -> f64 {
         self.full.len() as f64 / (self.full.len() + self.free.len()).max(1) as f64
     }
 
     /// True if nothing waits to be sent.
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.full.is_empty() && self.current.is_empty()
     }
 }

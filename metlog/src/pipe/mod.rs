@@ -194,7 +194,7 @@ impl Pipe {
     /// current time. `tokens` and `fields` are functions, because the message is encoded again if the current datagram
     /// is full.
     #[inline]
-    pub fn push<'t, 'f, T, F>(
+    pub(crate) fn push<'t, 'f, T, F>(
         &self,
         timestamp: Option<i64>,
         mut draft: Draft<'_>,
@@ -212,7 +212,7 @@ impl Pipe {
     }
 
     /// Queues an ended span, [shrinking](shrink) it if it fits no datagram.
-    pub fn push_span(&self, span: &SpanDraft<'_>) -> Outcome {
+    pub(crate) fn push_span(&self, span: &SpanDraft<'_>) -> Outcome {
         let mut span = *span;
         self.push_frame(|encoder, now, is_largest| {
             loop {
@@ -231,12 +231,12 @@ impl Pipe {
     }
 
     /// Queues a mesh result.
-    pub fn push_ping(&self, ping: &Ping<'_>) -> Outcome {
+    pub(crate) fn push_ping(&self, ping: &Ping<'_>) -> Outcome {
         self.push_frame(|encoder, now, _| encoder.push_ping(now, ping))
     }
 
     /// Queues a single mesh probe.
-    pub fn push_probe(&self, probe: &Probe<'_>) -> Outcome {
+    pub(crate) fn push_probe(&self, probe: &Probe<'_>) -> Outcome {
         self.push_frame(|encoder, now, _| encoder.push_probe(now, probe))
     }
 
@@ -250,14 +250,14 @@ impl Pipe {
     }
 
     /// Queues one statsd value, given in parts: a line, or the two lines of a negative gauge.
-    pub fn push_statsd(&self, parts: &[&str]) -> Outcome {
+    pub(crate) fn push_statsd(&self, parts: &[&str]) -> Outcome {
         self.push_statsd_with(|lines| lines.push(parts))
     }
 
     /// Queues the statsd value that `write` appends to a datagram. `write` runs under the queue's lock, and runs a
     /// second time if the current datagram is full.
     #[inline]
-    pub fn push_statsd_with(&self, write: impl Fn(&mut Lines) -> Result<(), DoesNotFit>) -> Outcome {
+    pub(crate) fn push_statsd_with(&self, write: impl Fn(&mut Lines) -> Result<(), DoesNotFit>) -> Outcome {
         self.push_to(|state| &mut state.statsd, |lines, _| write(lines), |stats| stats.statsd_queued += 1)
     }
 
@@ -306,21 +306,21 @@ impl Pipe {
     }
 
     /// Counts a message that a filter rejected.
-    pub fn count_filtered(&self) {
+    pub(crate) fn count_filtered(&self) {
         self.filtered.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Counts an item as dropped before it reached the queue, such as a number that statsd cannot represent.
-    pub fn count_dropped(&self) -> Outcome {
+    pub(crate) fn count_dropped(&self) -> Outcome {
         self.lock().control.drop_one(Outcome::Dropped)
     }
 
-    pub fn stats(&self) -> Stats {
+    pub(crate) fn stats(&self) -> Stats {
         Stats { filtered: self.filtered.load(Ordering::Relaxed), ..self.lock().control.stats }
     }
 
     /// Waits up to `limit` for everything queued so far to be sent. Returns false on timeout.
-    pub fn flush(&self, limit: Duration) -> bool {
+    pub(crate) fn flush(&self, limit: Duration) -> bool {
         let mut state = self.lock();
         if state.control.lifecycle != Lifecycle::Running {
             return state.control.lifecycle == Lifecycle::Closed;
@@ -334,7 +334,7 @@ impl Pipe {
     }
 
     /// Stops accepting items, and waits up to `limit` for the rest to be sent. Returns false on timeout.
-    pub fn close(&self, limit: Duration) -> bool {
+    pub(crate) fn close(&self, limit: Duration) -> bool {
         let mut state = self.lock();
         if state.control.lifecycle == Lifecycle::Running {
             state.control.lifecycle = Lifecycle::Closing;

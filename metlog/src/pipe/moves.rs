@@ -23,12 +23,12 @@ pub(super) struct Moves {
 }
 
 impl Moves {
-    pub fn new(encoder: Encoder) -> Moves {
+    pub(super) fn new(encoder: Encoder) -> Moves {
         Moves { encoder, sequence: 0, left_at: HashMap::new() }
     }
 
     /// If the `new` socket has a different peer than the `old` one, tells the new peer which datagrams went elsewhere.
-    pub fn announce(&mut self, old: &UdpSocket, new: &UdpSocket) {
+    pub(super) fn announce(&mut self, old: &UdpSocket, new: &UdpSocket) {
         let (Ok(from), Ok(to)) = (old.peer_addr(), new.peer_addr()) else { return };
         if from == to || self.sequence == 0 {
             return;

@@ -58,12 +58,12 @@ type Answer = io::Result<Vec<SocketAddr>>;
 pub(super) struct Blocked(Arc<AtomicBool>);
 
 impl Blocked {
-    pub fn is_set(&self) -> bool {
+    pub(super) fn is_set(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 
     /// Sets the flag while `wait` runs.
-    pub fn during<T>(&self, wait: impl FnOnce() -> T) -> T {
+    pub(super) fn during<T>(&self, wait: impl FnOnce() -> T) -> T {
         self.0.store(true, Ordering::Relaxed);
         let result = wait();
         self.0.store(false, Ordering::Relaxed);
@@ -94,7 +94,7 @@ pub(super) struct Outlet {
 }
 
 impl Outlet {
-    pub fn new(destination: Destination) -> Outlet {
+    pub(super) fn new(destination: Destination) -> Outlet {
         Outlet {
             destination,
             socket: None,
@@ -110,12 +110,12 @@ impl Outlet {
 
     /// An outlet for datagrams with sequence numbers, which notifies the new listener when the destination's address
     /// changes.
-    pub fn with_moves(destination: Destination, moves: Moves) -> Outlet {
+    pub(super) fn with_moves(destination: Destination, moves: Moves) -> Outlet {
         Outlet { moves: Some(moves), ..Outlet::new(destination) }
     }
 
     /// Sends a datagram of messages. Returns false if the socket refused it.
-    pub fn send_messages(&mut self, bytes: &[u8]) -> bool {
+    pub(super) fn send_messages(&mut self, bytes: &[u8]) -> bool {
         if let Target::Capture(captured) = &self.destination.0 {
             captured.keep_datagram(bytes);
             return true;
@@ -128,7 +128,7 @@ impl Outlet {
     }
 
     /// Sends a datagram of statsd lines. Returns false if the socket refused it.
-    pub fn send_lines(&mut self, bytes: &[u8]) -> bool {
+    pub(super) fn send_lines(&mut self, bytes: &[u8]) -> bool {
         if let Target::Capture(captured) = &self.destination.0 {
             captured.keep_lines(bytes);
             return true;
@@ -137,12 +137,12 @@ impl Outlet {
     }
 
     /// True if the destination is a socket. The destinations for tests lose nothing.
-    pub fn is_network(&self) -> bool {
+    pub(super) fn is_network(&self) -> bool {
         matches!(self.destination.0, Target::Udp { .. } | Target::Unix(_))
     }
 
     /// Sends a heartbeat. A capturing destination gets none, because heartbeats hold no messages.
-    pub fn send_heartbeat(&mut self, bytes: &[u8]) {
+    pub(super) fn send_heartbeat(&mut self, bytes: &[u8]) {
         if self.is_network() {
             self.send(bytes);
         }
@@ -249,7 +249,7 @@ impl Outlet {
     ///
     /// Returns when to call again, even without anything to send: the first datagram after a pause must not go to an
     /// old address. Returns `None`, and does nothing, unless the destination is a hostname with an open UDP socket.
-    pub fn follow_name(&mut self) -> Option<Duration> {
+    pub(super) fn follow_name(&mut self) -> Option<Duration> {
         let Target::Udp { host, port } = &self.destination.0 else { return None };
         let Some(Socket::Udp(socket)) = &self.socket else { return None };
         // An IP address is never looked up.

@@ -29,14 +29,14 @@ pub(super) enum Caching {
 pub(super) struct HistogramUnit(u8);
 
 impl HistogramUnit {
-    pub const SECONDS: HistogramUnit = HistogramUnit(0);
+    pub(super) const SECONDS: HistogramUnit = HistogramUnit(0);
     const MILLISECONDS: HistogramUnit = HistogramUnit(1);
     const MICROSECONDS: HistogramUnit = HistogramUnit(2);
     const NANOSECONDS: HistogramUnit = HistogramUnit(3);
     /// Any unit that is not a time. Such values are sent unchanged.
     const NOT_A_TIME: HistogramUnit = HistogramUnit(4);
 
-    pub fn from_unit(unit: Unit) -> HistogramUnit {
+    pub(super) fn from_unit(unit: Unit) -> HistogramUnit {
         match unit {
             Unit::Seconds => HistogramUnit::SECONDS,
             Unit::Milliseconds => HistogramUnit::MILLISECONDS,
@@ -46,7 +46,7 @@ impl HistogramUnit {
         }
     }
 
-    pub fn code(self) -> u8 {
+    pub(super) fn code(self) -> u8 {
         self.0
     }
 
@@ -78,7 +78,7 @@ pub(super) struct LineSender {
 }
 
 impl LineSender {
-    pub fn new(client: ClientRef, key: &Key) -> LineSender {
+    pub(super) fn new(client: ClientRef, key: &Key) -> LineSender {
         let mut tags = String::new();
         for label in key.labels() {
             tags.push_str(if tags.is_empty() { "|#" } else { "," });
@@ -124,7 +124,7 @@ pub(super) struct CounterSeries {
 }
 
 impl CounterSeries {
-    pub fn new(sender: LineSender, caching: Caching) -> CounterSeries {
+    pub(super) fn new(sender: LineSender, caching: Caching) -> CounterSeries {
         CounterSeries { sender, total: AtomicU64::new(0), caching }
     }
 }
@@ -161,7 +161,7 @@ pub(super) struct GaugeSeries {
 }
 
 impl GaugeSeries {
-    pub fn new(sender: LineSender) -> GaugeSeries {
+    pub(super) fn new(sender: LineSender) -> GaugeSeries {
         GaugeSeries { sender }
     }
 }
@@ -191,12 +191,13 @@ pub(super) struct LabelledGaugeSeries {
 }
 
 impl LabelledGaugeSeries {
-    pub fn new(sender: LineSender, caching: Caching) -> LabelledGaugeSeries {
+    pub(super) fn new(sender: LineSender, caching: Caching) -> LabelledGaugeSeries {
         LabelledGaugeSeries { sender, value: AtomicU64::new(0.0_f64.to_bits()), caching }
     }
 
     /// Applies `change` to the value, and sends the new value. A result that is not finite is dropped instead.
     fn update(&self, change: impl Fn(f64) -> f64) {
+        #[allow(deprecated, reason = "the oldest supported Rust lacks `try_update`")]
         let updated = self.value.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |bits| {
             let value = change(f64::from_bits(bits));
             if value.is_finite() { Some(value.to_bits()) } else { None }
@@ -245,7 +246,7 @@ pub(super) struct HistogramSeries {
 }
 
 impl HistogramSeries {
-    pub fn new(sender: LineSender, name: &str, unit_code: Arc<AtomicU8>) -> HistogramSeries {
+    pub(super) fn new(sender: LineSender, name: &str, unit_code: Arc<AtomicU8>) -> HistogramSeries {
         HistogramSeries { sender, name: name.to_owned(), unit_code }
     }
 }

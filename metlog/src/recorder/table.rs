@@ -22,13 +22,18 @@ pub(super) fn hash(text: &str) -> u64 {
 }
 
 impl<T> Table<T> {
-    pub fn new(slots: usize) -> Table<T> {
+    pub(super) fn new(slots: usize) -> Table<T> {
         Table { slots: (0..slots.next_power_of_two()).map(|_| Slot::empty()).collect() }
     }
 
     /// Returns the value with this hash for which `is_match` returns true, or inserts the result of `make`. If there is
     /// no room, returns the new value as `Err`.
-    pub fn get_or_insert(&self, hash: u64, is_match: impl Fn(&T) -> bool, make: impl Fn() -> T) -> Result<&T, T> {
+    pub(super) fn get_or_insert(
+        &self,
+        hash: u64,
+        is_match: impl Fn(&T) -> bool,
+        make: impl Fn() -> T,
+    ) -> Result<&T, T> {
         // Linear probing. The number of slots is a power of two, so the mask wraps an index around.
         let mask = self.slots.len() - 1;
         // The new value is kept for the next empty slot if another thread wins the race for this one.

@@ -18,7 +18,7 @@ pub(crate) struct Tags {
 }
 
 impl Tags {
-    pub fn new(tags: impl IntoIterator<Item = (impl Display, impl Display)>) -> Tags {
+    pub(crate) fn new(tags: impl IntoIterator<Item = (impl Display, impl Display)>) -> Tags {
         let mut text = InlineText::default();
         for (index, (key, value)) in tags.into_iter().enumerate() {
             text.push_str(if index == 0 { "|#" } else { "," });
@@ -29,7 +29,7 @@ impl Tags {
         Tags { text }
     }
 
-    pub fn as_str(&self) -> &str {
+    pub(crate) fn as_str(&self) -> &str {
         self.text.as_str()
     }
 }
@@ -49,7 +49,7 @@ impl Metric for Line {
 impl Line {
     /// Appends the line `<prefix><name>:<value>|<kind>`, followed by `|@<rate>` if the rate is below 1. `prefix` is
     /// empty or ends in a dot.
-    pub fn add(&mut self, prefix: &str, name: &str, value: &dyn Display, kind: &str, rate: f64) {
+    pub(super) fn add(&mut self, prefix: &str, name: &str, value: &dyn Display, kind: &str, rate: f64) {
         self.add_name(prefix, name);
         self.write(format_args!("{value}"));
         self.text.push_str("|");
@@ -60,7 +60,7 @@ impl Line {
     }
 
     /// Appends the line `<prefix><name>:<member>|s`, which adds a member to a set.
-    pub fn add_member(&mut self, prefix: &str, name: &str, member: &dyn Display) {
+    pub(super) fn add_member(&mut self, prefix: &str, name: &str, member: &dyn Display) {
         self.add_name(prefix, name);
         push_displayed(&mut self.text, member, is_name_delimiter);
         self.text.push_str("|s");
@@ -68,7 +68,7 @@ impl Line {
 
     /// Appends the text of [`Tags`] to the last line.
     #[inline]
-    pub fn add_tags(&mut self, tags: &str) {
+    pub(super) fn add_tags(&mut self, tags: &str) {
         if !tags.is_empty() {
             self.text.push_str(tags);
         }

@@ -78,27 +78,27 @@ fn outcome_of(error: &cadence::MetricError) -> Outcome {
 
 impl Statsd {
     /// Creates the statsd side of a client. `prefix` is empty or ends in a dot.
-    pub fn new(prefix: &str, pipes: Arc<Pipes>) -> Statsd {
+    pub(crate) fn new(prefix: &str, pipes: Arc<Pipes>) -> Statsd {
         let cadence = StatsdClient::from_sink(prefix, QueueSink { pipes: pipes.clone() });
         Statsd { cadence, prefix: prefix.to_owned(), pipes }
     }
 
-    pub fn cadence(&self) -> &StatsdClient {
+    pub(crate) fn cadence(&self) -> &StatsdClient {
         &self.cadence
     }
 
     /// Runs `call`, or returns [`Outcome::Off`] after a single comparison if statsd is off.
     #[inline]
-    pub fn on(statsd: &Option<Statsd>, call: impl FnOnce(&Statsd) -> Outcome) -> Outcome {
+    pub(crate) fn on(statsd: &Option<Statsd>, call: impl FnOnce(&Statsd) -> Outcome) -> Outcome {
         statsd.as_ref().map_or(Outcome::Off, call)
     }
 
     #[cfg(feature = "tower")]
-    pub fn incr(&self, name: &str) -> Outcome {
+    pub(crate) fn incr(&self, name: &str) -> Outcome {
         self.count(name, Quantity::Unsigned(1), 1.0, "")
     }
 
-    pub fn count(&self, name: &str, increment: Quantity, rate: f64, tags: &str) -> Outcome {
+    pub(crate) fn count(&self, name: &str, increment: Quantity, rate: f64, tags: &str) -> Outcome {
         if !number::is_finite(&increment) {
             return self.pipes.current().count_dropped();
         }
@@ -109,13 +109,13 @@ impl Statsd {
     }
 
     /// Sends a duration that the caller has already sampled at `rate`.
-    pub fn timed(&self, name: &str, elapsed: Duration, rate: f64, tags: &str) -> Outcome {
+    pub(crate) fn timed(&self, name: &str, elapsed: Duration, rate: f64, tags: &str) -> Outcome {
         self.send_line(name, &Quantity::Float(number::milliseconds(elapsed)), "ms", rate, tags)
     }
 
     /// Sets a gauge. In etsy's statsd and its successors, a value with a sign changes the gauge instead of setting it.
     /// So -5 is sent as two lines, `g:0|g` and `g:-5|g`, which always share a datagram.
-    pub fn gauge(&self, name: &str, value: Quantity, rate: f64, tags: &str) -> Outcome {
+    pub(crate) fn gauge(&self, name: &str, value: Quantity, rate: f64, tags: &str) -> Outcome {
         if !number::is_finite(&value) {
             return self.pipes.current().count_dropped();
         }
@@ -134,7 +134,7 @@ impl Statsd {
     }
 
     /// Changes a gauge. The value always has a sign, as in `g:+2|g`, because a bare number would set the gauge.
-    pub fn gauge_delta(&self, name: &str, delta: Quantity) -> Outcome {
+    pub(crate) fn gauge_delta(&self, name: &str, delta: Quantity) -> Outcome {
         if !number::is_finite(&delta) {
             return self.pipes.current().count_dropped();
         }
@@ -147,7 +147,7 @@ impl Statsd {
         self.enqueue(&line)
     }
 
-    pub fn set(&self, name: &str, member: &dyn Display, rate: f64, tags: &str) -> Outcome {
+    pub(crate) fn set(&self, name: &str, member: &dyn Display, rate: f64, tags: &str) -> Outcome {
         if !sample::is_sampled(rate) {
             return Outcome::SampledOut;
         }

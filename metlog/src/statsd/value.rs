@@ -34,7 +34,7 @@ impl Form {
 
 impl Statsd {
     /// Sends one value. `head` is a sanitized name and its colon; `tags` is empty or begins with `|#`.
-    pub fn send(&self, form: Form, head: &str, value: Quantity, tags: &str) -> Outcome {
+    pub(crate) fn send(&self, form: Form, head: &str, value: Quantity, tags: &str) -> Outcome {
         let pipe = self.pipes.current();
         if !is_finite(&value) {
             return pipe.count_dropped();
@@ -44,7 +44,7 @@ impl Statsd {
 
     /// Sets a gauge that several threads change. `read` must return a finite value. It is called under the queue's
     /// lock, so that an older value is never queued after a newer one.
-    pub fn send_latest(&self, head: &str, read: impl Fn() -> f64, tags: &str) -> Outcome {
+    pub(crate) fn send_latest(&self, head: &str, read: impl Fn() -> f64, tags: &str) -> Outcome {
         self.pipes.current().push_statsd_with(|lines| {
             self.with_parts(Form::Gauge, head, Quantity::Float(read()), tags, |parts| lines.push(parts))
         })

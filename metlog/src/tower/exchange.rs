@@ -108,7 +108,7 @@ pub(super) struct Exchange {
 }
 
 impl Exchange {
-    pub fn begin(
+    pub(super) fn begin(
         span: Span,
         client: ClientRef,
         metric_names: Option<std::sync::Arc<MetricNames>>,
@@ -131,7 +131,7 @@ impl Exchange {
     }
 
     /// Records the response's head. A response that cannot have a body ends the exchange.
-    pub fn response(&mut self, status: StatusCode, headers: &HeaderMap) {
+    pub(super) fn response(&mut self, status: StatusCode, headers: &HeaderMap) {
         self.status = Some(status.as_u16());
         self.is_grpc_response = is_grpc(headers);
         self.record_grpc_status(headers);
@@ -144,7 +144,7 @@ impl Exchange {
     }
 
     /// Looks for gRPC's status, which is in the trailers, or in the headers of a response without a body.
-    pub fn record_grpc_status(&mut self, headers: &HeaderMap) {
+    pub(super) fn record_grpc_status(&mut self, headers: &HeaderMap) {
         let Some(status) = headers.get("grpc-status") else { return };
         if !self.is_grpc {
             return;
@@ -155,7 +155,7 @@ impl Exchange {
     }
 
     /// Ends the exchange, because the response is complete.
-    pub fn complete(&mut self) {
+    pub(super) fn complete(&mut self) {
         self.is_complete = true;
         self.end();
     }
@@ -169,7 +169,7 @@ impl Exchange {
     }
 
     /// Ends the exchange, because the service or the body failed.
-    pub fn failed(&mut self, exception: &Exception) {
+    pub(super) fn failed(&mut self, exception: &Exception) {
         self.record_exception(exception);
         self.status.get_or_insert(INTERNAL_SERVER_ERROR);
         self.is_complete = true;

@@ -55,7 +55,7 @@ macro_rules! calls {
     }};
 }
 
-pub fn main() {
+pub(crate) fn main() {
     // The free functions, which use the global client.
     let (destination, captured): (Destination, Captured) = Destination::capture();
     let guard: Guard = metlog::init(config(destination.clone())).expect("a valid configuration");

@@ -2,14 +2,14 @@
 //! of Graphite's API.
 
 /// The aggregation names that `aggregate` and similar functions accept.
-pub const NAMES: [&str; 16] = [
+pub(crate) const NAMES: [&str; 16] = [
     "average", "avg_zero", "median", "sum", "min", "max", "diff", "stddev", "count", "range", "multiply", "last",
     "rangeOf", "avg", "total", "current",
 ];
 
 /// A way to reduce several values to one, which a request chooses by one of the [`NAMES`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Aggregation {
+pub(crate) enum Aggregation {
     Average,
     /// The average, with missing values counted as zero.
     AverageZero,
@@ -28,7 +28,7 @@ pub enum Aggregation {
 
 impl Aggregation {
     /// Looks up a Graphite name, with or without the `Series` suffix.
-    pub fn from_name(name: &str) -> Option<Aggregation> {
+    pub(crate) fn from_name(name: &str) -> Option<Aggregation> {
         Some(match name.strip_suffix("Series").unwrap_or(name) {
             "average" | "avg" => Aggregation::Average,
             "avg_zero" => Aggregation::AverageZero,
@@ -47,7 +47,7 @@ impl Aggregation {
     }
 
     /// Aggregates the values. Most aggregations skip missing values, and return `None` if no value is present.
-    pub fn of(self, values: &[Option<f64>]) -> Option<f64> {
+    pub(crate) fn of(self, values: &[Option<f64>]) -> Option<f64> {
         let present = || values.iter().flatten().copied();
         let count = present().count();
         let some = |value: f64| (count > 0).then_some(value);
@@ -89,7 +89,7 @@ fn median(values: Vec<f64>) -> Option<f64> {
 
 /// Returns a percentile of the values that are present, or `None` if there are none. Unless `is_interpolated`, the
 /// result is one of the values.
-pub fn percentile(values: &[Option<f64>], percent: f64, is_interpolated: bool) -> Option<f64> {
+pub(crate) fn percentile(values: &[Option<f64>], percent: f64, is_interpolated: bool) -> Option<f64> {
     let sorted = sorted(values.iter().flatten().copied().collect());
     let last = *sorted.last()?;
     let exact = percent / 100.0 * (sorted.len() + 1) as f64;
@@ -105,12 +105,12 @@ pub fn percentile(values: &[Option<f64>], percent: f64, is_interpolated: bool) -
 
 /// Returns whether at least one value is present, and `present / all` reaches Graphite's `xFilesFactor`: the fraction
 /// of values that must be present for an aggregate to be non-null.
-pub fn is_enough(present: usize, all: f64, x_files_factor: f64) -> bool {
+pub(crate) fn is_enough(present: usize, all: f64, x_files_factor: f64) -> bool {
     present > 0 && all > 0.0 && present as f64 / all >= x_files_factor
 }
 
 /// Like [`is_enough`], counting the values in a slice.
-pub fn are_enough(values: &[Option<f64>], x_files_factor: f64) -> bool {
+pub(crate) fn are_enough(values: &[Option<f64>], x_files_factor: f64) -> bool {
     is_enough(values.iter().flatten().count(), values.len() as f64, x_files_factor)
 }
 

@@ -48,7 +48,7 @@ pub enum TimeError {
 ///
 /// # Errors
 /// If the text is not a valid time.
-pub fn parse(text: &str, zone: Tz, now: i64) -> Result<i64, InvalidTime> {
+pub(crate) fn parse(text: &str, zone: Tz, now: i64) -> Result<i64, InvalidTime> {
     let unclear = |why: TimeError| InvalidTime { text: text.to_owned(), why };
     let word: String = text.trim().to_lowercase().chars().filter(|c| !matches!(c, '_' | ',' | ' ')).collect();
     if is_number(&word) && !is_date(&word) {
@@ -160,7 +160,7 @@ fn day_of(day: &str, today: NaiveDate, reference: &str) -> Result<NaiveDate, Tim
 
 /// Converts a local time to an instant. When daylight saving ends, a time that occurs twice is read as the later
 /// instant. When it begins, a time that is skipped gets the UTC offset from before the change.
-pub fn localize(local: NaiveDateTime, zone: Tz) -> DateTime<Tz> {
+pub(crate) fn localize(local: NaiveDateTime, zone: Tz) -> DateTime<Tz> {
     match zone.from_local_datetime(&local) {
         LocalResult::Single(at) => at,
         LocalResult::Ambiguous(_, later) => later,
@@ -176,7 +176,7 @@ pub fn localize(local: NaiveDateTime, zone: Tz) -> DateTime<Tz> {
 ///
 /// # Errors
 /// If the text is not a valid offset.
-pub fn parse_offset(offset: &str) -> Result<i64, TimeError> {
+pub(crate) fn parse_offset(offset: &str) -> Result<i64, TimeError> {
     let (sign, mut rest) = match offset.as_bytes().first() {
         None => return Ok(0),
         Some(b'-') => (-1, &offset[1..]),
@@ -198,7 +198,7 @@ pub fn parse_offset(offset: &str) -> Result<i64, TimeError> {
 
 /// A unit of time, whose value is its length in seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Unit {
+pub(crate) enum Unit {
     Second = 1,
     Minute = 60,
     Hour = 3_600,
@@ -212,7 +212,7 @@ pub enum Unit {
 ///
 /// # Errors
 /// If the word does not start with a unit.
-pub fn unit_of(word: &str) -> Result<Unit, TimeError> {
+pub(crate) fn unit_of(word: &str) -> Result<Unit, TimeError> {
     const UNITS: [(&str, Unit); 7] = [
         ("s", Unit::Second),
         ("min", Unit::Minute),

@@ -31,7 +31,7 @@ const POINT_BYTES: usize = size_of::<Option<f64>>();
 
 /// The points that one request has cached, is holding, and has computed so far.
 #[derive(Debug, Default)]
-pub struct Budget {
+pub(crate) struct Budget {
     cached: usize,
     /// The points in the arguments of unfinished calls, and in the results of the request's finished expressions.
     held: usize,
@@ -40,22 +40,22 @@ pub struct Budget {
 
 /// The number of points held before a call's arguments were evaluated.
 #[derive(Debug, Clone, Copy)]
-pub struct Mark(usize);
+pub(crate) struct Mark(usize);
 
 impl Budget {
     /// Marks the start of a call.
-    pub fn mark(&self) -> Mark {
+    pub(crate) fn mark(&self) -> Mark {
         Mark(self.held)
     }
 
     /// Charges for fetched series, which stay cached until the request ends.
-    pub fn cache(&mut self, series: &[Series]) -> Result<(), Error> {
+    pub(crate) fn cache(&mut self, series: &[Series]) -> Result<(), Error> {
         self.cached += size(series);
         self.check_room(0)
     }
 
     /// Charges for a call's result, and releases everything that was held since the mark.
-    pub fn hold(&mut self, since: Mark, series: &[Series]) -> Result<(), Error> {
+    pub(crate) fn hold(&mut self, since: Mark, series: &[Series]) -> Result<(), Error> {
         let size = size(series);
         self.held = since.0 + size;
         self.computed += size;
@@ -66,13 +66,13 @@ impl Budget {
     }
 
     /// Checks that there is room for a call to lengthen the names of `series` series by `bytes` each.
-    pub fn check_text(&self, series: usize, bytes: usize) -> Result<(), Error> {
+    pub(crate) fn check_text(&self, series: usize, bytes: usize) -> Result<(), Error> {
         // A series stores the text three times: in its `name`, in its `expression` and in a tag.
         self.check_room(series.saturating_mul(3 * bytes / POINT_BYTES))
     }
 
     /// Checks that this many more points fit.
-    pub fn check_room(&self, points: usize) -> Result<(), Error> {
+    pub(crate) fn check_room(&self, points: usize) -> Result<(), Error> {
         if points.saturating_add(self.cached + self.held) > HELD_MAX {
             return Err(exceeded(&format!("need more than {HELD_MAX} points at once")));
         }

@@ -55,7 +55,7 @@ struct Scope<'s> {
 }
 
 /// Evaluates the targets of one request.
-pub struct Evaluator<'r> {
+pub(crate) struct Evaluator<'r> {
     pub(super) rows: &'r dyn MetricSource,
     pub(super) names: &'r Names,
     pub(super) lives: Lives,
@@ -70,7 +70,7 @@ fn mistake(message: impl ToString) -> Error {
 
 impl<'r> Evaluator<'r> {
     /// Creates an evaluator with an empty cache and an unused budget.
-    pub fn new(
+    pub(crate) fn new(
         rows: &'r dyn MetricSource,
         names: &'r Names,
         lives: Lives,
@@ -83,7 +83,7 @@ impl<'r> Evaluator<'r> {
     ///
     /// # Errors
     /// [`ErrorKind::Request`] if a target is invalid, and any error from a query.
-    pub async fn targets(&self, context: &Context, targets: &[String]) -> Result<Vec<Series>, Error> {
+    pub(crate) async fn targets(&self, context: &Context, targets: &[String]) -> Result<Vec<Series>, Error> {
         let targets = targets.iter().filter(|target| !target.trim().is_empty());
         let expressions = targets.map(|target| parse(target)).collect::<Result<Vec<_>, _>>()?;
         let scope = Scope { context, templates: &self.templates, depth: 0 };

@@ -42,7 +42,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 /// The maximum number of points across all series of one fetch.
-pub const POINTS_MAX: i64 = 8_000_000;
+pub(crate) const POINTS_MAX: i64 = 8_000_000;
 /// The most metric names that a query lists individually. With more, it selects all names from the alphabetically first
 /// to the last.
 const NAMES_MAX: usize = 500;
@@ -59,11 +59,11 @@ const HISTOGRAM_MIN: &str = "coalesce(min, sketch_quantile(sketch, 0))";
 const HISTOGRAM_MAX: &str = "coalesce(max, sketch_quantile(sketch, 1))";
 
 /// The points of a [`Leaf`], which is one statistic of one series: the start time, the step in seconds, and the values.
-pub type Points = (i64, i64, Vec<Option<f64>>);
+pub(crate) type Points = (i64, i64, Vec<Option<f64>>);
 
 /// For how many seconds after its last row a series still has points.
 #[derive(Debug, Clone, Copy)]
-pub struct Lives {
+pub(crate) struct Lives {
     /// The setting `statsd.idle_after`.
     pub idle_after_seconds: i64,
     /// The life of a [kept gauge](idle::is_kept).
@@ -71,7 +71,7 @@ pub struct Lives {
 }
 
 impl Lives {
-    pub fn new(idle_after_seconds: i64) -> Lives {
+    pub(crate) fn new(idle_after_seconds: i64) -> Lives {
         Lives {
             idle_after_seconds,
             kept_gauge_seconds: idle::gauge_life(Duration::from_secs(idle_after_seconds as u64)).as_secs() as i64,
@@ -85,7 +85,7 @@ impl Lives {
 
 /// The requested time range. Times are in seconds since 1970 UTC, and lengths are in seconds.
 #[derive(Debug, Clone, Copy)]
-pub struct Span {
+pub(crate) struct Span {
     /// The start of the range, exclusive.
     pub from: i64,
     /// The end of the range, inclusive.
@@ -102,7 +102,7 @@ const COARSE_STEPS: [(i64, i64); 3] = [(100 * 86_400, 3_600), (14 * 86_400, 600)
 
 impl Span {
     /// Returns the minimum step in seconds, or `None` if the range is short enough for each series' own step.
-    pub fn coarse_step(&self) -> Option<i64> {
+    pub(crate) fn coarse_step(&self) -> Option<i64> {
         let length = self.step_range.unwrap_or(self.until - self.from);
         COARSE_STEPS.iter().find(|(longer_than, _)| length > *longer_than).map(|(_, step)| *step)
     }
@@ -115,7 +115,7 @@ impl Span {
     }
 
     /// Returns all-null points for a leaf over the range, or `None` if the whole range is in the future.
-    pub fn nulls(&self, leaf: &Leaf) -> Option<Points> {
+    pub(crate) fn nulls(&self, leaf: &Leaf) -> Option<Points> {
         let step = self.step(leaf);
         let (first, end) = self.bounds(step)?;
         Some((first, step, vec![None; ((end - first) / step).max(0) as usize]))
@@ -123,7 +123,7 @@ impl Span {
 
     /// Returns the first point's time and the exclusive end, both rounded to multiples of `step` in the same way as
     /// carbon does. Returns `None` if the whole range is in the future.
-    pub fn bounds(&self, step: i64) -> Option<(i64, i64)> {
+    pub(crate) fn bounds(&self, step: i64) -> Option<(i64, i64)> {
         if self.from > self.now {
             return None;
         }
@@ -217,7 +217,7 @@ impl Gathered {
 ///
 /// # Errors
 /// Query errors, and [`ErrorKind::Limit`] if there are too many points.
-pub async fn fetch(
+pub(crate) async fn fetch(
     rows: &dyn MetricSource,
     leaves: &[Leaf],
     span: Span,

@@ -33,11 +33,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock};
 
 /// Hours covered by a name search that specifies no range.
-pub const FIND_HOURS: i64 = 7 * 24;
+pub(crate) const FIND_HOURS: i64 = 7 * 24;
 /// The maximum number of hours that one search or fetch looks up hour by hour.
-pub const INDEXED_HOURS_MAX: i64 = 31 * 24;
+pub(crate) const INDEXED_HOURS_MAX: i64 = 31 * 24;
 /// Maximum series in the index.
-pub const SERIES_MAX: usize = 1_000_000;
+pub(crate) const SERIES_MAX: usize = 1_000_000;
 /// The server's index holds at most one series per this many bytes of the memory budget.
 const BUDGET_BYTES_PER_SERIES: u64 = 4 << 10;
 /// How many hours a search loads with its first query, while the number of series is unknown. This covers a chart's
@@ -50,7 +50,7 @@ const ROWS_AT_ONCE: i64 = 100_000;
 const READERS_MAX: usize = 16;
 
 /// Builds the key that identifies a series, which is the same for all rows of the series.
-pub fn key_of<'t>(name: &str, kind: &str, host: &str, tags: impl Iterator<Item = (&'t str, &'t str)>) -> String {
+pub(crate) fn key_of<'t>(name: &str, kind: &str, host: &str, tags: impl Iterator<Item = (&'t str, &'t str)>) -> String {
     let mut key = [name, "\u{1f}", kind, "\u{1f}", host].concat();
     for (tag, value) in tags {
         key.extend(["\u{1f}", tag, "\u{1e}", value]);
@@ -59,7 +59,7 @@ pub fn key_of<'t>(name: &str, kind: &str, host: &str, tags: impl Iterator<Item =
 }
 
 /// Parses a value from the `kind` column.
-pub fn kind_of(word: &str) -> Option<MetricKind> {
+pub(crate) fn kind_of(word: &str) -> Option<MetricKind> {
     [MetricKind::Counter, MetricKind::Gauge, MetricKind::Timer, MetricKind::Set]
         .into_iter()
         .find(|kind| kind.name() == word)
@@ -95,7 +95,7 @@ struct Read {
 
 /// The index, kept separately for readers with different permissions.
 #[derive(Debug)]
-pub struct Names {
+pub(crate) struct Names {
     naming: Naming,
     omitted_tags: OmittedTags,
     /// The SQL condition for the series that this index has.
@@ -122,7 +122,7 @@ fn is_fresh(hour: i64, read_at: i64, now: i64) -> bool {
 
 impl Names {
     /// An empty index.
-    pub fn new(naming: Naming, omitted_tags: OmittedTags) -> Names {
+    pub(crate) fn new(naming: Naming, omitted_tags: OmittedTags) -> Names {
         let condition = "true".to_owned();
         Names {
             naming,
@@ -136,7 +136,7 @@ impl Names {
 
     /// Returns an index of only the [kept gauges](idle::is_kept). These must be looked up for days before a range, and
     /// there are usually far fewer of them than of all series.
-    pub fn of_kept_gauges(&self) -> &Names {
+    pub(crate) fn of_kept_gauges(&self) -> &Names {
         let new = || {
             Box::new(Names {
                 condition: idle::is_kept_sql(),
@@ -147,12 +147,12 @@ impl Names {
     }
 
     /// Returns the rules by which the index builds Graphite paths.
-    pub fn naming(&self) -> &Naming {
+    pub(crate) fn naming(&self) -> &Naming {
         &self.naming
     }
 
     /// Returns the tags that paths leave out. Series that differ only in these share a path.
-    pub fn omitted_tags(&self) -> &OmittedTags {
+    pub(crate) fn omitted_tags(&self) -> &OmittedTags {
         &self.omitted_tags
     }
 
@@ -161,7 +161,13 @@ impl Names {
     ///
     /// # Errors
     /// Query errors, and [`ErrorKind::Limit`] if there are more than [`SERIES_MAX`] series.
-    pub async fn tree(&self, rows: &dyn MetricSource, from: i64, until: i64, now: i64) -> Result<Arc<Tree>, Error> {
+    pub(crate) async fn tree(
+        &self,
+        rows: &dyn MetricSource,
+        from: i64,
+        until: i64,
+        now: i64,
+    ) -> Result<Arc<Tree>, Error> {
         let first = from.div_euclid(3_600);
         let last = until.min(now + 3_600).div_euclid(3_600);
         let first = first.min(last);
@@ -204,7 +210,13 @@ impl Names {
     ///
     /// # Errors
     /// Query errors.
-    pub async fn older(&self, rows: &dyn MetricSource, from: i64, until: i64, now: i64) -> Result<Arc<Tree>, Error> {
+    pub(crate) async fn older(
+        &self,
+        rows: &dyn MetricSource,
+        from: i64,
+        until: i64,
+        now: i64,
+    ) -> Result<Arc<Tree>, Error> {
         let first = from.max(0).div_euclid(86_400) * 24;
         let last = until.max(0).div_euclid(86_400) * 24 + 23;
         let turn = self.turn(rows.reader());
@@ -249,7 +261,7 @@ impl Names {
     ///
     /// # Errors
     /// Query errors, and [`ErrorKind::Limit`] if there are more than [`SERIES_MAX`] series.
-    pub async fn tree_for(
+    pub(crate) async fn tree_for(
         &self,
         paths: &[String],
         rows: &dyn MetricSource,

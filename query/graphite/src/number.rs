@@ -3,7 +3,7 @@
 use regex::regex;
 
 /// Formats like Python's `%g`: six significant digits, without trailing zeros.
-pub fn general(value: f64) -> String {
+pub(crate) fn general(value: f64) -> String {
     significant(value, 6)
 }
 
@@ -23,7 +23,7 @@ fn significant(value: f64, digits: usize) -> String {
 }
 
 /// Formats like Python's `repr`: the shortest form that round-trips, with `.0` for whole numbers.
-pub fn shortest(value: f64) -> String {
+pub(crate) fn shortest(value: f64) -> String {
     if !value.is_finite() {
         return special(value);
     }
@@ -34,13 +34,13 @@ pub fn shortest(value: f64) -> String {
 }
 
 /// Formats like `%f` with the given number of decimal places.
-pub fn fixed(value: f64, places: usize) -> String {
+pub(crate) fn fixed(value: f64, places: usize) -> String {
     if value.is_finite() { format!("{value:.places$}") } else { special(value) }
 }
 
 /// Formats like Python's `format % value`. Returns `None` unless the format has exactly one placeholder, of type `d`,
 /// `i`, `s`, `f`, `e` or `g`.
-pub fn interpolated(format: &str, value: f64) -> Option<String> {
+pub(crate) fn interpolated(format: &str, value: f64) -> Option<String> {
     let placeholder = regex!(r"^((?:[^%]|%%)*)%([-+0]*)([0-9]{0,2})(?:\.([0-9]{1,2}))?([disfeg])((?:[^%]|%%)*)$");
     let parts = placeholder.captures(format)?;
     let flags = &parts[2];
@@ -83,7 +83,7 @@ fn trimmed(text: &str) -> &str {
 }
 
 /// Rounds like Python's `round`, with ties to even. Negative `places` round to tens, hundreds and so on.
-pub fn round(value: f64, places: i64) -> f64 {
+pub(crate) fn round(value: f64, places: i64) -> f64 {
     if places < 0 {
         let unit = 10_f64.powi(places.unsigned_abs().min(308) as i32);
         return (value / unit).round_ties_even() * unit;
@@ -96,7 +96,7 @@ pub fn round(value: f64, places: i64) -> f64 {
 }
 
 /// Rounds to six decimal places.
-pub fn round6(value: f64) -> f64 {
+pub(crate) fn round6(value: f64) -> f64 {
     round(value, 6)
 }
 

@@ -8,11 +8,11 @@ const VARIANTS_MAX: usize = 1_000;
 /// The error for a pattern whose braces have too many combinations.
 #[derive(Debug, thiserror::Error)]
 #[error("the braces expand to more than {} patterns", VARIANTS_MAX)]
-pub struct TooManyVariants;
+pub(crate) struct TooManyVariants;
 
 /// A pattern for one node.
 #[derive(Debug, Clone)]
-pub struct Pattern {
+pub(crate) struct Pattern {
     /// One alternative for each way of expanding the braces. A node must match at least one.
     variants: Vec<Vec<Element>>,
     /// The only string that matches, if the pattern has no wildcards or alternatives.
@@ -35,7 +35,7 @@ impl Pattern {
     ///
     /// # Errors
     /// If braces expand to too many patterns.
-    pub fn new(text: &str) -> Result<Pattern, TooManyVariants> {
+    pub(crate) fn new(text: &str) -> Result<Pattern, TooManyVariants> {
         let texts = variants(text)?;
         let exact = match texts.as_slice() {
             [only] if !only.contains(['*', '?', '[']) => Some(only.clone()),
@@ -45,12 +45,12 @@ impl Pattern {
     }
 
     /// Returns the only string that matches, if the pattern is a literal. Such a node can be looked up directly.
-    pub fn exact(&self) -> Option<&str> {
+    pub(crate) fn exact(&self) -> Option<&str> {
         self.exact.as_deref()
     }
 
     /// True if the node matches.
-    pub fn matches(&self, node: &str) -> bool {
+    pub(crate) fn matches(&self, node: &str) -> bool {
         match &self.exact {
             Some(exact) => exact == node,
             None => self.variants.iter().any(|elements| is_match(elements, node)),
@@ -62,7 +62,7 @@ impl Pattern {
 ///
 /// # Errors
 /// If the braces of a node expand to too many patterns.
-pub fn nodes(path: &str) -> Result<Vec<Pattern>, TooManyVariants> {
+pub(crate) fn nodes(path: &str) -> Result<Vec<Pattern>, TooManyVariants> {
     path.replace('\\', "").split('.').map(Pattern::new).collect()
 }
 

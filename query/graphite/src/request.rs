@@ -11,13 +11,13 @@ use std::str::FromStr;
 use url::form_urlencoded;
 
 /// Maximum size of a form, in bytes.
-pub const BODY_BYTES_MAX: usize = 1 << 20;
+pub(crate) const BODY_BYTES_MAX: usize = 1 << 20;
 /// Maximum parameters per request.
 const PARAMETERS_MAX: usize = 10_000;
 
 /// A request's parameters as names and values. The URL's parameters come before the form's.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub struct Parameters(Vec<(String, String)>);
+pub(crate) struct Parameters(Vec<(String, String)>);
 
 impl<S: Send + Sync> FromRequest<S> for Parameters {
     type Rejection = ApiError;
@@ -40,17 +40,17 @@ impl<S: Send + Sync> FromRequest<S> for Parameters {
 impl Parameters {
     /// Builds parameters from names and values.
     #[cfg(test)]
-    pub fn from_pairs(pairs: &[(&str, &str)]) -> Parameters {
+    pub(crate) fn from_pairs(pairs: &[(&str, &str)]) -> Parameters {
         Parameters(pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect())
     }
 
     /// The last value of a parameter.
-    pub fn get(&self, name: &str) -> Option<&str> {
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.0.iter().rfind(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
     /// All values of a parameter: `target=a&target=b`, or else `target[]=a&target[]=b`.
-    pub fn all(&self, name: &str) -> Vec<String> {
+    pub(crate) fn all(&self, name: &str) -> Vec<String> {
         let list = format!("{name}[]");
         let values = |name: &str| {
             self.0.iter().filter(|(key, _)| key == name).map(|(_, value)| value.clone()).collect::<Vec<_>>()
@@ -60,7 +60,7 @@ impl Parameters {
     }
 
     /// Returns the template variables, which are passed as `template[name]=value`.
-    pub fn templates(&self) -> Vec<(String, String)> {
+    pub(crate) fn templates(&self) -> Vec<(String, String)> {
         let of = |(key, value): &(String, String)| {
             let name = key.strip_prefix("template[")?.strip_suffix(']')?;
             Some((name.to_owned(), value.clone()))
@@ -69,7 +69,7 @@ impl Parameters {
     }
 
     /// Parses an integer parameter, or returns the default if the parameter is absent.
-    pub fn integer(&self, name: &str, default: i64) -> Result<i64, ApiError> {
+    pub(crate) fn integer(&self, name: &str, default: i64) -> Result<i64, ApiError> {
         match self.get(name) {
             None => Ok(default),
             Some(text) => {
@@ -79,18 +79,18 @@ impl Parameters {
     }
 
     /// Returns the time zone in the `tz` parameter, or UTC if the parameter is absent or names an unknown zone.
-    pub fn zone(&self) -> Tz {
+    pub(crate) fn zone(&self) -> Tz {
         let named = self.get("tz").and_then(|name| Tz::from_str(name).ok());
         named.unwrap_or_else(|| Tz::from_str("UTC").expect("arrow is built with the names of time zones"))
     }
 
     /// Returns the time in the `now` parameter, or the server's time `now` if the parameter is absent.
-    pub fn now(&self, now: i64) -> Result<i64, ApiError> {
+    pub(crate) fn now(&self, now: i64) -> Result<i64, ApiError> {
         self.time("now", now).map(|found| found.unwrap_or(now))
     }
 
     /// Parses a time parameter into seconds since 1970 UTC. An empty value or `-1` counts as absent.
-    pub fn time(&self, name: &str, now: i64) -> Result<Option<i64>, ApiError> {
+    pub(crate) fn time(&self, name: &str, now: i64) -> Result<Option<i64>, ApiError> {
         let text = self.get(name).filter(|text| !text.is_empty() && *text != "-1");
         let parsed = text.map(|text| attime::parse(text, self.zone(), now)).transpose();
         parsed.map_err(|why| ApiError::request(format!("{name}: {why}")))
@@ -99,11 +99,11 @@ impl Parameters {
 
 /// An error response: the HTTP status, and the message for the body.
 #[derive(Debug)]
-pub struct ApiError(pub StatusCode, pub String);
+pub(crate) struct ApiError(pub StatusCode, pub String);
 
 impl ApiError {
     /// Returns a 400 error for an invalid request.
-    pub fn request(why: impl ToString) -> ApiError {
+    pub(crate) fn request(why: impl ToString) -> ApiError {
         ApiError(StatusCode::BAD_REQUEST, why.to_string())
     }
 }
@@ -129,7 +129,7 @@ impl IntoResponse for ApiError {
 }
 
 /// Builds a response with headers that prevent content sniffing, scripts and the reuse of cached copies.
-pub fn with_type(media_type: &'static str, body: impl IntoResponse) -> Response {
+pub(crate) fn with_type(media_type: &'static str, body: impl IntoResponse) -> Response {
     let headers = [
         (header::CONTENT_TYPE, HeaderValue::from_static(media_type)),
         (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
@@ -140,6 +140,6 @@ pub fn with_type(media_type: &'static str, body: impl IntoResponse) -> Response 
 }
 
 /// Builds a JSON response with the headers of [`with_type`].
-pub fn json(value: &serde_json::Value) -> Response {
+pub(crate) fn json(value: &serde_json::Value) -> Response {
     with_type("application/json", value.to_string())
 }

@@ -6,14 +6,14 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use metlog_engine::output::MaybePartial;
 use metlog_engine::{Engine, Pool, Query};
-pub use metlog_model::sql::string as quoted;
+pub(crate) use metlog_model::sql::string as quoted;
 use metlog_read::error::{Error, ErrorKind, too_late};
 use metlog_read::permissions::Permissions;
 use std::sync::Arc;
 use tokio::time::{Instant, timeout_at};
 
 /// Runs SQL on behalf of one user.
-pub trait MetricSource: Send + Sync {
+pub(crate) trait MetricSource: Send + Sync {
     /// Runs a query and returns all rows.
     fn rows(&self, sql: String) -> BoxFuture<'_, Result<MaybePartial<Vec<RecordBatch>>, Error>>;
     /// Returns a key that is equal for users who may see the same rows. Such users share one cached index of series
@@ -36,7 +36,7 @@ pub(crate) fn deserves_run_alone<T>(pool: &Pool, result: &Result<T, Error>) -> b
 }
 
 /// Runs the queries of one request in the pool's workers.
-pub struct OfPool {
+pub(crate) struct OfPool {
     pool: Arc<Pool>,
     permissions: Permissions,
     reader: String,
@@ -46,7 +46,7 @@ pub struct OfPool {
 
 impl OfPool {
     /// Creates a source for one user, and starts the request's time limit.
-    pub fn new(pool: Arc<Pool>, permissions: Permissions) -> OfPool {
+    pub(crate) fn new(pool: Arc<Pool>, permissions: Permissions) -> OfPool {
         let deadline = Instant::now() + pool.config().query.time_max;
         OfPool { pool, reader: reader(&permissions), permissions, deadline }
     }
@@ -85,7 +85,7 @@ impl MetricSource for OfPool {
 }
 
 /// Runs the queries of one request inside a worker, on the worker's own engine.
-pub struct OfEngine {
+pub(crate) struct OfEngine {
     engine: Engine,
     permissions: Permissions,
     reader: String,
@@ -94,7 +94,7 @@ pub struct OfEngine {
 
 impl OfEngine {
     /// Creates a source for one user, whose queries must all finish by `deadline`.
-    pub fn new(engine: Engine, permissions: Permissions, deadline: std::time::Instant) -> OfEngine {
+    pub(crate) fn new(engine: Engine, permissions: Permissions, deadline: std::time::Instant) -> OfEngine {
         OfEngine { engine, reader: reader(&permissions), permissions, deadline }
     }
 }
@@ -120,15 +120,15 @@ fn reader(permissions: &Permissions) -> String {
 }
 
 /// Returns a column of strings, or `None` if the column is missing or has another type.
-pub fn text_of(batch: &RecordBatch, name: &str) -> Option<StringArray> {
+pub(crate) fn text_of(batch: &RecordBatch, name: &str) -> Option<StringArray> {
     batch.column_by_name(name)?.as_string_opt::<i32>().cloned()
 }
 
 /// A column in which each row is a list of strings.
-pub struct Texts(ListArray);
+pub(crate) struct Texts(ListArray);
 
 /// Returns a column of lists of strings, or `None` if the column is missing or has another type.
-pub fn list_of(batch: &RecordBatch, name: &str) -> Option<Texts> {
+pub(crate) fn list_of(batch: &RecordBatch, name: &str) -> Option<Texts> {
     let list = batch.column_by_name(name)?.as_list_opt::<i32>()?;
     list.values().as_string_opt::<i32>()?;
     Some(Texts(list.clone()))
@@ -136,7 +136,7 @@ pub fn list_of(batch: &RecordBatch, name: &str) -> Option<Texts> {
 
 impl Texts {
     /// Returns the strings of one row. A null row gives an empty list.
-    pub fn texts(&self, row: usize) -> Vec<String> {
+    pub(crate) fn texts(&self, row: usize) -> Vec<String> {
         if self.0.is_null(row) {
             return Vec::new();
         }

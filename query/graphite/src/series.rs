@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 /// How several neighbouring values are combined into one point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Consolidation {
+pub(crate) enum Consolidation {
     Sum,
     Average,
     /// Average, with missing values counted as zero.
@@ -25,10 +25,10 @@ pub enum Consolidation {
 }
 
 impl Consolidation {
-    pub const NAMES: [&str; 8] = ["sum", "average", "avg_zero", "max", "min", "first", "last", "avg"];
+    pub(crate) const NAMES: [&str; 8] = ["sum", "average", "avg_zero", "max", "min", "first", "last", "avg"];
 
     /// Looks up a consolidation function by its Graphite name.
-    pub fn from_name(name: &str) -> Option<Consolidation> {
+    pub(crate) fn from_name(name: &str) -> Option<Consolidation> {
         Some(match name {
             "sum" => Consolidation::Sum,
             "average" | "avg" => Consolidation::Average,
@@ -58,7 +58,7 @@ impl Consolidation {
 
 /// Points at a fixed step.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Series {
+pub(crate) struct Series {
     /// The name shown in the result.
     pub name: String,
     /// The expression that the series came from, which is used to name derived series.
@@ -83,7 +83,11 @@ pub struct Series {
 
 impl Series {
     /// Creates a series. The expression and the tags are derived from the name.
-    pub fn new(name: impl Into<String>, (start, end, step): (i64, i64, i64), values: Vec<Option<f64>>) -> Series {
+    pub(crate) fn new(
+        name: impl Into<String>,
+        (start, end, step): (i64, i64, i64),
+        values: Vec<Option<f64>>,
+    ) -> Series {
         let name = name.into();
         Series {
             expression: name.clone(),
@@ -100,7 +104,7 @@ impl Series {
     }
 
     /// Returns a copy with a new name and new values. The expression is set to the new name, and `per_point` becomes 1.
-    pub fn with(&self, name: String, values: Vec<Option<f64>>) -> Series {
+    pub(crate) fn with(&self, name: String, values: Vec<Option<f64>>) -> Series {
         let kept = (self.consolidation, self.x_files_factor, self.tags.clone());
         let mut series = Series::new(name, (self.start, self.end, self.step), values);
         (series.consolidation, series.x_files_factor, series.tags) = kept;
@@ -108,20 +112,20 @@ impl Series {
     }
 
     /// Returns the series with both its name and its expression set to `name`.
-    pub fn renamed(mut self, name: String) -> Series {
+    pub(crate) fn renamed(mut self, name: String) -> Series {
         self.expression.clone_from(&name);
         self.name = name;
         self
     }
 
     /// Returns the series with this tag set.
-    pub fn tagged(mut self, tag: &str, value: impl Into<String>) -> Series {
+    pub(crate) fn tagged(mut self, tag: &str, value: impl Into<String>) -> Series {
         self.tags.insert(tag.to_owned(), value.into());
         self
     }
 
     /// Returns the consolidated points, one for every `per_point` values.
-    pub fn points(&self) -> Vec<Option<f64>> {
+    pub(crate) fn points(&self) -> Vec<Option<f64>> {
         if self.per_point <= 1 {
             return self.values.clone();
         }
@@ -135,7 +139,7 @@ impl Series {
     }
 
     /// Returns each consolidated point with its time.
-    pub fn timed(&self) -> Vec<(Option<f64>, i64)> {
+    pub(crate) fn timed(&self) -> Vec<(Option<f64>, i64)> {
         let step = self.step * self.per_point as i64;
         let times = (0..).map(|nth| self.start + nth * step).take_while(|at| *at <= self.end);
         self.points().into_iter().zip(times).collect()
@@ -159,14 +163,14 @@ fn tags_of(name: &str) -> BTreeMap<String, String> {
     }
 }
 
-pub fn greatest_divisor(a: i64, b: i64) -> i64 {
+pub(crate) fn greatest_divisor(a: i64, b: i64) -> i64 {
     if b == 0 { a } else { greatest_divisor(b, a % b) }
 }
 
 /// Sets `per_point` so that all series have the same step, the least common multiple of their steps. Steps of 10 s and
 /// 15 s give 30 s, with `per_point` at 3 and 2. Returns the combined start, end and step, or `None` if there are no
 /// series.
-pub fn normalize(series: &mut [Series]) -> Option<(i64, i64, i64)> {
+pub(crate) fn normalize(series: &mut [Series]) -> Option<(i64, i64, i64)> {
     let step = series.iter().map(|series| series.step).reduce(|a, b| {
         let common = (a / greatest_divisor(a, b)).checked_mul(b);
         // If the multiple overflows, fall back to the larger step.
@@ -181,7 +185,7 @@ pub fn normalize(series: &mut [Series]) -> Option<(i64, i64, i64)> {
 }
 
 /// Transposes the series into one row per point, with one column per series. Shorter series are padded with nulls.
-pub fn rows(series: &[Series]) -> Vec<Vec<Option<f64>>> {
+pub(crate) fn rows(series: &[Series]) -> Vec<Vec<Option<f64>>> {
     let points: Vec<_> = series.iter().map(Series::points).collect();
     let longest = points.iter().map(Vec::len).max().unwrap_or_default();
     (0..longest).map(|row| points.iter().map(|points| points.get(row).copied().flatten()).collect()).collect()

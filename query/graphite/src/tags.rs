@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Why tag expressions are refused.
 #[derive(Debug, thiserror::Error)]
-pub enum TagError {
+pub(crate) enum TagError {
     #[error("`{text}` is not a tag expression; use tag=value, tag!=value, tag=~regex or tag!=~regex")]
     Syntax { text: String },
     #[error(transparent)]
@@ -28,7 +28,7 @@ pub enum TagError {
 
 /// The conditions of a tag query, all of which a series must meet.
 #[derive(Debug)]
-pub struct Tagged {
+pub(crate) struct Tagged {
     conditions: Vec<Condition>,
 }
 
@@ -78,7 +78,7 @@ impl Tagged {
     ///
     /// # Errors
     /// If a condition is invalid, or no condition requires a value.
-    pub fn new<'t>(conditions: impl IntoIterator<Item = &'t str>) -> Result<Tagged, TagError> {
+    pub(crate) fn new<'t>(conditions: impl IntoIterator<Item = &'t str>) -> Result<Tagged, TagError> {
         let conditions: Result<Vec<Condition>, TagError> = conditions.into_iter().map(Condition::parse).collect();
         let conditions = conditions?;
         if conditions.iter().all(|condition| condition.holds("")) {
@@ -91,7 +91,7 @@ impl Tagged {
     ///
     /// # Errors
     /// If the text is not a call with only string arguments, or [`Tagged::new`] rejects the strings.
-    pub fn of_call(text: &str) -> Result<Tagged, TagError> {
+    pub(crate) fn of_call(text: &str) -> Result<Tagged, TagError> {
         let Ok(Expression::Call(call)) = target::parse(text) else { return Err(TagError::NotCall) };
         let texts: Option<Vec<&str>> = call
             .arguments
@@ -104,7 +104,7 @@ impl Tagged {
 
     /// Returns the leaves that match all conditions. A [`Leaf`] is one statistic of one series, such as a counter's
     /// rate, and has a path of its own.
-    pub fn find(&self, tree: &Tree) -> Vec<Leaf> {
+    pub(crate) fn find(&self, tree: &Tree) -> Vec<Leaf> {
         let (of_name, of_tags): (Vec<&Condition>, Vec<&Condition>) =
             self.conditions.iter().partition(|condition| condition.tag == "name");
         let series = tree.series().filter(|series| {
@@ -117,23 +117,23 @@ impl Tagged {
     }
 
     /// True if a condition refers to this tag.
-    pub fn names(&self, tag: &str) -> bool {
+    pub(crate) fn names(&self, tag: &str) -> bool {
         self.conditions.iter().any(|condition| condition.tag == tag)
     }
 }
 
 /// Returns a path without its tags, which is the value of the `name` tag.
-pub fn name_of(path: &str) -> &str {
+pub(crate) fn name_of(path: &str) -> &str {
     path.split(';').next().unwrap_or_default().trim_start_matches('~')
 }
 
 /// Parses the tags in `;key=value…`.
-pub fn pairs(tags: &str) -> BTreeMap<&str, &str> {
+pub(crate) fn pairs(tags: &str) -> BTreeMap<&str, &str> {
     tags.split(';').filter_map(|tag| tag.split_once('=')).collect()
 }
 
 /// Returns each value of a tag with the number of paths that have the value. `name` counts as a tag.
-pub fn values(tree: &Tree, tag: &str) -> BTreeMap<String, usize> {
+pub(crate) fn values(tree: &Tree, tag: &str) -> BTreeMap<String, usize> {
     let mut found: BTreeMap<String, usize> = BTreeMap::new();
     let mut counted = BTreeSet::new();
     for series in tree.series() {
@@ -154,7 +154,7 @@ pub fn values(tree: &Tree, tag: &str) -> BTreeMap<String, usize> {
 }
 
 /// Returns the names of all tags in the tree, including `name`.
-pub fn all(tree: &Tree) -> BTreeSet<String> {
+pub(crate) fn all(tree: &Tree) -> BTreeSet<String> {
     let of_series =
         tree.series().flat_map(|series| pairs(&series.tags).into_keys().map(str::to_owned).collect::<Vec<_>>());
     of_series.chain(std::iter::once("name".to_owned())).collect()

@@ -17,13 +17,13 @@ use nom::sequence::{delimited, preceded, terminated};
 use nom::{Finish, IResult, Offset, Parser};
 
 /// Maximum target length, in bytes.
-pub const TARGET_BYTES_MAX: usize = 64 * 1024;
+pub(crate) const TARGET_BYTES_MAX: usize = 64 * 1024;
 /// Maximum call nesting.
 const DEPTH_MAX: usize = 64;
 
 /// A target, or an argument of a call.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Expression {
+pub(crate) enum Expression {
     /// A path, possibly with wildcards: `stats.counters.*.count`.
     Path(String),
     /// A call such as `sumSeries(a, b)`, which can also be written as `a | sumSeries(b)`.
@@ -44,7 +44,7 @@ pub enum Expression {
 
 /// A function call.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Call {
+pub(crate) struct Call {
     /// The function's name.
     pub function: String,
     /// Positional arguments.
@@ -58,7 +58,7 @@ pub struct Call {
 impl Call {
     /// Returns whether the function pairs two lists by position. Omitting an empty series would then shift the other
     /// series into the wrong pairs.
-    pub fn pairs_by_position(&self) -> bool {
+    pub(crate) fn pairs_by_position(&self) -> bool {
         self.function.ends_with("SeriesLists")
     }
 }
@@ -66,7 +66,7 @@ impl Call {
 /// Why a target cannot be parsed, and where.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message} at character {}", .at + 1)]
-pub struct Mistake {
+pub(crate) struct Mistake {
     /// How many characters of the target precede the mistake.
     pub at: usize,
     /// What is wrong at that place, such as "expected a closing quote".
@@ -77,7 +77,7 @@ pub struct Mistake {
 ///
 /// # Errors
 /// If the syntax is invalid, or the target is too long or too deeply nested.
-pub fn parse(text: &str) -> Result<Expression, Mistake> {
+pub(crate) fn parse(text: &str) -> Result<Expression, Mistake> {
     let mistake = |byte, message| Mistake { at: text[..text.floor_char_boundary(byte)].chars().count(), message };
     if text.len() > TARGET_BYTES_MAX {
         return Err(mistake(TARGET_BYTES_MAX, format!("longer than {TARGET_BYTES_MAX} bytes")));
@@ -88,7 +88,7 @@ pub fn parse(text: &str) -> Result<Expression, Mistake> {
 
 /// Appends to `found` what can be fetched together for an expression: each path, with template variables replaced, and
 /// the source text of each `seriesByTag` call.
-pub fn paths(expression: &Expression, templates: &[(String, String)], found: &mut Vec<String>) {
+pub(crate) fn paths(expression: &Expression, templates: &[(String, String)], found: &mut Vec<String>) {
     match expression {
         Expression::Path(path) => found.push(replaced(path, templates)),
         Expression::Call(call) if call.function == "seriesByTag" => found.push(call.raw.clone()),
@@ -105,13 +105,13 @@ pub fn paths(expression: &Expression, templates: &[(String, String)], found: &mu
 }
 
 /// Replaces each `$name` in a path with its template value.
-pub fn replaced(path: &str, templates: &[(String, String)]) -> String {
+pub(crate) fn replaced(path: &str, templates: &[(String, String)]) -> String {
     let put_in = |path: String, (name, value): &(String, String)| path.replace(&format!("${name}"), value);
     if path.contains('$') { templates.iter().fold(path.to_owned(), put_in) } else { path.to_owned() }
 }
 
 /// Merges the variables of a `template` call with the request's. The request's values take precedence.
-pub fn merged(own: &[(String, Expression)], of_request: &[(String, String)]) -> Vec<(String, String)> {
+pub(crate) fn merged(own: &[(String, Expression)], of_request: &[(String, String)]) -> Vec<(String, String)> {
     let text = |value: &Expression| match value {
         Expression::Integer(number) => number.to_string(),
         Expression::Float(number) => super::number::shortest(*number),

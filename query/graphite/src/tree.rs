@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 /// A series in the `metrics` table.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Identity {
+pub(crate) struct Identity {
     /// The value of the `name` column.
     pub name: String,
     /// The kind of metric, which determines the statistics and the *namespace*: the part of the path before the name,
@@ -37,14 +37,14 @@ pub struct Identity {
 
 impl Identity {
     /// Returns the time between the series' points, in whole seconds and at least one.
-    pub fn step(&self) -> i64 {
+    pub(crate) fn step(&self) -> i64 {
         (self.seconds.round() as i64).max(1)
     }
 }
 
 /// The statistic of a series that a path names.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Wanted {
+pub(crate) enum Wanted {
     /// A statistic that every series of that kind of metric has, such as a counter's rate.
     Number(Number),
     /// A percentile statistic: `upper_90`.
@@ -53,7 +53,7 @@ pub enum Wanted {
 
 /// One statistic of one series. Leaves of different series can share a path, and their points are then combined.
 #[derive(Debug, Clone)]
-pub struct Leaf {
+pub(crate) struct Leaf {
     /// The full Graphite path, including any tags.
     pub path: String,
     /// The series in the table.
@@ -64,14 +64,14 @@ pub struct Leaf {
 
 impl Leaf {
     /// Returns a key that is unique to this leaf and sorts by path first.
-    pub fn key(&self) -> (&str, &str, &Wanted) {
+    pub(crate) fn key(&self) -> (&str, &str, &Wanted) {
         (&self.path, &self.series.key, &self.wanted)
     }
 }
 
 /// A branch or a leaf whose path matches a pattern.
 #[derive(Debug, Clone)]
-pub struct PathMatch {
+pub(crate) struct PathMatch {
     /// The full path that matched.
     pub path: String,
     /// The leaf at this path, or `None` for a branch.
@@ -80,7 +80,7 @@ pub struct PathMatch {
 
 impl PathMatch {
     /// Returns the last node of the path.
-    pub fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         self.path.rsplit('.').next().unwrap_or_default()
     }
 }
@@ -95,7 +95,7 @@ struct Node {
 
 /// The Graphite names of a set of series.
 #[derive(Debug, Default)]
-pub struct Tree {
+pub(crate) struct Tree {
     root: Node,
     naming: Naming,
     /// The series that have tags. These are not under `root`, because they are looked up by tag.
@@ -105,7 +105,7 @@ pub struct Tree {
 
 impl Tree {
     /// Builds the tree from these series.
-    pub fn new(naming: &Naming, series: impl Iterator<Item = Arc<Identity>>) -> Tree {
+    pub(crate) fn new(naming: &Naming, series: impl Iterator<Item = Arc<Identity>>) -> Tree {
         let mut tree = Tree { naming: naming.clone(), ..Tree::default() };
         for series in series {
             if series.tags.is_empty() {
@@ -134,7 +134,7 @@ impl Tree {
     }
 
     /// Returns a leaf for each statistic of a series.
-    pub fn leaves_of(&self, series: &Arc<Identity>) -> Vec<Leaf> {
+    pub(crate) fn leaves_of(&self, series: &Arc<Identity>) -> Vec<Leaf> {
         let of_kind = self.naming.statistics(series.kind).iter();
         let numbers = of_kind.map(|it| (it.namespace, it.suffix.to_owned(), Wanted::Number(it.number)));
         let percentiles = series.percentiles.iter().filter(|_| series.kind == MetricKind::Timer);
@@ -151,7 +151,7 @@ impl Tree {
     }
 
     /// All series, tagged or not.
-    pub fn series(&self) -> impl Iterator<Item = &Arc<Identity>> {
+    pub(crate) fn series(&self) -> impl Iterator<Item = &Arc<Identity>> {
         self.tagged.iter().chain(&self.untagged)
     }
 
@@ -159,7 +159,7 @@ impl Tree {
     /// exceeds `max` matches, so a longer result is incomplete.
     ///
     /// # Errors If the `{a,b}` alternatives in the pattern have too many combinations.
-    pub fn find(&self, query: &str, max: usize) -> Result<Vec<PathMatch>, TooManyVariants> {
+    pub(crate) fn find(&self, query: &str, max: usize) -> Result<Vec<PathMatch>, TooManyVariants> {
         if query.contains(';') {
             return Ok(self.find_tagged(query));
         }

@@ -69,7 +69,7 @@ impl Extraction {
     ///
     /// # Errors
     /// Unless the template has exactly one field.
-    pub fn from_template(template: &str) -> Result<Extraction, String> {
+    pub(crate) fn from_template(template: &str) -> Result<Extraction, String> {
         let [field] = &Vec::from_iter(FIELD.captures_iter(template))[..] else {
             return Err("the text needs one name in brackets, as in extract=\"took <ms:number> ms\"".to_owned());
         };

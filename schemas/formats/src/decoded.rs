@@ -17,9 +17,9 @@ use metlog_model::window::MetricKind;
 use metlog_wire::v1::{Header, Heartbeat};
 
 /// How many examples of refused input are kept until the listener takes them.
-pub const REJECTS_MAX: usize = 8;
+pub(crate) const REJECTS_MAX: usize = 8;
 /// Maximum bytes kept of each rejected input.
-pub const REJECT_BYTES_MAX: usize = 256;
+pub(crate) const REJECT_BYTES_MAX: usize = 256;
 
 /// A datagram's position in its record, and its arrival time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -188,7 +188,7 @@ pub struct Counts {
 impl Counts {
     /// Counts one accepted message, which became a row or a value of the window.
     #[inline(always)]
-    pub fn fact(&mut self) {
+    pub(crate) fn fact(&mut self) {
         self.received += 1;
         self.facts += 1;
     }

@@ -46,9 +46,9 @@ pub mod wire;
 pub mod zipkin;
 
 pub use arrival::Arrival;
+pub(crate) use decoded::REJECT_BYTES_MAX;
 pub use decoded::{
-    AcceptAll, Buckets, Counts, Decoded, Delta, Entry, InOrder, OwnedSample, REJECT_BYTES_MAX, REJECTS_MAX, Reject,
-    SeriesId, Total, Verdict,
+    AcceptAll, Buckets, Counts, Decoded, Delta, Entry, InOrder, OwnedSample, Reject, SeriesId, Total, Verdict,
 };
 pub use metlog_model::privacy::{DROPPED, Redacted, Redactor, UNREADABLE};
 
@@ -57,7 +57,8 @@ use serde_json::Value;
 
 /// The lowest journal record code that a new format may use. Lower codes are reserved for the journal's own records and
 /// for the oldest formats.
-pub const CODE_FIRST_NEW: u8 = 16;
+#[cfg(any(test, feature = "toy"))]
+pub(crate) const CODE_FIRST_NEW: u8 = 16;
 
 /// How datagrams of a format arrive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -111,8 +112,6 @@ pub trait Format {
     /// True if a datagram is a whole request of any length, with its structure already validated; false if it is a
     /// socket datagram.
     const IS_WHOLE: bool = false;
-    /// True if each datagram has an [`Arrival`] in front of its message.
-    const NEEDS_ARRIVAL: bool = false;
     /// The sockets that the format arrives on. If formats share a code, only one of them lists the sockets.
     const SOCKETS: &'static [Socket] = &[];
 
@@ -227,13 +226,6 @@ macro_rules! formats {
             false
         }
 
-        /// True if each datagram with this code has an [`Arrival`] in front of its message.
-        pub fn needs_arrival(code: u8) -> bool {
-            $($(#[$attribute])* if code == $module::$format::CODE {
-                return $module::$format::NEEDS_ARRIVAL;
-            })*
-            false
-        }
 
         /// The number of messages in a datagram. An unreadable datagram counts as one message.
         pub fn count(code: u8, datagram: &[u8]) -> u64 {

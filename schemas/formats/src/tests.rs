@@ -3,6 +3,7 @@
 //! The code `METLOG` covers two formats: the binary wire format and Metlog JSON. `counts.facts` is the number of
 //! accepted messages and metric values.
 use super::*;
+use crate::decoded::REJECTS_MAX;
 use crate::sample::Sample;
 use metlog_model::rows::MessageRows;
 use metlog_wire::Message;

@@ -65,7 +65,7 @@ impl Kind {
     }
 
     /// The kind of loss that a reason for rejection stands for; `None` if a single message was invalid.
-    pub fn from_reason(reason: &str) -> Option<Kind> {
+    pub(crate) fn from_reason(reason: &str) -> Option<Kind> {
         if NO_ROOM.contains(&reason) {
             return Some(Kind::NoRoom);
         }

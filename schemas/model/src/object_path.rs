@@ -23,7 +23,7 @@ pub const RECOVERED: &str = ".recovered";
 pub const COPIES: &str = "merged";
 
 /// Hive's name for the partition of rows whose value is null.
-pub const UNKNOWN_PARTITION: &str = "__HIVE_DEFAULT_PARTITION__";
+pub(crate) const UNKNOWN_PARTITION: &str = "__HIVE_DEFAULT_PARTITION__";
 
 /// The partition that an object is in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -26,28 +26,28 @@ const RESERVED_BYTES_MAX: usize = 4 << 20;
 /// A column of strings or byte strings, stored contiguously. The values `a`, `bc` and `d` are the bytes `abcd` with the
 /// end offsets `[1, 3, 4]`.
 #[derive(Debug, Default, Clone)]
-pub struct Packed {
+pub(crate) struct Packed {
     pub bytes: Vec<u8>,
     pub ends: Vec<i32>,
 }
 
 impl Packed {
     #[inline(always)]
-    pub fn push(&mut self, bytes: impl AsRef<[u8]>) {
+    pub(crate) fn push(&mut self, bytes: impl AsRef<[u8]>) {
         append(&mut self.bytes, bytes.as_ref());
         self.end();
     }
 
     /// Ends a value whose bytes were appended to `bytes`.
     #[inline(always)]
-    pub fn end(&mut self) {
+    pub(crate) fn end(&mut self) {
         // The offset wraps if the column exceeds 2 GiB. `offsets` detects that and returns an error.
         self.ends.push(self.bytes.len() as i32);
     }
 
     /// Sets the value at an index, which must be the last or the next one; the last write wins.
     #[inline(always)]
-    pub fn set(&mut self, at: usize, bytes: &[u8]) {
+    pub(crate) fn set(&mut self, at: usize, bytes: &[u8]) {
         if self.len() > at {
             self.truncate(at);
         }
@@ -55,47 +55,47 @@ impl Packed {
     }
 
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.ends.len()
     }
 
     /// The memory that the column has reserved.
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         self.bytes.capacity() + self.ends.capacity() * size_of::<i32>()
     }
 
     /// The value at an index below [`Packed::len`].
     #[inline]
-    pub fn get(&self, at: usize) -> &[u8] {
+    pub(crate) fn get(&self, at: usize) -> &[u8] {
         self.bytes.get(last_end(&self.ends[..at])..self.ends[at] as usize).unwrap_or_default()
     }
 
     /// The string at an index, if any.
     #[inline]
-    pub fn text(&self, at: usize) -> Option<&str> {
+    pub(crate) fn text(&self, at: usize) -> Option<&str> {
         if at < self.len() { utf8(self.get(at)).ok() } else { None }
     }
 
     /// The first index in `range` that holds `value`.
-    pub fn find(&self, mut range: Range<usize>, value: &[u8]) -> Option<usize> {
+    pub(crate) fn find(&self, mut range: Range<usize>, value: &[u8]) -> Option<usize> {
         range.find(|at| equal(self.get(*at), value))
     }
 
     #[inline]
-    pub fn truncate(&mut self, len: usize) {
+    pub(crate) fn truncate(&mut self, len: usize) {
         self.ends.truncate(len);
         self.bytes.truncate(last_end(&self.ends));
     }
 
     /// Appends all values of `other`, repeated `times` times.
-    pub fn repeat(&mut self, other: &Packed, times: usize) {
+    pub(crate) fn repeat(&mut self, other: &Packed, times: usize) {
         repeat_ends(&mut self.ends, &other.ends, times);
         repeat_bytes(&mut self.bytes, &other.bytes, times);
     }
 
     /// Appends the strings in `range` of an Arrow array.
     #[inline]
-    pub fn extend(&mut self, texts: &StringArray, range: Range<usize>) {
+    pub(crate) fn extend(&mut self, texts: &StringArray, range: Range<usize>) {
         let offsets = &texts.value_offsets()[range.start..=range.end];
         // The shift turns an offset in the array's bytes into an offset in this column's bytes.
         let shift = (self.bytes.len() as i32).wrapping_sub(offsets[0]);
@@ -104,7 +104,7 @@ impl Packed {
     }
 
     /// Appends `value` until there are `len` values.
-    pub fn fill(&mut self, len: usize, value: &str) {
+    pub(crate) fn fill(&mut self, len: usize, value: &str) {
         let times = len - self.len();
         repeat_ends(&mut self.ends, &[value.len() as i32], times);
         repeat_bytes(&mut self.bytes, value.as_bytes(), times);
@@ -112,7 +112,7 @@ impl Packed {
 
     /// Drains the values into a string array. Fails unless the values are UTF-8.
     #[allow(unsafe_code, reason = "Arrow would check every offset for a character boundary; see `strings_are_valid`")]
-    pub fn texts(&mut self) -> Result<StringArray, ArrowError> {
+    pub(crate) fn texts(&mut self) -> Result<StringArray, ArrowError> {
         let (offsets, bytes, nulls) = self.binary()?.into_parts();
         if !bytes.is_ascii() {
             return StringArray::try_new(offsets, bytes, nulls);
@@ -122,7 +122,7 @@ impl Packed {
     }
 
     /// Drains the values into a binary array.
-    pub fn binary(&mut self) -> Result<BinaryArray, ArrowError> {
+    pub(crate) fn binary(&mut self) -> Result<BinaryArray, ArrowError> {
         let bytes = Buffer::from_vec(take_values(&mut self.bytes));
         BinaryArray::try_new(offsets(&mut self.ends)?, bytes, None)
     }
@@ -131,7 +131,7 @@ impl Packed {
 /// Detects duplicate keys in the row being built. The set does not own the keys: the row's keys are the last values of
 /// a [`Packed`] column, starting at the index `first` that each method takes.
 #[derive(Debug, Default)]
-pub struct KeySet {
+pub(crate) struct KeySet {
     /// A Bloom filter of the row's keys: each key sets one bit, so a key whose bit is clear is new, and needs no
     /// comparison.
     filter: u64,
@@ -167,11 +167,11 @@ impl KeyIndex {
 
 impl KeySet {
     /// Up to this many keys, a linear scan is the cheapest lookup.
-    pub const FEW: usize = 32;
+    pub(crate) const FEW: usize = 32;
 
     /// Appends `key` to `keys`, unless the row already has that key. Returns true if the key is new.
     #[inline(always)]
-    pub fn insert(&mut self, keys: &mut Packed, first: usize, key: &[u8]) -> bool {
+    pub(crate) fn insert(&mut self, keys: &mut Packed, first: usize, key: &[u8]) -> bool {
         // A cheap hash of the key's length and last byte picks one of the filter's 64 bits.
         let bit = 1 << ((key.len() * 11 + key.last().map_or(0, |byte| usize::from(*byte))) % 64);
         let is_new = if keys.len() - first < Self::FEW {
@@ -203,7 +203,7 @@ impl KeySet {
     }
 
     /// Keeps only the row's first `count` keys.
-    pub fn truncate(&mut self, keys: &mut Packed, first: usize, count: usize) {
+    pub(crate) fn truncate(&mut self, keys: &mut Packed, first: usize, count: usize) {
         match &mut self.index {
             Some(index) if count >= Self::FEW => {
                 for at in first + count..keys.len() {
@@ -219,13 +219,13 @@ impl KeySet {
 
 /// The last end offset, or 0 if there is none.
 #[inline]
-pub fn last_end(ends: &[i32]) -> usize {
+pub(crate) fn last_end(ends: &[i32]) -> usize {
     ends.last().map_or(0, |end| *end as usize)
 }
 
 /// Appends the end offsets `other` to `ends`, `times` times, shifting each copy to follow the previous one. Appending
 /// `[1, 3]` twice to `[5]` gives `[5, 6, 8, 9, 11]`.
-pub fn repeat_ends(ends: &mut Vec<i32>, other: &[i32], times: usize) {
+pub(crate) fn repeat_ends(ends: &mut Vec<i32>, other: &[i32], times: usize) {
     let start = last_end(ends) as i32;
     let step = last_end(other) as i32;
     // The offset at which each copy begins.
@@ -253,7 +253,7 @@ fn repeat_bytes(bytes: &mut Vec<u8>, other: &[u8], times: usize) {
 ///
 /// A batch stays in memory until it is stored, so a vector with much spare capacity is copied into a smaller one. With
 /// steady traffic, nothing is copied.
-pub fn take_values<T: Copy>(column: &mut Vec<T>) -> Vec<T> {
+pub(crate) fn take_values<T: Copy>(column: &mut Vec<T>) -> Vec<T> {
     let len = column.len();
     // The next batch gets an eighth more room. A vector with more than a quarter to spare is cloned, which shrinks it.
     let next_capacity = (len + len / 8).min(RESERVED_BYTES_MAX / size_of::<T>());
@@ -264,7 +264,7 @@ pub fn take_values<T: Copy>(column: &mut Vec<T>) -> Vec<T> {
 /// Drains end offsets into an Arrow buffer. Decreasing offsets are an error: they mean that the column exceeds 2 GiB,
 /// which the code that adds rows must prevent.
 #[allow(unsafe_code, reason = "Arrow would check the order again, without SIMD; see `strings_are_valid`")]
-pub fn offsets(ends: &mut Vec<i32>) -> Result<OffsetBuffer<i32>, ArrowError> {
+pub(crate) fn offsets(ends: &mut Vec<i32>) -> Result<OffsetBuffer<i32>, ArrowError> {
     let offsets = [&[0], ends.as_slice()].concat();
     // Unlike `all`, a fold has no early exit, so the compiler can vectorise the check.
     let is_sorted = offsets.iter().zip(&*ends).fold(true, |is_sorted, (start, end)| is_sorted & (start <= end));
@@ -279,7 +279,7 @@ pub fn offsets(ends: &mut Vec<i32>) -> Result<OffsetBuffer<i32>, ArrowError> {
 }
 
 /// Builds a list array from items, draining their end offsets.
-pub fn list(list_type: &DataType, ends: &mut Vec<i32>, items: ArrayRef) -> Result<ArrayRef, ArrowError> {
+pub(crate) fn list(list_type: &DataType, ends: &mut Vec<i32>, items: ArrayRef) -> Result<ArrayRef, ArrowError> {
     let DataType::List(item) = list_type else {
         return Err(ArrowError::SchemaError(format!("{list_type} is not a list")));
     };
@@ -287,7 +287,7 @@ pub fn list(list_type: &DataType, ends: &mut Vec<i32>, items: ArrayRef) -> Resul
 }
 
 /// Builds a map of strings, draining its end offsets, keys and values.
-pub fn map(ends: &mut Vec<i32>, keys: &mut Packed, values: &mut Packed) -> Result<ArrayRef, ArrowError> {
+pub(crate) fn map(ends: &mut Vec<i32>, keys: &mut Packed, values: &mut Packed) -> Result<ArrayRef, ArrowError> {
     if let DataType::Map(entry, is_sorted) = crate::column::map_type()
         && let DataType::Struct(parts) = entry.data_type()
     {

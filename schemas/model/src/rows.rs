@@ -97,7 +97,7 @@ impl MessageRows {
     }
 
     /// Starts a journal record, whose messages will keep their order when sorted by `timestamp, received_at`.
-    pub fn keep_order_of_record(&mut self) {
+    pub(crate) fn keep_order_of_record(&mut self) {
         self.order = Some(Order { previous: i64::MIN, delay_micros: 0 });
         self.streams.forget_unused();
     }

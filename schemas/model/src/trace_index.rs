@@ -20,7 +20,7 @@ pub const FOLDER: &str = "trace_index";
 /// How many objects of one level are merged into one of the next.
 pub const MERGED_AT_ONCE: usize = 16;
 /// Objects that total more bytes than this are not merged, because merging such large objects saves readers little.
-pub const MERGED_BYTES_MAX: u64 = 64 << 20;
+pub(crate) const MERGED_BYTES_MAX: u64 = 64 << 20;
 /// The placeholder hour for spans in the unknown partition.
 pub const UNKNOWN_HOUR: i64 = -1;
 

@@ -120,7 +120,7 @@ fn status(phase: Phase) -> &'static str {
 }
 
 /// Returns the webhook body. `url` is this server's URL, without a trailing slash.
-pub fn for_webhook(url: &str, group: &Group) -> Value {
+pub(crate) fn for_webhook(url: &str, group: &Group) -> Value {
     let one = |tracked: &Tracked| {
         let alert = &tracked.alert;
         let labels = labels(&group.rule, tracked);
@@ -143,7 +143,7 @@ pub fn for_webhook(url: &str, group: &Group) -> Value {
 }
 
 /// Returns the body for Alertmanager's `/api/v2/alerts`. Firing alerts expire at `end` unless they are resent.
-pub fn for_alertmanager(url: &str, group: &Group, end: Micros) -> Value {
+pub(crate) fn for_alertmanager(url: &str, group: &Group, end: Micros) -> Value {
     let one = |tracked: &Tracked| {
         let alert = &tracked.alert;
         json!({
@@ -171,7 +171,7 @@ fn headline(tracked: &Tracked) -> String {
 }
 
 /// Returns the body for PagerDuty's Events API v2, for a group of one alert.
-pub fn for_pagerduty(url: &str, group: &Group, routing_key: &str) -> Value {
+pub(crate) fn for_pagerduty(url: &str, group: &Group, routing_key: &str) -> Value {
     let Some(tracked) = group.alerts.values().next() else { return Value::Null };
     let labels = labels(&group.rule, tracked);
     let dedup_key = format!("metlog-{}", fingerprint(&labels));
@@ -247,7 +247,7 @@ fn lines_and_link(url: &str, group: &Group) -> (Vec<String>, String) {
 }
 
 /// Returns the body for Slack's incoming webhook.
-pub fn for_slack(url: &str, group: &Group) -> Value {
+pub(crate) fn for_slack(url: &str, group: &Group) -> Value {
     let (mut lines, link) = lines_and_link(url, group);
     lines.push(link);
     // Slack reads `<…>` as a mention or a link.
@@ -256,7 +256,7 @@ pub fn for_slack(url: &str, group: &Group) -> Value {
 }
 
 /// Returns the body for the webhook of a workflow in Teams.
-pub fn for_teams(url: &str, group: &Group) -> Value {
+pub(crate) fn for_teams(url: &str, group: &Group) -> Value {
     // A `RichTextBlock` is not interpreted as Markdown, unlike a `TextBlock`.
     let paragraph = |text: &str| json!({ "type": "RichTextBlock", "inlines": [{ "type": "TextRun", "text": text }] });
     let (lines, link) = lines_and_link(url, group);
@@ -277,13 +277,13 @@ pub fn for_teams(url: &str, group: &Group) -> Value {
 }
 
 /// A mail in plain text.
-pub struct Mail {
+pub(crate) struct Mail {
     pub subject: String,
     pub text: String,
 }
 
 /// Returns the mail for a notification. The subject has the first line, and the number of further alerts.
-pub fn for_mail(url: &str, group: &Group) -> Mail {
+pub(crate) fn for_mail(url: &str, group: &Group) -> Mail {
     let (lines, link) = lines_and_link(url, group);
     let mut subject: String = lines.first().unwrap_or(&group.title).chars().take(SUBJECT_CHARACTERS_MAX).collect();
     let others = group.alerts.len().saturating_sub(1);
@@ -298,7 +298,7 @@ pub fn for_mail(url: &str, group: &Group) -> Mail {
 ///
 /// An alert's value is left out, since it may change between retries. The time of the alert's last notification is
 /// included, so that a reminder or a worsened incident becomes a new mail.
-pub fn news(group: &Group) -> String {
+pub(crate) fn news(group: &Group) -> String {
     let mut alerts = Vec::new();
     for (key, tracked) in &group.alerts {
         alerts.push((key, tracked.alert.phase, tracked.alert.since, tracked.alert.told, tracked.outdated()));

@@ -120,7 +120,7 @@ pub struct ReceiverStatus {
 
 /// Why a request was not accepted.
 #[derive(Debug, thiserror::Error)]
-pub enum ReceiverError {
+pub(crate) enum ReceiverError {
     /// The receiver's configuration is invalid.
     #[error("its URL or one of its headers is invalid")]
     Config,

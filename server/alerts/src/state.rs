@@ -20,9 +20,10 @@ mod outage;
 mod scope;
 mod server_labels;
 
-pub use findings::{Certainty, Finding};
-pub use inherited::Inherited;
-pub use scope::{PresentScope, Scope};
+pub(crate) use findings::{Certainty, Finding};
+pub(crate) use inherited::Inherited;
+pub(crate) use scope::PresentScope;
+pub(crate) use scope::Scope;
 
 use crate::route::Route;
 use crate::rule::instances::{INSTANCES_MAX, Labels};
@@ -174,7 +175,7 @@ pub struct ExceptionKey {
 
 /// The properties of a receiver that decide which alerts are due.
 #[derive(Debug, Clone, Copy)]
-pub struct Audience<'a> {
+pub(crate) struct Audience<'a> {
     /// The receiver's name.
     pub receiver: &'a str,
     /// How often the receiver is reminded of firing alerts.
@@ -308,7 +309,7 @@ pub struct Examined {
 /// Everything that persists across restarts.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct State {
+pub(crate) struct State {
     /// The file format version.
     pub version: u32,
     /// The state of each rule, by the rule's name.
@@ -324,7 +325,7 @@ pub struct State {
 
 /// One notification: all of a rule's firing alerts, and the resolved ones that the receiver has not accepted.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Group {
+pub(crate) struct Group {
     /// The rule's name; empty for a test.
     pub rule: String,
     /// The rule's title.
@@ -335,7 +336,7 @@ pub struct Group {
 
 impl Group {
     /// Creates a notification that only shows that a receiver works.
-    pub fn test(receiver: &str, user: Option<&str>, now: Micros) -> Group {
+    pub(crate) fn test(receiver: &str, user: Option<&str>, now: Micros) -> Group {
         let title = "Test notification".to_owned();
         let mut tracked =
             Tracked::new(Labels::from([("receiver".to_owned(), receiver.to_owned())]), &title, "info", now);
@@ -347,13 +348,13 @@ impl Group {
 
 impl State {
     /// Creates an empty state.
-    pub fn new() -> State {
+    pub(crate) fn new() -> State {
         State { version: VERSION, backlogs_since: Some(0), ..State::default() }
     }
 
     /// Completes the alerts in a file from an earlier release. Such releases did not store an alert's title and
     /// severity, but took both from the rule for each notification.
-    pub fn upgrade(&mut self, rules: &[Rule]) {
+    pub(crate) fn upgrade(&mut self, rules: &[Rule]) {
         for (name, known) in &mut self.rules {
             let severity = rules.iter().find(|rule| rule.name == *name).map_or(DEFAULT_SEVERITY, |rule| &rule.severity);
             for (mut key, mut tracked) in std::mem::take(&mut known.alerts) {
@@ -370,7 +371,7 @@ impl State {
 
     /// Raises an alert for a rule that cannot be evaluated, and keeps the rule's other alerts. `rule` is `None` if the
     /// rule could not even be parsed.
-    pub fn failed(&mut self, name: &str, rule: Option<&Rule>, why: &str, now: Micros) {
+    pub(crate) fn failed(&mut self, name: &str, rule: Option<&Rule>, why: &str, now: Micros) {
         let untitled = || RuleState { title: name.to_owned(), ..RuleState::default() };
         let known = self.rules.entry(name.to_owned()).or_insert_with(untitled);
         if let Some(rule) = rule {
@@ -396,7 +397,7 @@ impl State {
     }
 
     /// Resolves the alerts of every rule that is not in `names`, and drops such a rule once it has no alerts left.
-    pub fn keep_rules(&mut self, names: &[&str], now: Micros) {
+    pub(crate) fn keep_rules(&mut self, names: &[&str], now: Micros) {
         for (_, known) in self.rules.iter_mut().filter(|(name, _)| *name != OUTAGE && !names.contains(&name.as_str())) {
             known.error = None;
             known.value = None;
@@ -409,7 +410,7 @@ impl State {
     }
 
     /// Marks the alerts that a silence covers. `covers` gets the rule's name, the rule's state and the alert's labels.
-    pub fn silence(&mut self, covers: impl Fn(&str, &RuleState, &Labels) -> bool) {
+    pub(crate) fn silence(&mut self, covers: impl Fn(&str, &RuleState, &Labels) -> bool) {
         for (name, known) in &mut self.rules {
             let covered: Vec<bool> = known.alerts.values().map(|it| covers(name, known, &it.labels())).collect();
             for (tracked, is_covered) in known.alerts.values_mut().zip(covered) {
@@ -419,13 +420,13 @@ impl State {
     }
 
     /// True if any alert of this receiver fires.
-    pub fn is_firing(&self, receiver: &str) -> bool {
+    pub(crate) fn is_firing(&self, receiver: &str) -> bool {
         let mut alerts = self.rules.values().flat_map(|known| known.alerts.values());
         alerts.any(|tracked| tracked.alert.phase == Phase::Firing && tracked.receiver() == receiver)
     }
 
     /// Returns, for each rule, the keys and alerts that have changed or that are due for a reminder.
-    pub fn due(&self, to: Audience<'_>, now: Micros) -> BTreeMap<&str, Vec<(&String, &Tracked)>> {
+    pub(crate) fn due(&self, to: Audience<'_>, now: Micros) -> BTreeMap<&str, Vec<(&String, &Tracked)>> {
         let mut due: BTreeMap<&str, Vec<_>> = BTreeMap::new();
         for (name, known) in &self.rules {
             for alert in known.alerts.iter().filter(|(_, tracked)| tracked.is_due(to, now)) {
@@ -437,7 +438,7 @@ impl State {
 
     /// Returns a rule's notification, and marks the alerts as posted. Returns `None` if the notification would be
     /// empty.
-    pub fn prepare(&mut self, rule: &str, receiver: &str) -> Option<Group> {
+    pub(crate) fn prepare(&mut self, rule: &str, receiver: &str) -> Option<Group> {
         let known = self.rules.get_mut(rule)?;
         let mut alerts = BTreeMap::new();
         let is_listed =
@@ -455,7 +456,7 @@ impl State {
 
     /// Records that the receiver accepted a notification, and drops the alerts whose resolution it has now accepted.
     /// The alerts may have changed while the request was in flight.
-    pub fn accepted(&mut self, group: &Group, now: Micros) {
+    pub(crate) fn accepted(&mut self, group: &Group, now: Micros) {
         let Some(known) = self.rules.get_mut(&group.rule) else { return };
         known.alerts.retain(|key, tracked| {
             let sent = group.alerts.get(key).filter(|sent| sent.server_labels == tracked.server_labels);
@@ -466,7 +467,7 @@ impl State {
     }
 
     /// Drops the resolved alerts of receivers that do not exist.
-    pub fn forget_resolved(&mut self, is_missing: impl Fn(&str) -> bool) {
+    pub(crate) fn forget_resolved(&mut self, is_missing: impl Fn(&str) -> bool) {
         for known in self.rules.values_mut() {
             known.alerts.retain(|_, tracked| tracked.alert.phase != Phase::Resolved || !is_missing(tracked.receiver()));
         }
@@ -505,7 +506,7 @@ impl RuleState {
     /// `is_new` means that the rule had no state before, so the flag is set at once. Otherwise a rule from a file with
     /// the same name may have left data here that not all users may see. The flag is then set only once that rule's
     /// alerts are gone, and at that point the history is cleared.
-    pub fn claim_for_saved_rule(&mut self, is_new: bool) {
+    pub(crate) fn claim_for_saved_rule(&mut self, is_new: bool) {
         let is_settled = self.error.is_none() && self.alerts.values().all(|it| it.alert.phase != Phase::Resolved);
         if is_new {
             self.is_of_saved_rule = true;

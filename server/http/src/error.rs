@@ -26,7 +26,7 @@ pub(crate) fn for_iceberg(status: StatusCode, exception: &str, message: &str) ->
 }
 
 /// Builds a 400 response for an invalid request. `details` is an object with more fields for programs.
-pub fn bad_request(message: &str, mut details: Value) -> Response {
+pub(crate) fn bad_request(message: &str, mut details: Value) -> Response {
     details["kind"] = "request".into();
     details["message"] = message.into();
     (StatusCode::BAD_REQUEST, Json(json!({ "error": details }))).into_response()

@@ -45,7 +45,7 @@ impl Gate {
     }
 
     /// True once new requests are refused.
-    pub fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         *self.0.borrow() != Phase::Open
     }
 

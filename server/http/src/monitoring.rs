@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The OpenAPI description of this file's routes.
-pub const OPENAPI: Description = Description::new(include_str!("monitoring.json"));
+pub(crate) const OPENAPI: Description = Description::new(include_str!("monitoring.json"));
 
 /// What a process reports besides its listener's state.
 pub trait Process: Send + Sync + 'static {
@@ -43,7 +43,7 @@ struct Monitored {
 }
 
 /// Returns the monitoring routes. `listener` is `None` for a server that receives no messages.
-pub fn routes(listener: Option<Listener>, process: Arc<dyn Process>) -> Router {
+pub(crate) fn routes(listener: Option<Listener>, process: Arc<dyn Process>) -> Router {
     let routes = [
         ("/health", get(health)),
         ("/metrics", get(metrics)),

@@ -15,10 +15,10 @@ use serde::Deserialize;
 use serde_json::json;
 
 /// The OpenAPI description of [`routes`].
-pub const OPENAPI: Description = Description::new(include_str!("status.json"));
+pub(crate) const OPENAPI: Description = Description::new(include_str!("status.json"));
 
 /// Returns the routes that report on this listener.
-pub fn routes(listener: Listener) -> Router {
+pub(crate) fn routes(listener: Listener) -> Router {
     let routes = [
         ("/api/ledger", get(ledger)),
         ("/api/senders", get(senders)),

@@ -6,7 +6,7 @@ use metlog_model::warehouse_status::{TableStatus, WarehouseStatus};
 use metlog_runtime::exposition::Exposition;
 
 /// Formats the status in Prometheus's text format. `now` is the current time in µs.
-pub fn metrics_text(status: &WarehouseStatus, merging: &MergeStatus, now: i64) -> String {
+pub(crate) fn metrics_text(status: &WarehouseStatus, merging: &MergeStatus, now: i64) -> String {
     let mut page = Exposition::default();
     for (name, help, value) in [
         ("compaction_failing", "1 if the last pass over the warehouse failed.", u64::from(status.error.is_some())),

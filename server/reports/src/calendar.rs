@@ -9,12 +9,12 @@ use metlog_model::sql::string;
 use metlog_model::time::{HOUR, SECOND};
 use std::ops::Range;
 
-pub use crate::number::MONTH_SECONDS;
+pub(crate) use crate::number::MONTH_SECONDS;
 
 /// The usual length of a day.
 pub const DAY_SECONDS: i64 = 86_400;
 /// The usual length of a week, which begins on Monday.
-pub const WEEK_SECONDS: i64 = 7 * DAY_SECONDS;
+pub(crate) const WEEK_SECONDS: i64 = 7 * DAY_SECONDS;
 /// Every time zone in use differs from UTC by a multiple of this length. Buckets whose length divides this one are
 /// therefore the same in all zones.
 const QUARTER_HOUR_SECONDS: i64 = 900;

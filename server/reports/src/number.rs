@@ -6,7 +6,7 @@ pub use metlog_incidents::grouped;
 /// How a month is typed as the length of a bucket.
 pub(crate) const MONTH: &str = "1mo";
 /// The mean length of a month. As the length of a bucket, this number stands for the months of the calendar.
-pub const MONTH_SECONDS: i64 = 2_629_746;
+pub(crate) const MONTH_SECONDS: i64 = 2_629_746;
 pub(crate) const BYTE_UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
 
 /// Formats a count with a noun whose plural is regular: `1 file`, `1,200 files`.

@@ -17,11 +17,11 @@ use std::sync::LazyLock;
 const BUCKETS: i64 = 100;
 
 /// The parameter for the name of the reader's time zone.
-pub const TIME_ZONE: &str = "time_zone";
+pub(crate) const TIME_ZONE: &str = "time_zone";
 
 /// The PromQL variables of Grafana, which queries copied from there use: the window of a rate, the step between points,
 /// and the length of the time range.
-pub const OF_GRAFANA: [&str; 3] = [RATE_INTERVAL, INTERVAL, RANGE];
+pub(crate) const OF_GRAFANA: [&str; 3] = [RATE_INTERVAL, INTERVAL, RANGE];
 /// The PromQL parameter for a range that is long enough to compute a rate.
 pub const RATE_INTERVAL: &str = "__rate_interval";
 /// The PromQL parameter for the length of a step.

@@ -28,7 +28,7 @@ pub fn write(file: &Path, state: &impl Serialize) -> std::io::Result<()> {
 }
 
 /// Like [`write()`], for a state that is already serialised.
-pub fn write_bytes(file: &Path, text: &[u8]) -> std::io::Result<()> {
+pub(crate) fn write_bytes(file: &Path, text: &[u8]) -> std::io::Result<()> {
     // A server without a listener has no data directory yet.
     if let Some(directory) = file.parent() {
         std::fs::create_dir_all(directory)?;

@@ -75,7 +75,7 @@ impl Statement {
     }
 
     /// Returns the query with `lists` filled in. Other parameters stay as they are.
-    pub fn with_lists(&self, lists: &[(String, Vec<Value>)]) -> Statement {
+    pub(crate) fn with_lists(&self, lists: &[(String, Vec<Value>)]) -> Statement {
         if self.language == Language::Promql {
             return self
                 .with(&Vec::from_iter(lists.iter().map(|(name, all)| (name.clone(), parameter::promql_list(all)))));
@@ -105,7 +105,7 @@ impl Statement {
     }
 
     /// Prepares PromQL for evaluation every `step` ms, from the start of `ends` up to and including its end.
-    pub fn in_steps(&self, ends: &Range, step: i64) -> Prepared {
+    pub(crate) fn in_steps(&self, ends: &Range, step: i64) -> Prepared {
         self.prepare(ends, Timing::range(ends.start / 1_000, ends.end / 1_000, step))
     }
 

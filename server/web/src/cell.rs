@@ -79,7 +79,7 @@ impl Cell {
 
     /// Renders the value with fractions rounded to two decimals or three significant digits. A tooltip has the exact
     /// number.
-    pub fn show_rounded(&self) -> Html {
+    pub(crate) fn show_rounded(&self) -> Html {
         match self {
             Cell::Number(digits, number) if digits.contains('.') => {
                 html! { span title=(digits) { (number::decimal(*number)) } }

@@ -159,14 +159,14 @@ impl RequestContext {
 
     /// Like `link`, but with an explicit range even if this URL has none, since the other view can have another
     /// default.
-    pub fn link_with_range(&self, path: &str, more: &[(&str, &str)]) -> String {
+    pub(crate) fn link_with_range(&self, path: &str, more: &[(&str, &str)]) -> String {
         let range =
             [("from", self.range.from.as_str()), ("to", if self.range.to == "now" { "" } else { &self.range.to })];
         self.link(path, &[&range, more].concat())
     }
 
     /// Sets the start of the time range, unless the URL gives one.
-    pub fn begin_at(&mut self, from: &str) {
+    pub(crate) fn begin_at(&mut self, from: &str) {
         if self.get("from").is_none()
             && let Ok(range) = Range::read_in(self.calendar(), from, self.get("to").unwrap_or("now"), self.now)
         {
@@ -190,7 +190,7 @@ impl RequestContext {
 
     /// Returns this request's URL with some parameters replaced. All existing values of each changed name are removed,
     /// so an empty value deletes a parameter.
-    pub fn here_with(&self, changes: &[(&str, &str)]) -> String {
+    pub(crate) fn here_with(&self, changes: &[(&str, &str)]) -> String {
         self.moved_to(&self.path, changes)
     }
 

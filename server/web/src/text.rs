@@ -52,7 +52,7 @@ pub(crate) fn visible_lines(text: &str) -> Html {
 }
 
 /// Makes display control characters visible without HTML elements, for attributes and titles.
-pub fn visible_plain(text: &str) -> String {
+pub(crate) fn visible_plain(text: &str) -> String {
     text.chars().fold(String::with_capacity(text.len()), |mut out, c| {
         if steers(c) {
             out.push_str(&shown(c))

@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// How often the state is sampled.
-pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
+pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The most samples that are kept, which cover one hour.
 const SAMPLES_MAX: usize = 720;
@@ -29,9 +29,6 @@ pub struct Sample {
     pub received: u64,
     /// The listener's count of stored messages.
     pub stored: u64,
-    /// The count of all data that will not reach the store: dropped by a client, the kernel or the listener, lost
-    /// later, or set aside as unstorable. Rejected input is excluded, because that is the sender's mistake.
-    pub losses: u64,
     /// The size in bytes of the journal.
     pub journal_bytes: u64,
 }
@@ -42,8 +39,6 @@ struct Seen {
     samples: VecDeque<Sample>,
     /// When each current problem was first seen, by the problem's key.
     problems: BTreeMap<String, i64>,
-    /// When a loss was last counted.
-    last_loss: Option<i64>,
     /// True if probers have reported recently.
     has_mesh: bool,
     /// When the last check for probers began.
@@ -76,9 +71,6 @@ impl Watch {
             seen.problems.entry(key).or_insert(now);
         }
         let sample = sample(status, now);
-        if seen.samples.back().is_some_and(|before| sample.losses > before.losses) {
-            seen.last_loss = Some(now);
-        }
         seen.samples.push_back(sample);
         if seen.samples.len() > SAMPLES_MAX {
             seen.samples.pop_front();
@@ -90,18 +82,13 @@ impl Watch {
         self.seen.lock().problems.get(&key(problem)).copied()
     }
 
-    /// Returns when a loss was last counted, or `None` if there was none since the server started.
-    pub fn last_loss(&self) -> Option<i64> {
-        self.seen.lock().last_loss
-    }
-
     /// Returns all samples, oldest first.
     pub fn samples(&self) -> Vec<Sample> {
         self.seen.lock().samples.iter().copied().collect()
     }
 
     /// Returns a counter's rate per second between each two consecutive samples.
-    pub fn rates(&self, count: impl Fn(&Sample) -> u64) -> Vec<f64> {
+    pub(crate) fn rates(&self, count: impl Fn(&Sample) -> u64) -> Vec<f64> {
         let samples = self.samples();
         let pairs = samples.iter().zip(samples.iter().skip(1));
         pairs
@@ -151,13 +138,7 @@ async fn sample_periodically(watch: Weak<Watch>, live: Weak<dyn Live>) {
 
 fn sample(status: &Snapshot, at: i64) -> Sample {
     let ledger = &status.ledger;
-    Sample {
-        at,
-        received: ledger.received,
-        stored: ledger.stored,
-        losses: ledger.losses().iter().sum(),
-        journal_bytes: status.journal.bytes,
-    }
+    Sample { at, received: ledger.received, stored: ledger.stored, journal_bytes: status.journal.bytes }
 }
 
 /// Returns the key that identifies a problem: the text without digits, since numbers change while the problem stays the
@@ -171,8 +152,8 @@ mod tests {
     use super::*;
     use metlog_model::status::Ledger;
 
-    fn status(received: u64, lost: u64, problems: &[&str]) -> Snapshot {
-        let ledger = Ledger { received, lost, ..Ledger::default() };
+    fn status(received: u64, problems: &[&str]) -> Snapshot {
+        let ledger = Ledger { received, ..Ledger::default() };
         Snapshot {
             ledger,
             problems: problems.iter().map(|&problem| problem.to_owned()).collect(),
@@ -183,23 +164,22 @@ mod tests {
     #[test]
     fn a_problem_is_known_since_it_began() {
         let watch = Watch::default();
-        watch.record(&status(0, 0, &["graphite: refused, attempt 1"]), 1_000);
-        watch.record(&status(0, 0, &["graphite: refused, attempt 2", "another"]), 2_000);
+        watch.record(&status(0, &["graphite: refused, attempt 1"]), 1_000);
+        watch.record(&status(0, &["graphite: refused, attempt 2", "another"]), 2_000);
         assert_eq!(watch.since("graphite: refused, attempt 3"), Some(1_000));
         assert_eq!(watch.since("another"), Some(2_000));
-        watch.record(&status(0, 0, &[]), 3_000);
-        watch.record(&status(0, 0, &["another"]), 4_000);
+        watch.record(&status(0, &[]), 3_000);
+        watch.record(&status(0, &["another"]), 4_000);
         assert_eq!((watch.since("graphite: refused, attempt 3"), watch.since("another")), (None, Some(4_000)));
     }
 
     #[test]
-    fn rates_are_differences_and_losses_are_dated() {
+    fn rates_are_differences() {
         let watch = Watch::default();
-        for (at, received, lost) in [(0, 0, 5), (2_000_000, 100, 5), (3_000_000, 100, 7), (3_000_000, 100, 7)] {
-            watch.record(&status(received, lost, &[]), at);
+        for (at, received) in [(0, 0), (2_000_000, 100), (3_000_000, 100), (3_000_000, 100)] {
+            watch.record(&status(received, &[]), at);
         }
         assert_eq!(watch.rates(|sample| sample.received), [50.0, 0.0]);
-        assert_eq!(watch.last_loss(), Some(3_000_000), "what was lost before the start is not dated");
     }
 
     #[test]

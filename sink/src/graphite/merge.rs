@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 
 /// One value at one time.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Point {
+pub(super) struct Point {
     /// `a.b.c`, with `;tag=value` for each tag.
     pub path: String,
     /// The value.
@@ -20,7 +20,7 @@ pub struct Point {
 
 /// How to combine the values of one statistic when two series collide.
 #[derive(Debug, Clone, Copy)]
-pub enum Rule {
+pub(super) enum Rule {
     Sum,
     Largest,
     Smallest,
@@ -36,7 +36,7 @@ pub enum Rule {
 }
 
 /// Combines the points that carbon would store under the same path. All points must have the same time.
-pub fn merge(points: Vec<(Point, Rule)>) -> Vec<Point> {
+pub(super) fn merge(points: Vec<(Point, Rule)>) -> Vec<Point> {
     // For each input point, the index of its merged point in the result.
     let mut merged_indices = Vec::with_capacity(points.len());
     let mut by_path = HashMap::with_capacity(points.len());
@@ -87,7 +87,7 @@ fn combine((a, rule_a): (f64, Rule), (b, rule_b): (f64, Rule)) -> (f64, Rule) {
 /// A path without tags becomes a file name, in which empty directories vanish.
 ///
 /// For example, `a;z=1;name=x;b=2` becomes `a;b=2;z=1`, and `a..b` becomes `a.b`.
-pub fn stored_path(path: &str) -> Cow<'_, str> {
+pub(crate) fn stored_path(path: &str) -> Cow<'_, str> {
     if !path.contains(';') && !path.contains("..") {
         return Cow::Borrowed(path);
     }

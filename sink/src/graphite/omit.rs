@@ -5,7 +5,7 @@ use metlog_model::omitted_tags::OmittedTags;
 use metlog_model::window::{Metric, Window};
 use std::borrow::Cow;
 
-pub fn from_window<'w>(omitted: &OmittedTags, window: &'w Window) -> Cow<'w, Window> {
+pub(super) fn from_window<'w>(omitted: &OmittedTags, window: &'w Window) -> Cow<'w, Window> {
     if omitted.is_empty() {
         return Cow::Borrowed(window);
     }
@@ -16,7 +16,7 @@ pub fn from_window<'w>(omitted: &OmittedTags, window: &'w Window) -> Cow<'w, Win
     Cow::Owned(window)
 }
 
-pub fn from_value(omitted: &OmittedTags, value: &Timestamped) -> Timestamped {
+pub(super) fn from_value(omitted: &OmittedTags, value: &Timestamped) -> Timestamped {
     let mut metric = value.metric.clone();
     from_metric(omitted, &mut metric);
     Timestamped { time: value.time, hostname: value.hostname.clone(), metric }

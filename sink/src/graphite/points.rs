@@ -32,14 +32,14 @@ use std::hash::Hasher;
 const PATH_BYTES_MAX: usize = 16 * 1024 - 64;
 /// The most points that are queued or sent as one unit. A large window is split, so that a batch can be small enough
 /// for a slow carbon.
-pub const PARCEL_POINTS_MAX: usize = 8_000;
+pub(crate) const PARCEL_POINTS_MAX: usize = 8_000;
 /// Estimates of the size of an encoded point, for allocating buffers.
 const USUAL_LINE_BYTES: usize = 64;
 const USUAL_PICKLED_BYTES: usize = 80;
 
 /// Statistics on the sink's last flush, reported as `graphiteStats`.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
-pub struct Flush {
+pub(crate) struct Flush {
     /// Milliseconds spent computing the points.
     pub calculation_ms: f64,
     /// Milliseconds spent writing.
@@ -54,7 +54,7 @@ pub struct Flush {
 
 /// The points of a window.
 #[derive(Debug)]
-pub struct WindowPoints {
+pub(super) struct WindowPoints {
     pub points: Vec<Point>,
     /// The window's end, in seconds since 1970 UTC.
     pub at: i64,
@@ -64,7 +64,7 @@ pub struct WindowPoints {
 
 /// Converts a window to points, stamped with the window's end in whole seconds. Of several windows within one second,
 /// Graphite keeps the last. If `last_flush` is `None`, statsd's statistics about itself are left out.
-pub fn window_points(window: &Window, last_flush: Option<&Flush>, config: &Config) -> WindowPoints {
+pub(crate) fn window_points(window: &Window, last_flush: Option<&Flush>, config: &Config) -> WindowPoints {
     let mut points = Points::new(&window.hostname, window.end, window.length, config);
     // Leave out metlog's counters of lost data, because Graphite should get only what statsd would send.
     let rows = || window.rows.iter().filter(|row| !LOSS_COUNTERS.contains(&&*row.name));
@@ -79,7 +79,7 @@ pub fn window_points(window: &Window, last_flush: Option<&Flush>, config: &Confi
 
 /// The contribution of one statsd value with its own timestamp to one of carbon's points.
 #[derive(Debug)]
-pub struct Share {
+pub(super) struct Share {
     pub point: Point,
     /// The value's timestamp, in µs since 1970 UTC.
     pub time: i64,
@@ -88,7 +88,7 @@ pub struct Share {
 
 /// The series that a [`Share`] comes from.
 #[derive(Debug, Clone)]
-pub enum Series {
+pub(super) enum Series {
     /// A counter, with its ID in [`WindowPoints::counters`].
     Counter(u64),
     /// A gauge, with its name and tags as JSON, which distinguish it from other gauges that have the same path.
@@ -97,7 +97,7 @@ pub enum Series {
 
 /// Converts values that have their own timestamp to contributions to carbon's points. A count is divided by `interval`,
 /// which is in µs, to give its rate.
-pub fn shares(values: &[Timestamped], interval_micros: i64, config: &Config) -> Vec<Share> {
+pub(super) fn shares(values: &[Timestamped], interval_micros: i64, config: &Config) -> Vec<Share> {
     let mut shares = Vec::new();
     for Timestamped { time, hostname, metric } in values {
         let mut points = Points::new(hostname, *time, interval_micros, config);
@@ -255,7 +255,7 @@ impl Points {
 }
 
 /// Encodes points as the bytes to send to carbon.
-pub fn encode(points: &[Point], protocol: Protocol) -> Vec<u8> {
+pub(super) fn encode(points: &[Point], protocol: Protocol) -> Vec<u8> {
     match protocol {
         Protocol::Plaintext => plaintext(points),
         Protocol::Pickle => pickles(points),
@@ -263,7 +263,7 @@ pub fn encode(points: &[Point], protocol: Protocol) -> Vec<u8> {
 }
 
 /// Encodes points in the plaintext protocol: one line `path value seconds` for each point.
-pub fn plaintext(points: &[Point]) -> Vec<u8> {
+pub(super) fn plaintext(points: &[Point]) -> Vec<u8> {
     let mut text = String::with_capacity(points.len() * USUAL_LINE_BYTES);
     for point in points {
         // Writing to a string cannot fail.
@@ -273,7 +273,7 @@ pub fn plaintext(points: &[Point]) -> Vec<u8> {
 }
 
 /// Parses the lines that [`plaintext`] wrote.
-pub fn from_plaintext(lines: &[u8]) -> Vec<Point> {
+pub(crate) fn from_plaintext(lines: &[u8]) -> Vec<Point> {
     String::from_utf8_lossy(lines).lines().filter_map(parse_line).collect()
 }
 
@@ -295,21 +295,21 @@ const LENGTH_BYTES: usize = 4;
 
 /// Opcodes of the pickle format, named as in Python's `pickletools`.
 mod opcode {
-    pub const PROTO: u8 = 0x80;
-    pub const EMPTY_LIST: u8 = b']';
-    pub const MARK: u8 = b'(';
-    pub const APPENDS: u8 = b'e';
-    pub const STOP: u8 = b'.';
-    pub const BINUNICODE: u8 = b'X';
-    pub const BININT: u8 = b'J';
-    pub const LONG1: u8 = 0x8a;
-    pub const BINFLOAT: u8 = b'G';
-    pub const TUPLE2: u8 = 0x86;
+    pub(super) const PROTO: u8 = 0x80;
+    pub(crate) const EMPTY_LIST: u8 = b']';
+    pub(super) const MARK: u8 = b'(';
+    pub(crate) const APPENDS: u8 = b'e';
+    pub(super) const STOP: u8 = b'.';
+    pub(crate) const BINUNICODE: u8 = b'X';
+    pub(crate) const BININT: u8 = b'J';
+    pub(crate) const LONG1: u8 = 0x8a;
+    pub(crate) const BINFLOAT: u8 = b'G';
+    pub(crate) const TUPLE2: u8 = 0x86;
 }
 
 /// Encodes lists `[(path, (seconds, value)), …]` as protocol 2 pickles, each with a four-byte length prefix. Uses only
 /// the list, tuple, string and number opcodes, which carbon's safe unpickler accepts.
-pub fn pickles(points: &[Point]) -> Vec<u8> {
+pub(crate) fn pickles(points: &[Point]) -> Vec<u8> {
     let mut frames = Vec::with_capacity(points.len() * USUAL_PICKLED_BYTES);
     let mut points = points.iter().peekable();
     while points.peek().is_some() {

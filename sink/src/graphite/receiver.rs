@@ -29,7 +29,7 @@ const REMEMBERED_INTERVALS: f64 = 5.5;
 
 /// The settings that describe the receiver.
 #[derive(Debug, Clone, Copy)]
-pub struct Receiver {
+pub(super) struct Receiver {
     /// Whether the receiver adds up the points that it gets.
     pub sums: bool,
     /// The flush interval, in µs. At least one second, which is carbon's resolution.
@@ -45,12 +45,12 @@ impl Default for Receiver {
 
 impl Receiver {
     /// The earliest time that the queue may write to the receiver.
-    pub fn earliest_sent(&self, now: i64) -> i64 {
+    pub(crate) fn earliest_sent(&self, now: i64) -> i64 {
         self.earliest_summed(now, SENT_WITHIN_INTERVALS)
     }
 
     /// The earliest time that the receiver has not forgotten.
-    pub fn earliest_remembered(&self, now: i64) -> i64 {
+    pub(crate) fn earliest_remembered(&self, now: i64) -> i64 {
         self.earliest_summed(now, REMEMBERED_INTERVALS)
     }
 
@@ -65,7 +65,7 @@ impl Receiver {
     }
 
     /// The earliest time at which a point leaves carbon's rolled-up totals intact.
-    pub fn earliest_fine(&self, now: i64) -> i64 {
+    pub(crate) fn earliest_fine(&self, now: i64) -> i64 {
         let age = self.finest_retention - self.retention_margin();
         let limit = now.div_euclid(SECOND).saturating_sub_unsigned(age.as_secs());
         let fits = |step: &i64| step.unsigned_abs() * COARSE_STEPS_MIN <= self.finest_retention.as_secs();
@@ -74,7 +74,7 @@ impl Receiver {
     }
 
     /// The earliest time in a suggested `metlog resend` command, which must still be accepted a little later.
-    pub fn earliest_suggested(&self, now: i64) -> i64 {
+    pub(crate) fn earliest_suggested(&self, now: i64) -> i64 {
         self.earliest_fine(now + self.retention_margin().as_micros() as i64)
     }
 

@@ -48,7 +48,7 @@ const SEND_BUFFER_BYTES: usize = 256 << 10;
 
 /// How the receiver reacted to the end of a batch that was written whole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Close {
+pub(super) enum Close {
     /// The receiver closed promptly, which confirms the batch.
     Prompt,
     /// The receiver closed in good order, but as late as a proxy that gives up.
@@ -59,7 +59,7 @@ pub enum Close {
 
 /// What is known about whether the receiver closes connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Closing {
+pub(super) enum Closing {
     /// The receiver may be one that never closes, so the sender waits only briefly for the close.
     Unknown,
     /// The receiver is expected to close. The sender waits the whole `write_timeout` for the close, so that a proxy
@@ -71,7 +71,7 @@ pub enum Closing {
 
 /// Sends batches, and remembers whether the receiver closes connections.
 #[derive(Debug, Clone)]
-pub struct Sender {
+pub(super) struct Sender {
     pub config: Config,
     /// How long a new connection waits before the write.
     confirm_after: Duration,
@@ -79,19 +79,19 @@ pub struct Sender {
 }
 
 impl Sender {
-    pub fn new(config: Config, confirm_after: Duration) -> Sender {
+    pub(super) fn new(config: Config, confirm_after: Duration) -> Sender {
         Sender { config, confirm_after, closing: Closing::Unknown }
     }
 
     /// Connects, writes a batch that is in memory, and waits for the close.
-    pub async fn send(&mut self, batch: &[u8]) -> Result<Close, SinkError> {
+    pub(super) async fn send(&mut self, batch: &[u8]) -> Result<Close, SinkError> {
         let mut connection = self.connect().await?;
         connection.write(batch).await?;
         self.confirm(&mut connection).await
     }
 
     /// Connects, and waits `confirm_after`. Fails if the receiver closes during that wait.
-    pub async fn connect(&self) -> Result<Connection, SinkError> {
+    pub(super) async fn connect(&self) -> Result<Connection, SinkError> {
         let mut connection = Connection::open(&self.config).await?;
         if timeout(self.confirm_after, connection.closed()).await.is_ok() {
             let reason = "closed before the write: a proxy cannot reach carbon, or has a timeout below `confirm_after`";
@@ -102,7 +102,7 @@ impl Sender {
 
     /// Ends a connection, and waits for the receiver to close it. Fails if the connection breaks, or if a receiver that
     /// has confirmed batches does not close at all.
-    pub async fn confirm(&mut self, connection: &mut Connection) -> Result<Close, SinkError> {
+    pub(super) async fn confirm(&mut self, connection: &mut Connection) -> Result<Close, SinkError> {
         let buffered_bytes = connection.bytes.min(BUFFERED_BYTES_MAX);
         let reading_time = Duration::from_secs_f64(buffered_bytes as f64 / SLOWEST_BYTES_PER_SECOND);
         let allowed_delay = (PROMPT + reading_time).min(DELAY_MAX);
@@ -135,7 +135,7 @@ impl Sender {
     }
 
     /// The error for a late close, for a caller that has no other way to report a batch in doubt.
-    pub fn late_error(&self) -> SinkError {
+    pub(crate) fn late_error(&self) -> SinkError {
         let address = &self.config.address;
         SinkError::retry(format!("write to {address}: closed late: carbon is slow, or a proxy cannot reach it"))
     }
@@ -143,7 +143,7 @@ impl Sender {
 
 /// The connection of one batch.
 #[derive(Debug)]
-pub struct Connection {
+pub(super) struct Connection {
     config: Config,
     stream: TcpStream,
     /// The time that connecting took, which is at least one round trip.
@@ -156,7 +156,7 @@ pub struct Connection {
 
 impl Connection {
     /// Resolves carbon's host name, and connects.
-    pub async fn open(config: &Config) -> Result<Connection, SinkError> {
+    pub(super) async fn open(config: &Config) -> Result<Connection, SinkError> {
         let Config { address, connect_timeout, .. } = config;
         let started = Instant::now();
         let stream = timeout(*connect_timeout, TcpStream::connect(address))
@@ -178,7 +178,7 @@ impl Connection {
     }
 
     /// Writes all the bytes. A large write may take long, but must make progress within `write_timeout`.
-    pub async fn write(&mut self, mut bytes: &[u8]) -> Result<(), SinkError> {
+    pub(super) async fn write(&mut self, mut bytes: &[u8]) -> Result<(), SinkError> {
         let write_timeout = self.config.write_timeout;
         let started = Instant::now();
         while !bytes.is_empty() {
@@ -193,7 +193,7 @@ impl Connection {
     }
 
     /// Waits until the receiver closes. Carbon sends nothing, and what another server sends is discarded.
-    pub async fn closed(&mut self) -> Result<(), SinkError> {
+    pub(super) async fn closed(&mut self) -> Result<(), SinkError> {
         while self.stream.read(&mut [0; 256]).await.map_err(|error| self.error(error))? > 0 {}
         Ok(())
     }
@@ -222,14 +222,14 @@ impl Connection {
     }
 
     /// Whether carbon's host name no longer resolves to the address of this connection.
-    pub async fn has_moved(&self) -> bool {
+    pub(super) async fn has_moved(&self) -> bool {
         let found = timeout(self.config.connect_timeout, lookup_host(self.config.address.as_str())).await;
         let (Ok(Ok(mut found)), Ok(peer)) = (found, self.stream.peer_addr()) else { return false };
         !found.any(|address| address.ip() == peer.ip() || address.ip().is_unspecified())
     }
 
     /// A temporary error that names carbon's address.
-    pub fn error(&self, reason: impl Display) -> SinkError {
+    pub(super) fn error(&self, reason: impl Display) -> SinkError {
         SinkError::retry(format!("write to {}: {reason}", self.config.address))
     }
 }

@@ -38,7 +38,7 @@ const POINTS_MAX: usize = 100_000;
 /// What is remembered of earlier values and windows. The queue saves this state to disk.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Totals {
+pub(super) struct Totals {
     /// The running totals, by the first second of their interval and then by the path under which carbon stores them.
     intervals: BTreeMap<i64, BTreeMap<String, Total>>,
     /// The last segment whose values were added. After a crash that segment is replayed, and must not count twice.
@@ -130,7 +130,7 @@ impl Total {
 
 /// The outcome of adding a window or values.
 #[derive(Debug, Default)]
-pub struct Added {
+pub(super) struct Added {
     /// The points to send.
     pub points: Vec<Point>,
     /// The times of points that may overwrite an earlier total in carbon, because that total is no longer remembered.
@@ -140,7 +140,7 @@ pub struct Added {
 }
 
 /// Work that turns a window or values into points, on the thread that owns the totals.
-pub trait MakePoints: FnOnce(&mut Totals) -> Added + Send + 'static {}
+pub(super) trait MakePoints: FnOnce(&mut Totals) -> Added + Send + 'static {}
 
 impl<F: FnOnce(&mut Totals) -> Added + Send + 'static> MakePoints for F {}
 
@@ -153,7 +153,7 @@ fn interval_start(time: i64, interval_micros: i64) -> i64 {
 impl Totals {
     /// Adds all values of a segment that have their own timestamp, and returns a point for each total that has changed.
     /// A held count gives no point yet. `interval` is in µs.
-    pub fn add_values(&mut self, segment: u64, shares: Vec<Share>, interval_micros: i64) -> Added {
+    pub(super) fn add_values(&mut self, segment: u64, shares: Vec<Share>, interval_micros: i64) -> Added {
         let mut added = Added::default();
         let is_replay = self.segment == Some(segment);
         if is_replay {
@@ -197,7 +197,7 @@ impl Totals {
 
     /// Returns a window's points, after adding the held counts, and any counts that were already sent with a timestamp
     /// in the same interval.
-    pub fn add_window(&mut self, segment: u64, window: WindowPoints) -> Added {
+    pub(super) fn add_window(&mut self, segment: u64, window: WindowPoints) -> Added {
         let WindowPoints { mut points, at, counters } = window;
         self.last_window = at;
         // Remember the window's counters, so that their later counts with a timestamp are held.
@@ -235,7 +235,7 @@ impl Totals {
 
     /// Returns points for the held counts, whose window has not come. The points get a recent time, because a summing
     /// receiver may have forgotten the time at which the counts were held. `interval` and `now` are in µs.
-    pub fn release(&mut self, interval_micros: i64, now: i64) -> Added {
+    pub(super) fn release(&mut self, interval_micros: i64, now: i64) -> Added {
         let last_interval_end = interval_start(now, interval_micros);
         // If the clock was set back, that time may be the time of a window that was already sent.
         let at = last_interval_end.max(self.last_window + interval_micros / SECOND);
@@ -260,13 +260,13 @@ impl Totals {
     }
 
     /// The segment of the latest values, if any counts are held.
-    pub fn held_segment(&self) -> Option<u64> {
+    pub(crate) fn held_segment(&self) -> Option<u64> {
         if self.held.is_empty() { None } else { self.segment }
     }
 
     /// Drops the least recently changed intervals until at most `POINTS_MAX` totals remain. A summing receiver needs no
     /// totals, so all are dropped.
-    pub fn shrink(&mut self, receiver_sums: bool) {
+    pub(super) fn shrink(&mut self, receiver_sums: bool) {
         if receiver_sums {
             self.intervals.clear();
         }

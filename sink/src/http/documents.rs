@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 /// The messages for one request. All have the same logger and type, if the URL contains those placeholders.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Document {
+pub(super) struct Document {
     /// The messages' logger, or empty if the URL has no `{logger}`.
     pub logger: String,
     /// The messages' type, or empty if the URL has no `{type}`.
@@ -27,7 +27,7 @@ pub struct Document {
 
 impl Document {
     /// Splits the document in half; `None` for a single message.
-    pub fn halves(&self) -> Option<[Document; 2]> {
+    pub(super) fn halves(&self) -> Option<[Document; 2]> {
         let (first, second) = self.rows.split_at_checked(self.rows.len().div_ceil(2))?;
         let half = |rows: &[_]| Document { rows: rows.to_vec(), ..self.clone() };
         if second.is_empty() { None } else { Some([half(first), half(second)]) }
@@ -35,7 +35,7 @@ impl Document {
 }
 
 /// The documents of a batch, in the order of their first messages.
-pub fn documents(batch: &Batch, columns: &[Columns], config: &Config) -> Vec<Document> {
+pub(super) fn documents(batch: &Batch, columns: &[Columns], config: &Config) -> Vec<Document> {
     let mut documents: Vec<Document> = Vec::new();
     // For each logger and type, the index of the document that is being filled.
     let mut open_documents: HashMap<(&str, &str), usize> = HashMap::new();
@@ -70,7 +70,7 @@ fn split_by_shared_bytes(document: Document, columns: &[Columns], bytes_max: usi
 
 /// A document's UUID. It is derived from the listener, the segment, the first row's position and the body, so it is
 /// unique but stable across retries.
-pub fn uuid(batch: &Batch, document: &Document, body: &[u8]) -> Uuid {
+pub(super) fn uuid(batch: &Batch, document: &Document, body: &[u8]) -> Uuid {
     let (part, row) = document.rows.first().copied().unwrap_or_default();
     let first_row = batch.rows[Table::Messages].iter().take(part).map(RecordBatch::num_rows).sum::<usize>() + row;
     let mut name = format!("{}\0{}\0{first_row}\0", batch.listener, batch.segment).into_bytes();
@@ -80,7 +80,7 @@ pub fn uuid(batch: &Batch, document: &Document, body: &[u8]) -> Uuid {
 
 /// The typed columns of one record batch of `messages`.
 #[derive(Debug, Clone)]
-pub struct Columns {
+pub(super) struct Columns {
     timestamp: Arc<[i64]>,
     r#type: StringArray,
     logger: StringArray,
@@ -97,7 +97,7 @@ pub struct Columns {
 
 impl Columns {
     /// The columns of a `messages` batch; `None` if one is missing or has the wrong type, which would be a bug.
-    pub fn from_rows(rows: &RecordBatch) -> Option<Columns> {
+    pub(super) fn from_rows(rows: &RecordBatch) -> Option<Columns> {
         let text = |name| Some(rows.column_by_name(name)?.as_string_opt::<i32>()?.clone());
         let fields = FieldsColumn::of(rows.column_by_name("fields")?)?;
         Some(Columns {
@@ -135,7 +135,7 @@ fn pairs(maps: &MapArray, at: usize) -> impl Iterator<Item = (&str, &str)> {
 }
 
 /// Encodes a document as a JSON array of Metlog 0.8 messages, with the extra key `tokens`.
-pub fn body(document: &Document, columns: &[Columns]) -> serde_json::Result<Vec<u8>> {
+pub(super) fn body(document: &Document, columns: &[Columns]) -> serde_json::Result<Vec<u8>> {
     let mut json = Vec::with_capacity(document.rows.len() * 512);
     for (index, (part, row)) in document.rows.iter().enumerate() {
         json.push(if index == 0 { b'[' } else { b',' });

@@ -24,7 +24,7 @@ const REFUSAL_CHARS_MAX: usize = 200;
 
 /// The server's response to a document.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum PostOutcome {
+pub(super) enum PostOutcome {
     /// The document was accepted.
     Taken,
     /// The document exceeds the server's size limit.
@@ -61,7 +61,7 @@ pub(crate) fn secret_header(name: &str, value: &str) -> Result<(HeaderName, Head
 
 /// Sends documents.
 #[derive(Debug, Clone)]
-pub struct Poster {
+pub(super) struct Poster {
     client: Client,
     gzip: bool,
 }
@@ -103,7 +103,7 @@ impl Poster {
     }
 
     /// Posts a body that [`Poster::pack`] has prepared.
-    pub async fn post(&self, url: &str, body: Bytes) -> Result<PostOutcome, SinkError> {
+    pub(super) async fn post(&self, url: &str, body: Bytes) -> Result<PostOutcome, SinkError> {
         let mut request = self.client.post(url).body(body);
         if self.gzip {
             request = request.header(CONTENT_ENCODING, "gzip");
@@ -116,7 +116,7 @@ impl Poster {
     /// Checks the server with an OPTIONS request, which has no side effects. Most servers do not support OPTIONS, but
     /// any response shows that the server is reachable. The only statuses that fail are a proxy's report that the
     /// server is down, and a refusal of the token.
-    pub async fn probe(&self, url: &str) -> Result<(), SinkError> {
+    pub(super) async fn probe(&self, url: &str) -> Result<(), SinkError> {
         let request = self.client.request(Method::OPTIONS, url);
         let failed = |error: reqwest::Error| SinkError::retry(format!("{url}: {}", with_causes(&error.without_url())));
         let response = request.send().await.map_err(failed)?;
@@ -131,7 +131,7 @@ impl Poster {
     }
 
     /// The bytes sent for a document: compressed if configured.
-    pub fn pack(&self, body: Vec<u8>) -> std::io::Result<Vec<u8>> {
+    pub(super) fn pack(&self, body: Vec<u8>) -> std::io::Result<Vec<u8>> {
         if !self.gzip {
             return Ok(body);
         }
@@ -171,7 +171,7 @@ fn retry_error(url: &str, response: &Response) -> SinkError {
 }
 
 /// Reads `Retry-After`: seconds, or a date as in `Wed, 21 Oct 2015 07:28:00 GMT`.
-pub fn retry_after(text: &str, now: SystemTime) -> Option<Duration> {
+pub(super) fn retry_after(text: &str, now: SystemTime) -> Option<Duration> {
     let wait = match text.trim().parse() {
         Ok(seconds) => Duration::from_secs(seconds),
         Err(_) => {
@@ -184,7 +184,7 @@ pub fn retry_after(text: &str, now: SystemTime) -> Option<Duration> {
 
 /// A document that is encoded and ready to send.
 #[derive(Debug, Clone)]
-pub struct EncodedDocument {
+pub(crate) struct EncodedDocument {
     /// The document's UUID.
     pub uuid: Uuid,
     /// The URL to post the document to.

@@ -25,7 +25,7 @@ struct Request {
     messages: u64,
 }
 
-pub async fn redeliver(config: &Config, poster: &Poster, listener: &str) -> Result<Vec<Redelivery>, SinkError> {
+pub(super) async fn redeliver(config: &Config, poster: &Poster, listener: &str) -> Result<Vec<Redelivery>, SinkError> {
     let directory = config.set_aside.clone();
     let mut outcomes = Vec::new();
     // After one failure, the other documents for the same endpoint are skipped, so that a dead server does not cost a

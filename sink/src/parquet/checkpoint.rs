@@ -21,9 +21,9 @@ const FOOTER_BYTES_MAX: usize = 64 << 10;
 /// How much of an object's end is read, which is enough for a footer with the largest checkpoint.
 const TAIL_BYTES: u64 = 1 << 20;
 /// The most data directories with one name whose checkpoints are read. Each restore adds a directory.
-pub const DIRECTORIES_MAX: usize = 4;
+pub(crate) const DIRECTORIES_MAX: usize = 4;
 /// A larger checkpoint is not kept. It takes about 20,000 followed files to reach this size.
-pub const BYTES_MAX: usize = 2 << 20;
+pub(crate) const BYTES_MAX: usize = 2 << 20;
 
 #[derive(Serialize, Deserialize)]
 struct Saved {
@@ -33,7 +33,7 @@ struct Saved {
 }
 
 /// Replaces the checkpoint of the data directory with this configured name and ID.
-pub async fn save(
+pub(crate) async fn save(
     writer: &ObjectWriter,
     name: &str,
     id: &str,
@@ -45,7 +45,7 @@ pub async fn save(
 }
 
 /// The checkpoints of the data directories with this configured name, for the most recently active directories.
-pub async fn newest(writer: &ObjectWriter, name: &str) -> Result<Vec<String>, SinkError> {
+pub(crate) async fn newest(writer: &ObjectWriter, name: &str) -> Result<Vec<String>, SinkError> {
     let mut objects = list(writer, &format!("{DIRECTORY}/{name}")).await?;
     objects.sort_by_key(|object| Reverse(object.last_modified));
     let mut checkpoints = Vec::new();
@@ -76,7 +76,7 @@ async fn has_rows_of(writer: &ObjectWriter, key: Option<&str>) -> Result<bool, S
 }
 
 /// The checkpoint as a key and value for an object's footer, or `None` if the checkpoint is too large.
-pub fn key_value(checkpoint: &str) -> Option<(&str, &str)> {
+pub(crate) fn key_value(checkpoint: &str) -> Option<(&str, &str)> {
     (checkpoint.len() <= FOOTER_BYTES_MAX).then_some((FOOTER_KEY, checkpoint))
 }
 
@@ -89,7 +89,7 @@ struct SegmentObject {
 }
 
 /// The checkpoint in the footer of the last unmerged segment that is stored under this name.
-pub async fn in_last_object(writer: &ObjectWriter, listener: &str) -> Result<Option<String>, SinkError> {
+pub(crate) async fn in_last_object(writer: &ObjectWriter, listener: &str) -> Result<Option<String>, SinkError> {
     let store = writer.store();
     let mut listing = store.objects.list(Some(&store.path(Table::Messages.name())));
     let mut last: Option<SegmentObject> = None;

@@ -23,13 +23,13 @@ use parquet::errors::ParquetError;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 /// How many hours per batch and table get their own object, however few rows they have.
-pub const HOURS_MAX: usize = 64;
+pub(crate) const HOURS_MAX: usize = 64;
 /// An hour with at least this many rows always gets its own object.
-pub const OWN_ROWS_MIN: usize = 1_024;
+pub(crate) const OWN_ROWS_MIN: usize = 1_024;
 
 /// One table's rows, sorted and split into objects.
 #[derive(Debug)]
-pub struct OrderedRows {
+pub(super) struct OrderedRows {
     table: Table,
     definition: &'static Definition,
     batches: Vec<RecordBatch>,
@@ -44,7 +44,7 @@ pub struct OrderedRows {
 ///
 /// # Errors
 /// Only if Arrow refuses the columns, which would be a bug.
-pub fn rows_of(batch: &Batch) -> Result<Vec<OrderedRows>, ArrowError> {
+pub(super) fn rows_of(batch: &Batch) -> Result<Vec<OrderedRows>, ArrowError> {
     let tables = batch.rows.iter().filter(|(table, _)| batch.row_count(*table) > 0);
     tables.map(|(table, rows)| OrderedRows::new(table, rows.clone())).collect()
 }
@@ -54,7 +54,7 @@ impl OrderedRows {
     ///
     /// # Errors
     /// Only if a sort column is missing or has the wrong type, which would be a bug.
-    pub fn new(table: Table, batches: Vec<RecordBatch>) -> Result<OrderedRows, ArrowError> {
+    pub(super) fn new(table: Table, batches: Vec<RecordBatch>) -> Result<OrderedRows, ArrowError> {
         Ok(OrderedRows { may_be_indexed: true, ..OrderedRows::defined(table, table.definition(), batches)? })
     }
 
@@ -62,7 +62,7 @@ impl OrderedRows {
     ///
     /// # Errors
     /// Only if a sort column is missing or has the wrong type, which would be a bug.
-    pub fn defined(
+    pub(super) fn defined(
         table: Table,
         definition: &'static Definition,
         batches: Vec<RecordBatch>,
@@ -97,7 +97,7 @@ impl OrderedRows {
     }
 
     /// An object without rows, so that a reader finds a table's columns before its first row is stored.
-    pub fn empty(table: Table, partition: Partition) -> OrderedRows {
+    pub(super) fn empty(table: Table, partition: Partition) -> OrderedRows {
         OrderedRows {
             table,
             definition: table.definition(),
@@ -109,12 +109,12 @@ impl OrderedRows {
     }
 
     /// The partition of the first object.
-    pub fn first_partition(&self) -> Option<Partition> {
+    pub(crate) fn first_partition(&self) -> Option<Partition> {
         self.parts.first().map(|(partition, _)| *partition)
     }
 
     /// The table that the rows belong to.
-    pub fn table(&self) -> Table {
+    pub(super) fn table(&self) -> Table {
         self.table
     }
 
@@ -122,7 +122,7 @@ impl OrderedRows {
     ///
     /// # Errors
     /// If there is no such column.
-    pub fn each_string(&self, column: &str, mut visit: impl FnMut(Partition, &str)) -> Result<(), ArrowError> {
+    pub(crate) fn each_string(&self, column: &str, mut visit: impl FnMut(Partition, &str)) -> Result<(), ArrowError> {
         for rows in &self.batches {
             let strings = rows.column_by_name(column).and_then(|column| column.as_string_opt::<i32>());
             let strings = strings.ok_or_else(|| ArrowError::SchemaError(format!("{column} is not a string column")))?;
@@ -134,7 +134,7 @@ impl OrderedRows {
     }
 
     /// The number of objects.
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.parts.len()
     }
 
@@ -143,7 +143,7 @@ impl OrderedRows {
     ///
     /// # Errors
     /// Only if Parquet refuses the columns, which would be a bug, or the compression level is out of range.
-    pub fn encode(
+    pub(super) fn encode(
         &self,
         index: usize,
         batch: &Batch,

@@ -19,7 +19,7 @@ const CONTENT: &[u8] = b"Written by metlog to test this store. It can be deleted
 
 /// The store check of one sink. The key is always the same, so a store that forbids deletes keeps only one object.
 #[derive(Debug)]
-pub struct Probe {
+pub(super) struct Probe {
     name: String,
     /// The folder in which the last check passed except for the delete. The next check only retries the delete there,
     /// because writing again would add a version in a versioned bucket.
@@ -28,7 +28,7 @@ pub struct Probe {
 
 impl Probe {
     /// Creates a check. No two sinks that run at the same time may have the same `name`.
-    pub fn new(name: &str) -> Probe {
+    pub(super) fn new(name: &str) -> Probe {
         Probe { name: name.to_owned(), undeleted_in: None }
     }
 
@@ -36,7 +36,7 @@ impl Probe {
     ///
     /// # Errors
     /// The operation that failed, with the store's message.
-    pub async fn run(&mut self, writer: &ObjectWriter) -> Result<(), SinkError> {
+    pub(super) async fn run(&mut self, writer: &ObjectWriter) -> Result<(), SinkError> {
         self.run_in(FOLDER, writer).await?;
         // In a local warehouse, the first check has shown that a missing `_owners` can be created.
         if writer.store().folder.as_ref().is_some_and(|root| !root.join("_owners").exists()) {

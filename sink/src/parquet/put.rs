@@ -28,7 +28,7 @@ const ONLY_WRITER: u32 = 1;
 
 /// Why an object was not written.
 #[derive(Debug)]
-pub struct PutError {
+pub(crate) struct PutError {
     pub error: SinkError,
     /// True if a permission is missing, in a remote store or in a local folder.
     pub is_denied: bool,
@@ -54,7 +54,7 @@ impl From<io::Error> for PutError {
 
 /// Puts objects into a store.
 #[derive(Debug, Clone)]
-pub struct ObjectWriter {
+pub(crate) struct ObjectWriter {
     /// The warehouse. `store.folder` is its directory if the warehouse is local, and `None` if it is remote.
     store: Store,
     timeout: Duration,
@@ -66,18 +66,18 @@ pub struct ObjectWriter {
 
 impl ObjectWriter {
     /// Creates a writer. `timeout` applies to each object, except that large uploads get longer.
-    pub fn new(store: Store, timeout: Duration) -> ObjectWriter {
+    pub(crate) fn new(store: Store, timeout: Duration) -> ObjectWriter {
         ObjectWriter { store, timeout, writing: Arc::default(), number: ONLY_WRITER }
     }
 
     /// Creates a writer for keys that another writer may put at the same time. Each such writer has its own temporary
     /// files, because sharing one would mix their bytes.
-    pub fn among_others(store: Store, timeout: Duration) -> ObjectWriter {
+    pub(crate) fn among_others(store: Store, timeout: Duration) -> ObjectWriter {
         ObjectWriter { number: rand::random_range(ONLY_WRITER + 1..=u32::MAX), ..ObjectWriter::new(store, timeout) }
     }
 
     /// True if a warehouse folder contains anything.
-    pub async fn has_any(&self, folder: &str) -> Result<bool, SinkError> {
+    pub(crate) async fn has_any(&self, folder: &str) -> Result<bool, SinkError> {
         let mut listed = self.store.objects.list(Some(&self.store.path(folder)));
         let first = metlog_store::timeout(self.timeout, listed.next());
         match first.await {
@@ -88,28 +88,28 @@ impl ObjectWriter {
     }
 
     /// The destination store.
-    pub fn store(&self) -> &Store {
+    pub(crate) fn store(&self) -> &Store {
         &self.store
     }
 
     /// The time limit for one object.
-    pub fn timeout(&self) -> Duration {
+    pub(crate) fn timeout(&self) -> Duration {
         self.timeout
     }
 
     /// Runs a request with the time limit for one object.
-    pub async fn in_time<T>(&self, request: impl Future<Output = T>) -> Result<T, SinkError> {
+    pub(crate) async fn in_time<T>(&self, request: impl Future<Output = T>) -> Result<T, SinkError> {
         let timed_out = |_| SinkError::retry(format!("the store did not respond within {:?}", self.timeout));
         metlog_store::timeout(self.timeout, request).await.map_err(timed_out)
     }
 
     /// A listed object's key in the warehouse.
-    pub fn key_of<'o>(&self, object: &'o ObjectMeta) -> &'o str {
+    pub(crate) fn key_of<'o>(&self, object: &'o ObjectMeta) -> &'o str {
         object.location.as_ref().strip_prefix(self.store.prefix.as_ref()).unwrap_or_default().trim_start_matches('/')
     }
 
     /// The object at `key`, if there is one that the credentials may read.
-    pub async fn head(&self, key: &str) -> Result<Option<ObjectMeta>, SinkError> {
+    pub(crate) async fn head(&self, key: &str) -> Result<Option<ObjectMeta>, SinkError> {
         match self.in_time(self.store.objects.head(&self.store.path(key))).await? {
             Ok(object) => Ok(Some(object)),
             Err(Error::NotFound { .. }) => Ok(None),
@@ -120,7 +120,7 @@ impl ObjectWriter {
     }
 
     /// Deletes the object at `key` in the warehouse, if there is one.
-    pub async fn delete(&self, key: &str) -> Result<(), Error> {
+    pub(crate) async fn delete(&self, key: &str) -> Result<(), Error> {
         match self.store.objects.delete(&self.store.path(key)).await {
             Err(Error::NotFound { .. }) => Ok(()),
             deleted => deleted,
@@ -128,12 +128,12 @@ impl ObjectWriter {
     }
 
     /// Puts `bytes` at `key` in the warehouse, replacing any existing object.
-    pub async fn put(&self, key: &str, bytes: Bytes) -> Result<(), SinkError> {
+    pub(crate) async fn put(&self, key: &str, bytes: Bytes) -> Result<(), SinkError> {
         self.try_put(key, bytes).await.map_err(|failed| failed.error)
     }
 
     /// Like [`ObjectWriter::put`], but the error tells a missing permission from an outage.
-    pub async fn try_put(&self, key: &str, bytes: Bytes) -> Result<(), PutError> {
+    pub(crate) async fn try_put(&self, key: &str, bytes: Bytes) -> Result<(), PutError> {
         let limit = self.time_limit(bytes.len());
         let put = async {
             match &self.store.folder {
@@ -165,7 +165,7 @@ impl ObjectWriter {
     }
 
     /// Puts an empty object at `key`. Ignores a denied permission, because credentials may be limited to the tables.
-    pub async fn put_if_allowed(&self, key: &str) -> Result<(), SinkError> {
+    pub(crate) async fn put_if_allowed(&self, key: &str) -> Result<(), SinkError> {
         match self.try_put(key, Bytes::new()).await {
             Err(failed) if !failed.is_denied => Err(failed.error),
             _ => Ok(()),
@@ -220,7 +220,7 @@ impl Drop for AbortOnDrop {
 }
 
 /// Whether an error means that a permission is missing.
-pub fn is_denied(error: &Error) -> bool {
+pub(crate) fn is_denied(error: &Error) -> bool {
     match error {
         Error::PermissionDenied { .. } => true,
         Error::Generic { store: "LocalFileSystem", .. } => {

@@ -20,7 +20,7 @@ const DIRECTORY: &str = "_owners/.segments";
 /// The suffix of an entry for a segment that a copy of the data directory stores under another name.
 const ELSEWHERE: &str = ".elsewhere";
 /// How many segment numbers below the highest keep their entries.
-pub const KEPT: u64 = 64;
+pub(super) const KEPT: u64 = 64;
 /// The most entries that are deleted after storing one segment. More than one, so that a backlog shrinks.
 const DELETES_MAX: usize = 4;
 /// The time limit for searching whole tables for a name's objects. A large warehouse is searched only in part.
@@ -39,7 +39,7 @@ pub struct Fingerprint {
 
 /// A segment that is stored, or about to be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Entry {
+pub(super) struct Entry {
     pub segment: u64,
     pub fingerprint: Fingerprint,
     /// Whether the segment is stored under another name, and so does not use up its number under this name.
@@ -66,13 +66,13 @@ impl Entry {
 }
 
 /// The highest segment number that these entries mark as used.
-pub fn highest(entries: &[Entry]) -> Option<u64> {
+pub(super) fn highest(entries: &[Entry]) -> Option<u64> {
     entries.iter().filter(|entry| !entry.is_elsewhere).map(|entry| entry.segment).max()
 }
 
 /// The register of one listener name in a warehouse.
 #[derive(Debug, Clone, Copy)]
-pub struct Register<'a> {
+pub(crate) struct Register<'a> {
     pub writer: &'a ObjectWriter,
     pub name: &'a str,
 }
@@ -83,7 +83,7 @@ impl Register<'_> {
     }
 
     /// Lists the entries from shortly before `segment` onwards. Returns `None` if the credentials may not list them.
-    pub async fn around(&self, segment: u64) -> Result<Option<Vec<Entry>>, SinkError> {
+    pub(super) async fn around(&self, segment: u64) -> Result<Option<Vec<Entry>>, SinkError> {
         let store = self.writer.store();
         let directory = store.path(&format!("{DIRECTORY}/{}", self.name));
         // Start the listing at an offset, because old entries pile up where deletes are denied.
@@ -98,12 +98,12 @@ impl Register<'_> {
     }
 
     /// Adds an entry. Does nothing if the credentials may write only to the tables.
-    pub async fn enter(&self, entry: &Entry) -> Result<(), SinkError> {
+    pub(super) async fn enter(&self, entry: &Entry) -> Result<(), SinkError> {
         self.writer.put_if_allowed(&self.key(&entry.file_name())).await
     }
 
     /// Tries to delete the `entries` that are more than [`KEPT`] below the highest.
-    pub async fn prune(&self, entries: &[Entry]) {
+    pub(super) async fn prune(&self, entries: &[Entry]) {
         let first_kept = highest(entries).unwrap_or_default().saturating_sub(KEPT);
         for entry in entries.iter().filter(|entry| entry.segment < first_kept).take(DELETES_MAX) {
             let key = self.key(&entry.file_name());
@@ -115,7 +115,7 @@ impl Register<'_> {
 
     /// Searches the tables, for a limited time, for this name's objects with a segment above `last`. The search is
     /// needed because earlier releases made no entries.
-    pub async fn finds_objects_above(&self, last: u64) -> Result<bool, Error> {
+    pub(crate) async fn finds_objects_above(&self, last: u64) -> Result<bool, Error> {
         if self.has_recent_objects_above(last).await? {
             return Ok(true);
         }
@@ -124,14 +124,14 @@ impl Register<'_> {
 
     /// Whether any table has an object of this name with a segment above `last`, in the current hour or the previous
     /// one.
-    pub async fn has_recent_objects_above(&self, last: u64) -> Result<bool, Error> {
+    pub(crate) async fn has_recent_objects_above(&self, last: u64) -> Result<bool, Error> {
         let now = Hour::of(chrono::Utc::now().timestamp_micros());
         let in_hour = |hour| Table::ALL.map(|table| format!("{}/{}", table.name(), Partition::Hour(hour).folder()));
         self.search(last, &[in_hour(now), in_hour(Hour(now.0 - 1))].concat()).await
     }
 
     /// Whether any table has an object of this name with a segment above `last`.
-    pub async fn has_objects_above(&self, last: u64) -> Result<bool, Error> {
+    pub(crate) async fn has_objects_above(&self, last: u64) -> Result<bool, Error> {
         self.search(last, &Table::ALL.map(|table| table.name().to_owned())).await
     }
 

@@ -48,7 +48,7 @@ const TAGS: &str = "tags";
 
 /// When two rows count as the same.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Match {
+pub(super) enum Match {
     /// Two rows match if all their values are equal.
     Row,
     /// Two rows match if all their values are equal, or if they aggregate the same series and window.
@@ -56,7 +56,7 @@ pub enum Match {
 }
 
 /// The batch without the rows that are already stored, in merged objects or under other names for the same segment.
-pub async fn unstored_rows(writer: &ObjectWriter, batch: &Batch, matching: Match) -> Result<Batch, SinkError> {
+pub(crate) async fn unstored_rows(writer: &ObjectWriter, batch: &Batch, matching: Match) -> Result<Batch, SinkError> {
     // A statsd window that is open when a segment is sealed is stored with the next segment, so look there too.
     let last_segment = match matching {
         Match::Series => batch.segment.saturating_add(1),
@@ -96,7 +96,7 @@ fn may_hold_rows(path: &ObjectPath, batch: &Batch, segments: &RangeInclusive<u64
 }
 
 /// True if all rows of these objects are among `rows`, so that overwriting them loses nothing.
-pub async fn includes(
+pub(super) async fn includes(
     writer: &ObjectWriter,
     table: Table,
     rows: &[RecordBatch],
@@ -107,7 +107,7 @@ pub async fn includes(
 }
 
 /// The partitions that the rows would be stored in. If there are very many, only some are returned.
-pub fn likely_partitions(table: Table, rows: &[RecordBatch]) -> Result<Vec<Partition>, SinkError> {
+pub(crate) fn likely_partitions(table: Table, rows: &[RecordBatch]) -> Result<Vec<Partition>, SinkError> {
     let hours = hours(table, rows)?;
     let mut partitions = Vec::from_iter(hours.iter().copied().take(HOURS_MAX).map(Partition::Hour));
     // Hours that get no object of their own share one in the unknown partition.

@@ -185,7 +185,13 @@ pub(super) struct Merger {
 impl Merger {
     /// Runs the merges that are due now that the object `written` exists. A failure loses nothing, so it is only
     /// logged.
-    pub async fn merge_after(&mut self, written: IndexPath, size: u64, destination: &ObjectWriter, config: &Config) {
+    pub(crate) async fn merge_after(
+        &mut self,
+        written: IndexPath,
+        size: u64,
+        destination: &ObjectWriter,
+        config: &Config,
+    ) {
         let timed_out = |_| SinkError::retry(format!("not merged within {:?}", config.put_timeout));
         let merging = timeout(config.put_timeout, self.merge(written, size, destination, config));
         if let Err(error) = merging.await.map_err(timed_out).flatten() {

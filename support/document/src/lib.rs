@@ -198,7 +198,7 @@ impl<'d> Section<'d> {
     }
 
     /// The full path of one of the section's keys.
-    pub fn path_of(&self, key: &str) -> String {
+    pub(crate) fn path_of(&self, key: &str) -> String {
         if self.path.is_empty() { key.to_owned() } else { format!("{}.{key}", self.path) }
     }
 

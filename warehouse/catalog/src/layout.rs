@@ -248,13 +248,13 @@ pub fn manifest_directory(table: Table) -> String {
 }
 
 /// The key of one version of a day's manifest.
-pub fn manifest_key(table: Table, day: Day, version: u64) -> String {
+pub(crate) fn manifest_key(table: Table, day: Day, version: u64) -> String {
     let date = if day == Day::UNPARTITIONED { UNPARTITIONED.to_owned() } else { day.date() };
     format!("{}/{date}.{version:010}.json", manifest_directory(table))
 }
 
 /// The day and version in a manifest's file name.
-pub fn parse_manifest_name(name: &str) -> Option<(Day, u64)> {
+pub(crate) fn parse_manifest_name(name: &str) -> Option<(Day, u64)> {
     let (date, version) = name.strip_suffix(".json")?.split_once('.')?;
     let day = if date == UNPARTITIONED { Day::UNPARTITIONED } else { Day::parse(date)? };
     Some((day, version.parse::<u32>().ok()?.into()))

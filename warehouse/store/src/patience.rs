@@ -48,7 +48,7 @@ impl Patience {
     /// once more, so a limit of 30 s becomes 90 s for a body of 2 MiB. This suits a sender that has no other peer to
     /// turn to, and so gains nothing by giving up early.
     #[must_use]
-    pub fn allowing_for_buffers(self) -> Patience {
+    pub(crate) fn allowing_for_buffers(self) -> Patience {
         Patience { allows_for_buffers: true, ..self }
     }
 

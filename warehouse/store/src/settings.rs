@@ -9,7 +9,7 @@ use std::str::FromStr;
 
 /// How one kind of store is configured. Settings are named as in `object_store`, the store's client. It accepts several
 /// spellings of a setting, such as `endpoint` and `aws_endpoint_url`, and each name here stands for all of them.
-pub struct Rules {
+pub(crate) struct Rules {
     scheme: &'static str,
     /// The prefix of the store's environment variables.
     prefix: &'static str,
@@ -23,7 +23,7 @@ pub struct Rules {
     credentials: &'static [&'static [&'static str]],
 }
 
-pub const S3: Rules = Rules {
+pub(crate) const S3: Rules = Rules {
     scheme: "s3",
     prefix: "AWS_",
     renamed: &[("AWS_EC2_METADATA_SERVICE_ENDPOINT", "metadata_endpoint")],
@@ -36,7 +36,7 @@ pub const S3: Rules = Rules {
     ],
 };
 
-pub const GS: Rules = Rules {
+pub(crate) const GS: Rules = Rules {
     scheme: "gs",
     prefix: "GOOGLE_",
     renamed: &[],
@@ -44,7 +44,7 @@ pub const GS: Rules = Rules {
     credentials: &[&["service_account"], &["service_account_key"], &["application_credentials"]],
 };
 
-pub const AZ: Rules = Rules {
+pub(crate) const AZ: Rules = Rules {
     scheme: "az",
     prefix: "AZURE_",
     // Set by Azure's hosting services: App Service, Functions and Container Apps. The client reads the matching
@@ -108,10 +108,10 @@ pub fn credential_files(
 }
 
 /// Settings in the order in which to apply them: a later one replaces an earlier one.
-pub struct Settings<K>(pub Vec<(K, String)>);
+pub(crate) struct Settings<K>(pub Vec<(K, String)>);
 
 impl<K: FromStr + PartialEq> Settings<K> {
-    pub fn new(
+    pub(crate) fn new(
         rules: &Rules,
         options: &[(String, String)],
         environment: impl IntoIterator<Item = (String, String)>,
@@ -175,7 +175,7 @@ impl<K: FromStr + PartialEq> Settings<K> {
 
     /// Returns a warning for each setting of S3 credentials that has no effect. With such a setting, requests are made
     /// under another identity than the user expects.
-    pub fn ignored_by_s3(&self, environment: &[(String, String)]) -> Vec<String> {
+    pub(crate) fn ignored_by_s3(&self, environment: &[(String, String)]) -> Vec<String> {
         let has = |name: &str| self.get(name).is_some();
         let source = if has("access_key_id") {
             "the access key"

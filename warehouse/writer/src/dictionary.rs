@@ -5,13 +5,13 @@ use std::hash::{BuildHasher, Hasher};
 
 /// Appends a string in Parquet's `PLAIN` encoding.
 #[inline(always)]
-pub fn push_plain(page: &mut Vec<u8>, value: &[u8]) {
+pub(crate) fn push_plain(page: &mut Vec<u8>, value: &[u8]) {
     page.extend_from_slice(&(value.len() as u32).to_le_bytes());
     append(page, value);
 }
 
 /// Where a string is in a [`Dictionary`].
-pub struct Lookup {
+pub(crate) struct Lookup {
     pub index: u32,
     /// True if this is the string's first lookup for the current data page. The caller must then add the string to that
     /// page's statistics.
@@ -20,7 +20,7 @@ pub struct Lookup {
 
 /// Numbers distinct strings in the order in which they are first seen.
 #[derive(Default)]
-pub struct Dictionary {
+pub(crate) struct Dictionary {
     page: Vec<u8>,
     entries: Vec<Entry>,
     table: HashTable<u32>,
@@ -37,30 +37,30 @@ struct Entry {
 
 impl Dictionary {
     /// The uncompressed dictionary page.
-    pub fn page(&self) -> &[u8] {
+    pub(crate) fn page(&self) -> &[u8] {
         &self.page
     }
 
     /// The number of strings.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.entries.len()
     }
 
     /// The strings, by index.
-    pub fn values(&self) -> Vec<&[u8]> {
+    pub(crate) fn values(&self) -> Vec<&[u8]> {
         self.entries.iter().map(|entry| &self.page[entry.start as usize..entry.end as usize]).collect()
     }
 
     /// True if the string at `index` is `value`.
     #[inline(always)]
-    pub fn has_at(&self, index: u32, value: &[u8]) -> bool {
+    pub(crate) fn has_at(&self, index: u32, value: &[u8]) -> bool {
         let entry = &self.entries[index as usize];
         equal(&self.page[entry.start as usize..entry.end as usize], value)
     }
 
     /// Finds or adds a string, for the data page with the number `page`.
     #[inline]
-    pub fn index(&mut self, value: &[u8], page: usize) -> Lookup {
+    pub(crate) fn index(&mut self, value: &[u8], page: usize) -> Lookup {
         let mut hasher = self.hasher.build_hasher();
         hasher.write(value);
         let hash = hasher.finish();

@@ -30,7 +30,7 @@ const SLICED_ROWS: usize = 256;
 
 /// Whether the rows of a row group are indexed and sorted. A group of fewer than [`ROWS_MIN`] rows is always plain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Arrangement {
+pub(crate) enum Arrangement {
     /// The rows keep their order, and get no index.
     Plain,
     /// The rows keep their order, and get an index.
@@ -40,7 +40,7 @@ pub enum Arrangement {
 }
 
 /// The rows of a row group.
-pub struct Input<'b> {
+pub(crate) struct Input<'b> {
     columns: Vec<index::Column<'b>>,
     batches: usize,
     runs: Vec<Run>,
@@ -48,7 +48,7 @@ pub struct Input<'b> {
 
 impl<'b> Input<'b> {
     /// Takes the rows of these runs. There must be at least one row.
-    pub fn new(schema: &'b Schema, batches: &'b [RecordBatch], runs: Vec<Run>) -> Input<'b> {
+    pub(crate) fn new(schema: &'b Schema, batches: &'b [RecordBatch], runs: Vec<Run>) -> Input<'b> {
         let (sources, runs) = used(batches.len(), &runs);
         let column = |(at, field)| {
             let arrays = sources.iter().map(|batch| batches[*batch].column(at).as_ref()).collect();
@@ -60,7 +60,7 @@ impl<'b> Input<'b> {
 
     /// Adds the row group to a file, and returns the group's section of the search index. `writers` has one writer for
     /// each leaf. `is_detailed` is explained by [`crate::Writer::with_details`].
-    pub fn write(
+    pub(crate) fn write(
         mut self,
         arrangement: Arrangement,
         is_detailed: bool,

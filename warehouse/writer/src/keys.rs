@@ -20,7 +20,7 @@ use std::sync::Arc;
 const UNSEEN: u32 = u32::MAX;
 
 /// The distinct keys so far, numbered in the order in which they were first seen.
-pub struct Keys {
+pub(crate) struct Keys {
     converter: RowConverter,
     numbers: HashMap<Vec<u8>, u32>,
     series: Vec<Series>,
@@ -36,7 +36,7 @@ struct Series {
 
 impl Keys {
     /// Starts with no keys. `model` is any batch of the key columns, and supplies only their types.
-    pub fn new(model: &RecordBatch) -> Result<Keys, ArrowError> {
+    pub(crate) fn new(model: &RecordBatch) -> Result<Keys, ArrowError> {
         let model = expand(&model.slice(0, 0))?;
         let field = |column: &ArrayRef| SortField::new_with_options(column.data_type().clone(), ORDER);
         let converter = RowConverter::new(model.columns().iter().map(field).collect())?;
@@ -44,7 +44,7 @@ impl Keys {
     }
 
     /// Returns the number of each row's key. The batch must have only the key columns, and may be compact.
-    pub fn number_rows(&mut self, batch: &RecordBatch) -> Result<Vec<u32>, ArrowError> {
+    pub(crate) fn number_rows(&mut self, batch: &RecordBatch) -> Result<Vec<u32>, ArrowError> {
         let Some((indexes, texts)) = shared_series(batch) else { return self.look_up(expand(batch)?.columns()) };
         let is_same = |known: &Series| known.texts.iter().zip(&texts).all(|(a, b)| Arc::ptr_eq(a, b));
         let mut series = match self.series.iter().rposition(is_same) {
@@ -75,7 +75,7 @@ impl Keys {
     }
 
     /// For each number, the rank of its key among all keys.
-    pub fn into_ranks(self) -> Vec<u32> {
+    pub(crate) fn into_ranks(self) -> Vec<u32> {
         let mut distinct = Vec::from_iter(self.numbers);
         distinct.sort_unstable();
         let mut ranks = vec![0; distinct.len()];

@@ -17,14 +17,14 @@ use metlog_model::wire::short::equal;
 use std::hash::BuildHasher;
 
 /// A distinct key.
-pub struct Key<'a> {
+pub(crate) struct Key<'a> {
     pub name: &'a str,
     /// The key's fields, as indexes into [`Maps::fields`].
     pub fields: Vec<u32>,
 }
 
 /// A distinct key and value.
-pub struct Field<'a> {
+pub(crate) struct Field<'a> {
     pub value: &'a str,
     /// The field's key, as an index into [`Maps::keys`].
     pub key: u32,
@@ -33,14 +33,14 @@ pub struct Field<'a> {
 }
 
 /// Lists of numbers, one after the other.
-pub struct Lists<T> {
+pub(crate) struct Lists<T> {
     items: Vec<T>,
     /// Where each list starts, and where the last one ends.
     starts: Vec<usize>,
 }
 
 impl<T: Copy> Lists<T> {
-    pub fn with_capacity(lists: usize, items: usize) -> Lists<T> {
+    pub(crate) fn with_capacity(lists: usize, items: usize) -> Lists<T> {
         let mut starts = Vec::with_capacity(lists + 1);
         starts.push(0);
         Lists { items: Vec::with_capacity(items), starts }
@@ -48,31 +48,31 @@ impl<T: Copy> Lists<T> {
 
     /// Adds an item to the current list, which [`Lists::end`] ends.
     #[inline(always)]
-    pub fn push(&mut self, item: T) {
+    pub(crate) fn push(&mut self, item: T) {
         self.items.push(item);
     }
 
     #[inline(always)]
-    pub fn end(&mut self) {
+    pub(crate) fn end(&mut self) {
         self.starts.push(self.items.len());
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.starts.len() - 1
     }
 
     #[inline(always)]
-    pub fn get(&self, at: u32) -> &[T] {
+    pub(crate) fn get(&self, at: u32) -> &[T] {
         &self.items[self.starts[at as usize]..self.starts[at as usize + 1]]
     }
 
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = &[T]> + Clone {
+    pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = &[T]> + Clone {
         self.starts.windows(2).map(|ends| &self.items[ends[0]..ends[1]])
     }
 }
 
 /// A column of maps, with each distinct key and field held once.
-pub struct Maps<'a> {
+pub(crate) struct Maps<'a> {
     pub keys: Vec<Key<'a>>,
     pub fields: Vec<Field<'a>>,
     /// Each row's fields, as indexes into `fields`.
@@ -173,7 +173,7 @@ impl<'a> Maps<'a> {
     /// Numbers the fields of a column, given its array in each batch. The result has the rows in the order in which
     /// they lie in memory, until [`Maps::reorder`] is called. Returns `None` unless the column has maps of texts
     /// without nulls.
-    pub fn new(columns: &[&'a dyn Array], rows: &Rows) -> Option<Maps<'a>> {
+    pub(crate) fn new(columns: &[&'a dyn Array], rows: &Rows) -> Option<Maps<'a>> {
         let mut numbering = Numbering::default();
         let mut lists = Lists::with_capacity(rows.len(), 0);
         let mut previous = 0..0;
@@ -214,7 +214,7 @@ impl<'a> Maps<'a> {
     }
 
     /// Puts the rows in the order that they are written in.
-    pub fn reorder(&mut self, rows: &Rows) {
+    pub(crate) fn reorder(&mut self, rows: &Rows) {
         let mut ordered = Lists::with_capacity(rows.len(), self.rows.items.len());
         for number in &rows.order {
             ordered.items.extend_from_slice(self.rows.get(*number));
@@ -224,12 +224,12 @@ impl<'a> Maps<'a> {
     }
 
     /// How often a key occurs.
-    pub fn count(&self, key: usize) -> u32 {
+    pub(crate) fn count(&self, key: usize) -> u32 {
         self.fields_of(key).map(|field| field.count).sum()
     }
 
     /// The fields of a key.
-    pub fn fields_of(&self, key: usize) -> impl ExactSizeIterator<Item = &Field<'a>> + Clone {
+    pub(crate) fn fields_of(&self, key: usize) -> impl ExactSizeIterator<Item = &Field<'a>> + Clone {
         self.keys[key].fields.iter().map(|field| &self.fields[*field as usize])
     }
 }

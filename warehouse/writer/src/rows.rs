@@ -11,7 +11,7 @@
 use crate::order::Run;
 
 /// The rows of one row group: where each lies in memory, and the order in which they are written.
-pub struct Rows {
+pub(crate) struct Rows {
     /// For each row number, the batch and the index in that batch.
     places: Vec<(u32, u32)>,
     /// The numbers, in the order that the rows are written in.
@@ -35,7 +35,7 @@ fn sort_by_rank(numbers: &mut Vec<u32>, ranks: &[u32]) {
 
 impl Rows {
     /// Numbers the rows of `runs`. The order of writing starts as the order of `runs`.
-    pub fn new(runs: &[Run]) -> Rows {
+    pub(crate) fn new(runs: &[Run]) -> Rows {
         let places = runs.iter().flat_map(|run| run.rows.clone().map(|row| (run.batch as u32, row as u32)));
         let (batches, rows): (Vec<u32>, Vec<u32>) = places.unzip();
         let mut in_memory = (0..rows.len() as u32).collect();
@@ -46,35 +46,35 @@ impl Rows {
         Rows { places: in_memory.iter().map(|at| (batches[*at as usize], rows[*at as usize])).collect(), order }
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.places.len()
     }
 
     /// The batch of a row, and the row's index in that batch.
     #[inline]
-    pub fn place(&self, number: u32) -> (usize, usize) {
+    pub(crate) fn place(&self, number: u32) -> (usize, usize) {
         let (batch, row) = self.places[number as usize];
         (batch as usize, row as usize)
     }
 
     /// Each batch with the indexes of its rows, in the order of the row numbers.
-    pub fn by_batch(&self) -> impl Iterator<Item = (usize, impl Iterator<Item = usize>)> {
+    pub(crate) fn by_batch(&self) -> impl Iterator<Item = (usize, impl Iterator<Item = usize>)> {
         let batches = self.places.chunk_by(|a, b| a.0 == b.0);
         batches.map(|places| (places[0].0 as usize, places.iter().map(|(_, row)| *row as usize)))
     }
 
     /// Stably sorts the order of writing. `ranks` has a rank for each row number.
-    pub fn sort(&mut self, ranks: &[u32]) {
+    pub(crate) fn sort(&mut self, ranks: &[u32]) {
         sort_by_rank(&mut self.order, ranks);
     }
 
     /// Rearranges `values`, which has one value for each row number, into the order of writing.
-    pub fn ordered(&self, values: &[u32]) -> Vec<u32> {
+    pub(crate) fn ordered(&self, values: &[u32]) -> Vec<u32> {
         self.order.iter().map(|number| values[*number as usize]).collect()
     }
 
     /// The order in which the rows are written, as runs.
-    pub fn runs(&self) -> Vec<Run> {
+    pub(crate) fn runs(&self) -> Vec<Run> {
         let run = |(batch, row)| Run { batch, rows: row..row + 1 };
         self.order.iter().map(|number| run(self.place(*number))).collect()
     }

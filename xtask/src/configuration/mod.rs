@@ -33,7 +33,7 @@ const AS_SHOWN: &str = "as shown";
 const TOP_LEVEL: &str = "Top level";
 
 /// Rewrites the page.
-pub fn write() -> TaskResult {
+pub(crate) fn write() -> TaskResult {
     std::fs::write(root().join(PAGE), page(&read(SOURCE)?)?).map_err(|error| format!("{PAGE}: {error}"))
 }
 

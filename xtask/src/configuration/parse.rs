@@ -2,7 +2,7 @@
 
 /// A table of the file, or the keys before the first one. The entries of an array of tables share one.
 #[derive(Default)]
-pub struct Table<'a> {
+pub(super) struct Table<'a> {
     /// With its brackets.
     pub header: Option<&'a str>,
     pub comment: Vec<&'a str>,
@@ -12,12 +12,12 @@ pub struct Table<'a> {
 }
 
 /// A comment, and the keys up to the next one.
-pub struct Group<'a> {
+pub(super) struct Group<'a> {
     pub comment: Vec<&'a str>,
     pub keys: Vec<Key<'a>>,
 }
 
-pub struct Key<'a> {
+pub(super) struct Key<'a> {
     pub name: &'a str,
     pub value: &'a str,
     /// False if the key is commented out. Its comment then states the default.
@@ -25,7 +25,7 @@ pub struct Key<'a> {
 }
 
 /// The first paragraph is left out, since it explains the file itself.
-pub fn tables(text: &str) -> Result<Vec<Table<'_>>, String> {
+pub(super) fn tables(text: &str) -> Result<Vec<Table<'_>>, String> {
     let mut tables = Vec::new();
     let mut table = Table::default();
     let mut comment = Vec::new();

@@ -7,7 +7,7 @@ use crate::workspace::files;
 const DIRECTORY: &str = "tests/attacks";
 
 /// Runs the named attacks, or all, one after another. The kernel may drop no datagram, so they need a quiet machine.
-pub fn test(context: &Context) -> TaskResult {
+pub(super) fn test(context: &Context) -> TaskResult {
     let files = files()?;
     let all: Vec<&str> =
         files.iter().filter_map(|file| file.strip_prefix(DIRECTORY).ok()?.to_str()?.strip_suffix(".py")).collect();

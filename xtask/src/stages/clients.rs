@@ -8,7 +8,7 @@ use std::process::Command;
 
 const RUNTIMES: Tool = Tool::Node("runtimes");
 const BUNDLERS: Tool = Tool::Node("bundlers");
-pub const NEEDS: &[Tool] = &[
+pub(super) const NEEDS: &[Tool] = &[
     Tool::PythonClient,
     // Their own tests run against our facades.
     Tool::PythonSource("datadog", "0.56.0"),
@@ -22,7 +22,7 @@ pub const NEEDS: &[Tool] = &[
 ];
 
 /// Runs the tests for all clients, or for the named ones: `python`, `js`.
-pub fn test(context: &Context) -> Result<(), String> {
+pub(super) fn test(context: &Context) -> Result<(), String> {
     if let Some(unknown) = context.arguments.names.iter().find(|name| !["python", "js"].contains(&name.as_str())) {
         return Err(format!("no client is named `{unknown}`; there are python and js"));
     }

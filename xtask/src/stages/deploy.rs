@@ -14,7 +14,7 @@ const PACKAGING: Tool = Tool::Python("packaging");
 const DEBHELPER: Tool = System("dh", "debhelper");
 const CONDA: &[&str] =
     &["kubernetes-helm=4.2.0", "kubernetes-server=1.34.3", "etcd=3.4.16", "seaweedfs=4.18", "docker-compose=5.5.1"];
-pub const NEEDS: &[Tool] = &[
+pub(crate) const NEEDS: &[Tool] = &[
     Tool::Root,
     System("buildah", "buildah"),
     System("runc", "runc"),
@@ -33,17 +33,17 @@ pub const NEEDS: &[Tool] = &[
     kafka::BROKER,
 ];
 
-pub const CHART_NEEDS: &[Tool] = &[PYTHON, HELM];
+pub(crate) const CHART_NEEDS: &[Tool] = &[PYTHON, HELM];
 
 /// The checks of the Helm chart that only render it, and so need neither root nor containers.
-pub fn chart(context: &Context) -> TaskResult {
+pub(crate) fn chart(context: &Context) -> TaskResult {
     let mut script = context.script(PYTHON, "tests/deploy");
     let path = format!("{}/bin:{}", HELM.path().display(), std::env::var("PATH").unwrap_or_default());
     run(script.env("PATH", path).arg(cache()).args(["chart", "values", "settings"]))
 }
 
 /// Writes the packages that are named, or both, into `directory`.
-pub fn package(binary: &Path, directory: &Path, names: &[String]) -> TaskResult {
+pub(crate) fn package(binary: &Path, directory: &Path, names: &[String]) -> TaskResult {
     if names != ["wheel"] {
         tools::install(&[DEBHELPER])?;
     }
@@ -52,13 +52,13 @@ pub fn package(binary: &Path, directory: &Path, names: &[String]) -> TaskResult 
 }
 
 /// Replaces `directory` by one with all files of a release.
-pub fn release(binary: &Path, directory: &Path) -> TaskResult {
+pub(crate) fn release(binary: &Path, directory: &Path) -> TaskResult {
     tools::install(&[DEBHELPER, PACKAGING, NODE, NPM])?;
     run(PACKAGING.command("python").arg("docker/release.py").args([binary, directory]))
 }
 
 /// Runs all checks, or those named.
-pub fn test(context: &Context) -> TaskResult {
+pub(crate) fn test(context: &Context) -> TaskResult {
     let cache = cache();
     let arguments = &context.arguments;
     let binary = stripped(&context.binary, &cache.join("stripped"))?;

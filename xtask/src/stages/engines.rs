@@ -8,24 +8,24 @@ use std::process::Command;
 const ICEBERG: Tool = Python("iceberg");
 const DISTRIBUTED: Tool = Python("distributed");
 
-pub const ICEBERG_NEEDS: &[Tool] = &[ICEBERG, SEAWEEDFS];
-pub const HIVE_NEEDS: &[Tool] = &[DISTRIBUTED, Jars("hive"), SEAWEEDFS, GRAPHITE, CURL];
-pub const TRINO_NEEDS: &[Tool] = &[DISTRIBUTED, Conda("trino", &["trino-server=434"])];
-pub const SPARK_NEEDS: &[Tool] = &[DISTRIBUTED, Jars("spark"), SEAWEEDFS];
+pub(super) const ICEBERG_NEEDS: &[Tool] = &[ICEBERG, SEAWEEDFS];
+pub(super) const HIVE_NEEDS: &[Tool] = &[DISTRIBUTED, Jars("hive"), SEAWEEDFS, GRAPHITE, CURL];
+pub(super) const TRINO_NEEDS: &[Tool] = &[DISTRIBUTED, Conda("trino", &["trino-server=434"])];
+pub(super) const SPARK_NEEDS: &[Tool] = &[DISTRIBUTED, Jars("spark"), SEAWEEDFS];
 
-pub fn iceberg(context: &Context) -> TaskResult {
+pub(super) fn iceberg(context: &Context) -> TaskResult {
     test(context, ICEBERG, "iceberg")
 }
 
-pub fn hive(context: &Context) -> TaskResult {
+pub(super) fn hive(context: &Context) -> TaskResult {
     build_java_library().and_then(|()| test(context, DISTRIBUTED, "hive"))
 }
 
-pub fn trino(context: &Context) -> TaskResult {
+pub(super) fn trino(context: &Context) -> TaskResult {
     test(context, DISTRIBUTED, "trino")
 }
 
-pub fn spark(context: &Context) -> TaskResult {
+pub(super) fn spark(context: &Context) -> TaskResult {
     build_java_library().and_then(|()| test(context, DISTRIBUTED, "spark"))
 }
 

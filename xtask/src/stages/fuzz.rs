@@ -6,7 +6,7 @@ use crate::tools::Tool::{self, Node, Python, System};
 use crate::workspace::cargo;
 
 /// libFuzzer is compiled from C++.
-pub const NEEDS: &[Tool] = &[System("c++", "g++"), Python("tracers"), Node("tracers")];
+pub(super) const NEEDS: &[Tool] = &[System("c++", "g++"), Python("tracers"), Node("tracers")];
 
 /// The coverage that guides libFuzzer. There is no sanitizer: the decoders' few `unsafe` helpers have their own tests, and
 /// debug assertions check their preconditions.
@@ -16,7 +16,7 @@ const COVERAGE: &str = r#"["-Cpasses=sancov-module", "-Cllvm-args=-sanitizer-cov
 const INSTRUMENTED: [&str; 4] = ["metlog-schemas-fuzz", "metlog-formats", "metlog-model", "metlog-wire"];
 
 /// Runs the named targets, or all.
-pub fn test(context: &Context) -> crate::TaskResult {
+pub(super) fn test(context: &Context) -> crate::TaskResult {
     let seconds = context.arguments.option("--seconds").unwrap_or("10");
     let built = target().join("fuzz");
     // Only our own crates are instrumented, and flags by package are an unstable feature of Cargo.

@@ -12,8 +12,8 @@ use std::process::Command;
 const PYTHON: Tool = Tool::Python("lint");
 const NODE: Tool = Tool::Node("lint");
 const ACTIONLINT: Tool = Tool::Conda("actionlint", &["actionlint=1.7.12"]);
-pub const NEEDS: &[Tool] = &[PYTHON, NODE, ACTIONLINT];
-pub const CARGO_DENY: Tool = Tool::Conda("cargo-deny", &["cargo-deny=0.19.0"]);
+pub(super) const NEEDS: &[Tool] = &[PYTHON, NODE, ACTIONLINT];
+pub(super) const CARGO_DENY: Tool = Tool::Conda("cargo-deny", &["cargo-deny=0.19.0"]);
 
 /// Scripts that predate these checks.
 const EXEMPT: &str = "xtask/lint/exempt.txt";
@@ -24,7 +24,7 @@ const LINTED_WITH_CLIENT: [&str; 3] = ["clients/js/benchmarks", "clients/js/lib"
 const OPTIONAL_TARGETS: &str =
     "metlog-schemas-fuzz/targets,metlog-listener-fuzz/targets,metlog-benches/run,metlog-s3-tests/run";
 
-pub fn check() -> TaskResult {
+pub(super) fn check() -> TaskResult {
     let scripts = checked(files()?, &read(EXEMPT)?)?;
     let (of_scripts, of_rust) =
         both(|| [python(&scripts), javascript(&scripts), web_ui(), workflows(&scripts)], clippy);
@@ -41,18 +41,18 @@ fn clippy() -> TaskResult {
 }
 
 /// Licences, sources and duplicate versions.
-pub fn dependencies() -> TaskResult {
+pub(super) fn dependencies() -> TaskResult {
     deny(&["bans", "licenses", "sources"])
 }
 
 /// RustSec's advisories.
-pub fn advisories() -> TaskResult {
+pub(super) fn advisories() -> TaskResult {
     deny(&["advisories"])
 }
 
 /// The advisories are in a git repository, which a machine with only a package mirror cannot reach. cargo-deny would
 /// then fall back to an old copy without a word.
-pub fn missing_advisories() -> Option<String> {
+pub(super) fn missing_advisories() -> Option<String> {
     let probe = ["ls-remote", "https://github.com/RustSec/advisory-db", "HEAD"];
     let why = output(Command::new("git").args(probe).env("GIT_TERMINAL_PROMPT", "0")).err()?;
     Some(format!("RustSec's database could not be fetched: {}", why.trim()))

@@ -6,18 +6,18 @@ use crate::paths::target;
 use crate::tools::{self, IP, NFTABLES, Tool};
 use crate::workspace::{cargo, cargo_test};
 
-pub const PYTHON: Tool = Tool::Python("mesh");
-pub const FABRIC: &str = "tests/mesh/mesh_fabric.py";
+pub(crate) const PYTHON: Tool = Tool::Python("mesh");
+pub(crate) const FABRIC: &str = "tests/mesh/mesh_fabric.py";
 
 /// Verdicts over synthetic windows, and discovery beside a real ZooKeeper.
-pub fn test(context: &Context) -> TaskResult {
+pub(crate) fn test(context: &Context) -> TaskResult {
     run(&mut context.script(PYTHON, "tests/mesh/mesh_verdicts.py"))?;
     let tests = cargo_test(&["--lib", "zookeeper_real", "--", "--include-ignored"]);
     run(wrap(&mut script(PYTHON, "tests/mesh/mesh_zookeeper.py"), &tests))
 }
 
 /// Runs a measurement, which puts its table into the document that `--write` names.
-pub fn measure(context: &Context, name: &str) -> TaskResult {
+pub(crate) fn measure(context: &Context, name: &str) -> TaskResult {
     let (file, needs): (_, &[Tool]) = match name {
         "fabric" => (FABRIC, &[Tool::Root, PYTHON, IP, NFTABLES]),
         "compare" => ("benches/mesh/mesh_compare.py", &[Tool::Root, PYTHON, IP, NFTABLES]),

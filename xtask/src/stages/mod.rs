@@ -1,19 +1,19 @@
 //! The stages of `cargo xtask test`: what each needs, and what it runs. `tests/README.md` describes each stage.
 mod attack;
 mod clients;
-pub mod deploy;
+pub(crate) mod deploy;
 mod engines;
 mod fuzz;
 mod kafka;
 mod lint;
-pub mod mesh;
+pub(crate) mod mesh;
 mod packages;
-pub mod page;
+pub(crate) mod page;
 mod prometheus;
 mod promql;
-pub mod pytest;
-pub mod site;
-pub mod subjects;
+pub(crate) mod pytest;
+pub(crate) mod site;
+pub(crate) mod subjects;
 mod tracing;
 
 use crate::TaskResult;
@@ -30,7 +30,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-pub struct Stage {
+pub(crate) struct Stage {
     pub name: &'static str,
     pub tier: Tier,
     pub lane: Lane,
@@ -41,7 +41,7 @@ pub struct Stage {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Tier {
+pub(crate) enum Tier {
     /// Deterministic, and needs no root. Most run only after a change that [calls for them](subjects).
     Ci,
     /// Needs root, a quiet machine, another build or minutes of waiting.
@@ -50,7 +50,7 @@ pub enum Tier {
 
 /// When a stage runs. The stages of a lane start in the order of [`STAGES`].
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Lane {
+pub(crate) enum Lane {
     /// First, before anything is built.
     Static,
     /// After the build, whose dependencies clippy reads.
@@ -68,30 +68,30 @@ const SYSTEM_STAGES_MAX: usize = 6;
 
 impl Lane {
     /// How many of the lane's stages run at a time.
-    pub fn width(self) -> usize {
+    pub(crate) fn width(self) -> usize {
         if self == System { cores().min(SYSTEM_STAGES_MAX) } else { 1 }
     }
 
     /// The cores that each of the lane's running stages has for its tests.
-    pub fn cores_per_stage(self) -> usize {
+    pub(crate) fn cores_per_stage(self) -> usize {
         cores() / self.width()
     }
 }
 
 impl Stage {
     /// Whether the stage tests the binary rather than the source.
-    pub fn needs_binary(&self) -> bool {
+    pub(crate) fn needs_binary(&self) -> bool {
         !matches!(self.lane, Static | Lint | Source)
     }
 
     /// A stage that runs for longer is taken to hang, and is ended.
-    pub fn time_limit(&self) -> Duration {
+    pub(crate) fn time_limit(&self) -> Duration {
         Duration::from_mins(if self.tier == Tier::Ci { 30 } else { 90 })
     }
 }
 
 /// What a running stage is given.
-pub struct Context {
+pub(crate) struct Context {
     pub binary: PathBuf,
     /// Empty unless the stage runs as a command of its own.
     pub arguments: Arguments,
@@ -110,15 +110,15 @@ impl Context {
 const SCRIPT_MODULES: [&str; 4] = ["tests/support", "tests/mesh", "tests/tracing", "benches/pipeline"];
 
 /// A Python script of the repository, in one of the environments.
-pub fn script(python: Tool, file: &str) -> Command {
+pub(crate) fn script(python: Tool, file: &str) -> Command {
     let mut command = python.command("python3");
     let modules = std::env::join_paths(SCRIPT_MODULES.map(|directory| root().join(directory))).unwrap_or_default();
     command.arg(root().join(file)).env("PYTHONPATH", modules);
     command
 }
 
-pub const GRAPHITE: Tool = Python("graphite");
-pub const NOTEBOOK: Tool = Python("notebook");
+pub(crate) const GRAPHITE: Tool = Python("graphite");
+pub(crate) const NOTEBOOK: Tool = Python("notebook");
 const PYTEST: Tool = Python("pytest");
 const CURL: Tool = Tool::System("curl", "curl");
 const OPENSSL: Tool = Tool::System("openssl", "openssl");
@@ -143,7 +143,7 @@ const fn full(name: &'static str, lane: Lane, needs: &'static [Tool], run: fn(&C
 }
 
 #[rustfmt::skip]
-pub const STAGES: &[Stage] = &[
+pub(crate) const STAGES: &[Stage] = &[
     ci("tidy", Static, site::NEEDS, |_| crate::tidy::check().and_then(|()| formatting()).and_then(|()| site::build())),
     ci("dependencies", Static, &[lint::CARGO_DENY], |_| lint::dependencies()),
     ci("lint", Lint, lint::NEEDS, |_| lint::check()),

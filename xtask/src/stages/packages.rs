@@ -8,11 +8,11 @@ use std::process::Command;
 /// The published packages, in publication order.
 const PACKAGES: [&str; 2] = ["metlog-wire", "metlog"];
 /// The compiler that their `rust-version` names.
-pub const OLDEST_RUST: Tool = Tool::Conda("oldest-rust", &["rust=1.85.0"]);
+pub(super) const OLDEST_RUST: Tool = Tool::Conda("oldest-rust", &["rust=1.85.0"]);
 
 /// Packages each crate and builds it with all features from the packages alone, as users will; also builds its
 /// documentation.
-pub fn check() -> crate::TaskResult {
+pub(super) fn check() -> crate::TaskResult {
     let named: Vec<&str> = PACKAGES.iter().flat_map(|package| ["--package", package]).collect();
     // Cargo serves `metlog-wire` to `metlog` from a registry in the target folder, and caches it by that folder and its
     // version. A new folder each time keeps it from using an earlier run's code.
@@ -28,7 +28,7 @@ pub fn check() -> crate::TaskResult {
 }
 
 /// Compiles an application with the oldest supported Rust: with the client's default features, and with all of them.
-pub fn check_oldest_rust() -> crate::TaskResult {
+pub(super) fn check_oldest_rust() -> crate::TaskResult {
     let programs = OLDEST_RUST.path().join("bin");
     // That directory also has Cargo, and the linker that this compiler calls for build scripts.
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
@@ -42,7 +42,7 @@ pub fn check_oldest_rust() -> crate::TaskResult {
 }
 
 /// Lints the client for the other systems that applications run on. This needs their standard library, but no linker.
-pub fn check_targets() -> crate::TaskResult {
+pub(super) fn check_targets() -> crate::TaskResult {
     ["x86_64-pc-windows-gnu", "aarch64-apple-darwin"].into_iter().try_for_each(|target| {
         run(Command::new("rustup").args(["target", "add", target]))?;
         let mut clippy = cargo(&["clippy", "--locked", "--package", "metlog", "--lib", "--all-features"]);

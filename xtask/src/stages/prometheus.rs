@@ -7,7 +7,7 @@ use crate::tools::Tool;
 
 const PROMETHEUS: Tool = Tool::Go("prometheus");
 const PYTHON: Tool = Tool::Python("prometheus");
-pub const NEEDS: &[Tool] = &[
+pub(super) const NEEDS: &[Tool] = &[
     PYTHON,
     super::PYTEST,
     super::NODE_EXPORTER,
@@ -17,7 +17,7 @@ pub const NEEDS: &[Tool] = &[
     PROMETHEUS,
 ];
 
-pub fn test(context: &Context) -> TaskResult {
+pub(super) fn test(context: &Context) -> TaskResult {
     let mut script = context.script(PYTHON, "tests/prometheus/node_exporter.py");
     run(script.args(["prometheus", "promtool"].map(|name| PROMETHEUS.path().join(name))))?;
     let files = ["tests/prometheus/beside_prometheus.py", "tests/metrics/differential.py"];

@@ -16,11 +16,11 @@ fn advice() -> String {
 }
 
 /// Why the stage is skipped, if it is.
-pub fn missing_scripts() -> Option<String> {
+pub(super) fn missing_scripts() -> Option<String> {
     scripts().is_none().then(advice)
 }
 
-pub fn test() -> TaskResult {
+pub(super) fn test() -> TaskResult {
     let named = scripts().ok_or_else(advice)?;
     // The test runs in its crate's directory, where a relative path would mean something else.
     let scripts = std::fs::canonicalize(&named).map_err(|error| format!("{SCRIPTS}: {}: {error}", named.display()))?;

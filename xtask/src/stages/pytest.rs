@@ -7,14 +7,14 @@ use crate::tools::{self, CHROMIUM};
 use std::path::Path;
 
 /// A stage that runs pytest on its [test directories](subjects::test_paths). The stage `pytest` runs the rest.
-pub struct Area {
+pub(crate) struct Area {
     pub stage: &'static str,
     pub needs: &'static [Tool],
 }
 
-pub const VIEWS: Area =
+pub(crate) const VIEWS: Area =
     Area { stage: "views", needs: &[PYTEST, Python("apps"), Node("apps"), Node("otlp"), page::BROWSER, CHROMIUM] };
-pub const LOGS: Area = Area {
+pub(crate) const LOGS: Area = Area {
     stage: "logs",
     needs: &[
         PYTEST,
@@ -33,17 +33,17 @@ pub const LOGS: Area = Area {
         CHROMIUM,
     ],
 };
-pub const FLEET: Area =
+pub(crate) const FLEET: Area =
     Area { stage: "fleet", needs: &[PYTEST, OPENSSL, System("systemd-socket-activate", "systemd")] };
-pub const WAREHOUSE: Area = Area { stage: "warehouse", needs: &[PYTEST, FAKETIME, super::SEAWEEDFS] };
-pub const QUERIES: Area =
+pub(crate) const WAREHOUSE: Area = Area { stage: "warehouse", needs: &[PYTEST, FAKETIME, super::SEAWEEDFS] };
+pub(crate) const QUERIES: Area =
     Area { stage: "queries", needs: &[PYTEST, OPENSSL, super::GRAPHITE, System("/usr/sbin/haproxy", "haproxy")] };
 const BLACKBOX_EXPORTER: Tool = System("prometheus-blackbox-exporter", "prometheus-blackbox-exporter");
-pub const METRICS: Area = Area {
+pub(crate) const METRICS: Area = Area {
     stage: "metrics",
     needs: &[PYTEST, OPENSSL, Node("otlp"), System("prometheus", "prometheus"), BLACKBOX_EXPORTER],
 };
-pub const CLUSTER: Area = Area { stage: "cluster", needs: &[PYTEST, super::CURL] };
+pub(crate) const CLUSTER: Area = Area { stage: "cluster", needs: &[PYTEST, super::CURL] };
 const AREAS: [Area; 7] = [VIEWS, LOGS, FLEET, WAREHOUSE, QUERIES, METRICS, CLUSTER];
 
 impl Area {
@@ -55,7 +55,7 @@ impl Area {
         self.directories().any(|directory| path.starts_with(directory))
     }
 
-    pub fn test(&self, context: &Context) -> TaskResult {
+    pub(crate) fn test(&self, context: &Context) -> TaskResult {
         run(pytest_command(context, PYTEST)
             .args(in_parallel(self.stage))
             .args(["-m", "not full"])
@@ -77,7 +77,7 @@ fn selected_areas(arguments: &[String]) -> impl Iterator<Item = &'static Area> {
 }
 
 /// The tests outside all areas, or any that the arguments select.
-pub fn others(context: &Context) -> TaskResult {
+pub(crate) fn others(context: &Context) -> TaskResult {
     let mut pytest = pytest_command(context, PYTEST);
     pytest.args(["-m", "not full"]);
     if !context.arguments.names.is_empty() {
@@ -89,7 +89,7 @@ pub fn others(context: &Context) -> TaskResult {
 }
 
 /// The tests marked `full`, one at a time.
-pub fn full(context: &Context) -> TaskResult {
+pub(crate) fn full(context: &Context) -> TaskResult {
     run(pytest_command(context, PYTEST).args(["-m", "full", "tests"]))
 }
 

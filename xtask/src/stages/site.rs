@@ -8,10 +8,10 @@ use std::process::Command;
 
 const BOOK: Tool = Tool::Conda("mdbook", &["mdbook=0.5.2", "lychee=0.23.0"]);
 const PNGQUANT: Tool = Tool::System("pngquant", "pngquant");
-pub const NEEDS: &[Tool] = &[BOOK, PYTHON];
+pub(crate) const NEEDS: &[Tool] = &[BOOK, PYTHON];
 
 /// Builds `target/site`, and checks that each link within it leads to a file and a heading.
-pub fn build() -> TaskResult {
+pub(crate) fn build() -> TaskResult {
     run(BOOK.command("mdbook").args(["build", "docs"]))?;
     // The links of 404.html begin at the site's address, which is not known here.
     let options = ["--offline", "--include-fragments", "--no-progress", "--exclude-path", "404.html"];
@@ -19,7 +19,7 @@ pub fn build() -> TaskResult {
 }
 
 /// Replaces the screenshots in `docs/images` with those of this binary's demo.
-pub fn tour(binary: &Path) -> TaskResult {
+pub(crate) fn tour(binary: &Path) -> TaskResult {
     tools::install(page::NEEDS)?;
     tools::install(&[PNGQUANT])?;
     run(Command::new("node").arg("tests/page/tour.mjs").arg(binary).arg(page::BROWSER.path()).arg("docs/images"))

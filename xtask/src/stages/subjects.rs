@@ -45,17 +45,17 @@ const LEAVES: &[(&str, &str)] = &[
 ];
 
 /// The paths of a stage's own tests.
-pub fn test_paths(stage: &str) -> impl Iterator<Item = &'static str> {
+pub(crate) fn test_paths(stage: &str) -> impl Iterator<Item = &'static str> {
     TESTS.iter().filter(move |(name, _)| *name == stage).flat_map(|(_, tests)| tests.split_whitespace())
 }
 
 /// Whether the stage runs whatever has changed.
-pub fn always_runs(stage: &str) -> bool {
+pub(crate) fn always_runs(stage: &str) -> bool {
     test_paths(stage).next().is_none()
 }
 
 /// Whether a change to these files calls for the stage.
-pub fn is_called_for(stage: &str, files: &[impl AsRef<Path>]) -> bool {
+pub(crate) fn is_called_for(stage: &str, files: &[impl AsRef<Path>]) -> bool {
     always_runs(stage) || files.iter().any(|file| calls_for(file.as_ref(), stage))
 }
 

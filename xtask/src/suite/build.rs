@@ -7,7 +7,7 @@ use crate::workspace::{cargo, checks_binaries, content_hashes};
 use std::path::PathBuf;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Build {
+pub(super) enum Build {
     /// The stage tests the source, and needs no binary.
     Source,
     /// The build that the Rust tests use.
@@ -19,7 +19,7 @@ pub enum Build {
 }
 
 impl Build {
-    pub fn new(stage: &Stage, arguments: &Arguments) -> Result<Build, String> {
+    pub(super) fn new(stage: &Stage, arguments: &Arguments) -> Result<Build, String> {
         if !stage.needs_binary() {
             return Ok(Build::Source);
         }
@@ -31,7 +31,7 @@ impl Build {
     }
 
     /// Where `metlog` is once it is compiled.
-    pub fn binary(&self) -> PathBuf {
+    pub(super) fn binary(&self) -> PathBuf {
         match self {
             Build::Source => PathBuf::new(),
             Build::Development => target().join("debug/metlog"),
@@ -41,7 +41,7 @@ impl Build {
     }
 
     /// Compiles `metlog` and `metlog-agent`, and returns the path of the first.
-    pub fn compile(&self) -> Result<PathBuf, String> {
+    pub(super) fn compile(&self) -> Result<PathBuf, String> {
         match self {
             Build::Source | Build::Given(_) => (),
             Build::Development => run(&mut cargo(&["build", "--locked"]))?,
@@ -51,7 +51,7 @@ impl Build {
     }
 
     /// Identifies the build of a given source. A binary from `--binary` may be of any source, so its content counts.
-    pub fn name(&self) -> Result<String, String> {
+    pub(super) fn name(&self) -> Result<String, String> {
         Ok(match self {
             Build::Source => "source".to_owned(),
             Build::Development => "dev".to_owned(),

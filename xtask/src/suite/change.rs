@@ -6,14 +6,14 @@ use std::path::PathBuf;
 use std::process::Command;
 
 /// The files that differ from an earlier commit, committed or not.
-pub struct Change {
+pub(super) struct Change {
     pub base: String,
     pub files: Vec<PathBuf>,
 }
 
 impl Change {
     /// The change since the `given` commit, or else since the stage's usual base. `None` if the stage has no base.
-    pub fn read(stage: &str, given: Option<&str>) -> Result<Option<Change>, String> {
+    pub(super) fn read(stage: &str, given: Option<&str>) -> Result<Option<Change>, String> {
         let base = match given {
             Some(name) => Some(commit(name).ok_or_else(|| format!("--since: there is no commit `{name}`"))?),
             None => usual_base(stage)?,
@@ -27,13 +27,13 @@ impl Change {
 }
 
 /// The commit that is checked out, or `None` if there are uncommitted changes.
-pub fn clean_commit() -> Option<String> {
+pub(super) fn clean_commit() -> Option<String> {
     git(&["status", "--porcelain"]).ok().filter(String::is_empty).and_then(|_| commit("HEAD"))
 }
 
 /// Makes later runs of the stage on this machine depend on what has changed since this commit. After `None`, the
 /// stage runs whatever has changed.
-pub fn remember_base(stage: &str, commit: Option<&str>) -> TaskResult {
+pub(super) fn remember_base(stage: &str, commit: Option<&str>) -> TaskResult {
     let file = bases().join(stage);
     let written = std::fs::create_dir_all(bases()).and_then(|()| std::fs::write(&file, commit.unwrap_or_default()));
     written.map_err(|error| format!("{}: {error}", file.display()))

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// Ends this process, and all that it has started, unless the returned value is dropped within the limit.
 #[must_use]
-pub fn enforce(work: String, limit: Duration) -> Sender<()> {
+pub(super) fn enforce(work: String, limit: Duration) -> Sender<()> {
     let (running, ended) = mpsc::channel();
     std::thread::spawn(move || {
         if ended.recv_timeout(limit) == Err(RecvTimeoutError::Timeout) {

@@ -87,7 +87,7 @@ impl Job {
 ///
 /// # Errors
 /// The stages that failed or could not run, or a name that no stage has.
-pub fn test(arguments: &Arguments) -> TaskResult {
+pub(crate) fn test(arguments: &Arguments) -> TaskResult {
     let start = Instant::now();
     let is_due = |job: &Job| arguments.has("--again") || !job.is_proven();
     let (due, proven): (Vec<Job>, Vec<Job>) = called_for(arguments)?.into_iter().partition(is_due);
@@ -160,7 +160,7 @@ fn run_jobs(jobs: &[Job], keeps_going: bool) -> Result<Vec<Result<Verdict, Strin
 }
 
 /// Runs a stage in this process, which [`test`] has started for it.
-pub fn run_with_limit(arguments: &Arguments) -> TaskResult {
+pub(crate) fn run_with_limit(arguments: &Arguments) -> TaskResult {
     let stage = find(&arguments.names.concat())?;
     let _running = limit::enforce(format!("stage {}", stage.name), stage.time_limit());
     let binary = arguments.file("--binary")?.unwrap_or_default();
@@ -171,7 +171,7 @@ pub fn run_with_limit(arguments: &Arguments) -> TaskResult {
 ///
 /// # Errors
 /// If a stage has not passed.
-pub fn proven(arguments: &Arguments) -> TaskResult {
+pub(crate) fn proven(arguments: &Arguments) -> TaskResult {
     let jobs = jobs(arguments)?;
     println!("| stage | build | result | seconds |\n|---|---|---|---|");
     for job in &jobs {
@@ -187,14 +187,14 @@ pub fn proven(arguments: &Arguments) -> TaskResult {
 }
 
 /// Runs one stage, which interprets the arguments itself. Arguments may select only some tests, so nothing is recorded.
-pub fn run_one(name: &str, arguments: Arguments) -> TaskResult {
+pub(crate) fn run_one(name: &str, arguments: Arguments) -> TaskResult {
     let stage = find(name)?;
     tools::install(stage.needs)?;
     (stage.run)(&Context { binary: Build::new(stage, &arguments)?.compile()?, arguments })
 }
 
 /// Installs what the named stages need, or all of the tier.
-pub fn install(arguments: &Arguments) -> TaskResult {
+pub(crate) fn install(arguments: &Arguments) -> TaskResult {
     let needs: Vec<_> = select(arguments)?.iter().map(|stage| stage.needs).collect();
     tools::install_each(&needs).into_iter().collect()
 }

@@ -4,7 +4,7 @@ use crate::TaskResult;
 use std::path::PathBuf;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub(super) enum Verdict {
     Passed,
     Failed,
     /// The stage could check nothing on this machine, which is neither a failure nor a proof.
@@ -14,7 +14,7 @@ pub enum Verdict {
 impl Verdict {
     const ALL: [Verdict; 3] = [Verdict::Passed, Verdict::Failed, Verdict::Skipped];
 
-    pub fn word(self) -> &'static str {
+    pub(super) fn word(self) -> &'static str {
         match self {
             Verdict::Passed => "passed",
             Verdict::Failed => "failed",
@@ -24,25 +24,25 @@ impl Verdict {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Record {
+pub(super) struct Record {
     pub verdict: Verdict,
     pub seconds: u64,
 }
 
-pub struct Records {
+pub(super) struct Records {
     pub directory: PathBuf,
 }
 
 impl Records {
     /// The last result with these inputs. A damaged file counts as none, so that the stage runs again.
-    pub fn get(&self, stage: &str, fingerprint: &str) -> Option<Record> {
+    pub(super) fn get(&self, stage: &str, fingerprint: &str) -> Option<Record> {
         let line = std::fs::read_to_string(self.directory.join(stage).join(fingerprint)).ok()?;
         let (word, seconds) = line.strip_suffix('\n')?.split_once(' ')?;
         let verdict = Verdict::ALL.into_iter().find(|verdict| verdict.word() == word)?;
         Some(Record { verdict, seconds: seconds.parse().ok()? })
     }
 
-    pub fn put(&self, stage: &str, fingerprint: &str, record: Record) -> TaskResult {
+    pub(super) fn put(&self, stage: &str, fingerprint: &str, record: Record) -> TaskResult {
         let directory = self.directory.join(stage);
         let line = format!("{} {}\n", record.verdict.word(), record.seconds);
         std::fs::create_dir_all(&directory)

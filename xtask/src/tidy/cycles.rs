@@ -17,7 +17,7 @@ struct Import<'a> {
 }
 
 /// Reports the cycles that the rule forbids.
-pub fn check(sources: &[Source], breaches: &mut Vec<String>) {
+pub(super) fn check(sources: &[Source], breaches: &mut Vec<String>) {
     for cycle in cycles(sources) {
         let steps = cycle.iter().map(|step| format!("{} imports {}", step.file.display(), step.module));
         breaches.push(format!("import cycle: {}", steps.collect::<Vec<_>>().join(", ")));

@@ -63,7 +63,7 @@ const AGENT: &str = "metlog-agent";
 /// What the agent must not depend on, even indirectly: the beginnings of package names.
 const NOT_IN_AGENT: [&str; 4] = ["datafusion", "rdkafka", "metlog-engine", "metlog-web"];
 
-pub fn check(breaches: &mut Vec<String>) -> TaskResult {
+pub(super) fn check(breaches: &mut Vec<String>) -> TaskResult {
     let direct = ["--workspace", "--all-features", "--edges", "normal,build", "--depth", "1", "--prefix", "depth"];
     imports(&tree(&[&direct[..], &["--no-dedupe"]].concat())?, breaches);
     let with_features =

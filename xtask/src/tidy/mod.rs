@@ -15,7 +15,7 @@ const LINES_MAX: usize = 700;
 type Source = (PathBuf, String);
 
 /// Checks all rules and reports every violation.
-pub fn check() -> TaskResult {
+pub(crate) fn check() -> TaskResult {
     let mut breaches = Vec::new();
     let mut sources = Vec::new();
     for file in files()? {
@@ -37,7 +37,7 @@ pub fn check() -> TaskResult {
 }
 
 /// Whether a Rust file is compiled only for tests or benchmarks.
-pub fn is_test(file: &Path) -> bool {
+pub(crate) fn is_test(file: &Path) -> bool {
     file.iter().any(|part| part == "tests" || part == "tests.rs" || part == "benches")
 }
 

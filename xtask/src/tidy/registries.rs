@@ -10,7 +10,7 @@ const TABLES: &str = "schemas/model/src/table";
 const FORMATS: &str = "schemas/formats/src";
 
 /// Reports every violation in a source file.
-pub fn check(file: &Path, text: &str, breaches: &mut Vec<String>) {
+pub(super) fn check(file: &Path, text: &str, breaches: &mut Vec<String>) {
     if is_exempt(file) {
         return;
     }

@@ -16,7 +16,7 @@ use std::path::Path;
 ///
 /// # Errors
 /// If the file cannot be read.
-pub fn run(config: &Config, path: &Path, logger: Option<&str>) -> Result<(), Failure> {
+pub(super) fn run(config: &Config, path: &Path, logger: Option<&str>) -> Result<(), Failure> {
     let unreadable = |error: io::Error| Failure::failed(format!("--lines: {}: {error}", path.display()));
     let intake = &config.intake;
     let identity = Naming::from_inputs(&intake.files).identify(path);

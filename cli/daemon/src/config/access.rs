@@ -11,12 +11,12 @@ use std::time::Duration;
 use toml::de::DeValue;
 
 /// The warning for a query port that stays on loopback, although `METLOG_BIND` asks for another IP address.
-pub const ON_LOOPBACK: &str = "query.listen: only on loopback, because readers need not log in. To reach it from \
+pub(crate) const ON_LOOPBACK: &str = "query.listen: only on loopback, because readers need not log in. To reach it from \
     outside, add [[access.users]] or [[access.tokens]], or set `insecure = true` in [access], and restart. To keep it \
     on loopback without this warning, set query.listen";
 
 /// Reads `[access]`, including the users, tokens and groups.
-pub fn read(root: &mut Section<'_>, is_insecure_by_default: bool) -> (AccessConfig, Groups) {
+pub(super) fn read(root: &mut Section<'_>, is_insecure_by_default: bool) -> (AccessConfig, Groups) {
     let mut section = root.section("access");
     let trusted_proxies = section.read("trusted_proxies", networks).unwrap_or_default();
     let users = users(&mut section, !trusted_proxies.is_empty());
@@ -48,12 +48,12 @@ pub fn read(root: &mut Section<'_>, is_insecure_by_default: bool) -> (AccessConf
 
 /// Whether queries may be served on addresses other than loopback. They may if readers must log in, or if `insecure` is
 /// set.
-pub fn allows_remote(access: &AccessConfig, groups: &Groups) -> bool {
+pub(crate) fn allows_remote(access: &AccessConfig, groups: &Groups) -> bool {
     access.is_required() || !groups.is_empty() || access.insecure
 }
 
 /// Reports an error if a query address is reachable beyond loopback without authentication, unless `insecure` is set.
-pub fn check(document: &Document<'_>, access: &AccessConfig, groups: &Groups, query: &QueryConfig) {
+pub(super) fn check(document: &Document<'_>, access: &AccessConfig, groups: &Groups, query: &QueryConfig) {
     if allows_remote(access, groups) {
         return;
     }
@@ -69,7 +69,7 @@ pub fn check(document: &Document<'_>, access: &AccessConfig, groups: &Groups, qu
 }
 
 /// Describes the first entry whose `loggers` have a `*`. As a prefix, it would grant more than it has so far.
-pub fn logger_pattern_problem(access: &AccessConfig, groups: &Groups) -> Option<String> {
+pub(crate) fn logger_pattern_problem(access: &AccessConfig, groups: &Groups) -> Option<String> {
     let of_users = access.users.iter().map(|user| &user.permissions);
     let of_tokens = access.tokens.iter().map(|token| &token.permissions);
     of_users.chain(of_tokens).chain(groups.permissions.values()).find_map(|permissions| {

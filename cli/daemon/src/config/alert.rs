@@ -33,7 +33,7 @@ impl AlertConfig {
 }
 
 /// Returns the URL of the web UI at the first address in `listen`. `hostname` replaces a wildcard such as `0.0.0.0`.
-pub fn own_url(listen: &[SocketAddr], hostname: &str, is_tls: bool) -> String {
+pub(crate) fn own_url(listen: &[SocketAddr], hostname: &str, is_tls: bool) -> String {
     let scheme = if is_tls { "https" } else { "http" };
     match listen.first() {
         Some(address) if address.ip().is_unspecified() => format!("{scheme}://{hostname}:{}", address.port()),
@@ -43,7 +43,7 @@ pub fn own_url(listen: &[SocketAddr], hostname: &str, is_tls: bool) -> String {
 }
 
 /// Reads `[alert]`. Links in notifications lead to `own_url`, unless the section sets `url`.
-pub fn read(root: &mut Section<'_>, own_url: String) -> AlertConfig {
+pub(super) fn read(root: &mut Section<'_>, own_url: String) -> AlertConfig {
     let mut section = root.section("alert");
     let urls = section.read("webhook", |value| one_or_more(value, http_url)).unwrap_or_default();
     let webhook =

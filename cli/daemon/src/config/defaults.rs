@@ -21,7 +21,7 @@ const DATA: &str = "data";
 const CONTAINER_ID_DIGITS: usize = 12;
 
 /// The values of the variables. An empty variable counts as unset.
-pub struct Defaults {
+pub(super) struct Defaults {
     data: Option<PathBuf>,
     name: Option<String>,
     /// The IP address of the ports that are open by default.
@@ -36,7 +36,7 @@ pub struct Defaults {
 
 impl Defaults {
     /// Parses the variables, and records each invalid one as a problem of `document`.
-    pub fn new(document: &Document<'_>, variables: &[(String, String)]) -> Defaults {
+    pub(super) fn new(document: &Document<'_>, variables: &[(String, String)]) -> Defaults {
         let variables = Variables { document, variables };
         let name = |text: &str| is_listener_name(text).then(|| text.to_owned());
         let bind = variables.parse("METLOG_BIND", "an IP address such as 0.0.0.0", |text| text.parse().ok());
@@ -57,7 +57,7 @@ impl Defaults {
     /// If the file names no directory, the default is `METLOG_DATA`. But older releases ignored that variable and used
     /// `./data`. In the container image and the systemd units, that is `$METLOG_DATA/data`. An upgraded installation
     /// must keep its rows, so all three directories are candidates, and the one that was used last is chosen.
-    pub fn data(&self, typed: Option<PathBuf>, working_directory: &Path, warnings: &mut Vec<String>) -> PathBuf {
+    pub(super) fn data(&self, typed: Option<PathBuf>, working_directory: &Path, warnings: &mut Vec<String>) -> PathBuf {
         let relative = working_directory.join(DATA);
         let is_absolute = typed.as_ref().is_some_and(|typed| typed.is_absolute());
         let typed = typed.map(|typed| working_directory.join(typed));
@@ -92,7 +92,7 @@ impl Defaults {
     /// In any other case the variable would rename an existing listener. That would break a listener that forwards its
     /// data to a gateway (another server that stores the data): its token for the gateway is valid for the old name
     /// only.
-    pub fn listener_name(&self, hostname: &str, data: &Path) -> Option<String> {
+    pub(crate) fn listener_name(&self, hostname: &str, data: &Path) -> Option<String> {
         let is_id = hostname.len() == CONTAINER_ID_DIGITS && hostname.bytes().all(|byte| byte.is_ascii_hexdigit());
         self.name.clone().filter(|name| is_id || Owner::has_name(data, name))
     }

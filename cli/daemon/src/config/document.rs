@@ -3,10 +3,11 @@ mod error;
 mod secrets;
 mod settings;
 
-pub use error::{InvalidSetting, VariableError};
-pub use metlog_document::value::{ValueError, nearest};
-pub use metlog_document::{Document, Section};
-pub use secrets::for_each_text;
+pub(crate) use error::InvalidSetting;
+pub use error::VariableError;
+pub(super) use metlog_document::value::{ValueError, nearest};
+pub(super) use metlog_document::{Document, Section};
+pub(crate) use secrets::for_each_text;
 pub use settings::Settings;
 
 use super::{expand, removed};
@@ -44,7 +45,7 @@ impl std::error::Error for ConfigError {}
 ///
 /// # Errors
 /// If the text is not valid TOML.
-pub fn parse<'t>(file: &str, text: &'t str) -> Result<Document<'t>, ConfigError> {
+pub(super) fn parse<'t>(file: &str, text: &'t str) -> Result<Document<'t>, ConfigError> {
     let mut document =
         Document::parse(text).map_err(|problem| ConfigError { file: file.to_owned(), problems: vec![problem] })?;
     let mut failures = Vec::new();
@@ -62,7 +63,7 @@ pub fn parse<'t>(file: &str, text: &'t str) -> Result<Document<'t>, ConfigError>
 ///
 /// # Errors
 /// If any problem was recorded.
-pub fn finish(file: &str, document: &Document<'_>) -> Result<(), ConfigError> {
+pub(super) fn finish(file: &str, document: &Document<'_>) -> Result<(), ConfigError> {
     let mut problems = document.take_problems();
     for problem in &mut problems {
         removed::explain(problem);

@@ -8,7 +8,7 @@ use toml::de::DeValue;
 
 /// Why a reference cannot be replaced.
 #[derive(Debug, thiserror::Error)]
-pub enum ExpandError {
+pub(super) enum ExpandError {
     /// The reference has no closing brace. `kind` is `env` or `file`.
     #[error("`${{{kind}:` has no closing brace")]
     Unclosed { kind: String },
@@ -19,7 +19,7 @@ pub enum ExpandError {
 }
 
 /// Expands every string below `value`. `problem` gets the byte offset of each string that fails, and the reason.
-pub fn all(value: &mut Spanned<DeValue<'_>>, problem: &mut impl FnMut(usize, ExpandError)) {
+pub(super) fn all(value: &mut Spanned<DeValue<'_>>, problem: &mut impl FnMut(usize, ExpandError)) {
     let at = value.span().start;
     match value.get_mut() {
         DeValue::String(text) => match expand(text) {

@@ -11,7 +11,7 @@ use toml::de::DeValue;
 
 /// Reads each `[[listener.files]]` entry into `options`, with the entry's service, its key names, where reading starts,
 /// and the constant fields that its messages get.
-pub fn read(listener: &mut Section<'_>, options: &mut Options) {
+pub(super) fn read(listener: &mut Section<'_>, options: &mut Options) {
     for mut section in listener.sections("files") {
         options.files.push(input(&mut section));
         options.file_services.push(section.read("service", values::text));
@@ -50,7 +50,7 @@ fn input(section: &mut Section<'_>) -> Input {
 }
 
 /// Reads `[listener.journald]`. Even an empty table turns the input on.
-pub fn journald(listener: &mut Section<'_>) -> Option<JournaldConfig> {
+pub(crate) fn journald(listener: &mut Section<'_>) -> Option<JournaldConfig> {
     let is_on = listener.has("journald");
     let mut section = listener.section("journald");
     let mut config = JournaldConfig::default();
@@ -64,7 +64,7 @@ pub fn journald(listener: &mut Section<'_>) -> Option<JournaldConfig> {
 }
 
 /// Reads `[listener.kubernetes]`, or returns `None` if the table is absent.
-pub fn kubernetes(listener: &mut Section<'_>) -> Option<KubernetesConfig> {
+pub(super) fn kubernetes(listener: &mut Section<'_>) -> Option<KubernetesConfig> {
     let is_on = listener.has("kubernetes");
     let mut section = listener.section("kubernetes");
     let mut config = KubernetesConfig::default();
@@ -103,7 +103,7 @@ fn api_url(value: &DeValue<'_>) -> Result<String, ValueError> {
 }
 
 /// Parses a list of names or glob patterns (`*`, `?` and `[…]`).
-pub fn patterns(value: &DeValue<'_>) -> Result<Vec<Pattern>, ValueError> {
+pub(super) fn patterns(value: &DeValue<'_>) -> Result<Vec<Pattern>, ValueError> {
     let pattern = |text: &String| {
         Pattern::new(text)
             .map_err(|error| ValueError::refused(InvalidSetting::Glob { pattern: text.clone(), reason: error.msg }))

@@ -20,7 +20,7 @@ pub struct FleetConfig {
 }
 
 /// Reads the section; `None` if the fleet is turned off.
-pub fn read(root: &mut Section<'_>) -> Option<FleetConfig> {
+pub(super) fn read(root: &mut Section<'_>) -> Option<FleetConfig> {
     let mut section = root.section("fleet");
     let default = Config::default();
     let is_enabled = section.read("enabled", values::boolean).unwrap_or(true);

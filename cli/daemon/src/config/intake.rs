@@ -8,7 +8,7 @@ use toml::de::DeValue;
 
 /// Reads the options for the sources from the `[listener]` section, along with the constant fields, a gateway's tokens,
 /// and when requests are acknowledged.
-pub fn read(listener: &mut Section<'_>) -> Options {
+pub(super) fn read(listener: &mut Section<'_>) -> Options {
     let mut options = Options::default();
     options.cors_origins = listener.read("cors_origins", submit::origins).unwrap_or_default();
     super::files::read(listener, &mut options);
@@ -51,7 +51,7 @@ fn mode(value: &DeValue<'_>) -> Result<u32, ValueError> {
 }
 
 /// Parses octal file permissions, such as `0660`.
-pub fn parse_mode(text: &str) -> Option<u32> {
+pub(crate) fn parse_mode(text: &str) -> Option<u32> {
     u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o777 && text.len() >= 3 && !text.starts_with('+'))
 }
 

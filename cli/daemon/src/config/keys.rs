@@ -2,7 +2,7 @@
 //! on it. A key that is not named here is no secret, needs a restart, and applies to every program.
 
 /// The keys that decide when stored data is deleted.
-pub const RETENTION: [&str; 5] = [
+pub(crate) const RETENTION: [&str; 5] = [
     "warehouse.retention",
     "warehouse.logger_retention",
     "warehouse.service_retention",
@@ -10,22 +10,23 @@ pub const RETENTION: [&str; 5] = [
     "warehouse.max_bytes",
 ];
 /// The keys that say who may read.
-pub const READERS: [&str; 3] = ["access.users", "access.tokens", "access.groups"];
+pub(crate) const READERS: [&str; 3] = ["access.users", "access.tokens", "access.groups"];
 /// The sections that a reload applies no matter which other keys have changed, except for `access.tls`. Keys that a
 /// reload applies only under a condition are in `startup::reload::live`.
-pub const LIVE: &[&str] = &["access", "alert", "listener.submit", "listener.gateway", "listener.scrape", KEEP_TAGS];
+pub(crate) const LIVE: &[&str] =
+    &["access", "alert", "listener.submit", "listener.gateway", "listener.scrape", KEEP_TAGS];
 /// The keys that transform or filter input before it is written to the *journal*, the local files of received messages.
-pub const RULES: [&str; 4] = ["rules", "privacy", "listener.fields", "listener.input_fields"];
+pub(crate) const RULES: [&str; 4] = ["rules", "privacy", "listener.fields", "listener.input_fields"];
 /// The constant fields, which are among [`RULES`].
-pub const FIELDS: [&str; 2] = ["listener.fields", "listener.input_fields"];
+pub(crate) const FIELDS: [&str; 2] = ["listener.fields", "listener.input_fields"];
 /// A key that only silences a warning about [`FIELDS`].
-pub const KEEP_TAGS: &str = "sink.graphite.keep_tags";
+pub(crate) const KEEP_TAGS: &str = "sink.graphite.keep_tags";
 
 /// The keys that take effect only in a program that serves SQL.
-pub const OF_SERVERS: [&str; 4] = ["alert.webhook", "alert.receivers", "web.reports", "query.flight"];
+pub(crate) const OF_SERVERS: [&str; 4] = ["alert.webhook", "alert.receivers", "web.reports", "query.flight"];
 
 /// Which part of a value is secret.
-pub enum Secret<'k> {
+pub(crate) enum Secret<'k> {
     Whole,
     /// The parts of a URL that can hold a credential.
     Url,
@@ -36,7 +37,7 @@ pub enum Secret<'k> {
 }
 
 /// Returns what is secret in the value at `path`, such as `["alert", "webhook"]`.
-pub fn secret_at<'k>(path: &[&'k str]) -> Option<Secret<'k>> {
+pub(crate) fn secret_at<'k>(path: &[&'k str]) -> Option<Secret<'k>> {
     Some(match path {
         [.., "headers", name] => Secret::Header(name),
         ["sink", "parquet", "options", name] => Secret::StoreOption(name),

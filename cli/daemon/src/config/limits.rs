@@ -32,7 +32,7 @@ const COMPACTOR_FRACTION: u64 = 4;
 const PROGRAM_BYTES: u64 = 256 << 20;
 
 /// Reads `[limits]`, and returns the memory budget. The default depends on the available memory.
-pub fn read(root: &mut Section<'_>, program: Program) -> Budget {
+pub(super) fn read(root: &mut Section<'_>, program: Program) -> Budget {
     let mut section = root.section("limits");
     let memory = section.read("memory", values::size(MEMORY_BYTES_MIN..=MEMORY_MAX));
     section.finish();
@@ -70,7 +70,7 @@ fn compactor_share(available: u64) -> u64 {
 ///
 /// A small budget also limits the rows that wait in memory, and turns off the listener's compactor. Settings that such
 /// a budget cannot support are reported as errors.
-pub fn apply(document: &Document<'_>, program: Program, config: &mut Config) {
+pub(super) fn apply(document: &Document<'_>, program: Program, config: &mut Config) {
     let rolls = ["parquet.roll_after", "parquet.roll_bytes", "forward.roll_after", "forward.roll_bytes"];
     config.intake.saves_memory = !rolls.iter().any(|key| document.sets(&format!("sink.{key}")));
     if !document.sets("warehouse.memory") {

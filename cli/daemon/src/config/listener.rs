@@ -27,7 +27,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 const SEGMENTS_IN_BUDGET_MIN: u64 = 2;
 
 /// Reads this file's four sections, as well as `[limits]` and `[sampling]`, into the listener's configuration.
-pub fn read(
+pub(super) fn read(
     document: &Document<'_>,
     root: &mut Section<'_>,
     data: PathBuf,

@@ -9,9 +9,9 @@ use std::time::Duration;
 use toml::de::DeValue;
 
 /// The default port at which an agent answers probes, over UDP and TCP.
-pub const PORT_MESH: u16 = 5570;
+pub(crate) const PORT_MESH: u16 = 5570;
 /// The default UDP port for gossip, by which agents find each other.
-pub const PORT_GOSSIP: u16 = 5571;
+pub(crate) const PORT_GOSSIP: u16 = 5571;
 const INTERVAL: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(3_600);
 const TIMEOUT: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(10);
 
@@ -65,7 +65,7 @@ pub struct MeshConfig {
 }
 
 /// Reads `[mesh]`. Default ports are shifted by `offset`.
-pub fn read(root: &mut Section<'_>, hostname: &str, offset: u16) -> MeshConfig {
+pub(super) fn read(root: &mut Section<'_>, hostname: &str, offset: u16) -> MeshConfig {
     let is_there = root.has("mesh");
     let mut section = root.section("mesh");
     let at_any = |port: u16| SocketAddr::from(([0, 0, 0, 0], port + offset));

@@ -41,7 +41,7 @@ pub use mesh::{Discovery, MeshConfig, with_environment};
 pub use metlog_http::access::{AccessConfig, Groups};
 pub use program::Program;
 pub use query::{PORT_QUERY, QueryConfig};
-pub use sinks::kafka::of_agent as kafka_of_agent;
+pub(crate) use sinks::kafka::of_agent as kafka_of_agent;
 pub use sinks::{NoWarehouse, ParquetConfig, SinksConfig};
 pub use warehouse::{CompactorHost, WarehouseConfig};
 pub use web::WebConfig;
@@ -127,7 +127,7 @@ impl Source {
     ///
     /// # Errors
     /// All problems in the file at once.
-    pub fn read_again(&self) -> Result<Config, LoadError> {
+    pub(crate) fn read_again(&self) -> Result<Config, LoadError> {
         // Refuse a pipe, which would be empty on the second reading. An empty file is valid, so the process would lose
         // its users and privacy rules.
         if self.file.metadata().is_ok_and(|metadata| !metadata.is_file()) {
@@ -161,7 +161,7 @@ impl Config {
 
     /// Returns what is wrong if a reader's `loggers` have a pattern, which grants nothing. `check` refuses such a file,
     /// but a server only warns, so that one which has run with the file still starts.
-    pub fn logger_pattern_problem(&self) -> Option<String> {
+    pub(crate) fn logger_pattern_problem(&self) -> Option<String> {
         access::logger_pattern_problem(&self.access, &self.groups)
     }
 
@@ -181,17 +181,17 @@ impl Config {
     }
 
     /// Returns a warning if Graphite is in use, and constant fields change its paths.
-    pub fn graphite_paths_warning(&self) -> Option<String> {
+    pub(crate) fn graphite_paths_warning(&self) -> Option<String> {
         self.sinks.graphite.fields_warning(&self.intake.rules).filter(|_| self.sinks.graphite.is_in_use())
     }
 
     /// Returns an error message for each scrape job whose token or certificate files cannot be used.
-    pub fn scrape_file_problems(&self) -> Vec<String> {
+    pub(crate) fn scrape_file_problems(&self) -> Vec<String> {
         scrape::file_problems(&self.scrape)
     }
 
     /// Logs the settings that need a server somewhere else, or do less than they suggest.
-    pub fn warn_of_unused(&self) {
+    pub(crate) fn warn_of_unused(&self) {
         for warning in
             self.warnings().into_iter().chain(forward::open_inputs(self)).chain(self.default_warnings.clone())
         {

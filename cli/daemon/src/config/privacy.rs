@@ -13,7 +13,7 @@ enum Verb {
 }
 
 /// Returns the rules, and the warnings about them. `is_gateway` is true if other hosts forward their rows to this one.
-pub fn read(root: &mut Section<'_>, is_gateway: bool) -> (Vec<Rule>, Vec<String>) {
+pub(super) fn read(root: &mut Section<'_>, is_gateway: bool) -> (Vec<Rule>, Vec<String>) {
     let mut section = root.section("privacy");
     let hosts_have_rules = section.read("hosts_have_rules", values::boolean).unwrap_or(false);
     let rules = Vec::from_iter(section.sections("rules").into_iter().filter_map(rule));

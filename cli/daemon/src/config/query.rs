@@ -67,7 +67,7 @@ fn replica_label(value: &DeValue<'_>) -> Result<String, ValueError> {
 }
 
 /// Reads `[query]`. The `--http` flag overrides `listen`.
-pub fn read(root: &mut Section<'_>, flags: &AddressOptions, default_ip: IpAddr) -> QueryConfig {
+pub(super) fn read(root: &mut Section<'_>, flags: &AddressOptions, default_ip: IpAddr) -> QueryConfig {
     let mut section = root.section("query");
     let default = || vec![SocketAddr::from((default_ip, PORT_QUERY + flags.listen_offset))];
     let typed = section.read("listen", some_addresses);

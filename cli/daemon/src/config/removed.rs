@@ -6,7 +6,7 @@ const REMOVED: [(&str, &str); 2] =
     [("fleet.send_token", "the token is never sent"), ("rules[].sees_syslog_text", "a rule always sees the whole row")];
 
 /// If the problem concerns a removed key, says so instead of calling the key unknown.
-pub fn explain(problem: &mut Problem) {
+pub(super) fn explain(problem: &mut Problem) {
     let path = problem.key.replace(|character: char| character.is_ascii_digit(), "");
     if let Some((_, now)) = REMOVED.iter().find(|(removed, _)| *removed == path) {
         problem.message = format!("is no longer a setting, because {now}: remove this line");

@@ -6,7 +6,7 @@ use metlog_listener::sampling::adaptive::Goal;
 use std::path::Path;
 
 /// Reads the section. Relative paths are resolved against `folder`.
-pub fn read(root: &mut Section<'_>, folder: &Path) -> SamplingConfig {
+pub(super) fn read(root: &mut Section<'_>, folder: &Path) -> SamplingConfig {
     let mut section = root.section("sampling");
     let usual = Goal::default();
     let mut number = |key: &'static str, bounds| section.read(key, values::number(bounds));

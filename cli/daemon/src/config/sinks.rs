@@ -4,7 +4,7 @@
 //! the rows to gateways. This file reads both. Each other sink has a module that implements [`OptionalSink`].
 mod graphite;
 mod http;
-pub mod kafka;
+pub(super) mod kafka;
 mod optional;
 
 use super::document::{InvalidSetting, Section, ValueError, nearest};
@@ -110,7 +110,7 @@ impl std::fmt::Debug for ParquetConfig {
 
 /// Reads all sinks. The warehouse is in `data` unless a URL is set. `environment` holds the variables for opening a
 /// remote store; with `None`, the store is not checked.
-pub fn read(sink: &mut Section<'_>, data: &Path, environment: Option<&[(String, String)]>) -> SinksConfig {
+pub(super) fn read(sink: &mut Section<'_>, data: &Path, environment: Option<&[(String, String)]>) -> SinksConfig {
     let graphite: graphite::Settings = optional::read(sink, "graphite", data);
     let mut parquet = parquet(sink.section("parquet"), data, environment);
     SinksConfig {

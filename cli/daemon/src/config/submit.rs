@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use toml::de::DeValue;
 
 /// Reads the section, which is nested in `[listener]`.
-pub fn read(listener: &mut Section<'_>) -> SubmitConfig {
+pub(super) fn read(listener: &mut Section<'_>) -> SubmitConfig {
     let mut section = listener.section("submit");
     let config = SubmitConfig {
         loggers: section.read("loggers", loggers).unwrap_or_default(),
@@ -19,7 +19,7 @@ pub fn read(listener: &mut Section<'_>) -> SubmitConfig {
 
 /// Reads the `tokens` of a section. Each token needs a list of what it is valid for. `key` names that list, such as
 /// `loggers` or `hosts`, and `patterns` parses it. `hint` is the advice in the error about a missing list.
-pub fn tokens(
+pub(super) fn tokens(
     section: &mut Section<'_>,
     key: &'static str,
     hint: &str,
@@ -52,7 +52,7 @@ fn loggers(value: &DeValue<'_>) -> Result<Vec<LoggerPattern>, ValueError> {
 }
 
 /// Parses a list of origins, each `*` or as browsers write it: in lower case, with no path or default port.
-pub fn origins(value: &DeValue<'_>) -> Result<Vec<String>, ValueError> {
+pub(crate) fn origins(value: &DeValue<'_>) -> Result<Vec<String>, ValueError> {
     let origins = values::texts(value)?;
     let is_written = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b".-:[]_".contains(&byte);
     let is_origin = |origin: &&String| {

@@ -3,9 +3,9 @@ use super::*;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-pub const DOCUMENTED: &str = include_str!("../../../../docker/metlog.toml");
+pub(crate) const DOCUMENTED: &str = include_str!("../../../../docker/metlog.toml");
 
-pub fn context() -> Context {
+pub(super) fn context() -> Context {
     let addresses = AddressOptions::default();
     Context {
         program: Program::Metlog,

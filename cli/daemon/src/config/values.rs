@@ -2,7 +2,8 @@
 //!
 //! Each parser reads one value. Its error message is written to follow the key's name, as in "`<key>`: must be …".
 use super::document::{InvalidSetting, ValueError};
-pub use metlog_document::value::{any_text, boolean, choice, list, text};
+pub(crate) use metlog_document::value::{any_text, boolean, choice};
+pub(super) use metlog_document::value::{list, text};
 use metlog_model::wire::Severity;
 use regex::Regex;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -26,7 +27,7 @@ const SIZE_UNITS: [(&str, u64); 9] = [
 ];
 
 /// The path of a file or folder.
-pub fn path(value: &DeValue<'_>) -> Result<PathBuf, ValueError> {
+pub(super) fn path(value: &DeValue<'_>) -> Result<PathBuf, ValueError> {
     match text(value)? {
         // Later errors quote the path, so a private key pasted here by mistake would be printed.
         text if text.contains("-----BEGIN") || text.contains('\n') => {
@@ -37,7 +38,7 @@ pub fn path(value: &DeValue<'_>) -> Result<PathBuf, ValueError> {
 }
 
 /// An integer within bounds.
-pub fn integer(bounds: RangeInclusive<u64>) -> impl Fn(&DeValue<'_>) -> Result<u64, ValueError> {
+pub(crate) fn integer(bounds: RangeInclusive<u64>) -> impl Fn(&DeValue<'_>) -> Result<u64, ValueError> {
     move |value| {
         let refused =
             || ValueError::unexpected(format!("an integer from {} to {}", bounds.start(), bounds.end()), value);
@@ -48,7 +49,7 @@ pub fn integer(bounds: RangeInclusive<u64>) -> impl Fn(&DeValue<'_>) -> Result<u
 }
 
 /// A duration within bounds: `"100ms"`, `"10s"`, `"5m"`, `"1h"`, `"1d"`.
-pub fn duration(bounds: RangeInclusive<Duration>) -> impl Fn(&DeValue<'_>) -> Result<Duration, ValueError> {
+pub(super) fn duration(bounds: RangeInclusive<Duration>) -> impl Fn(&DeValue<'_>) -> Result<Duration, ValueError> {
     move |value| {
         let refused = || ValueError::unexpected("a duration such as \"100ms\", \"10s\", \"5m\"", value);
         let found = value.as_str().and_then(parse_duration).ok_or_else(refused)?;
@@ -61,7 +62,7 @@ pub fn duration(bounds: RangeInclusive<Duration>) -> impl Fn(&DeValue<'_>) -> Re
 }
 
 /// A number of bytes within bounds: `"64MiB"`, or a plain number.
-pub fn size(bounds: RangeInclusive<u64>) -> impl Fn(&DeValue<'_>) -> Result<u64, ValueError> {
+pub(super) fn size(bounds: RangeInclusive<u64>) -> impl Fn(&DeValue<'_>) -> Result<u64, ValueError> {
     move |value| {
         let refused = || ValueError::unexpected("a size such as \"64MiB\"", value);
         let typed = match value {
@@ -79,7 +80,7 @@ pub fn size(bounds: RangeInclusive<u64>) -> impl Fn(&DeValue<'_>) -> Result<u64,
 }
 
 /// A number within bounds.
-pub fn number(bounds: RangeInclusive<f64>) -> impl Fn(&DeValue<'_>) -> Result<f64, ValueError> {
+pub(super) fn number(bounds: RangeInclusive<f64>) -> impl Fn(&DeValue<'_>) -> Result<f64, ValueError> {
     move |value| {
         as_number(value).filter(|number| bounds.contains(number)).ok_or_else(|| {
             ValueError::unexpected(format!("a number from {} to {}", bounds.start(), bounds.end()), value)
@@ -97,7 +98,7 @@ fn as_number(value: &DeValue<'_>) -> Option<f64> {
 
 /// Percentiles, as in statsd: 90 selects the smallest 90% of a timer's samples, and -10 the largest 10%. Zero is
 /// refused, because it selects none.
-pub fn percentiles(value: &DeValue<'_>) -> Result<Vec<f64>, ValueError> {
+pub(super) fn percentiles(value: &DeValue<'_>) -> Result<Vec<f64>, ValueError> {
     let refused = || ValueError::unexpected("a list of numbers such as [90, 99.9, -10]", value);
     let numbers = value.as_array().and_then(|items| items.iter().map(|item| as_number(item.get_ref())).collect());
     let numbers: Vec<f64> = numbers.ok_or_else(refused)?;
@@ -108,27 +109,27 @@ pub fn percentiles(value: &DeValue<'_>) -> Result<Vec<f64>, ValueError> {
 }
 
 /// A severity, by its name or number.
-pub fn severity(value: &DeValue<'_>) -> Result<Severity, ValueError> {
+pub(super) fn severity(value: &DeValue<'_>) -> Result<Severity, ValueError> {
     let typed = integer(0..=7)(value).map(|number| number.to_string()).or_else(|_| text(value));
     let found = typed.ok().and_then(|text| Severity::find(&text));
     found.ok_or(ValueError::Malformed { expected: "a name such as \"warning\", or a number from 0 to 7" })
 }
 
 /// A list of strings.
-pub fn texts(value: &DeValue<'_>) -> Result<Vec<String>, ValueError> {
+pub(super) fn texts(value: &DeValue<'_>) -> Result<Vec<String>, ValueError> {
     let refused = || ValueError::unexpected("a list of strings such as [\"a\", \"b\"]", value);
     value.as_array().ok_or_else(refused)?.iter().map(|item| text(item.get_ref())).collect()
 }
 
 /// An address to listen on.
-pub fn address(value: &DeValue<'_>) -> Result<SocketAddr, ValueError> {
+pub(super) fn address(value: &DeValue<'_>) -> Result<SocketAddr, ValueError> {
     let refused =
         || ValueError::unexpected("an address and a port such as \"127.0.0.1:5565\" or \"[::1]:5565\"", value);
     value.as_str().and_then(parse_address).ok_or_else(refused)
 }
 
 /// Addresses to listen on: one, a list, or `""` for none.
-pub fn addresses(value: &DeValue<'_>) -> Result<Vec<SocketAddr>, ValueError> {
+pub(super) fn addresses(value: &DeValue<'_>) -> Result<Vec<SocketAddr>, ValueError> {
     match value {
         DeValue::String(text) if text.is_empty() => Ok(Vec::new()),
         _ => list(value, address),
@@ -145,7 +146,7 @@ fn parse_address(text: &str) -> Option<SocketAddr> {
 }
 
 /// Another program's `host:port`. The host name is not resolved here, but when metlog connects.
-pub fn destination(value: &DeValue<'_>) -> Result<String, ValueError> {
+pub(super) fn destination(value: &DeValue<'_>) -> Result<String, ValueError> {
     let refused = || ValueError::unexpected("a host and a port such as \"graphite.example:2003\"", value);
     let text = value.as_str().ok_or_else(refused)?;
     let (host, port) = text.rsplit_once(':').ok_or_else(refused)?;
@@ -158,19 +159,19 @@ pub fn destination(value: &DeValue<'_>) -> Result<String, ValueError> {
 }
 
 /// An entry of a table of HTTP headers.
-pub fn header(name: &str, value: &str) -> Result<(String, String), ValueError> {
+pub(super) fn header(name: &str, value: &str) -> Result<(String, String), ValueError> {
     metlog_sink::http::header(name, value).map_err(ValueError::refused)?;
     Ok((name.to_owned(), value.to_owned()))
 }
 
 /// A regular expression.
-pub fn regex(value: &DeValue<'_>) -> Result<Regex, ValueError> {
+pub(super) fn regex(value: &DeValue<'_>) -> Result<Regex, ValueError> {
     let text = text(value)?;
     Regex::new(&text).map_err(InvalidSetting::Regex).map_err(ValueError::refused)
 }
 
 /// A regular expression that must match the whole string.
-pub fn whole_regex(value: &DeValue<'_>) -> Result<Regex, ValueError> {
+pub(crate) fn whole_regex(value: &DeValue<'_>) -> Result<Regex, ValueError> {
     let inner = regex(value)?;
     Regex::new(&format!(r"\A(?:{})\z", inner.as_str()))
         .map_err(InvalidSetting::Unanchorable)
@@ -178,12 +179,12 @@ pub fn whole_regex(value: &DeValue<'_>) -> Result<Regex, ValueError> {
 }
 
 /// Parses a duration such as `10s` or `1h30m`.
-pub fn parse_duration(text: &str) -> Option<Duration> {
+pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
     metlog_model::duration::millis(text).map(|millis| Duration::from_millis(millis.unsigned_abs()))
 }
 
 /// Formats a duration in the largest unit that gives a whole number: 120 seconds as `2m`, and 90 as `90s`.
-pub fn format_duration(duration: Duration) -> String {
+pub(crate) fn format_duration(duration: Duration) -> String {
     let milliseconds = duration.as_millis();
     let whole =
         |(_, unit): &&(&str, u64)| milliseconds >= u128::from(*unit) && milliseconds.is_multiple_of(u128::from(*unit));
@@ -200,7 +201,7 @@ fn parse_size(text: &str) -> Option<u64> {
 }
 
 /// Formats a size in the largest binary unit that gives a whole number, such as `64MiB`.
-pub fn format_size(bytes: u64) -> String {
+pub(crate) fn format_size(bytes: u64) -> String {
     let whole = |(_, unit): &&(&str, u64)| bytes >= *unit && bytes.is_multiple_of(*unit);
     match SIZE_UNITS[..4].iter().rev().find(whole) {
         Some((name, unit)) => format!("{}{name}", bytes / unit),
@@ -209,7 +210,7 @@ pub fn format_size(bytes: u64) -> String {
 }
 
 /// A token that fits into an `Authorization` header.
-pub fn bearer_token(value: &DeValue<'_>) -> Result<String, ValueError> {
+pub(crate) fn bearer_token(value: &DeValue<'_>) -> Result<String, ValueError> {
     let token = text(value)?;
     metlog_sink::http::header("authorization", &token)
         .map_err(|_| ValueError::Constraint { rule: "contains a character that is not allowed in a header" })?;

@@ -71,7 +71,7 @@ impl WarehouseConfig {
 }
 
 /// Reads `[warehouse]`. `compression_level` applies to merged objects.
-pub fn read(
+pub(super) fn read(
     root: &mut Section<'_>,
     compression_level: i32,
     services: &service::Rules,

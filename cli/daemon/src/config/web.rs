@@ -18,7 +18,7 @@ pub struct WebConfig {
 }
 
 /// Reads the section. Relative paths are resolved against `folder`.
-pub fn read(root: &mut Section<'_>, folder: &Path) -> WebConfig {
+pub(super) fn read(root: &mut Section<'_>, folder: &Path) -> WebConfig {
     let mut section = root.section("web");
     let reports = section.read("reports", values::path).map(|path| folder.join(path));
     let (url, sub_path) = section.read("url", public_url).unzip();

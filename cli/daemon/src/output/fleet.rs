@@ -33,7 +33,7 @@ pub fn describe(status: &FleetStatus, now: i64) -> String {
 }
 
 /// Formats a blank line, the table of servers, and warnings. Returns an empty string unless queries are distributed.
-pub fn describe_servers(status: &ServersStatus) -> String {
+pub(crate) fn describe_servers(status: &ServersStatus) -> String {
     if status.servers.is_empty() {
         return String::new();
     }

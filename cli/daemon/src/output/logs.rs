@@ -13,7 +13,7 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::ParseError;
 
 /// The environment variable for finer log control than `-v`: `metlog_listener=debug,warn`.
-pub const VARIABLE: &str = "METLOG_LOG";
+pub(crate) const VARIABLE: &str = "METLOG_LOG";
 
 /// The log target of messages to the user in JSON mode. It is always printed, regardless of the filter.
 const SAID: &str = "metlog::said";

@@ -3,7 +3,7 @@ use metlog_read::escape;
 use std::io::{self, Write};
 
 /// Escapes control and bidirectional characters, but keeps line breaks.
-pub fn escape_lines(text: &str) -> String {
+pub(crate) fn escape_lines(text: &str) -> String {
     text.split('\n').map(escape).collect::<Vec<_>>().join("\n")
 }
 

@@ -14,7 +14,7 @@ const AMPLE_BYTES: u64 = 4 << 30;
 
 /// One measurement of a disk. Space that is reserved for root counts as neither used nor free.
 #[derive(Debug)]
-pub struct Disk {
+pub(super) struct Disk {
     directory: PathBuf,
     used_bytes: u64,
     free_bytes: u64,
@@ -28,7 +28,7 @@ impl Disk {
     }
 
     /// Returns a warning if the disk is nearly full.
-    pub fn warning(&self, warehouse_bytes: u64) -> Option<String> {
+    pub(super) fn warning(&self, warehouse_bytes: u64) -> Option<String> {
         // Some network file systems report a size of 0.
         let percent =
             self.used_bytes.saturating_mul(100).checked_div(self.used_bytes.saturating_add(self.free_bytes))?;
@@ -45,7 +45,7 @@ impl Disk {
 
 /// Returns the latest measurement, which stays `None` for a remote store. A task repeats the measurement, so that a
 /// network file system that hangs does not hold up `/health`. Needs a Tokio runtime.
-pub fn follow(warehouse: &ParquetConfig) -> watch::Receiver<Option<Disk>> {
+pub(super) fn follow(warehouse: &ParquetConfig) -> watch::Receiver<Option<Disk>> {
     let url = warehouse.url.as_ref().and_then(|url| reqwest::Url::parse(url).ok());
     let directory = url.filter(|url| url.scheme() == "file").and_then(|url| url.to_file_path().ok());
     let (sender, receiver) = watch::channel(directory.clone().and_then(Disk::measure));

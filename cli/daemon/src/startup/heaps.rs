@@ -1,6 +1,7 @@
 //! The settings of glibc's allocator, from which listeners allocate, as do C libraries such as zstd.
 
-pub use c::{keep_free, limit_heaps, trim};
+pub(crate) use c::limit_heaps;
+pub use c::{keep_free, trim};
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[allow(unsafe_code)]
@@ -29,7 +30,7 @@ mod c {
 
     /// Limits glibc to `count` heaps. Threads that share a heap reuse each other's free memory, but also share a lock.
     /// Must be called before any other thread starts. Returns false if glibc refuses the setting.
-    pub fn limit_heaps(count: usize) -> bool {
+    pub(crate) fn limit_heaps(count: usize) -> bool {
         set(M_ARENA_MAX, c_int::try_from(count).unwrap_or(c_int::MAX))
     }
 
@@ -49,7 +50,7 @@ mod c {
     }
 
     /// Does nothing, and succeeds.
-    pub fn limit_heaps(_count: usize) -> bool {
+    pub(crate) fn limit_heaps(_count: usize) -> bool {
         true
     }
 

@@ -26,7 +26,7 @@ const STOP_TIME: Duration = Duration::from_secs(5);
 
 /// A background task that publishes the agent's results to Kafka.
 #[derive(Debug)]
-pub struct Publisher {
+pub(super) struct Publisher {
     /// A destination within this process. The agent sends its results through a metlog client, which must be given this
     /// destination too.
     pub destination: Destination,
@@ -40,7 +40,7 @@ impl Publisher {
     ///
     /// # Errors
     /// If a variable is invalid, or this build has no Kafka client.
-    pub fn start(sink: &kafka::Config, name: &str) -> Result<Option<Publisher>, Failure> {
+    pub(super) fn start(sink: &kafka::Config, name: &str) -> Result<Option<Publisher>, Failure> {
         let variable = |wanted: &str| std::env::var(wanted).ok();
         let Some(config) = kafka_of_agent(sink, variable).map_err(Failure::usage)? else { return Ok(None) };
         logs::say(&format!("mesh: publishing results to Kafka at {}", config.brokers.join(",")));
@@ -52,7 +52,7 @@ impl Publisher {
     }
 
     /// Publishes the remaining results for up to `STOP_TIME`, and logs how many could not be published.
-    pub async fn stop(self) {
+    pub(super) async fn stop(self) {
         drop(self.stop);
         let _ = self.task.await;
     }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// The protocol of a port, which selects the socket tables in `/proc/net` to search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Protocol {
+pub(crate) enum Protocol {
     /// A bound UDP socket.
     Udp,
     /// A listening TCP socket.
@@ -38,7 +38,13 @@ pub fn account_of_client(client: SocketAddr, server: SocketAddr) -> Option<u32> 
 /// Builds the error for an address that cannot be bound. If the address is in use, the message names the process that
 /// holds it, and advises changing the configuration's `key` or the command line's `flag`. If the port needs privileges,
 /// the message says how to allow it.
-pub fn not_bound(key: &str, flag: &str, protocol: Protocol, address: SocketAddr, error: &std::io::Error) -> Failure {
+pub(crate) fn not_bound(
+    key: &str,
+    flag: &str,
+    protocol: Protocol,
+    address: SocketAddr,
+    error: &std::io::Error,
+) -> Failure {
     let refused = format!("{key}: cannot listen on {address}");
     if error.kind() == std::io::ErrorKind::PermissionDenied && address.port() < UNPRIVILEGED_PORT_MIN {
         return Failure::failed(format!(

@@ -29,7 +29,7 @@ pub fn open_warehouse(config: &ParquetConfig) -> Result<Store, Failure> {
 ///
 /// # Errors
 /// Same as [`open_warehouse`].
-pub fn open_warehouse_if_any(config: &Config) -> Result<Store, Failure> {
+pub(crate) fn open_warehouse_if_any(config: &Config) -> Result<Store, Failure> {
     if config.sinks.forward.is_some() { Ok(forward::empty_store()) } else { open_warehouse(&config.sinks.parquet) }
 }
 
@@ -43,7 +43,7 @@ pub fn open_url(url: &str, options: &[(String, String)]) -> Result<Store, Failur
 }
 
 /// Logs the credentials in the environment that the store will not use.
-pub fn report_ignored_credentials(url: &str, options: &[(String, String)]) {
+pub(crate) fn report_ignored_credentials(url: &str, options: &[(String, String)]) {
     for warning in warnings(url, options, &variables().collect::<Vec<_>>()) {
         tracing::warn!("sink.parquet: {warning}");
     }

@@ -19,7 +19,7 @@ const LOCAL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// successful read. The task also logs failed passes and lost objects, and redacts any credential in the stored status.
 ///
 /// Returns receivers for the status and for the progress of merging. Needs a Tokio runtime.
-pub fn follow(
+pub(super) fn follow(
     store: Store,
     interval: Duration,
     mut passes: mpsc::Receiver<Option<String>>,

@@ -10,7 +10,7 @@ use metlog_runtime::error::with_causes;
 /// # Errors
 /// Outside a pod, or if the API server does not return the node. The agent must not start then, because results with a
 /// wrong zone would mislead the diagnosis of network faults.
-pub async fn locate(mesh: &mut MeshConfig, options: &NodeLabelOptions) -> Result<(), Failure> {
+pub(super) async fn locate(mesh: &mut MeshConfig, options: &NodeLabelOptions) -> Result<(), Failure> {
     if options.zone_label.is_none() && options.rack_label.is_none() {
         return Ok(());
     }

@@ -16,7 +16,7 @@ use metlog_model::wire::limits::PORT_METLOG;
 ///
 /// # Errors
 /// Exit code 2 if the configuration is invalid, and 1 if the agent cannot start.
-pub fn run(options: &MeshOptions) -> Result<(), Failure> {
+pub(crate) fn run(options: &MeshOptions) -> Result<(), Failure> {
     footprint::restart_without_huge_pages();
     let config = config::look_into(options.config.as_deref())?;
     let mut mesh = config.mesh;

@@ -75,7 +75,7 @@ enum Coverage {
 }
 
 /// A prepared `--data` directory. No other run can use the directory until this value is dropped.
-pub struct Kept {
+pub(super) struct Kept {
     path: PathBuf,
     record: Record,
     _lock: File,
@@ -89,14 +89,14 @@ impl Kept {
     ///
     /// # Errors
     /// If the directory is in use, cannot be made private, or is an archive whose rows would have to be replaced.
-    pub fn open(named: &Path, user: u32, sources: &Sources, recipe: &Recipe) -> Result<Kept, Failure> {
+    pub(super) fn open(named: &Path, user: u32, sources: &Sources, recipe: &Recipe) -> Result<Kept, Failure> {
         let mut kept = Kept::lock(named, user).map_err(|error| unusable(named, &error))?;
         kept.prepare(sources, recipe).map_err(|error| unusable(named, &error))?;
         Ok(kept)
     }
 
     /// The listener's data directory.
-    pub fn path(&self) -> &Path {
+    pub(super) fn path(&self) -> &Path {
         &self.path
     }
 
@@ -166,7 +166,7 @@ impl Kept {
     ///
     /// # Errors
     /// If the record cannot be written.
-    pub fn follow(&mut self) -> Result<(), Failure> {
+    pub(super) fn follow(&mut self) -> Result<(), Failure> {
         self.save(Coverage::Unknown).map_err(|error| unusable(&self.path, &error))
     }
 
@@ -174,7 +174,7 @@ impl Kept {
     ///
     /// # Errors
     /// If the record cannot be written.
-    pub fn finish(&mut self, read: Option<&[Lag]>) -> Result<(), Failure> {
+    pub(super) fn finish(&mut self, read: Option<&[Lag]>) -> Result<(), Failure> {
         let is_covered = read.is_some_and(|read| self.record.files.extend_to(read));
         self.record.receipts = Some(receipts(&self.path));
         self.save(if is_covered { Coverage::All } else { Coverage::Unknown })

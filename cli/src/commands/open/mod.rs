@@ -18,8 +18,8 @@ mod serve;
 mod session;
 mod sources;
 
-pub use query::query;
-pub use serve::run;
+pub(crate) use query::query;
+pub(crate) use serve::run;
 
 use super::replay;
 use crate::arguments::{ImportOptions, ReplayOptions};
@@ -33,7 +33,7 @@ use sources::Sources;
 ///
 /// # Errors
 /// If a file cannot be read, or the server accepts nothing for a minute.
-pub fn import(options: ImportOptions) -> Result<(), Failure> {
+pub(crate) fn import(options: ImportOptions) -> Result<(), Failure> {
     let ImportOptions { to, server, logger, service, mut template, state, files } = options;
     let scratch = Scratch::new()?;
     let sources = Sources::find(&files, &scratch, None, false)?;

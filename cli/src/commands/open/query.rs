@@ -31,7 +31,7 @@ use tokio::signal::unix::SignalKind;
 ///
 /// # Errors
 /// If a query fails, or a file cannot be read. In the latter case, the results from the other files are printed first.
-pub fn query(mut options: QueryOptions) -> Result<(), Failure> {
+pub(crate) fn query(mut options: QueryOptions) -> Result<(), Failure> {
     let mut files = std::mem::take(&mut options.files.from_files);
     // `--from-files` takes any number of values, so it also swallows a query that follows the file names.
     if options.sql.is_none() && options.file.is_none() && files.len() > 1 {

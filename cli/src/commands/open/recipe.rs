@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// The settings and privacy rules with which the files are turned into rows.
-pub struct Recipe {
+pub(super) struct Recipe {
     /// The options for reading the files, in the form that a listener takes.
     ///
     /// All entries of `intake.files` but the last are the configuration's `[[listener.files]]`, overridden by the
@@ -32,7 +32,7 @@ impl Recipe {
     ///
     /// # Errors
     /// If the configuration is invalid.
-    pub fn new(template: &TemplateOptions, config: Option<&Path>) -> Result<Recipe, Failure> {
+    pub(super) fn new(template: &TemplateOptions, config: Option<&Path>) -> Result<Recipe, Failure> {
         let config = config::look_into(config)?;
         let configured = config.intake;
         let mut intake = Options::default();
@@ -52,7 +52,7 @@ impl Recipe {
     ///
     /// A privacy rule can be limited to one logger. So this warns about files whose lines may get another logger than
     /// intended, and would then escape the rule.
-    pub fn set_files(&mut self, sources: &Sources) {
+    pub(super) fn set_files(&mut self, sources: &Sources) {
         self.intake.files[self.intake.files_for_settings].paths.clone_from(&sources.files);
         let rules = Rules::new(self.privacy.clone());
         for file in &sources.files {
@@ -80,19 +80,19 @@ impl Recipe {
     }
 
     /// The settings with which a file is read.
-    pub fn settings(&self, file: &Path) -> (Input, Keys) {
+    pub(super) fn settings(&self, file: &Path) -> (Input, Keys) {
         let at = self.naming.identify(file).input.unwrap_or(self.intake.files_for_settings);
         (self.intake.files[at].clone(), self.intake.file_keys[at].clone())
     }
 
     /// Whether a privacy rule drops whole messages.
-    pub fn drops_messages(&self) -> bool {
+    pub(super) fn drops_messages(&self) -> bool {
         self.privacy.iter().any(|rule| matches!(rule.target, Target::Message))
     }
 
     /// Whether the configuration adds constant fields to the messages of any of the files. Only a listener can add such
     /// fields, not a scan.
-    pub fn needs_listener(&self, sources: &Sources) -> bool {
+    pub(super) fn needs_listener(&self, sources: &Sources) -> bool {
         let fields = |file: &Path| self.intake.file_fields.get(self.naming.identify(file).input?);
         sources.files.iter().any(|file| fields(file).is_some_and(|it| !it.is_empty()))
     }
@@ -101,7 +101,7 @@ impl Recipe {
     ///
     /// # Errors
     /// If a directory cannot be read.
-    pub fn table(&self) -> Result<FileTable, Failure> {
+    pub(super) fn table(&self) -> Result<FileTable, Failure> {
         let options = files::Options { inputs: self.intake.files.clone(), ..files::Options::default() };
         let mut follower = Follower::new(options, Tracked::default());
         follower.set_keys(self.intake.file_keys.clone());
@@ -115,7 +115,7 @@ impl Recipe {
 
     /// Returns a text that changes whenever the settings or rules change, but does not depend on the list of files.
     /// Values that may be secret are only included as a hash.
-    pub fn fingerprint(&self) -> String {
+    pub(super) fn fingerprint(&self) -> String {
         let Options { files, file_keys, file_services, file_fields, .. } = &self.intake;
         let mut secrets = DefaultHasher::new();
         file_fields.hash(&mut secrets);

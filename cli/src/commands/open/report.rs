@@ -15,7 +15,7 @@ const LISTED_MAX: usize = 50;
 
 /// Writes a report on each file to stderr, in the order of the command line. Each of the `failures` begins with the
 /// path of the file that failed.
-pub fn files(sources: &Sources, summaries: &[Summary], failures: &[String]) {
+pub(super) fn files(sources: &Sources, summaries: &[Summary], failures: &[String]) {
     let resolved = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
     let mut by_path: HashMap<_, _> = summaries.iter().map(|summary| (resolved(&summary.path), summary)).collect();
     let has_failed = |it: &Summary| failures.iter().any(|why| why.starts_with(&format!("{}: ", it.path.display())));
@@ -80,7 +80,7 @@ fn say(name: &impl Display, summary: &Summary) {
 }
 
 /// Describes the messages that were not stored for one reason.
-pub fn rejected(reason: &str, count: u64) -> String {
+pub(super) fn rejected(reason: &str, count: u64) -> String {
     format!("{} rejected: {reason}", counted(count, "message"))
 }
 
@@ -88,7 +88,7 @@ pub fn rejected(reason: &str, count: u64) -> String {
 ///
 /// # Errors
 /// If there is any problem. The message lists all problems.
-pub fn outcome(problems: impl Iterator<Item = String>) -> Result<(), Failure> {
+pub(super) fn outcome(problems: impl Iterator<Item = String>) -> Result<(), Failure> {
     match Vec::from_iter(problems).as_slice() {
         [] => Ok(()),
         problems => Err(Failure::failed(problems.join("; "))),

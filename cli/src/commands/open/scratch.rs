@@ -15,7 +15,7 @@ const REMOVAL_ATTEMPTS: usize = 10;
 const EXIT_CODE_OF_SIGNALS: i32 = 128;
 
 /// A temporary directory that is removed on drop. SIGINT, SIGTERM and SIGHUP remove it too, and then end the process.
-pub struct Scratch {
+pub(super) struct Scratch {
     directory: TempDir,
     /// The user ID of this process.
     pub user: u32,
@@ -28,7 +28,7 @@ impl Scratch {
     ///
     /// # Errors
     /// If the directory cannot be created, or the signal handlers cannot be installed.
-    pub fn new() -> Result<Scratch, Failure> {
+    pub(super) fn new() -> Result<Scratch, Failure> {
         let runtime = runtime()?;
         let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate()];
         kinds.extend(Some(SignalKind::hangup()).filter(|hangup| !is_ignored(*hangup)));
@@ -57,17 +57,17 @@ impl Scratch {
     }
 
     /// The path of the temporary directory.
-    pub fn path(&self) -> &Path {
+    pub(super) fn path(&self) -> &Path {
         self.directory.path()
     }
 
     /// The directory for the stored rows when `--data` is not given.
-    pub fn data(&self) -> PathBuf {
+    pub(super) fn data(&self) -> PathBuf {
         self.path().join("data")
     }
 
     /// Makes these signals no longer remove the directory and end the process, so that the caller can handle them.
-    pub fn leave_to_caller(&self, kinds: &[SignalKind]) {
+    pub(super) fn leave_to_caller(&self, kinds: &[SignalKind]) {
         self.left_to_caller.lock().extend(kinds);
     }
 }

@@ -50,7 +50,7 @@ struct RangeRow {
 ///
 /// # Errors
 /// If none of the files can be read, or the address is in use.
-pub fn run(options: &OpenOptions) -> Result<(), Failure> {
+pub(crate) fn run(options: &OpenOptions) -> Result<(), Failure> {
     let scratch = Scratch::new()?;
     let runtime = Runtime::new().map_err(Failure::failed)?;
     let data = options.data.as_deref();
@@ -143,7 +143,7 @@ impl Opened<'_> {
             if messages == 0 {
                 return Err(failure);
             }
-            failure.report();
+            _ = failure.report();
         }
         if self.options.follow {
             self.kept.as_mut().map(Kept::follow).transpose()?;

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
 /// A placeholder HTTP address, for a command that serves nothing.
-pub const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+pub(super) const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 /// How often the listener is asked how far it has read.
 const POLL: Duration = Duration::from_millis(20);
 /// The journal may take the free disk space divided by this number, which leaves room for the stored rows.
@@ -45,7 +45,12 @@ const STALL_MAX: Duration = Duration::from_secs(120);
 ///
 /// # Errors
 /// If `http` is not a loopback address, since the server has no authentication.
-pub fn config(data: Option<&Path>, scratch: &Scratch, http: SocketAddr, recipe: &Recipe) -> Result<Config, Failure> {
+pub(super) fn config(
+    data: Option<&Path>,
+    scratch: &Scratch,
+    http: SocketAddr,
+    recipe: &Recipe,
+) -> Result<Config, Failure> {
     let is_temporary = data.is_none();
     let context = Context::of_this_process(Some(data.unwrap_or(&scratch.data())))?;
     let context = Context { addresses: AddressOptions { http: Some(http), ..AddressOptions::default() }, ..context };
@@ -74,7 +79,7 @@ fn sizes(directory: &Path) -> String {
 }
 
 /// The result of reading all files.
-pub struct Read {
+pub(super) struct Read {
     /// The number of messages in the data directory, from this run and earlier ones.
     pub messages: u64,
     /// How far each file was read.
@@ -84,7 +89,7 @@ pub struct Read {
 }
 
 /// A running private listener, with its configuration and warehouse.
-pub struct Session {
+pub(super) struct Session {
     pub config: Config,
     pub listener: Listener,
     pub warehouse: Store,
@@ -95,7 +100,7 @@ impl Session {
     ///
     /// # Errors
     /// If the data directory cannot be used.
-    pub fn start(mut config: Config, runtime: &Runtime) -> Result<Session, Failure> {
+    pub(super) fn start(mut config: Config, runtime: &Runtime) -> Result<Session, Failure> {
         let warehouse = sinks::open_warehouse(&config.sinks.parquet)?;
         if let Some(folder) = warehouse.folder.as_deref().filter(|_| config.intake.is_temporary) {
             metlog_store::files::mark_disposable(folder);
@@ -107,7 +112,7 @@ impl Session {
     }
 
     /// Waits for the first new rows. Returns false if the reading finishes or fails first.
-    pub async fn has_rows_before_the_end(&self) -> bool {
+    pub(super) async fn has_rows_before_the_end(&self) -> bool {
         let earlier = self.listener.ledger().received;
         let reading = async {
             while self.listener.files().finished.is_none() {
@@ -128,7 +133,7 @@ impl Session {
     ///
     /// # Errors
     /// If the rows cannot be stored.
-    pub async fn read(&self, sources: &Sources) -> Result<Read, Failure> {
+    pub(super) async fn read(&self, sources: &Sources) -> Result<Read, Failure> {
         let bar = progress_bar();
         let reading = async {
             loop {
@@ -156,7 +161,7 @@ impl Session {
 
     /// Checks at every `interval`, and returns once rows can no longer be stored. A server would wait for disk space to
     /// be freed, but an interactive command should fail instead.
-    pub async fn failure(&self, interval: Duration) -> Failure {
+    pub(super) async fn failure(&self, interval: Duration) -> Failure {
         let data = &self.config.listener.data;
         let mut stored = 0;
         let mut progressed_at = Instant::now();
@@ -182,7 +187,7 @@ impl Session {
     }
 
     /// Keeps reading: lines that are appended, and new files that match the patterns or appear in the directories.
-    pub fn follow(&self, sources: &Sources) {
+    pub(super) fn follow(&self, sources: &Sources) {
         let mut intake = self.config.intake.clone();
         intake.reads_files_once = false;
         if let Some(input) = intake.files.last_mut() {
@@ -196,7 +201,7 @@ impl Session {
     ///
     /// # Errors
     /// If some rows cannot be stored.
-    pub async fn store(&self) -> Result<(), Failure> {
+    pub(super) async fn store(&self) -> Result<(), Failure> {
         let mut failure = None;
         let held = self.listener.stop(async { failure = Some(self.failure(POLL).await) }).await.held;
         if let Some(failure) = failure.filter(|_| held > 0) {
@@ -213,7 +218,7 @@ impl Session {
     }
 
     /// Stops the listener without waiting for rows to be stored.
-    pub async fn discard(&self) {
+    pub(super) async fn discard(&self) {
         self.listener.stop(std::future::ready(())).await;
     }
 }

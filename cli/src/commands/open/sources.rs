@@ -18,7 +18,7 @@ const SMALL_BYTES: u64 = 4 << 20;
 
 /// The files that the command line's arguments stand for.
 #[derive(Debug, Default)]
-pub struct Sources {
+pub(super) struct Sources {
     /// The files that exist now. A pipe is represented by a copy of its content in a temporary directory.
     pub files: Vec<PathBuf>,
     /// The patterns that match files which may appear later.
@@ -38,7 +38,7 @@ impl Sources {
     ///
     /// # Errors
     /// If an argument matches no file.
-    pub fn find(
+    pub(super) fn find(
         arguments: &[PathBuf],
         scratch: &Scratch,
         data: Option<&Path>,
@@ -67,17 +67,17 @@ impl Sources {
     }
 
     /// Returns the total size of the files on disk.
-    pub fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         self.files.iter().filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()
     }
 
     /// Whether the files are small enough to read completely before showing anything.
-    pub fn are_small(&self) -> bool {
+    pub(super) fn are_small(&self) -> bool {
         self.bytes() <= SMALL_BYTES
     }
 
     /// Returns the name of a file for messages: its path, or the pipe's name if the file is the copy of a pipe.
-    pub fn name_of<'p>(&self, file: &'p Path) -> &'p Path {
+    pub(super) fn name_of<'p>(&self, file: &'p Path) -> &'p Path {
         file.file_name().filter(|_| self.copies.iter().any(|copy| copy == file)).map_or(file, Path::new)
     }
 

@@ -51,7 +51,7 @@ const ERROR_BYTES_MAX: usize = 8 << 10;
 ///
 /// # Errors
 /// If a query fails. The message has the error's line and column in the SQL, if they are known.
-pub fn run(options: &QueryOptions) -> Result<(), Failure> {
+pub(crate) fn run(options: &QueryOptions) -> Result<(), Failure> {
     require_readable_output(options)?;
     run_with(options, &runtime()?, &Source::from_options(options)?, &|| printer(options))
 }
@@ -63,7 +63,7 @@ pub fn run(options: &QueryOptions) -> Result<(), Failure> {
 ///
 /// # Errors
 /// If a query fails.
-pub fn run_on(
+pub(crate) fn run_on(
     options: &QueryOptions,
     empty_directory: &Path,
     messages: Arc<dyn MessageSource>,
@@ -121,7 +121,7 @@ fn run_with(
 ///
 /// # Errors
 /// The errors that running the queries would give.
-pub fn check(options: &mut QueryOptions, empty_directory: &Path) -> Result<bool, Failure> {
+pub(crate) fn check(options: &mut QueryOptions, empty_directory: &Path) -> Result<bool, Failure> {
     require_readable_output(options)?;
     let text = match (&options.sql, &options.file) {
         _ if options.promql.is_promql => return Ok(false),
@@ -203,7 +203,7 @@ fn layout(options: &QueryOptions) -> Layout {
 }
 
 /// Consumes a result.
-pub trait Take {
+pub(crate) trait Take {
     /// Receives the result's schema, before any rows.
     ///
     /// # Errors
@@ -217,7 +217,7 @@ pub trait Take {
 }
 
 /// Where queries run.
-pub enum Source {
+pub(crate) enum Source {
     /// On a running server. The flag is `--strict`, which refuses partial results.
     ApiClient(ApiClient, bool),
     /// In this process, on a warehouse or on log files.
@@ -236,7 +236,7 @@ impl Source {
     ///
     /// # Errors
     /// If the query fails or its result is incomplete.
-    pub async fn run(&self, query: &Statement<'_>, take: &mut impl Take) -> Result<(), Failure> {
+    pub(crate) async fn run(&self, query: &Statement<'_>, take: &mut impl Take) -> Result<(), Failure> {
         match self {
             Source::ApiClient(server, is_strict) => on_server(server, *is_strict, query, take).await,
             Source::Warehouse(engine) => {
@@ -374,7 +374,7 @@ fn refused(error: &metlog_engine::Error, place: TextOffset) -> Failure {
 }
 
 /// Writes a result to stdout.
-pub struct Printer {
+pub(crate) struct Printer {
     format: Format,
     layout: Layout,
     writer: Option<Writer<BufWriter<Box<dyn Write>>>>,
@@ -388,7 +388,7 @@ impl Printer {
     ///
     /// # Errors
     /// If stdout cannot be written to.
-    pub fn finish(self) -> Result<(), Failure> {
+    pub(crate) fn finish(self) -> Result<(), Failure> {
         self.reading.finish_and_clear();
         self.progress.finish_and_clear();
         let Some(writer) = self.writer else { return Ok(()) };

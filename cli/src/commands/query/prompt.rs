@@ -39,7 +39,7 @@ const FUNCTIONS: &str = "select distinct routine_name from information_schema.ro
 ///
 /// # Errors
 /// If the terminal cannot be read.
-pub fn run(runtime: &Runtime, source: &Source, printer: &dyn Fn() -> Printer) -> Result<(), Failure> {
+pub(super) fn run(runtime: &Runtime, source: &Source, printer: &dyn Fn() -> Printer) -> Result<(), Failure> {
     let mut words: BTreeSet<String> = KEYWORDS.into_iter().map(str::to_owned).collect();
     words.extend(names(runtime, source, NAMES)?);
     // A failure here only means fewer completions.
@@ -85,7 +85,7 @@ fn converse(
                 if failure.is_silent() {
                     return Ok(());
                 }
-                failure.report();
+                _ = failure.report();
                 break;
             }
         }

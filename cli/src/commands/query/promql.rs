@@ -17,7 +17,12 @@ const STACK_BYTES: usize = 16 << 20;
 ///
 /// # Errors
 /// If the times or the expression are invalid, or the evaluation fails.
-pub fn run(source: &Source, expression: &str, options: &PromqlOptions, take: &mut impl Take) -> Result<(), Failure> {
+pub(super) fn run(
+    source: &Source,
+    expression: &str,
+    options: &PromqlOptions,
+    take: &mut impl Take,
+) -> Result<(), Failure> {
     let now = chrono::Utc::now().timestamp_micros();
     let to = options.to.as_deref().unwrap_or("now");
     let end = moment(to, now).map_err(|why| Failure::usage(format!("--to: {why}")))? / 1_000;

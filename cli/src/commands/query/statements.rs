@@ -3,7 +3,7 @@ use crate::client::TextOffset;
 
 /// One query, without its semicolon, and its position.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Statement<'t> {
+pub(crate) struct Statement<'t> {
     /// The query's text, which is never blank.
     pub text: &'t str,
     /// Where the query begins in the whole input, for the positions in error messages.
@@ -11,7 +11,7 @@ pub struct Statement<'t> {
 }
 
 /// Splits a text into queries. The final semicolon is optional.
-pub fn statements(text: &str) -> Vec<Statement<'_>> {
+pub(super) fn statements(text: &str) -> Vec<Statement<'_>> {
     let mut found = Vec::new();
     let mut start = 0;
     for end in ends(text).into_iter().chain([text.len()]) {
@@ -27,7 +27,7 @@ pub fn statements(text: &str) -> Vec<Statement<'_>> {
 }
 
 /// True if the input is complete: it ends with a semicolon, or is still empty.
-pub fn is_complete(text: &str) -> bool {
+pub(super) fn is_complete(text: &str) -> bool {
     text.trim().is_empty() || ends(text).last().is_some_and(|end| is_blank(&text[end + 1..]))
 }
 

@@ -29,7 +29,7 @@ const WARN_AFTER: Duration = Duration::from_secs(5);
 const GIVE_UP_AFTER: Duration = Duration::from_secs(60);
 
 /// Sends windows to one server, and retries until the server confirms them.
-pub struct Delivery<'o> {
+pub(super) struct Delivery<'o> {
     options: &'o ReplayOptions,
     transport: Transport,
     /// Asks the server over HTTP what it has received.
@@ -42,7 +42,12 @@ pub struct Delivery<'o> {
 
 impl<'o> Delivery<'o> {
     /// Creates a delivery that sends through `transport`, and asks `arrival` for confirmation.
-    pub fn new(options: &'o ReplayOptions, transport: Transport, arrival: Arrival, origin: &Origin) -> Delivery<'o> {
+    pub(super) fn new(
+        options: &'o ReplayOptions,
+        transport: Transport,
+        arrival: Arrival,
+        origin: &Origin,
+    ) -> Delivery<'o> {
         Delivery { options, transport, arrival, sender: origin.sender, packer: Packer::new(origin), attempts: 0 }
     }
 
@@ -51,7 +56,7 @@ impl<'o> Delivery<'o> {
     ///
     /// # Errors
     /// If the server accepts nothing for a minute, unless files are being followed.
-    pub fn deliver(&mut self, window: &Window) -> Result<(), Failure> {
+    pub(super) fn deliver(&mut self, window: &Window) -> Result<(), Failure> {
         let missing_from = |synced: &[u64]| -> Vec<usize> {
             (0..window.batches.len()).filter(|at| !synced.contains(&(window.sequence + *at as u64))).collect()
         };

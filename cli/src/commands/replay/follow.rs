@@ -22,7 +22,7 @@ use std::time::Instant;
 const DESCRIPTOR_FRACTION: usize = 2;
 
 /// The outcome of shipping, once the server has confirmed everything.
-pub struct Shipped {
+pub(crate) struct Shipped {
     /// The reader of the files, which holds the counts and problems for each file.
     pub follower: Follower,
     /// The number of lines that were counters or timers. They are sent without a sequence number, so the server cannot
@@ -34,7 +34,7 @@ pub struct Shipped {
 ///
 /// # Errors
 /// As for [`ship`], and if a line was truncated or a file was left unread.
-pub fn run(options: &ReplayOptions, state: &Path) -> Result<(), Failure> {
+pub(super) fn run(options: &ReplayOptions, state: &Path) -> Result<(), Failure> {
     let Shipped { follower, unnumbered } = ship(options, state)?;
     let finished = report::finish(options, &follower.parsers()[0], unnumbered);
     match Vec::from_iter(follower.problems().iter().map(String::as_str)).as_slice() {
@@ -48,7 +48,7 @@ pub fn run(options: &ReplayOptions, state: &Path) -> Result<(), Failure> {
 /// # Errors
 /// If a file or the state cannot be read or written, or the server accepts nothing for a minute. Running the command
 /// again resumes at the saved position.
-pub fn ship(options: &ReplayOptions, state: &Path) -> Result<Shipped, Failure> {
+pub(crate) fn ship(options: &ReplayOptions, state: &Path) -> Result<Shipped, Failure> {
     let origin = origin()?;
     let transport = transport(options)?;
     let Some(arrival) = Arrival::from_options(&options.server, &options.to)? else {

@@ -7,8 +7,8 @@ mod follow;
 mod rate_limit;
 mod report;
 
-pub use follow::ship;
-pub use report::unverified;
+pub(crate) use follow::ship;
+pub(crate) use report::unverified;
 
 use super::{is_stdin, print};
 use crate::arguments::ReplayOptions;
@@ -42,7 +42,7 @@ const FRAGMENT_PAUSE: Duration = Duration::from_millis(1);
 ///
 /// # Errors
 /// If a file cannot be read, nothing is listening, a line was truncated, or not everything arrived.
-pub fn run(options: &ReplayOptions) -> Result<(), Failure> {
+pub(crate) fn run(options: &ReplayOptions) -> Result<(), Failure> {
     let origin = origin()?;
     if options.dry_run {
         return dry_run(options, &origin.hostname);
@@ -216,13 +216,13 @@ fn bar(files: &[PathBuf]) -> ProgressBar {
 }
 
 /// Creates a progress bar that counts bytes. The bar is drawn on stderr, if stderr is a terminal.
-pub fn progress_bar() -> ProgressBar {
+pub(crate) fn progress_bar() -> ProgressBar {
     let style = "{bar:40} {percent}% {bytes}/{total_bytes} {bytes_per_sec} eta {eta}";
     ProgressBar::new(0).with_style(ProgressStyle::with_template(style).unwrap_or_else(|_| ProgressStyle::default_bar()))
 }
 
 /// Moves the bar to what has been read of these files.
-pub fn show_progress(bar: &ProgressBar, files: &[Lag]) {
+pub(crate) fn show_progress(bar: &ProgressBar, files: &[Lag]) {
     if !files.is_empty() {
         bar.set_length(files.iter().map(|file| file.bytes).sum());
         bar.set_position(files.iter().map(|file| file.bytes - file.lag_bytes).sum());

@@ -8,7 +8,7 @@ const WAIT_MIN: Duration = Duration::from_millis(2);
 /// unlimited.
 ///
 /// This keeps the average rate since the start at the limit. After a delay, sending is faster until it has caught up.
-pub fn wait(per_second: u64, sent: u64, elapsed: Duration) -> Option<Duration> {
+pub(super) fn wait(per_second: u64, sent: u64, elapsed: Duration) -> Option<Duration> {
     if per_second == 0 {
         return None;
     }

@@ -28,7 +28,7 @@ const STORING_TIME: i64 = 5 * SECOND;
 const NAMES_MAX: usize = 10;
 
 /// The listeners of the warehouse at one moment.
-pub struct Listeners {
+pub(super) struct Listeners {
     /// The announced listeners, or `None` if the fleet is turned off.
     known: Option<Vec<KnownListener>>,
     now: i64,
@@ -38,7 +38,7 @@ pub struct Listeners {
 
 impl Listeners {
     /// Fetches the state of all listeners from the fleet. Fails if the listeners cannot be listed.
-    pub async fn ask(fleet: Option<&Fleet>, config: &Config) -> Result<Listeners, Failure> {
+    pub(super) async fn ask(fleet: Option<&Fleet>, config: &Config) -> Result<Listeners, Failure> {
         let now = chrono::Utc::now().timestamp_micros();
         let wait = config.listener.statsd_windows.flush_interval + config.sinks.parquet.roll_after;
         let mut listeners = Listeners { known: None, now, usual_wait_micros: wait.as_micros() as i64 + STORING_TIME };
@@ -63,7 +63,7 @@ impl Listeners {
     }
 
     /// The names of the listeners whose unstored rows cannot be read.
-    pub fn unreachable(&self) -> BTreeSet<String> {
+    pub(super) fn unreachable(&self) -> BTreeSet<String> {
         self.iter().filter(|listener| listener.row.state != State::Up).map(|it| it.row.name.clone()).collect()
     }
 
@@ -144,7 +144,7 @@ fn hostname_of(listener: &KnownListener) -> Option<&str> {
 }
 
 /// The hosts whose rows are sent.
-pub struct Hosts {
+pub(super) struct Hosts {
     /// By host name, the time up to which the table has all of the host's windows.
     pub complete_until: BTreeMap<String, i64>,
     /// The listeners that may hold rows of the range which the table lacks, each with the time from which rows may be
@@ -161,7 +161,7 @@ impl Hosts {
     /// Selects the hosts named by `--listener`, or else all hosts with rows. `spans` has the hosts with rows in or near
     /// the range, each with the times of its first row and last window. Fails if a name is unknown, or if the selected
     /// hosts' rows cannot be sent unambiguously.
-    pub fn select(
+    pub(super) fn select(
         options: &ResendOptions,
         config: &Config,
         listeners: &Listeners,
@@ -240,14 +240,14 @@ impl Hosts {
     }
 
     /// The names of the selected hosts.
-    pub fn names(&self) -> Vec<&str> {
+    pub(super) fn names(&self) -> Vec<&str> {
         self.complete_until.keys().map(String::as_str).collect()
     }
 
     /// Fails if a host that was not chosen also feeds the aggregator, since the resent sums would lack that host's
     /// share. Hosts that send to another address cause only a warning, since nothing tells whether that address is
     /// another aggregator or a proxy of the same one.
-    pub fn require_whole_sums(&self) -> Result<(), Failure> {
+    pub(super) fn require_whole_sums(&self) -> Result<(), Failure> {
         if !self.omitted.is_empty() {
             return Err(Failure::usage(format!(
                 "carbon would replace its sums by ones without {}: pass --all-listeners instead of --listener",
@@ -267,7 +267,7 @@ impl Hosts {
     /// Tells the user which hosts' series are combined. Warns if the warehouse knows only one host that feeds the
     /// aggregator. An aggregator normally has several, so the others may write to other warehouses, and the resend
     /// would erase their share.
-    pub fn say_combined(&self, is_for_aggregator: bool) {
+    pub(super) fn say_combined(&self, is_for_aggregator: bool) {
         let names = list(self.complete_until.keys());
         match self.complete_until.len() {
             2.. => logs::say(&format!("combining the hosts {names}")),
@@ -281,7 +281,7 @@ impl Hosts {
 
     /// Fails if a listener might have had rows of the range that the table lacked. `alternative` ends the error's
     /// message.
-    pub fn require_complete(&self, alternative: &str) -> Result<(), Failure> {
+    pub(super) fn require_complete(&self, alternative: &str) -> Result<(), Failure> {
         let Some(since) = self.withholding.iter().map(|(_, since)| *since).min() else { return Ok(()) };
         Err(Failure::failed(format!(
             "rows after {} may be missing, because {} had not stored them: run this again when they are \

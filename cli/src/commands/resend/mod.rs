@@ -43,7 +43,7 @@ const TIMESTAMP_SKEW_MAX: i64 = 24 * HOUR;
 /// # Errors
 /// If the result in carbon would be wrong, the rows cannot be read, carbon does not take the points, or a listener has
 /// yet to store part of the range.
-pub fn run(options: &ResendOptions) -> Result<(), Failure> {
+pub(crate) fn run(options: &ResendOptions) -> Result<(), Failure> {
     let file = options.config.config.as_deref();
     let mut config = config::load(file, options.config.data.as_deref(), &AddressOptions::default())?;
     if options.from > options.to {

@@ -33,7 +33,7 @@ const TIME_MAX: Duration = Duration::from_secs(86_400);
 const STORE_WAIT_MIN: Duration = Duration::from_secs(60);
 
 /// A row of `metrics`.
-pub enum Row {
+pub(super) enum Row {
     /// The aggregate of a statsd window, which is one flush interval.
     OfWindow(WindowRow),
     /// A value that was sent with its own timestamp, and belongs to no window.
@@ -44,7 +44,7 @@ pub enum Row {
 
 impl Row {
     /// The row's `timestamp`, in µs.
-    pub fn time(&self) -> i64 {
+    pub(super) fn time(&self) -> i64 {
         match self {
             Row::OfWindow(WindowRow { end, .. }) | Row::OldTimer { end } => *end,
             Row::Timestamped(value) => value.time,
@@ -53,7 +53,7 @@ impl Row {
 }
 
 /// One series in one window of one host.
-pub struct WindowRow {
+pub(super) struct WindowRow {
     /// The end of the window. Like `length`, it is in µs.
     pub end: i64,
     pub length: i64,
@@ -67,19 +67,19 @@ pub struct WindowRow {
 }
 
 /// The times of a host's first row and last window, in µs.
-pub struct Span {
+pub(super) struct Span {
     pub first: i64,
     /// `None` if the host has only values with their own timestamp.
     pub last_window: Option<i64>,
 }
 
 /// The table `metrics`. A query fails rather than return a partial result.
-pub struct MetricsTable(Engine);
+pub(super) struct MetricsTable(Engine);
 
 impl MetricsTable {
     /// Opens the table. The listeners in `unreachable` are known not to answer, so queries succeed without their
     /// unstored rows.
-    pub fn new(
+    pub(super) fn new(
         config: &Config,
         warehouse: Store,
         fleet: Option<Fleet>,
@@ -105,7 +105,7 @@ impl MetricsTable {
     }
 
     /// The hosts that have rows in a range, by host name.
-    pub async fn spans(&self, range: &Range<i64>) -> Result<BTreeMap<String, Span>, Failure> {
+    pub(super) async fn spans(&self, range: &Range<i64>) -> Result<BTreeMap<String, Span>, Failure> {
         let query = format!(
             "select hostname, min(timestamp) as earliest, \
              max(case when window_seconds > 0 then timestamp end) as latest \
@@ -126,7 +126,7 @@ impl MetricsTable {
     }
 
     /// Returns the hours in which these hosts have rows, in order, each clipped to `range`.
-    pub async fn hours(&self, range: &Range<i64>, hosts: &[&str]) -> Result<Vec<Range<i64>>, Failure> {
+    pub(super) async fn hours(&self, range: &Range<i64>, hosts: &[&str]) -> Result<Vec<Range<i64>>, Failure> {
         let query = format!(
             "select distinct date_trunc('hour', timestamp) as start from metrics where {} and {}",
             condition(range),
@@ -140,7 +140,7 @@ impl MetricsTable {
     }
 
     /// Whether one of these hosts has sent the same counter both with and without a timestamp, within a range.
-    pub async fn has_mixed_counter(&self, range: &Range<i64>, hosts: &[&str]) -> Result<bool, Failure> {
+    pub(super) async fn has_mixed_counter(&self, range: &Range<i64>, hosts: &[&str]) -> Result<bool, Failure> {
         let query = format!(
             "select name from metrics where {} and {} and kind = 'counter' \
              group by hostname, name having count(samples) > 0 and count(samples) < count(*) limit 1",
@@ -151,7 +151,7 @@ impl MetricsTable {
     }
 
     /// Queries these hosts' rows in a range, ordered by time. A sort that exceeds `query.memory` spills to disk.
-    pub async fn rows(&self, range: &Range<i64>, hosts: &[&str]) -> Result<Rows, Failure> {
+    pub(super) async fn rows(&self, range: &Range<i64>, hosts: &[&str]) -> Result<Rows, Failure> {
         let query = format!(
             "select timestamp, window_seconds, hostname, name, kind, tags, count, sum, min, max, value, samples, \
              sum_squares, std, median, percentiles from metrics where {} and {} order by timestamp",
@@ -201,11 +201,11 @@ impl Peers for ReachablePeers {
 }
 
 /// The result of [`MetricsTable::rows`].
-pub struct Rows(ResultRows);
+pub(super) struct Rows(ResultRows);
 
 impl Rows {
     /// The next few rows; `None` at the end.
-    pub async fn next(&mut self) -> Result<Option<Vec<Row>>, Failure> {
+    pub(super) async fn next(&mut self) -> Result<Option<Vec<Row>>, Failure> {
         let Some(batch) = self.0.next().await.transpose().map_err(unreadable)? else { return Ok(None) };
         let columns = Columns::new(&batch)?;
         Ok(Some((0..batch.num_rows()).filter_map(|row| columns.row(row)).collect()))

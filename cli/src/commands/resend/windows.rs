@@ -16,7 +16,7 @@ use std::sync::Arc;
 type Series = (Arc<str>, &'static str, Arc<[(String, String)]>);
 
 /// The open window of each host: the one to which rows are still being added.
-pub struct Windows {
+pub(super) struct Windows {
     hosts: BTreeMap<Arc<str>, Host>,
     /// The earliest end of an open window.
     next_end: Option<i64>,
@@ -44,7 +44,7 @@ struct Host {
 impl Windows {
     /// Creates empty windows for the hosts in `complete_until`; rows of other hosts are ignored. Times are in µs. If
     /// `is_combined`, the hosts have the same paths in carbon, and so their windows are merged.
-    pub fn new(
+    pub(super) fn new(
         start: i64,
         idle_after_micros: i64,
         complete_until: BTreeMap<String, i64>,
@@ -58,7 +58,7 @@ impl Windows {
     }
 
     /// Adds a row. All windows that end before the row's window must have been closed.
-    pub fn add(&mut self, row: WindowRow) {
+    pub(super) fn add(&mut self, row: WindowRow) {
         let WindowRow { end, length, hostname, name, kind, tags, data } = row;
         let Some(host) = self.hosts.get_mut(hostname.as_str()) else { return };
         host.end = Some(end);
@@ -74,7 +74,7 @@ impl Windows {
     }
 
     /// Closes and returns the windows with the earliest end. Returns `None` if no open window ends before `time`.
-    pub fn close_next_before(&mut self, time: i64) -> Option<Vec<Window>> {
+    pub(super) fn close_next_before(&mut self, time: i64) -> Option<Vec<Window>> {
         let end = self.next_end.filter(|end| *end < time)?;
         let mut windows: Vec<Window> = Vec::new();
         for (hostname, host) in self.hosts.iter_mut().filter(|(_, host)| host.end == Some(end)) {

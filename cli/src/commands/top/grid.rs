@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 /// A column's title and layout.
 #[derive(Debug, Clone, Copy)]
-pub struct Head {
+pub(super) struct Head {
     pub title: &'static str,
     /// Width in terminal columns; `None` for text that shares the remaining space.
     pub width: Option<u16>,
@@ -40,16 +40,16 @@ const NAMES: &[Head] =
 
 /// Which table is shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Pane {
+pub(super) enum Pane {
     Senders,
     Types,
     Names,
 }
 
 impl Pane {
-    pub const ALL: [Pane; 3] = [Pane::Senders, Pane::Types, Pane::Names];
+    pub(super) const ALL: [Pane; 3] = [Pane::Senders, Pane::Types, Pane::Names];
 
-    pub fn title(self) -> &'static str {
+    pub(super) fn title(self) -> &'static str {
         match self {
             Pane::Senders => "Senders",
             Pane::Types => "Types",
@@ -57,7 +57,7 @@ impl Pane {
         }
     }
 
-    pub fn heads(self) -> &'static [Head] {
+    pub(super) fn heads(self) -> &'static [Head] {
         match self {
             Pane::Senders => SENDERS,
             Pane::Types => TYPES,
@@ -66,7 +66,7 @@ impl Pane {
     }
 
     /// The table's default sort column.
-    pub fn sorted_by(self) -> usize {
+    pub(super) fn sorted_by(self) -> usize {
         match self {
             Pane::Senders => 5,
             Pane::Types => 2,
@@ -77,7 +77,7 @@ impl Pane {
 
 /// One value in a table.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Cell {
+pub(super) enum Cell {
     Text(String),
     Number(f64),
     /// An identifier such as a process ID, which is shown with all digits.
@@ -89,7 +89,7 @@ pub enum Cell {
 
 impl Cell {
     /// The displayed text.
-    pub fn shown(&self) -> String {
+    pub(super) fn shown(&self) -> String {
         match self {
             Cell::Text(text) => text.clone(),
             Cell::Number(number) => short(*number),
@@ -114,28 +114,28 @@ impl Cell {
 }
 
 /// A table's row, with one cell per column.
-pub type Row = Vec<Cell>;
+pub(super) type Row = Vec<Cell>;
 
 /// The sort order of a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Sort {
+pub(super) struct Sort {
     pub column: usize,
     pub is_descending: bool,
 }
 
 impl Sort {
-    pub fn for_pane(pane: Pane) -> Sort {
+    pub(super) fn for_pane(pane: Pane) -> Sort {
         Sort::by(pane, pane.sorted_by())
     }
 
     /// Sorts by `column`: descending for numbers, and ascending for text.
-    pub fn by(pane: Pane, column: usize) -> Sort {
+    pub(super) fn by(pane: Pane, column: usize) -> Sort {
         Sort { column, is_descending: pane.heads()[column].is_number }
     }
 }
 
 /// Keeps the rows in which a text cell contains `wanted`, ignoring case, and sorts them stably.
-pub fn arranged(mut rows: Vec<Row>, sort: Sort, wanted: &str) -> Vec<Row> {
+pub(super) fn arranged(mut rows: Vec<Row>, sort: Sort, wanted: &str) -> Vec<Row> {
     let wanted = wanted.to_lowercase();
     let is_wanted = |cell: &Cell| matches!(cell, Cell::Text(text) if text.to_lowercase().contains(&wanted));
     rows.retain(|row| wanted.is_empty() || row.iter().any(is_wanted));
@@ -147,7 +147,7 @@ pub fn arranged(mut rows: Vec<Row>, sort: Sort, wanted: &str) -> Vec<Row> {
 }
 
 /// A compact number: `999`, `12.3k`, `4.5M`.
-pub fn short(number: f64) -> String {
+pub(super) fn short(number: f64) -> String {
     let size = number.abs();
     for (unit, sign) in [(1e12, "T"), (1e9, "G"), (1e6, "M"), (1e4, "k")] {
         if size >= unit {
@@ -165,7 +165,7 @@ pub fn short(number: f64) -> String {
 }
 
 /// Seconds as a compact duration: `0s`, `12s`, `3m`, `5h`, `2d`.
-pub fn span(seconds: f64) -> String {
+pub(super) fn span(seconds: f64) -> String {
     let seconds = seconds.max(0.0);
     for (unit, sign) in [(86_400.0, "d"), (3_600.0, "h"), (60.0, "m")] {
         if seconds >= 2.0 * unit {

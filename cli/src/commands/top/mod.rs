@@ -35,7 +35,7 @@ const KEYS_WAIT: Duration = Duration::from_millis(200);
 ///
 /// # Errors
 /// If there is no terminal or, with `--once`, no server.
-pub fn run(options: &TopOptions) -> Result<(), Failure> {
+pub(crate) fn run(options: &TopOptions) -> Result<(), Failure> {
     let server = ApiClient::new(&options.server)?;
     if options.once {
         return print_once(&server);

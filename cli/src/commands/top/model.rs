@@ -17,7 +17,7 @@ const WANTED_CHARACTERS_MAX: usize = 100;
 
 /// An input to the model.
 #[derive(Debug)]
-pub enum Event {
+pub(super) enum Event {
     Key(KeyEvent),
     /// The terminal was resized and must be redrawn.
     Resized,
@@ -32,7 +32,7 @@ pub enum Event {
 
 /// Why a table that needs SQL has nothing to show.
 #[derive(Debug, Clone, thiserror::Error)]
-pub enum NoRows {
+pub(super) enum NoRows {
     #[error("loading")]
     Loading,
     /// The table's query has failed. The message has no control characters, so it is safe to print.
@@ -42,7 +42,7 @@ pub enum NoRows {
 
 /// The sort order, selection and rows of one table.
 #[derive(Debug)]
-pub struct Table {
+pub(super) struct Table {
     pub sort: Sort,
     pub state: TableState,
     /// The latest query result. Unused for the senders, whose rows come from the samples.
@@ -51,7 +51,7 @@ pub struct Table {
 
 /// Everything that is needed to draw the screen.
 #[derive(Debug)]
-pub struct Model {
+pub(super) struct Model {
     pub server: String,
     pub has_colour: bool,
     samples: VecDeque<Sample>,
@@ -69,7 +69,7 @@ pub struct Model {
 }
 
 impl Model {
-    pub fn new(server: &str, has_colour: bool) -> Model {
+    pub(super) fn new(server: &str, has_colour: bool) -> Model {
         let table =
             |pane| Table { sort: Sort::for_pane(pane), state: TableState::default(), rows: Err(NoRows::Loading) };
         Model {
@@ -88,7 +88,7 @@ impl Model {
     }
 
     /// Handles an event; returns true if the program should exit.
-    pub fn update(&mut self, event: Event) -> bool {
+    pub(super) fn update(&mut self, event: Event) -> bool {
         match event {
             Event::Told => return true,
             Event::Resized => (),
@@ -168,12 +168,12 @@ impl Model {
     }
 
     /// The newest sample.
-    pub fn latest(&self) -> Option<&Sample> {
+    pub(super) fn latest(&self) -> Option<&Sample> {
         self.samples.back()
     }
 
     /// Returns how much `count` has grown per second over the kept samples, or `None` until there are two samples.
-    pub fn rate(&self, count: impl Fn(&Ledger) -> u64) -> Option<f64> {
+    pub(super) fn rate(&self, count: impl Fn(&Ledger) -> u64) -> Option<f64> {
         let (first, last) = self.ends()?;
         per_second(count(&first.ledger), count(&last.ledger), last.at - first.at)
     }
@@ -182,11 +182,11 @@ impl Model {
         Some((self.samples.front()?, self.samples.back()?))
     }
 
-    pub fn table(&self, pane: Pane) -> &Table {
+    pub(super) fn table(&self, pane: Pane) -> &Table {
         &self.tables[pane as usize]
     }
 
-    pub fn table_mut(&mut self, pane: Pane) -> &mut Table {
+    pub(super) fn table_mut(&mut self, pane: Pane) -> &mut Table {
         &mut self.tables[pane as usize]
     }
 
@@ -194,7 +194,7 @@ impl Model {
     ///
     /// # Errors
     /// If the table's query has not returned yet, or has failed.
-    pub fn rows(&self, pane: Pane) -> Result<Vec<Row>, NoRows> {
+    pub(super) fn rows(&self, pane: Pane) -> Result<Vec<Row>, NoRows> {
         let rows = match pane {
             Pane::Senders => self.senders(),
             _ => self.table(pane).rows.clone()?,
@@ -226,7 +226,7 @@ impl Model {
     }
 
     /// Describes the current problems: those that the server reports, and each count of losses that is growing.
-    pub fn wrongs(&self) -> Vec<String> {
+    pub(super) fn wrongs(&self) -> Vec<String> {
         let Some(sample) = self.latest() else { return Vec::new() };
         let growing = LINES.iter().filter(|line| line.is_loss && self.rate(line.count).is_some_and(|rate| rate > 0.0));
         let growing = growing.map(|line| format!("{} is growing", line.name.trim_start_matches("+ ")));

@@ -6,7 +6,7 @@ use crate::output::plural::grouped;
 use std::fmt::Write;
 
 /// Formats the health, the ledger, the sinks and the three tables. Unlike on the screen, no name is truncated.
-pub fn written(model: &Model) -> String {
+pub(super) fn written(model: &Model) -> String {
     let mut text = String::new();
     let Some(sample) = model.latest() else { return text };
     let state = if sample.health.ok { "accepting messages" } else { "NOT accepting messages" };

@@ -13,7 +13,7 @@ use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
 /// The interval between samples. A *sample* is one reading of the server's state.
-pub const SAMPLE_EVERY: Duration = Duration::from_millis(500);
+pub(super) const SAMPLE_EVERY: Duration = Duration::from_millis(500);
 /// The length of a *refresh*, in which each SQL query runs once while the sampling goes on.
 const SQL_EVERY: Duration = Duration::from_secs(5);
 /// The delay before retrying an unreachable server, which grows from the first value to the second.
@@ -41,7 +41,7 @@ fn sql(pane: Pane) -> Option<String> {
 }
 
 /// Polls the server, and sends the results as events until the channel's receiver is gone.
-pub async fn follow(server: ApiClient, events: Sender<Event>) {
+pub(super) async fn follow(server: ApiClient, events: Sender<Event>) {
     let mut backoff = BACKOFF;
     let started = Instant::now();
     loop {
@@ -81,7 +81,7 @@ async fn samples(server: &ApiClient, started: Instant, events: &Sender<Event>) {
 ///
 /// # Errors
 /// If the server does not respond.
-pub async fn sample(server: &ApiClient, started: Instant) -> Result<Sample, Failure> {
+pub(super) async fn sample(server: &ApiClient, started: Instant) -> Result<Sample, Failure> {
     let (health, ledger, senders) = tokio::try_join!(
         get(server, "/health", true),
         get(server, "/api/ledger", false),
@@ -101,7 +101,7 @@ async fn get<T: DeserializeOwned>(server: &ApiClient, path: &str, even_if_failed
 }
 
 /// Runs the query of each SQL-backed table, and sends the result as an event.
-pub async fn rows(server: &ApiClient, events: &Sender<Event>) {
+pub(super) async fn rows(server: &ApiClient, events: &Sender<Event>) {
     for pane in Pane::ALL {
         let Some(sql) = sql(pane) else { continue };
         if events.send(Event::Rows(pane, query(server, pane, &sql).await)).is_err() {

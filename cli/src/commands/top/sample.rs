@@ -7,7 +7,7 @@ use serde_json::Value;
 
 /// The server's health, ledger, sinks and senders at one moment.
 #[derive(Debug, Clone, Default)]
-pub struct Sample {
+pub(super) struct Sample {
     /// When the sample was taken, in seconds on a monotonic clock.
     pub at: f64,
     /// Time of day, for display.
@@ -20,7 +20,7 @@ pub struct Sample {
 
 /// One line in the display of the ledger, which counts what became of the received messages.
 #[derive(Debug, Clone, Copy)]
-pub struct Line {
+pub(super) struct Line {
     pub name: &'static str,
     pub count: fn(&Ledger) -> u64,
     /// Whether a count above zero indicates a problem.
@@ -31,7 +31,7 @@ pub struct Line {
 }
 
 /// The ledger's lines: first the messages that arrived, then the losses before arrival.
-pub const LINES: [Line; 10] = [
+pub(super) const LINES: [Line; 10] = [
     line("received", |ledger| ledger.received, false, true),
     line("= stored", |ledger| ledger.stored, false, true),
     line("+ held", |ledger| ledger.held, false, false),
@@ -51,7 +51,7 @@ const fn line(name: &'static str, count: fn(&Ledger) -> u64, is_loss: bool, has_
 /// The response of `/api/sinks`.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
-pub struct Sinks {
+pub(super) struct Sinks {
     pub sinks: Vec<SinkRow>,
     pub journal: JournalRow,
 }
@@ -60,7 +60,7 @@ pub struct Sinks {
 ///
 /// # Errors
 /// If the response does not have the expected shape.
-pub fn parse<T: DeserializeOwned>(mut response: Value) -> Result<T, serde_json::Error> {
+pub(super) fn parse<T: DeserializeOwned>(mut response: Value) -> Result<T, serde_json::Error> {
     fn sanitise(value: &mut Value) {
         match value {
             Value::String(text) => *text = escape(text),

@@ -53,7 +53,7 @@ impl Theme {
 }
 
 /// Draws the whole screen, or a notice if the terminal is too small.
-pub fn draw(frame: &mut Frame, model: &mut Model) {
+pub(super) fn draw(frame: &mut Frame, model: &mut Model) {
     let area = frame.area();
     if area.width < COLUMNS_MIN || area.height < ROWS_MIN {
         let text =

@@ -21,7 +21,7 @@ use std::net::SocketAddr;
 ///
 /// # Errors
 /// Exit code 2 if the configuration is invalid, and 1 if the listener cannot start or messages remain in the journal.
-pub fn run(options: &UpOptions) -> Result<(), Failure> {
+pub(crate) fn run(options: &UpOptions) -> Result<(), Failure> {
     serve_until_stopped(&options.config, &options.addresses, true, options.demo)
 }
 
@@ -29,7 +29,7 @@ pub fn run(options: &UpOptions) -> Result<(), Failure> {
 ///
 /// # Errors
 /// Same as [`run`].
-pub fn listen(options: &ListenOptions) -> Result<(), Failure> {
+pub(crate) fn listen(options: &ListenOptions) -> Result<(), Failure> {
     serve_until_stopped(&options.config, &options.addresses, false, false)
 }
 

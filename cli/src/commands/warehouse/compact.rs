@@ -32,7 +32,7 @@ const ATTEMPTS_MAX: usize = 64;
 /// # Errors
 /// Exit code 2 if the configuration is invalid. Exit code 1 if anything is lost or was left undone, or if the size cap
 /// cannot be met.
-pub fn run(options: &CompactOptions) -> Result<(), Failure> {
+pub(crate) fn run(options: &CompactOptions) -> Result<(), Failure> {
     if let Ok(text) = std::env::var(CHILD_VARIABLE) {
         let (steps, crashes): (PathBuf, Vec<Step>) = serde_json::from_str(&text).map_err(Failure::failed)?;
         return compact(options, OpenOptions::new().write(true).open(steps).map_err(Failure::failed)?, &crashes);

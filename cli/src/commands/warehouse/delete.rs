@@ -81,7 +81,7 @@ fn describe_row(rows: &RecordBatch, row: usize) -> Result<String, ArrowError> {
 /// # Errors
 /// Exit code 2 if the condition is invalid. Exit code 1 if the location is not a warehouse, the user declines, or some
 /// matching rows may be left.
-pub fn run(options: &DeleteOptions) -> Result<(), Failure> {
+pub(crate) fn run(options: &DeleteOptions) -> Result<(), Failure> {
     let table = options.table;
     let condition = Condition::new(table, options.condition.as_deref().unwrap_or("true"))
         .map_err(|error| Failure::usage(format!("--where: {error}")))?;

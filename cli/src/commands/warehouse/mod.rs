@@ -1,11 +1,11 @@
 //! The commands that check or change the warehouse.
 //!
 //! They all work through the compactor. This file opens the warehouse for them, and reports the failures of a pass.
-pub mod compact;
+pub(crate) mod compact;
 mod containing;
-pub mod delete;
-pub mod verify;
-pub mod worker;
+pub(crate) mod delete;
+pub(crate) mod verify;
+pub(crate) mod worker;
 
 use crate::arguments::{AddressOptions, WarehouseOptions};
 use crate::config;

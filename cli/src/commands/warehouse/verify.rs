@@ -15,7 +15,7 @@ use std::ops::Range;
 ///
 /// # Errors
 /// Exit code 2 if the configuration or the range is invalid, and 1 if anything is still wrong at the end.
-pub fn run(options: &VerifyOptions) -> Result<(), Failure> {
+pub(crate) fn run(options: &VerifyOptions) -> Result<(), Failure> {
     let scope = scope(options)?;
     let runtime = runtime()?;
     let writes = scope.repairs || scope.accepts_losses;

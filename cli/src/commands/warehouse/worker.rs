@@ -25,7 +25,7 @@ const HASTE: u32 = 10;
 ///
 /// # Errors
 /// If the job is invalid, or the process cannot be limited.
-pub fn run() -> Result<(), Failure> {
+pub(crate) fn run() -> Result<(), Failure> {
     let mut line = String::new();
     std::io::stdin().read_line(&mut line).map_err(Failure::failed)?;
     let job: Job = serde_json::from_str(&line).map_err(Failure::failed)?;

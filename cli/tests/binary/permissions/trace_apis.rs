@@ -2,7 +2,7 @@
 use super::Expect::{NotTheirs, Nothing, Rows};
 use super::Line;
 
-pub const JAEGER: &[Line] = &[
+pub(super) const JAEGER: &[Line] = &[
     ("GET /api/traces", Rows, "/api/traces?service=sync"),
     ("GET /api/traces", NotTheirs, "/api/traces?service=browserid"),
     ("GET /api/traces", Rows, "/api/traces?filter=kind%3Dserver"),
@@ -40,7 +40,7 @@ pub const JAEGER: &[Line] = &[
     ),
 ];
 
-pub const ZIPKIN: &[Line] = &[
+pub(super) const ZIPKIN: &[Line] = &[
     ("GET /api/v2/services", NotTheirs, "/api/v2/services"),
     ("GET /api/v2/spans", NotTheirs, "/api/v2/spans?serviceName=browserid"),
     ("GET /api/v2/remoteServices", NotTheirs, "/api/v2/remoteServices?serviceName=browserid"),

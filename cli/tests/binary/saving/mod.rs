@@ -53,7 +53,7 @@ fn assert_shows(response: &Response, status: u16, texts: &[&str]) {
 
 /// Asserts that two servers share a report as it is created, edited and deleted. `store` has the lines for their
 /// `[sink.parquet]`.
-pub fn assert_servers_share_reports(store: &str) {
+pub(crate) fn assert_servers_share_reports(store: &str) {
     let one = Running::up(store);
     let two = Running::up(store);
     let one = User(&one, "");

@@ -3,7 +3,7 @@ use regex::Regex;
 
 /// The HTML of the card with this id.
 #[track_caller]
-pub fn card<'p>(page: &'p str, id: &str) -> &'p str {
+pub(super) fn card<'p>(page: &'p str, id: &str) -> &'p str {
     let (_, rest) = page.split_once(&format!("class=\"card\" id=\"{id}\"")).unwrap_or_else(|| panic!("{id}: {page}"));
     rest.split_once("</section>").unwrap().0
 }
@@ -20,7 +20,7 @@ fn text(html: &str) -> String {
 }
 
 /// The text of each row of a table's body, or of each tile.
-pub fn rows(card: &str) -> Vec<String> {
+pub(super) fn rows(card: &str) -> Vec<String> {
     let body = card.rsplit("<tbody>").next().unwrap();
     let row = Regex::new(r#"<tr>.*?</tr>|<div class="measure">.*?</div>"#).unwrap();
     row.find_iter(body).map(|row| text(row.as_str())).collect()
@@ -28,7 +28,7 @@ pub fn rows(card: &str) -> Vec<String> {
 
 /// The target of the first link with this text.
 #[track_caller]
-pub fn link(html: &str, wanted: &str) -> String {
+pub(super) fn link(html: &str, wanted: &str) -> String {
     let link = Regex::new(r#"<a [^>]*?href="([^"]*)"[^>]*>(.*?)</a>"#).unwrap();
     let found = link.captures_iter(html).find(|link| text(&link[2]) == wanted);
     unescaped(&found.unwrap_or_else(|| panic!("no link `{wanted}` in {html}"))[1])

@@ -25,7 +25,7 @@ const BUFFER_BYTES: usize = 64 << 10;
 
 /// The length and checksum of a short range of bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Mark {
+pub(crate) struct Mark {
     bytes: usize,
     crc: u32,
 }
@@ -43,7 +43,7 @@ impl Mark {
 
 /// How far a file was read, with enough of its content to recognise it. Compressed files count decompressed bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Position {
+pub(super) struct Position {
     pub offset: u64,
     /// The mark of the file's first bytes.
     head: Mark,
@@ -56,14 +56,14 @@ pub struct Position {
 
 impl Position {
     /// A position without checksums. It recognises no file, and must be replaced using [`Sample::position_within`].
-    pub fn unmarked(offset: u64) -> Position {
+    pub(crate) fn unmarked(offset: u64) -> Position {
         Position { offset, ..Position::default() }
     }
 }
 
 /// The first bytes of a file and the bytes before an offset, from which a [`Position`] is computed.
 #[derive(Debug, Clone, Default)]
-pub struct Sample {
+pub(super) struct Sample {
     /// The sampled offset. Less than the requested one if the file is shorter.
     pub offset: u64,
     pub is_compressed: bool,
@@ -73,16 +73,16 @@ pub struct Sample {
 
 impl Sample {
     /// Reads the sample at `offset`. A compressed file is decompressed up to there.
-    pub fn take(file: &Arc<File>, offset: u64) -> io::Result<Sample> {
+    pub(super) fn take(file: &Arc<File>, offset: u64) -> io::Result<Sample> {
         seek(file, offset, Arc::default()).map(|(sample, _)| sample)
     }
 
     /// The first bytes, after any decompression.
-    pub fn head(&self) -> &[u8] {
+    pub(super) fn head(&self) -> &[u8] {
         &self.head
     }
 
-    pub fn position(&self) -> Position {
+    pub(super) fn position(&self) -> Position {
         self.position_after(Position::default())
     }
 
@@ -107,13 +107,13 @@ impl Sample {
     }
 
     /// Whether this sample has the offset and the content that the position describes.
-    pub fn matches(&self, position: &Position) -> bool {
+    pub(super) fn matches(&self, position: &Position) -> bool {
         let tail = &self.tail[self.tail.len().saturating_sub(position.tail.bytes)..];
         self.offset == position.offset && position.head.starts(&self.head) && Mark::new(tail) == position.tail
     }
 
     /// True if the file begins like the one that the position describes.
-    pub fn starts_like(&self, position: &Position) -> bool {
+    pub(crate) fn starts_like(&self, position: &Position) -> bool {
         // A file that is shorter than the marked head can only be compared by its first line.
         let mark = if self.head.len() < position.head.bytes { position.first_line } else { position.head };
         mark.bytes > 0 && mark.starts(&self.head)
@@ -131,7 +131,7 @@ impl Sample {
 }
 
 /// Reads lines from a position.
-pub struct Reader {
+pub(super) struct Reader {
     lines: Lines,
     /// The offset reached in the file on disk, shared with the source that updates it.
     fetched: Arc<AtomicU64>,
@@ -151,7 +151,7 @@ pub struct Reader {
 
 /// A last line that has no terminator yet.
 #[derive(Debug, Clone, Copy)]
-pub struct Unterminated {
+pub(super) struct Unterminated {
     /// The offset after the line.
     pub end: u64,
     /// Whether appended data could not be read separately, because the line ends within a character, a JSON object or
@@ -162,7 +162,7 @@ pub struct Unterminated {
 impl Reader {
     /// Opens a reader at `position` that stops at the offset `end`. Fails with [`Changed`] if the file does not match
     /// the position. With `takes_arrays`, each object of a file that is one JSON array counts as a line.
-    pub fn open(
+    pub(super) fn open(
         file: &Arc<File>,
         position: &Position,
         end: u64,
@@ -202,16 +202,16 @@ impl Reader {
     }
 
     /// The offset reached in the file on disk, which counts compressed bytes for a compressed file.
-    pub fn fetched_bytes(&self) -> u64 {
+    pub(crate) fn fetched_bytes(&self) -> u64 {
         self.fetched.load(Ordering::Relaxed)
     }
 
     /// Whether every newline byte in the file on disk ends a line.
-    pub fn has_plain_lines(&self) -> bool {
+    pub(crate) fn has_plain_lines(&self) -> bool {
         !self.is_compressed() && self.framing == Framing::Newlines && self.encoding.unit_bytes() == 1
     }
 
-    pub fn is_compressed(&self) -> bool {
+    pub(crate) fn is_compressed(&self) -> bool {
         self.sample.is_compressed
     }
 
@@ -232,7 +232,7 @@ impl Reader {
     }
 
     /// Reads the next line. An unterminated line is only returned if `accepts` returns true. `None` ends the reading.
-    pub fn read(&mut self, accepts: impl FnOnce(Unterminated) -> bool) -> io::Result<Option<Line>> {
+    pub(super) fn read(&mut self, accepts: impl FnOnce(Unterminated) -> bool) -> io::Result<Option<Line>> {
         let (line, was_at_line_start) = loop {
             let was_at_line_start = self.is_at_line_start();
             match self.lines.read(|bytes| self.sample.advance(bytes))? {
@@ -275,7 +275,7 @@ impl Reader {
 
     /// Whether the bytes between the position and `size` hold neither a line nor preallocated space for one. Only valid
     /// once the reading has ended.
-    pub fn is_blank_until(&self, size: u64) -> bool {
+    pub(crate) fn is_blank_until(&self, size: u64) -> bool {
         // The sample moves past all bytes that were consumed, but the position only past the lines that were returned.
         let is_passed = self.position.offset < size && size <= self.sample.offset;
         // Trailing NULs are preallocated space. A single NUL may be half of a character in UTF-16.
@@ -286,11 +286,11 @@ impl Reader {
 /// The file no longer has the bytes that were read from it.
 #[derive(Debug, thiserror::Error)]
 #[error("the file changed while it was read")]
-pub struct Changed;
+pub(super) struct Changed;
 
 /// Whether the first `limit` bytes of `copy` are a prefix of `original`. Either file may be compressed, and the copy
 /// may be incomplete.
-pub fn is_start_of(copy: &Arc<File>, original: &Arc<File>, limit: u64) -> io::Result<bool> {
+pub(crate) fn is_start_of(copy: &Arc<File>, original: &Arc<File>, limit: u64) -> io::Result<bool> {
     let (_, copy) = seek(copy, 0, Arc::default())?;
     let mut copy = copy.take(limit);
     let (_, mut original) = seek(original, 0, Arc::default())?;
@@ -376,7 +376,7 @@ impl Read for Verified {
 }
 
 /// Reads `length` bytes, or up to the end.
-pub fn read_at(file: &File, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+pub(super) fn read_at(file: &File, offset: u64, length: usize) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; length];
     let mut filled = 0;
     while filled < length {

@@ -34,7 +34,7 @@ pub(super) enum Role {
 
 impl Role {
     /// What the log says about a new file with this role.
-    pub fn explanation(self) -> &'static str {
+    pub(crate) fn explanation(self) -> &'static str {
         match self {
             Role::Read => "a new file is read",
             Role::Ignored => "a file is not read: it is named like a rotation, but none was seen",
@@ -186,7 +186,7 @@ pub(super) struct PastSize {
 
 impl PastSize {
     /// Notes the current `size`, and advances `bytes` to a size that the file had at least `age` ago.
-    pub fn advance(&mut self, size: u64, now: Instant, age: Duration) {
+    pub(super) fn advance(&mut self, size: u64, now: Instant, age: Duration) {
         if let Some((bytes, seen_at)) = self.next
             && now.duration_since(seen_at) >= age
         {
@@ -201,34 +201,34 @@ impl PastSize {
 
 impl Entry {
     /// Where the last scan found the file, or else the path of the file's log.
-    pub fn path(&self) -> &Path {
+    pub(super) fn path(&self) -> &Path {
         self.found.as_ref().map_or(&self.log.name, |found| &found.path)
     }
 
     /// A key that sorts a log's files in the order of writing: rotations by modification time, then the current file.
-    pub fn place_in_log(&self) -> impl Ord + use<> {
+    pub(crate) fn place_in_log(&self) -> impl Ord + use<> {
         (self.is_current, self.stamp.modified)
     }
 
     /// The plan that this entry would hand on to a later file of its log.
-    pub fn latest_plan(&self) -> Option<&Plan> {
+    pub(crate) fn latest_plan(&self) -> Option<&Plan> {
         [&self.plan, &self.heritage].into_iter().find(|plan| !plan.is_empty())
     }
 
     /// Whether the file can no longer be read: the last scan did not find it, and it is not open.
-    pub fn is_missing(&self) -> bool {
+    pub(crate) fn is_missing(&self) -> bool {
         self.found.is_none() && self.file.is_none()
     }
 
     /// Opens the file, or returns `None` if it is missing.
-    pub fn open(&self) -> Option<std::io::Result<Arc<File>>> {
+    pub(super) fn open(&self) -> Option<std::io::Result<Arc<File>>> {
         match &self.file {
             Some(file) => Some(Ok(Arc::clone(file))),
             None => self.found.as_ref().map(|found| found.open()),
         }
     }
 
-    pub fn has_unread(&self) -> bool {
+    pub(crate) fn has_unread(&self) -> bool {
         if self.is_compressed {
             return !self.is_complete;
         }

@@ -39,22 +39,22 @@ const COMPARED_BYTES: u64 = 64 << 10;
 const END: u64 = u64::MAX;
 
 /// Samples of compressed files, which are expensive to take, by file, stamp and offset.
-pub type Cache = HashMap<(FileId, Stamp, u64), Sample>;
+pub(super) type Cache = HashMap<(FileId, Stamp, u64), Sample>;
 
 /// The file that matches an entry, and the sample for the entry's new position, or `None` to keep the old position.
 type Match = (Candidate, Option<Sample>);
 
 /// Maps the name and the link target of each log to the log's index.
-pub struct Scope<'l>(HashMap<&'l OsStr, usize>);
+pub(super) struct Scope<'l>(HashMap<&'l OsStr, usize>);
 
 impl<'l> Scope<'l> {
-    pub fn new(logs: &'l [Log]) -> Scope<'l> {
+    pub(super) fn new(logs: &'l [Log]) -> Scope<'l> {
         // Go backwards, so that the first of several logs with the same path wins.
         let paths = logs.iter().enumerate().rev().flat_map(|(at, log)| log.paths().map(|path| (path.as_os_str(), at)));
         Scope(paths.collect())
     }
 
-    pub fn log_of(&self, entry: &Entry) -> Option<usize> {
+    pub(crate) fn log_of(&self, entry: &Entry) -> Option<usize> {
         entry.log.paths().into_iter().find_map(|path| self.log_at(path))
     }
 
@@ -64,7 +64,7 @@ impl<'l> Scope<'l> {
 }
 
 /// The result of identifying the files of one scan.
-pub struct Identified {
+pub(super) struct Identified {
     pub tracked: Tracked,
     /// Notices for the user, each with the path of the file or log that it concerns.
     pub notices: Vec<(PathBuf, String)>,
@@ -77,7 +77,7 @@ pub struct Identified {
 }
 
 /// The working state while the files of one scan are identified.
-pub struct Identification<'s> {
+pub(crate) struct Identification<'s> {
     logs: &'s [Log],
     /// For each log, whether it has been scanned before. The rotations of a new log are not read.
     is_known: &'s [bool],
@@ -118,7 +118,7 @@ pub struct Identification<'s> {
 impl<'s> Identification<'s> {
     /// Matches `candidates` with the entries in `tracked`, and adds entries for new files. With `compares_wholly`,
     /// a named file is compared in full before it counts as a copy.
-    pub fn run(
+    pub(super) fn run(
         logs: &'s [Log],
         is_known: &'s [bool],
         candidates: &[Candidate],

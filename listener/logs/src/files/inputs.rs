@@ -5,7 +5,7 @@ use super::listing::{Log, Resolver, directory_of};
 use crate::docker::{self, Unread};
 use crate::lines::Encoding;
 use crate::parse;
-pub use glob::{Pattern, PatternError};
+pub use glob::Pattern;
 use metlog_model::rotation::{originals, uncompressed};
 use std::collections::{BTreeSet, HashMap};
 use std::io::{self, ErrorKind};
@@ -46,12 +46,12 @@ pub(super) struct Problems {
 
 impl Problems {
     /// Adds a problem that may go away by itself.
-    pub fn note(&mut self, problem: String) {
+    pub(super) fn note(&mut self, problem: String) {
         self.all.insert(problem);
     }
 
     /// Adds a problem that needs someone to act.
-    pub fn fail(&mut self, problem: String) {
+    pub(super) fn fail(&mut self, problem: String) {
         self.failures.insert(problem.clone());
         self.note(problem);
     }
@@ -93,7 +93,7 @@ impl Watched {
     /// Finds the logs that exist. Also includes missing logs that `entries` remember, because such a log may be in the
     /// middle of a rotation. `settings_only` counts the leading inputs that only supply settings, and are not searched.
     /// The files and directories in `excluded` are left out. `before` is the result of the previous scan.
-    pub fn find(
+    pub(super) fn find(
         inputs: &[Input],
         settings_only: usize,
         excluded: &[PathBuf],
@@ -196,11 +196,11 @@ impl Watched {
         self.patterns.extend(pattern.map(|pattern| (at, pattern)));
     }
 
-    pub fn index_of(&self, log: &Log) -> Option<usize> {
+    pub(super) fn index_of(&self, log: &Log) -> Option<usize> {
         self.indexes.get(&log.name).copied()
     }
 
-    pub fn reason_of(&self, log: &Log) -> Option<&Reason> {
+    pub(crate) fn reason_of(&self, log: &Log) -> Option<&Reason> {
         self.index_of(log).map(|at| &self.reasons[at])
     }
 

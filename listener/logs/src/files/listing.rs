@@ -20,7 +20,7 @@ const STAMP_GRANULARITY: Duration = Duration::from_secs(2);
 
 /// A log's path, independent of how it was spelled.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Log {
+pub(super) struct Log {
     /// The log's absolute path, with its directory resolved.
     pub name: PathBuf,
     /// The target if `name` is a symbolic link, and otherwise the same as `name`.
@@ -28,22 +28,22 @@ pub struct Log {
 }
 
 impl Log {
-    pub fn resolve(path: &Path) -> Log {
+    pub(super) fn resolve(path: &Path) -> Log {
         Resolver::default().resolve(path)
     }
 
-    pub fn paths(&self) -> [&PathBuf; 2] {
+    pub(super) fn paths(&self) -> [&PathBuf; 2] {
         [&self.name, &self.target]
     }
 }
 
 /// Resolves paths, and caches each resolved directory.
 #[derive(Debug, Default)]
-pub struct Resolver(HashMap<OsString, Option<PathBuf>>);
+pub(crate) struct Resolver(HashMap<OsString, Option<PathBuf>>);
 
 impl Resolver {
     /// Resolves a log's path. The file need not exist, because there may be none in the middle of a rotation.
-    pub fn resolve(&mut self, path: &Path) -> Log {
+    pub(super) fn resolve(&mut self, path: &Path) -> Log {
         let name = self.resolve_directory(path);
         let mut target = name.clone();
         for _ in 0..LINKS_MAX {
@@ -66,7 +66,7 @@ impl Resolver {
 
 /// A file's inode.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct FileId {
+pub(super) struct FileId {
     pub device: u64,
     pub inode: u64,
     /// The creation time in ns since 1970, where known. A different time reveals that the inode number was reused.
@@ -81,12 +81,12 @@ impl FileId {
     }
 
     /// The device and inode numbers.
-    pub fn number(self) -> (u64, u64) {
+    pub(super) fn number(self) -> (u64, u64) {
         (self.device, self.inode)
     }
 
     /// Whether both IDs are of the same file. The creation times are compared only if both are known.
-    pub fn is(self, other: FileId) -> bool {
+    pub(super) fn is(self, other: FileId) -> bool {
         match (self.created, other.created) {
             (Some(own), Some(others)) if own != others => false,
             _ => self.number() == other.number(),
@@ -96,21 +96,21 @@ impl FileId {
 
 /// A file's size and modification time, which change whenever the file is written to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Stamp {
+pub(super) struct Stamp {
     pub size: u64,
     /// The seconds since 1970, and the nanoseconds within that second.
     pub modified: (i64, i64),
 }
 
 impl Stamp {
-    pub fn from_metadata(metadata: &Metadata) -> Stamp {
+    pub(crate) fn from_metadata(metadata: &Metadata) -> Stamp {
         Stamp { size: metadata.len(), modified: (metadata.mtime(), metadata.mtime_nsec()) }
     }
 }
 
 /// A file on disk that may belong to a log.
 #[derive(Debug, Clone)]
-pub struct Candidate {
+pub(super) struct Candidate {
     pub path: PathBuf,
     pub id: FileId,
     pub stamp: Stamp,
@@ -124,7 +124,7 @@ pub struct Candidate {
 
 impl Candidate {
     /// Opens the file. Fails with [`Changed`] if the path no longer leads to the same inode.
-    pub fn open(&self) -> io::Result<Arc<File>> {
+    pub(super) fn open(&self) -> io::Result<Arc<File>> {
         match File::open(&self.path) {
             Ok(file) if FileId::from_metadata(&file.metadata()?).is(self.id) => Ok(Arc::new(file)),
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
@@ -133,29 +133,29 @@ impl Candidate {
     }
 
     /// The index of the log whose path leads to this file, or else of the log that the file may be a rotation of.
-    pub fn log(&self) -> Option<usize> {
+    pub(super) fn log(&self) -> Option<usize> {
         self.named.or(self.rotation_of)
     }
 
     /// Whether this is the file that a log is currently written to.
-    pub fn is_live(&self) -> bool {
+    pub(super) fn is_live(&self) -> bool {
         self.named.is_some() && self.rotation_of.is_none()
     }
 
     /// Whether the file is named like a rotation or a compressed file.
-    pub fn is_archive(&self) -> bool {
+    pub(super) fn is_archive(&self) -> bool {
         self.rotation_of.is_some() || self.uncompressed_path().is_some()
     }
 
     /// The path without its compression suffix, if it has one.
-    pub fn uncompressed_path(&self) -> Option<PathBuf> {
+    pub(crate) fn uncompressed_path(&self) -> Option<PathBuf> {
         uncompressed(&self.path)
     }
 }
 
 /// Lists the logs' files and their rotations. Also lists renamed files: any file with one of the `inodes`, in the logs'
 /// directories or in `more_directories`, and the files beside it whose names are related to its own.
-pub fn list(
+pub(super) fn list(
     logs: &[Log],
     more_directories: &[&Path],
     inodes: &HashSet<u64>,
@@ -242,10 +242,10 @@ fn read_directory(directory: &Path) -> io::Result<BTreeMap<OsString, u64>> {
 }
 
 /// Whether permission is missing to reach the path or, if it is a directory, the files in it.
-pub fn is_denied(path: &Path) -> bool {
+pub(crate) fn is_denied(path: &Path) -> bool {
     path.join(".").metadata().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
 }
 
-pub fn directory_of(path: &Path) -> &Path {
+pub(crate) fn directory_of(path: &Path) -> &Path {
     path.parent().unwrap_or(path)
 }

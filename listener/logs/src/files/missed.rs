@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 /// The files that are known to be rotations of a log, by the [shape](shape_of) of their paths.
 #[derive(Default)]
-pub struct Rotations(HashMap<PathBuf, Vec<Rotation>>);
+pub(crate) struct Rotations(HashMap<PathBuf, Vec<Rotation>>);
 
 struct Rotation {
     /// The index of the log, its path, and the numbers in its name.
@@ -42,7 +42,7 @@ impl Rotation {
 
 impl Rotations {
     /// Notes that `file` belongs to the log with the index `log`, which is written at `path`.
-    pub fn add(&mut self, log: usize, path: &Path, file: &Candidate) {
+    pub(super) fn add(&mut self, log: usize, path: &Path, file: &Candidate) {
         if file.path != path && looks_rotated(path, &file.path) {
             let numbers = numbers_of(&file.path);
             let modified = file.stamp.modified;
@@ -53,7 +53,7 @@ impl Rotations {
     }
 
     /// The index of the log whose rotations are named like this file, which has no entry.
-    pub fn log_of(&self, file: &Candidate) -> Option<usize> {
+    pub(crate) fn log_of(&self, file: &Candidate) -> Option<usize> {
         let rotations = self.0.get(&shape_of(&file.path))?;
         let numbers = numbers_of(&file.path);
         let alike = rotations.iter().filter(|known| is_numbered_like(&numbers, &known.numbers, &known.log_numbers));

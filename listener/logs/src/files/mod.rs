@@ -43,7 +43,7 @@ mod writers;
 pub use changes::{Change, Changes};
 pub(crate) use entry::FileV1;
 pub use entry::Tracked;
-pub use inputs::{Input, Pattern, PatternError, expand};
+pub use inputs::{Input, Pattern, expand};
 pub use inventory::{Inventory, Outdated};
 pub use naming::{Identity, Naming, is_name_of};
 pub(crate) use planning::Extent;

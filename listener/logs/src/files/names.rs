@@ -13,13 +13,13 @@ use std::path::{Path, PathBuf};
 const COUNTER_DIGITS_MAX: usize = 3;
 
 /// Whether a file is named like a rotation of `log`, in whichever directory.
-pub fn is_named_after(file: &Path, log: &Path) -> bool {
+pub(crate) fn is_named_after(file: &Path, log: &Path) -> bool {
     originals(file).iter().any(|original| original.file_name() == log.file_name())
 }
 
 /// Whether a file's name is that of `log` with a suffix that is usual only for rotations: `app.log.1`, `app.log.gz` and
 /// `app-2025-03-04.log`, but not `worker-1.log`.
-pub fn is_usual_rotation(file: &Path, log: &Path) -> bool {
+pub(crate) fn is_usual_rotation(file: &Path, log: &Path) -> bool {
     let (Some(name), Some(log_name)) = (file.file_name(), log.file_name()) else { return false };
     let has_suffix_at_end = name.as_bytes().starts_with(log_name.as_bytes()) && log.extension().is_some();
     let is_usual = has_suffix_at_end || uncompressed(file).is_some() || has_counter(file, log) || adds_date(file, log);
@@ -28,7 +28,7 @@ pub fn is_usual_rotation(file: &Path, log: &Path) -> bool {
 
 /// Whether a file's name is the whole name of `log`, followed by a counter, a date or a compression suffix. Programs do
 /// not give such names to live logs, unlike `worker-2.log`, `app-2025-03-04.log` or `app.log.4711`.
-pub fn extends_name(file: &Path, log: &Path) -> bool {
+pub(crate) fn extends_name(file: &Path, log: &Path) -> bool {
     let Some(log_name) = log.file_name() else { return false };
     let name = uncompressed_name(file);
     let has_suffix = name == log_name.as_bytes() || has_counter(file, log) || adds_date(file, log);
@@ -37,27 +37,27 @@ pub fn extends_name(file: &Path, log: &Path) -> bool {
 
 /// The live log beside a file, if the file [extends its name](extends_name) and is no newer. A rotation is never written
 /// after its log, whereas a program that numbers its files may go on from `app.log` to `app.log.1`.
-pub fn extended_log(file: &Path) -> Option<PathBuf> {
+pub(crate) fn extended_log(file: &Path) -> Option<PathBuf> {
     let modified = |path: &Path| path.metadata().ok().filter(Metadata::is_file)?.modified().ok();
     let mut logs = originals(file).into_iter().filter(|log| extends_name(file, log));
     logs.find(|log| modified(log).zip(modified(file)).is_some_and(|(live, own)| own <= live))
 }
 
 /// Whether moving the file of `log` to `path` looks like a rotation, as from `app.log.0` to `old/app.log.1`.
-pub fn looks_rotated(log: &Path, path: &Path) -> bool {
+pub(crate) fn looks_rotated(log: &Path, path: &Path) -> bool {
     is_named_after(path, log) || letters(path) == letters(log)
 }
 
 /// A path that is the same for the files that hand a plan on to each other: `app.log`, `app.log.1` and
 /// `app-2025-03-04.log`, but not `app-1.log`.
-pub fn series_of(path: &Path) -> PathBuf {
+pub(crate) fn series_of(path: &Path) -> PathBuf {
     let unnumbered = without_counter(path);
     let undated = originals(&unnumbered).into_iter().rfind(|original| adds_date(&unnumbered, original));
     undated.unwrap_or(unnumbered)
 }
 
 /// The path without the counter and the compression suffix at its end.
-pub fn without_counter(path: &Path) -> PathBuf {
+pub(crate) fn without_counter(path: &Path) -> PathBuf {
     let plain = uncompressed(path).unwrap_or_else(|| path.to_owned());
     originals(&plain).into_iter().find(|original| has_counter(&plain, original)).unwrap_or(plain)
 }
@@ -80,12 +80,12 @@ fn adds_date(file: &Path, original: &Path) -> bool {
 }
 
 /// True if two names in one directory differ only in their numbers, punctuation and compression.
-pub fn are_related(a: &Path, b: &Path) -> bool {
+pub(crate) fn are_related(a: &Path, b: &Path) -> bool {
     a.parent() == b.parent() && letters(a) == letters(b)
 }
 
 /// A path that is the same for all names that [`are_related`].
-pub fn family_of(path: &Path) -> PathBuf {
+pub(crate) fn family_of(path: &Path) -> PathBuf {
     path.parent().unwrap_or(path).join(OsStr::from_bytes(&letters(path)))
 }
 
@@ -95,7 +95,7 @@ fn letters(path: &Path) -> Vec<u8> {
 }
 
 /// The path with `#` for each number in the file's name, and without any compression suffix.
-pub fn shape_of(path: &Path) -> PathBuf {
+pub(crate) fn shape_of(path: &Path) -> PathBuf {
     path.with_file_name(OsStr::from_bytes(&without_numbers(&uncompressed_name(path))))
 }
 
@@ -105,7 +105,7 @@ fn without_numbers(text: &[u8]) -> Vec<u8> {
 }
 
 /// The numbers in a file's name.
-pub fn numbers_of(path: &Path) -> Vec<u64> {
+pub(crate) fn numbers_of(path: &Path) -> Vec<u64> {
     let value = |digits: &[u8]| {
         digits.iter().fold(0_u64, |value, digit| value.saturating_mul(10).saturating_add(u64::from(digit - b'0')))
     };
@@ -114,7 +114,7 @@ pub fn numbers_of(path: &Path) -> Vec<u64> {
 
 /// Whether a file has a lower counter than a known `rotation` of a `log`. Each argument is the numbers in a name. The
 /// rotation has then passed through the file's name, so no other log can be written there.
-pub fn counts_below(file: &[u64], rotation: &[u64], log: &[u64]) -> bool {
+pub(crate) fn counts_below(file: &[u64], rotation: &[u64], log: &[u64]) -> bool {
     let is_counter = |number: u64| number < 10_u64.pow(COUNTER_DIGITS_MAX as u32);
     let difference = file.iter().zip(rotation).find(|(file, rotation)| file != rotation);
     file.len() <= log.len() + 1 && difference.is_some_and(|(file, rotation)| file < rotation && is_counter(*rotation))
@@ -122,6 +122,6 @@ pub fn counts_below(file: &[u64], rotation: &[u64], log: &[u64]) -> bool {
 
 /// Whether a file is numbered like a known `rotation` of a `log`. Each argument is the numbers in a name. The file must
 /// keep those of the log's numbers that the rotation has kept, so `worker-2.log.1` is not like `worker-1.log.2`.
-pub fn is_numbered_like(file: &[u64], rotation: &[u64], log: &[u64]) -> bool {
+pub(crate) fn is_numbered_like(file: &[u64], rotation: &[u64], log: &[u64]) -> bool {
     file > log && log.iter().zip(rotation).zip(file).all(|((log, rotation), file)| log != rotation || log == file)
 }

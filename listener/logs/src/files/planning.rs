@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// The content of a file up to an offset.
 #[derive(Clone)]
-pub struct Extent {
+pub(crate) struct Extent {
     pub file: Arc<File>,
     pub encoding: Encoding,
     pub end: u64,
@@ -24,7 +24,7 @@ impl Extent {
 
     /// Surveys the planner's open samples with the lines that the file has now. `position` is that of the planner's
     /// next line. Errors are ignored, because reading the file reports them.
-    pub fn resume<P: Copy>(
+    pub(crate) fn resume<P: Copy>(
         &self,
         planner: &mut Planner<P>,
         position: P,
@@ -39,7 +39,7 @@ impl Extent {
 
     /// The calendar of the lines from `offset` on, which reads those lines only if a date is needed. The other
     /// arguments are the state of a reader at that offset.
-    pub fn calendar<P: Copy + Send + 'static>(
+    pub(crate) fn calendar<P: Copy + Send + 'static>(
         &self,
         offset: u64,
         planner: &Planner<P>,

@@ -63,7 +63,7 @@ pub(super) enum Treatment {
 }
 
 impl Treatment {
-    pub fn for_container(container: &Container, keys: &Keys) -> Treatment {
+    pub(crate) fn for_container(container: &Container, keys: &Keys) -> Treatment {
         match container.format {
             _ if container.is_excluded => Treatment::Exclude,
             None | Some(Format::Auto) => Treatment::Pass,
@@ -72,12 +72,12 @@ impl Treatment {
     }
 
     /// The pattern for the input's parser. A pattern without groups makes the parser keep each line as its payload.
-    pub fn pattern(&self, input: &Input) -> Option<Regex> {
+    pub(super) fn pattern(&self, input: &Input) -> Option<Regex> {
         static ANY: LazyLock<Regex> = LazyLock::new(|| Regex::new("^").expect("a constant pattern is valid"));
         if matches!(self, Treatment::Pass) { input.parse.pattern.clone() } else { Some(ANY.clone()) }
     }
 
-    pub fn apply(&mut self, parsed: Parsed<'_>, each: &mut dyn FnMut(Parsed<'_>)) {
+    pub(super) fn apply(&mut self, parsed: Parsed<'_>, each: &mut dyn FnMut(Parsed<'_>)) {
         match (self, parsed) {
             (Treatment::Exclude, _) => (),
             // Metlog JSON is recognised before any pattern and is already parsed. Only such records have a pid here.

@@ -3,7 +3,7 @@ use crate::parse::{Parsed, Parser, Planner, Previous};
 
 /// Whole lines of valid text, each with its newline.
 #[derive(Debug)]
-pub struct Run {
+pub(super) struct Run {
     pub text: String,
     /// The offset in the file at which the run starts.
     pub start: u64,
@@ -11,19 +11,19 @@ pub struct Run {
 
 impl Run {
     /// How many of the run's lines end after `offset`.
-    pub fn lines_after(&self, offset: u64) -> u64 {
+    pub(crate) fn lines_after(&self, offset: u64) -> u64 {
         let rest = self.text.as_bytes().get(offset.saturating_sub(self.start) as usize..);
         memchr::memchr_iter(b'\n', rest.unwrap_or_default()).count() as u64
     }
 
     /// The offset at which the run's last line starts.
-    pub fn last_start(&self) -> u64 {
+    pub(crate) fn last_start(&self) -> u64 {
         let second_last_newline = memchr::memrchr_iter(b'\n', self.text.as_bytes()).nth(1);
         self.start + second_last_newline.map_or(0, |at| at as u64 + 1)
     }
 
     /// The run's lines, as a planner gets them.
-    pub fn lines(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn lines(&self) -> impl Iterator<Item = &str> {
         let mut from = 0;
         let newlines = memchr::memchr_iter(b'\n', self.text.as_bytes());
         newlines.map(move |newline| {
@@ -35,7 +35,7 @@ impl Run {
 
     /// Feeds the run's lines to a planner. `position` converts each line's offset to the planner's type of position.
     /// `now` advances by 1 µs for each line, so that lines without a time keep their order.
-    pub fn parse<P: Copy>(
+    pub(super) fn parse<P: Copy>(
         &self,
         planner: &mut Planner<P>,
         position: impl Fn(u64) -> P,

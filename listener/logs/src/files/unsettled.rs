@@ -43,7 +43,7 @@ impl Graph {
 
 /// The files that have to wait for another scan.
 #[derive(Debug, Default)]
-pub struct Unsettled {
+pub(super) struct Unsettled {
     /// The inodes and names that are connected to a file that moved.
     keys: HashSet<Key>,
     /// The families of names that include rotations or compressed files. Within such a family, content can move from
@@ -53,7 +53,7 @@ pub struct Unsettled {
 
 impl Unsettled {
     /// Finds the unsettled files by comparing the listings from before and after the `old` entries were identified.
-    pub fn find(logs: &[Log], listings: [&[Candidate]; 2], old: &[Entry], new: &Identified) -> Unsettled {
+    pub(super) fn find(logs: &[Log], listings: [&[Candidate]; 2], old: &[Entry], new: &Identified) -> Unsettled {
         let [before, after] = listings;
         let files = Vec::from_iter(before.iter().chain(after).chain(&new.truncated));
         let families = files.iter().filter(|file| file.is_archive()).map(|file| family_of(&file.path)).collect();
@@ -76,12 +76,12 @@ impl Unsettled {
     }
 
     /// True if the file or log at this path has to wait.
-    pub fn has(&self, path: &Path) -> bool {
+    pub(super) fn has(&self, path: &Path) -> bool {
         !self.keys.is_empty() && self.keys.contains(&self.name(path))
     }
 
     /// Restores the `old` entries of the unsettled files, and drops the scan's notices about them.
-    pub fn revert(&self, old: &[Entry], new: &mut Identified) {
+    pub(crate) fn revert(&self, old: &[Entry], new: &mut Identified) {
         new.notices.retain(|(path, _)| !self.has(path));
         new.tracked.files.retain(|entry| !self.has(&entry.log.name));
         let waiting = old.iter().filter(|entry| self.has(&entry.log.name));

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// The usual buffers are multiples of this size.
-pub const BUFFER_BYTES: u64 = 4_096;
+pub(super) const BUFFER_BYTES: u64 = 4_096;
 /// A file whose size suggests buffered output counts as abandoned after this long without a write.
 const BUFFER_WAIT: Duration = Duration::from_secs(3_600);
 /// How long the list of open files is cached.
@@ -19,7 +19,7 @@ const WRITABLE: u32 = 0o200;
 
 /// A cached list of the files that are open for writing, in the processes that this user may inspect.
 #[derive(Debug, Default)]
-pub struct Writers {
+pub(super) struct Writers {
     /// `None` until the list is needed.
     paths: Option<HashSet<PathBuf>>,
     /// When the list was last discarded.
@@ -28,14 +28,14 @@ pub struct Writers {
 
 impl Writers {
     /// Discards the cached list if it is too old.
-    pub fn expire(&mut self, now: Instant) {
+    pub(super) fn expire(&mut self, now: Instant) {
         if self.expired_at.is_none_or(|at| now.duration_since(at) >= LIST_AGAIN_AFTER) {
             *self = Writers { paths: None, expired_at: Some(now) };
         }
     }
 
     /// The reason to expect more output in the entry's file, or `None` if no more is expected.
-    pub fn reason_to_wait(&mut self, entry: &Entry) -> Option<&'static str> {
+    pub(crate) fn reason_to_wait(&mut self, entry: &Entry) -> Option<&'static str> {
         let open_paths = self.paths.get_or_insert_with(open_for_writing);
         if open_paths.contains(entry.path()) {
             return Some("a program still has the file open");

@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 /// The journal that lasts until the next boot. journald copies it to [`PERSISTENT`] once that directory is writable.
-pub const VOLATILE: &str = "/run/log/journal";
+pub(crate) const VOLATILE: &str = "/run/log/journal";
 const PERSISTENT: &str = "/var/log/journal";
 /// The first bytes of every journal file.
 const SIGNATURE: &[u8] = b"LPKSHHRH";
@@ -19,22 +19,22 @@ const ARCHIVED: u8 = 2;
 
 /// The offsets of the header's fields, under systemd's names.
 mod offset {
-    pub const INCOMPATIBLE_FLAGS: usize = 12;
-    pub const STATE: usize = 16;
-    pub const FILE_ID: usize = 24;
-    pub const TAIL_ENTRY_BOOT_ID: usize = 56;
-    pub const SEQNUM_ID: usize = 72;
-    pub const N_ENTRIES: usize = 152;
-    pub const TAIL_ENTRY_SEQNUM: usize = 160;
-    pub const HEAD_ENTRY_SEQNUM: usize = 168;
-    pub const HEAD_ENTRY_REALTIME: usize = 184;
-    pub const TAIL_ENTRY_REALTIME: usize = 192;
-    pub const TAIL_ENTRY_MONOTONIC: usize = 200;
+    pub(crate) const INCOMPATIBLE_FLAGS: usize = 12;
+    pub(crate) const STATE: usize = 16;
+    pub(crate) const FILE_ID: usize = 24;
+    pub(crate) const TAIL_ENTRY_BOOT_ID: usize = 56;
+    pub(crate) const SEQNUM_ID: usize = 72;
+    pub(crate) const N_ENTRIES: usize = 152;
+    pub(crate) const TAIL_ENTRY_SEQNUM: usize = 160;
+    pub(crate) const HEAD_ENTRY_SEQNUM: usize = 168;
+    pub(crate) const HEAD_ENTRY_REALTIME: usize = 184;
+    pub(crate) const TAIL_ENTRY_REALTIME: usize = 192;
+    pub(crate) const TAIL_ENTRY_MONOTONIC: usize = 200;
 }
 
 /// A file's header, as systemd's `JOURNAL_FILE_FORMAT.md` describes it.
 #[derive(Debug, Clone, Copy)]
-pub struct Header {
+pub(super) struct Header {
     /// Half of the file's random ID, which survives renaming and copying.
     pub id: u64,
     pub is_archived: bool,
@@ -55,7 +55,7 @@ pub struct Header {
 
 impl Header {
     /// Reads a file's header. Returns `None` while the file is still being created.
-    pub fn read(file: &File) -> io::Result<Option<Header>> {
+    pub(super) fn read(file: &File) -> io::Result<Option<Header>> {
         let mut bytes = [0; HEADER_BYTES];
         match file.read_exact_at(&mut bytes, 0) {
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(None),
@@ -97,7 +97,7 @@ fn id_at(header: &[u8; HEADER_BYTES], offset: usize) -> u128 {
 
 /// A file of the journal.
 #[derive(Debug)]
-pub struct JournalFile {
+pub(super) struct JournalFile {
     pub path: PathBuf,
     pub header: Header,
     /// The open file, unless it is archived. If the file is deleted, its header still shows whether it had unread
@@ -106,7 +106,7 @@ pub struct JournalFile {
 }
 
 impl JournalFile {
-    pub fn from_file(path: PathBuf, file: File) -> io::Result<Option<JournalFile>> {
+    pub(super) fn from_file(path: PathBuf, file: File) -> io::Result<Option<JournalFile>> {
         let Some(mut header) = Header::read(&file)? else { return Ok(None) };
         // After a crash, journald does not mark the header, and only renames the file to `system@….journal~`.
         header.is_archived |= path.file_name().is_some_and(|name| name.as_encoded_bytes().contains(&b'@'));
@@ -115,7 +115,7 @@ impl JournalFile {
 }
 
 /// Lists the journal files in `directory`, or else in this host's journal. Also returns the paths that cannot be read.
-pub fn list(directory: Option<&Path>) -> (Vec<JournalFile>, Vec<(PathBuf, io::Error)>) {
+pub(super) fn list(directory: Option<&Path>) -> (Vec<JournalFile>, Vec<(PathBuf, io::Error)>) {
     let roots = match directory {
         Some(directory) => vec![directory],
         None => vec![Path::new(VOLATILE), Path::new(PERSISTENT)],

@@ -15,7 +15,6 @@ pub struct Entries {
     cursor: Option<String>,
     /// Whether the next entry should be the one at the cursor, which has already been read.
     is_resuming: bool,
-    has_gap: bool,
     truncated: u64,
 }
 
@@ -25,7 +24,7 @@ impl Entries {
         let export = Export::default();
         let messages = Messages::new(selection);
         let record = Record::default();
-        Entries { messages, export, record, cursor, is_resuming: false, has_gap: false, truncated: 0 }
+        Entries { messages, export, record, cursor, is_resuming: false, truncated: 0 }
     }
 
     /// Prepares for a new run of `journalctl`, which must start at [`Entries::cursor`]. `--after-cursor` is not
@@ -40,11 +39,6 @@ impl Entries {
         self.cursor.as_deref()
     }
 
-    /// Whether some run did not start with the entry at the cursor, in which case unread entries may be gone too.
-    pub fn has_gap(&self) -> bool {
-        self.has_gap
-    }
-
     /// How many messages were truncated because they were too long.
     pub fn truncated(&self) -> u64 {
         self.truncated
@@ -52,14 +46,11 @@ impl Entries {
 
     /// Passes on the messages that these bytes complete. `now` is in µs since 1970 UTC.
     pub fn feed(&mut self, bytes: &[u8], now: i64, each: &mut dyn FnMut(Parsed<'_>)) {
-        let Entries { messages, export, record, cursor, is_resuming, has_gap, truncated } = self;
+        let Entries { messages, export, record, cursor, is_resuming, truncated } = self;
         export.feed(bytes, |entry, is_truncated| {
             let Some(next) = entry.get("__CURSOR") else { return };
             let is_first = std::mem::take(is_resuming);
             let is_repeated = is_first && cursor.as_deref().is_some_and(|cursor| identity(cursor) == identity(next));
-            if is_first && !is_repeated {
-                *has_gap = true;
-            }
             next.clone_into(cursor.get_or_insert_default());
             if is_repeated || !messages.has_unit_of(entry) {
                 return;

@@ -26,7 +26,7 @@ enum State {
 
 /// The state of the decoder between two calls of [`Export::feed`].
 #[derive(Debug, Default)]
-pub struct Export {
+pub(super) struct Export {
     state: State,
     /// The current field, as `NAME=value`.
     field: Vec<u8>,
@@ -38,7 +38,7 @@ pub struct Export {
 
 impl Export {
     /// Calls `each` with every entry that these bytes complete, and with whether the entry was truncated.
-    pub fn feed(&mut self, mut bytes: &[u8], mut each: impl FnMut(&Fields, bool)) {
+    pub(super) fn feed(&mut self, mut bytes: &[u8], mut each: impl FnMut(&Fields, bool)) {
         while let Some((first, rest)) = bytes.split_first() {
             // Each arm gives the next state, and the bytes that are still to be decoded.
             (self.state, bytes) = match self.state {

@@ -14,7 +14,7 @@ const UNIT_FIELDS: [&str; 6] =
 /// The fields that can name an entry's logger, best first.
 const LOGGER_FIELDS: [&str; 3] = ["SYSLOG_IDENTIFIER", "_COMM", "_SYSTEMD_UNIT"];
 /// The fields with which Docker and Podman name the container of a line.
-pub const CONTAINER_FIELDS: [&str; 3] = ["CONTAINER_ID", "CONTAINER_ID_FULL", "CONTAINER_NAME"];
+pub(crate) const CONTAINER_FIELDS: [&str; 3] = ["CONTAINER_ID", "CONTAINER_ID_FULL", "CONTAINER_NAME"];
 /// The texts that show a stack trace of Python, Java, .NET or Go.
 const FRAMES: [&str; 4] = ["\nTraceback (most recent call last)", "\n\tat ", "\n   at ", "\ngoroutine "];
 
@@ -31,7 +31,7 @@ pub struct Selection {
 
 /// Where an entry's text comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub(super) enum Kind {
     /// A call of a logging function, whose caller chose the priority.
     Call,
     /// A line that a service has printed. All such lines have the same priority, unless they have a priority prefix.
@@ -41,7 +41,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub fn from_entry(entry: &Fields) -> Kind {
+    pub(crate) fn from_entry(entry: &Fields) -> Kind {
         if CONTAINER_FIELDS.iter().any(|name| entry.get(name).is_some()) {
             Kind::Container
         } else if entry.get("_TRANSPORT") == Some("stdout") {
@@ -54,7 +54,7 @@ impl Kind {
 
 /// Parses the text of entries, and applies a [`Selection`].
 #[derive(Debug)]
-pub struct Messages {
+pub(super) struct Messages {
     selection: Selection,
     /// Parses an entry's text as a log line, and merges the result with the entry's own record.
     relay: Relay,
@@ -63,12 +63,12 @@ pub struct Messages {
 }
 
 impl Messages {
-    pub fn new(selection: Selection) -> Messages {
+    pub(super) fn new(selection: Selection) -> Messages {
         Messages { selection, relay: Relay::for_payloads(Format::Auto), calls: SyslogParser::new("UTC") }
     }
 
     /// Whether the selection includes the entry's unit.
-    pub fn has_unit_of(&self, entry: &Fields) -> bool {
+    pub(crate) fn has_unit_of(&self, entry: &Fields) -> bool {
         let units = entry.iter().filter(|(name, _)| UNIT_FIELDS.contains(name));
         let names = units.flat_map(|(_, unit)| [unit, unit.strip_suffix(".service").unwrap_or(unit)]);
         let Selection { units: included, exclude_units: excluded, .. } = &self.selection;
@@ -77,7 +77,7 @@ impl Messages {
 
     /// Parses a record that [`fill`] has made, and passes its message on. Returns false, and drops the message, if it
     /// is not urgent enough.
-    pub fn pass(&mut self, record: &mut Record, kind: Kind, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
+    pub(super) fn pass(&mut self, record: &mut Record, kind: Kind, each: &mut dyn FnMut(Parsed<'_>)) -> bool {
         let priority = record.severity;
         let has_default_severity = priority == Severity::default().number();
         // The text of a logging call is kept whole, unless it may be JSON. Any other text is parsed as a log line.
@@ -120,7 +120,7 @@ fn matches_any<'n>(patterns: &[Pattern], names: &(impl Iterator<Item = &'n str> 
 }
 
 /// Fills a record from an entry. The same fields become columns as for a file from `journalctl --output=json`.
-pub fn fill(record: &mut Record, entry: &Fields, now: i64) {
+pub(super) fn fill(record: &mut Record, entry: &Fields, now: i64) {
     let logger = LOGGER_FIELDS.iter().find_map(|name| entry.get(name).filter(|value| !value.is_empty()));
     short(logger.unwrap_or("journal")).clone_into(&mut record.logger);
     "line".clone_into(&mut record.r#type);

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// The parts of a cursor of `journalctl`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Cursor {
+pub(super) struct Cursor {
     /// The ID of the sequence in which the entry has its `number`.
     pub sequence: u128,
     pub number: u64,
@@ -32,7 +32,7 @@ pub struct Cursor {
 
 impl Cursor {
     /// Parses `s=…;i=…;b=…;m=…;t=…;x=…`, in which all numbers are hexadecimal.
-    pub fn parse(text: &str) -> Option<Cursor> {
+    pub(super) fn parse(text: &str) -> Option<Cursor> {
         let part = |key: &str| hex_part(text, key);
         let part_u64 = |key: &str| u64::try_from(part(key)?).ok();
         Some(Cursor {
@@ -76,20 +76,20 @@ fn hex_part(cursor: &str, key: &str) -> Option<u128> {
 /// The part of a cursor that identifies its entry: the boot, times and hash. The sequence and number are left out,
 /// because they change when journald moves entries from `/run` to the disk. The identity of `s=1;i=2;b=3;m=4;t=5;x=6`
 /// is `3;m=4;t=5;x=6`.
-pub fn identity(cursor: &str) -> &str {
+pub(super) fn identity(cursor: &str) -> &str {
     cursor.split_once(";b=").map_or(cursor, |(_, rest)| rest)
 }
 
 /// An entry's position within its boot: the entry's uptime, and how many entries so far have had that same uptime.
 /// Three entries with the uptimes 5, 9 and 9 have the places `(5, 1)`, `(9, 1)` and `(9, 2)`, which sort in that order.
-pub type Place = (u64, u64);
+pub(super) type Place = (u64, u64);
 
 /// How far other files have been read: maps each [`Run::first`] to the furthest place that was read.
-pub type Elsewhere = HashMap<String, Place>;
+pub(super) type Elsewhere = HashMap<String, Place>;
 
 /// The entries of one boot that were read in a file. Two runs that start with the same entry are copies of each other.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Run {
+pub(super) struct Run {
     /// The [`identity`] of the run's first entry.
     pub first: String,
     /// The place of the last entry that was read.
@@ -109,12 +109,12 @@ impl Run {
     }
 
     /// Whether another file has a copy of this run that was read at least as far.
-    pub fn is_within(&self, elsewhere: &Elsewhere) -> bool {
+    pub(super) fn is_within(&self, elsewhere: &Elsewhere) -> bool {
         elsewhere.get(&self.first).is_some_and(|furthest| self.last <= *furthest)
     }
 
     /// Whether another file has a copy of this run that was read further.
-    pub fn is_behind(&self, elsewhere: &Elsewhere) -> bool {
+    pub(super) fn is_behind(&self, elsewhere: &Elsewhere) -> bool {
         elsewhere.get(&self.first).is_some_and(|furthest| self.last < *furthest)
     }
 }
@@ -122,7 +122,7 @@ impl Run {
 /// Everything that must be stored to resume reading a file.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Position {
+pub(super) struct Position {
     /// Where the file was last seen.
     pub path: String,
     /// The file's [`Header::sequence`].
@@ -148,7 +148,7 @@ pub struct Position {
 
 impl Position {
     /// The initial position in a file that an earlier release has read up to `cursor`.
-    pub fn after(cursor: &str, file: &Header) -> Position {
+    pub(super) fn after(cursor: &str, file: &Header) -> Position {
         if Cursor::parse(cursor).is_some_and(|cursor| cursor.follows(file)) {
             return Position::at_end(file);
         }
@@ -156,7 +156,7 @@ impl Position {
     }
 
     /// The initial position in a file whose entries before `cutoff` are not wanted.
-    pub fn from_time(cutoff: u64, file: &Header) -> Position {
+    pub(crate) fn from_time(cutoff: u64, file: &Header) -> Position {
         if file.last_time < cutoff {
             return Position::at_end(file);
         }
@@ -169,13 +169,13 @@ impl Position {
 
     /// A key that orders the positions in one file by how far they have come. At the same entry, the position that
     /// holds fewer entries is further.
-    pub fn progress(&self) -> (u64, Reverse<usize>) {
+    pub(super) fn progress(&self) -> (u64, Reverse<usize>) {
         (self.next, Reverse(self.held.len()))
     }
 
     /// Moves past the entry whose cursor is `text`. Returns the entry's number, or `None` if the entry is to be skipped
     /// because it was already read or is too old.
-    pub fn advance(&mut self, text: &str, elsewhere: &Elsewhere) -> Option<u64> {
+    pub(super) fn advance(&mut self, text: &str, elsewhere: &Elsewhere) -> Option<u64> {
         let entry = Cursor::parse(text)?;
         if entry.number < self.next {
             // The entry has been read before, and is wanted again only if it was held.

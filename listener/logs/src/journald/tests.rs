@@ -86,19 +86,19 @@ fn output_that_ends_anywhere_is_resumed_without_loss_or_repeat() {
         // A new `journalctl` starts at the cursor, and so repeats the last complete entry.
         let rest = sample[records.len().saturating_sub(1)..].concat();
         records.extend(feed(&mut entries, &rest));
-        assert_eq!((entry_numbers(&records), entries.has_gap()), (vec![1, 2, 3], false), "{end}");
+        assert_eq!(entry_numbers(&records), [1, 2, 3], "{end}");
     }
 }
 
 #[test]
-fn only_a_missing_entry_is_a_gap() {
+fn resuming_skips_only_the_entry_at_the_cursor() {
     // journald renumbers entries when it moves them to the disk, so this cursor still names the sample's first entry.
     let renumbered = "s=9;i=9;b=2;m=1";
     let missing = "s=1;i=0;b=2;m=0";
-    for (cursor, numbers, has_gap) in [(renumbered, vec![2, 3], false), (missing, vec![1, 2, 3], true)] {
+    for (cursor, numbers) in [(renumbered, vec![2, 3]), (missing, vec![1, 2, 3])] {
         let mut entries = Entries::new(Selection::default(), Some(cursor.to_owned()));
         entries.restart();
-        assert_eq!((entry_numbers(&feed(&mut entries, &sample().concat())), entries.has_gap()), (numbers, has_gap));
+        assert_eq!(entry_numbers(&feed(&mut entries, &sample().concat())), numbers);
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 /// What is known about one journal file, whether or not it still exists.
 #[derive(Debug, Default)]
-pub struct Tracked {
+pub(super) struct Tracked {
     pub position: Position,
     /// The position as it was last stored, in JSON.
     pub stored: String,
@@ -20,7 +20,7 @@ pub struct Tracked {
 
 /// Why a file could not be read, and how long after `at` it is tried again.
 #[derive(Debug)]
-pub struct Failure {
+pub(super) struct Failure {
     pub cause: String,
     pub at: Instant,
     pub wait: Duration,
@@ -28,7 +28,7 @@ pub struct Failure {
 
 impl Tracked {
     /// Whether the file with this header has entries that were never read, or that were held and must be read again.
-    pub fn has_unread(&self, header: &Header) -> bool {
+    pub(crate) fn has_unread(&self, header: &Header) -> bool {
         self.position.count < header.entries || !self.position.held.is_empty()
     }
 }

@@ -26,7 +26,7 @@ const PROCESS_FIELDS: [&str; 5] = ["_BOOT_ID", "_MACHINE_ID", "_STREAM_ID", "_PI
 const STDERR_PRIORITY: &str = "3";
 
 /// The key of an entry's file, and the entry's number in that file.
-pub type Origin = (u64, u64);
+pub(super) type Origin = (u64, u64);
 /// The callback that receives each complete message.
 type Emit<'e> = &'e mut dyn FnMut(&mut Record, Kind);
 
@@ -63,7 +63,7 @@ struct Writer {
 
 /// The writers that may have held lines.
 #[derive(Debug)]
-pub struct Writers {
+pub(super) struct Writers {
     /// A parser that keeps the joined lines verbatim.
     parser: Parser,
     /// The writers, keyed by the values of the fields that identify a process or container.
@@ -75,13 +75,13 @@ pub struct Writers {
 }
 
 impl Writers {
-    pub fn new() -> Writers {
+    pub(super) fn new() -> Writers {
         let options = Options { format: Format::Lines, multiline: Some(Multiline::Auto), ..Options::default() };
         Writers { parser: Parser::new(options), writers: HashMap::new(), count: 0, new_bytes: 0 }
     }
 
     /// Adds an entry and its record, and passes on the messages that are complete as a result.
-    pub fn push(&mut self, entry: &Fields, mut record: Record, origin: Origin, now: Instant, emit: Emit<'_>) {
+    pub(super) fn push(&mut self, entry: &Fields, mut record: Record, origin: Origin, now: Instant, emit: Emit<'_>) {
         let kind = Kind::from_entry(entry);
         // A call of a logging function writes its whole message in one entry, so there is nothing to join.
         if kind == Kind::Call {
@@ -119,16 +119,16 @@ impl Writers {
     }
 
     /// Passes on the messages that no line has continued for a while.
-    pub fn flush_quiet(&mut self, now: Instant, emit: Emit<'_>) {
+    pub(crate) fn flush_quiet(&mut self, now: Instant, emit: Emit<'_>) {
         self.flush_if(|writer| now.duration_since(writer.last_read_at) >= QUIET, emit);
     }
 
-    pub fn flush_all(&mut self, emit: Emit<'_>) {
+    pub(crate) fn flush_all(&mut self, emit: Emit<'_>) {
         self.flush_if(|_| true, emit);
     }
 
     /// The entries that have not been passed on.
-    pub fn origins(&self) -> impl Iterator<Item = Origin> {
+    pub(super) fn origins(&self) -> impl Iterator<Item = Origin> {
         self.writers.values().flat_map(Writer::held).flat_map(|line| line.origins.iter().copied())
     }
 

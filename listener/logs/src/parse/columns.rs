@@ -23,7 +23,7 @@ use times::{PLAUSIBLE, fraction_beside, time_among};
 
 /// A column of a message that a field can supply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Column {
+pub(crate) enum Column {
     Time,
     Severity,
     Message,
@@ -34,11 +34,11 @@ pub enum Column {
     SpanId,
 }
 
-pub const COLUMNS: usize = Column::SpanId as usize + 1;
+pub(crate) const COLUMNS: usize = Column::SpanId as usize + 1;
 /// The rank of keys that applications also use for other things. An unreadable value there is not counted as an error.
 const AMBIGUOUS: u8 = 9;
 /// The index that marks a column which no field has supplied.
-pub const NO_FIELD: usize = usize::MAX;
+pub(crate) const NO_FIELD: usize = usize::MAX;
 /// The keys of OpenTelemetry's numeric severity.
 const SEVERITY_NUMBERS: [&str; 3] = ["severity_number", "severityNumber", "SeverityNumber"];
 /// Column names that hold a severity in some tables, and something else in others.
@@ -46,7 +46,7 @@ const SEVERITY_OR_OTHER: [&str; 6] = ["status", "type", "entrytype", "eventtype"
 
 /// Facts about a structured line as a whole, which affect how its keys are interpreted.
 #[derive(Debug, Clone, Copy)]
-pub struct Line {
+pub(crate) struct Line {
     /// Whether a key may set the logger. False if the user or the container has already named the logger.
     pub takes_logger: bool,
     /// The time that a shipper or container runtime gave the line. If set, a doubtful time in the line stays a field.
@@ -63,7 +63,7 @@ pub struct Line {
 
 /// A numeric level, and the scale on which it was read.
 #[derive(Debug, Clone, Copy)]
-pub struct Numbered {
+pub(crate) struct Numbered {
     pub value: i32,
     /// `None` if the value fits no scale that is known for the line.
     pub scale: Option<Scale>,
@@ -72,7 +72,7 @@ pub struct Numbered {
 }
 
 impl Line {
-    pub fn new(fields: &Fields, named_scale: Option<Scale>, planned_scale: Option<Scale>) -> Line {
+    pub(crate) fn new(fields: &Fields, named_scale: Option<Scale>, planned_scale: Option<Scale>) -> Line {
         let is_pino = is_pino(fields);
         Line { takes_logger: false, passed_at: None, is_row: false, is_pino, named_scale, planned_scale }
     }
@@ -124,12 +124,12 @@ impl Line {
 
     /// Whether this key makes [`column_of`] depend on the line's values. Lines without such a key have the same columns
     /// whenever they have the same keys.
-    pub fn makes_values_matter(key: &str) -> bool {
+    pub(crate) fn makes_values_matter(key: &str) -> bool {
         matches!(key, "record.message" | "v" | "facility")
     }
 
     /// The column that a key may supply in this line, and the key's rank. In pino's lines, the key's position matters.
-    pub fn column_of(self, key: &str, fields: &Fields) -> Option<(Column, u8)> {
+    pub(crate) fn column_of(self, key: &str, fields: &Fields) -> Option<(Column, u8)> {
         let (column, rank) = column_of(key, fields)?;
         if !self.is_pino || !matches!(column, Column::Time | Column::Severity) {
             return Some((column, rank));
@@ -161,7 +161,7 @@ fn leading_keys(fields: &Fields) -> [&str; 3] {
 
 /// Whether a line begins with pino's keys. Many loggers begin with `level`, so a level that is a name must be followed
 /// by `time` and `pid`.
-pub fn is_pino(fields: &Fields) -> bool {
+pub(crate) fn is_pino(fields: &Fields) -> bool {
     let Some(("level", level)) = fields.iter().next() else { return false };
     match leading_keys(fields) {
         [_, "time", "pid"] => true,
@@ -177,7 +177,7 @@ fn is_like_slog(fields: &Fields) -> bool {
 
 /// The column that a key may supply, and the key's rank. The lowest rank with a readable value wins; among equal ranks,
 /// the first key wins.
-pub fn column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
+pub(crate) fn column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
     let has = |key: &str| fields.get(key).is_some();
     // zap's development configuration has one-letter keys.
     let is_zap = || ["L", "T", "M"].into_iter().all(has);
@@ -259,7 +259,7 @@ pub fn column_of(key: &str, fields: &Fields) -> Option<(Column, u8)> {
 }
 
 /// Whether a result of [`column_of`] comes from a key that has no other meaning.
-pub fn is_unambiguous((_, rank): &(Column, u8)) -> bool {
+pub(crate) fn is_unambiguous((_, rank): &(Column, u8)) -> bool {
     *rank < AMBIGUOUS
 }
 
@@ -281,7 +281,7 @@ fn is_syslog_field((key, value): (&str, &str)) -> bool {
 }
 
 /// Whether other loggers use this key for a time, severity or message, while Metlog JSON does not use it.
-pub fn is_foreign(key: &str) -> bool {
+pub(crate) fn is_foreign(key: &str) -> bool {
     let found = column_of(key, &Fields::default()).filter(is_unambiguous);
     matches!(found, Some((Column::Time | Column::Severity | Column::Message, _)))
         && !matches!(key, "timestamp" | "severity")
@@ -289,7 +289,7 @@ pub fn is_foreign(key: &str) -> bool {
 
 /// The results of [`extract`] that are not stored in the record.
 #[derive(Debug, Default)]
-pub struct ColumnValues {
+pub(crate) struct ColumnValues {
     pub time: Option<Stamp>,
     pub severity: Option<u8>,
     pub has_message: bool,
@@ -302,7 +302,7 @@ pub struct ColumnValues {
 /// Moves fields of the record into its columns. A value that cannot be read stays a field. `column_of` returns the
 /// column and rank of the field at an index, as [`Line::column_of`] does for a key. A time or severity that is
 /// unreadable under an unambiguous key is counted in `counts`.
-pub fn extract(
+pub(crate) fn extract(
     record: &mut Record,
     line: Line,
     column_of: impl Fn(usize, &Fields) -> Option<(Column, u8)>,
@@ -462,14 +462,14 @@ fn may_hold_severity(name: &str) -> bool {
 }
 
 /// True if the fields have a key that only a logger would write.
-pub fn has_any(fields: &Fields) -> bool {
+pub(crate) fn has_any(fields: &Fields) -> bool {
     let is_telling =
         |(column, rank)| matches!(column, Column::Time | Column::Severity | Column::Message) && rank < AMBIGUOUS;
     fields.iter().any(|(key, _)| column_of(key, fields).is_some_and(is_telling))
 }
 
 /// Normalises a trace or span ID to the lower-case hex of the table `spans`. Returns `None` if the text is no ID.
-pub fn id(text: &str) -> Option<String> {
+pub(crate) fn id(text: &str) -> Option<String> {
     is_id(text).then(|| text.to_ascii_lowercase())
 }
 

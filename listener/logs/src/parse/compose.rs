@@ -17,7 +17,7 @@ const TIME_BYTES: usize = "2025-03-04T05:06:07.123456789Z".len();
 
 /// The contents of a line's prefix.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Prefix {
+pub(super) struct Prefix {
     pub container: String,
     /// µs since 1970 UTC.
     pub time: Option<i64>,
@@ -25,7 +25,7 @@ pub struct Prefix {
 
 /// How strongly the earlier lines of a file suggest that the current line has a prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Evidence {
+pub(super) enum Evidence {
     /// An earlier line had a prefix, or was Compose's `Attaching to` announcement.
     Shown,
     /// This is the first line, or the previous line has a `|` in the same column.
@@ -36,12 +36,12 @@ pub enum Evidence {
 
 impl Prefix {
     /// The container's name without the number of its replica.
-    pub fn service(&self) -> &str {
+    pub(super) fn service(&self) -> &str {
         without_number(&self.container).unwrap_or(&self.container)
     }
 
     /// Removes the prefix of a line, if it has one.
-    pub fn strip(line: &mut String, evidence: Evidence) -> Option<Prefix> {
+    pub(super) fn strip(line: &mut String, evidence: Evidence) -> Option<Prefix> {
         let bar = bar_in(line)?;
         let padded = without_colours(&line[..bar]);
         let name = padded.strip_suffix(' ')?.trim_end_matches(' ');
@@ -91,12 +91,12 @@ fn is_container_name(name: &str, padded: &str, rest: &str, evidence: Evidence) -
 }
 
 /// True for `Attaching to app, db`, which Compose prints before the lines of these containers.
-pub fn is_announcement(line: &str) -> bool {
+pub(crate) fn is_announcement(line: &str) -> bool {
     line.strip_prefix("Attaching to ").is_some_and(|names| names.trim_end().split(", ").all(is_name))
 }
 
 /// Whether two lines have a `|` in the same column. Compose pads all container names to the same width.
-pub fn are_aligned(line: &str, other: &str) -> bool {
+pub(crate) fn are_aligned(line: &str, other: &str) -> bool {
     bar_in(line).is_some_and(|bar| bar_in(other) == Some(bar))
 }
 

@@ -14,9 +14,9 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 /// The names of a container's output streams.
-pub const STREAMS: [&str; 2] = ["stdout", "stderr"];
+pub(crate) const STREAMS: [&str; 2] = ["stdout", "stderr"];
 /// The start of each line in Docker's `json-file` logs.
-pub const DOCKER_START: &str = r#"{"log":""#;
+pub(crate) const DOCKER_START: &str = r#"{"log":""#;
 /// Docker splits longer lines into parts of this size.
 const DOCKER_PART_BYTES: usize = 16 << 10;
 /// The longest delay between a full-sized part and the next part of its line. Docker gives all parts the same time, but
@@ -27,7 +27,7 @@ const AFTER_SHORT_PART_MICROSECONDS: u64 = 10_000;
 
 /// The metadata that a container runtime adds to a line.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Envelope {
+pub(super) struct Envelope {
     /// µs since 1970 UTC.
     pub time: i64,
     /// An index into [`STREAMS`].
@@ -43,13 +43,13 @@ pub struct Envelope {
 
 impl Envelope {
     /// Whether `next`, the following line of the same stream, continues this partial line.
-    pub fn goes_on_in(&self, next: &Envelope) -> bool {
+    pub(crate) fn goes_on_in(&self, next: &Envelope) -> bool {
         self.gap_max.is_none_or(|gap| self.time.abs_diff(next.time) <= gap)
     }
 }
 
 /// Removes and returns the line's envelope, if it has one that `format` allows. `path` and `fields` are scratch space.
-pub fn unwrap(line: &mut Line, format: Format, path: &mut String, fields: &mut Fields) -> Option<Envelope> {
+pub(super) fn unwrap(line: &mut Line, format: Format, path: &mut String, fields: &mut Fields) -> Option<Envelope> {
     match line.text.as_bytes().first()? {
         b'{' if format == Format::Docker || (format == Format::Auto && line.text.starts_with(DOCKER_START)) => {
             json::flatten(&line.text, path, fields)?;
@@ -111,7 +111,7 @@ fn envelope(time: &str, stream: &str) -> Option<Envelope> {
 }
 
 /// The fields `namespace`, `pod` and `container`, if the kubelet named this log.
-pub fn kubernetes_fields(path: &Path) -> Fields {
+pub(crate) fn kubernetes_fields(path: &Path) -> Fields {
     static LAYOUTS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         let layouts = [
             // /var/log/pods/NAMESPACE_POD_UID/CONTAINER/0.log

@@ -123,7 +123,7 @@ impl Counts {
 
 impl MoreCounts {
     /// One remark for each kind of unexpected line that has occurred. A line that simply has no time is not unexpected.
-    pub fn warnings(&self) -> Vec<Remark> {
+    pub(crate) fn warnings(&self) -> Vec<Remark> {
         remarks([
             (self.misdated, HAS, "an invalid time: that of the line before was used: see --time-format"),
             (self.doubtful_offsets, HAS, "a number like +07 after the time, not taken for its zone: see --time-zone"),
@@ -141,7 +141,7 @@ impl MoreCounts {
 
 impl Tally {
     /// The remarks for all counters. With `is_verbatim`, lines are not parsed, so a missing time is not reported.
-    pub fn remarks(&self, is_verbatim: bool) -> Vec<Remark> {
+    pub(crate) fn remarks(&self, is_verbatim: bool) -> Vec<Remark> {
         let Tally { counts, more } = *self;
         // Lines with an invalid time count as undated too, but get a remark of their own.
         let undated = if is_verbatim { 0 } else { more.undated.saturating_sub(counts.without_time) };
@@ -164,14 +164,14 @@ impl Tally {
     }
 
     /// The remark about messages without a level, if other messages have one.
-    pub fn missing_levels(&self) -> Option<Remark> {
+    pub(crate) fn missing_levels(&self) -> Option<Remark> {
         let rest = "no level, although others do: info was used: see --severity-key and --line-regex";
         let MoreCounts { with_level, without_level, .. } = self.more;
         (with_level > 0 && without_level > 0).then_some(Remark { lines: without_level, verb: HAS, rest })
     }
 
     /// Adds the difference between two tallies of one parser.
-    pub fn add_between(&mut self, mut before: Tally, mut after: Tally) {
+    pub(crate) fn add_between(&mut self, mut before: Tally, mut after: Tally) {
         let changes = before.numbers().into_iter().zip(after.numbers());
         for (total, (before, after)) in self.numbers().into_iter().zip(changes) {
             *total += *after - *before;
@@ -214,7 +214,7 @@ impl Tally {
 
 impl Seen {
     /// Counts a message. `time` is `None` if the message only has the time at which it was read.
-    pub fn add(&mut self, format: &'static str, time: Option<i64>) {
+    pub(crate) fn add(&mut self, format: &'static str, time: Option<i64>) {
         // The names are constants, so comparing their addresses usually suffices.
         match self.formats.iter_mut().find(|(name, _)| std::ptr::eq(*name, format) || *name == format) {
             Some((_, messages)) => *messages += 1,

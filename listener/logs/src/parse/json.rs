@@ -16,7 +16,7 @@ thread_local! {
 }
 
 /// Replaces `fields` with the members of an object; `None` if the text is anything else. `path` is scratch space.
-pub fn flatten(text: &str, path: &mut String, fields: &mut Fields) -> Option<()> {
+pub(super) fn flatten(text: &str, path: &mut String, fields: &mut Fields) -> Option<()> {
     // The last attempt is for escapes of half a UTF-16 pair, such as `\ud83d`, which jiter refuses.
     read_simple(text, fields)
         .or_else(|| flatten_valid(text, path, fields))
@@ -200,7 +200,7 @@ impl Reading<'_, '_> {
 }
 
 /// Replaces `text` with the fields as an object of strings.
-pub fn write_object(fields: &Fields, text: &mut String) {
+pub(crate) fn write_object(fields: &Fields, text: &mut String) {
     let mut bytes = std::mem::take(text).into_bytes();
     bytes.clear();
     // Serializing strings cannot fail, and always gives UTF-8.
@@ -209,7 +209,7 @@ pub fn write_object(fields: &Fields, text: &mut String) {
 }
 
 /// The offset at which a JSON object seems to begin, after a text header.
-pub fn start_in(line: &str) -> Option<usize> {
+pub(crate) fn start_in(line: &str) -> Option<usize> {
     line.find("{\"").filter(|at| line[..*at].ends_with([' ', '\t', '|', ':']))
 }
 

@@ -13,7 +13,7 @@ use metlog_model::wire::Severity;
 
 /// The sequence of parts with which a logger starts each message.
 #[derive(Debug, PartialEq)]
-pub struct Layout {
+pub(super) struct Layout {
     pub name: &'static str,
     pub parts: &'static [Element],
     pub continuation: Continuation,
@@ -27,7 +27,7 @@ impl Layout {
 
 /// Whether a message is continued by a following line that has no layout and is not part of a stack trace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Continuation {
+pub(super) enum Continuation {
     /// The line may continue the message, or be another program's output.
     Possible,
     /// The line continues the message, because the program starts every message with this layout.
@@ -38,7 +38,7 @@ pub enum Continuation {
 
 /// One element of a layout. Matching is greedy, and never backtracks.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub enum Element {
+pub(super) enum Element {
     /// Exactly this text.
     Text(&'static str),
     /// One or more spaces or tabs.
@@ -77,8 +77,8 @@ pub enum Element {
 }
 
 /// The starts of the two header lines of an entry in MySQL's slow query log.
-pub const SLOW_QUERY_TIME: &str = "# Time: ";
-pub const SLOW_QUERY_USER: &str = "# User@Host: ";
+pub(crate) const SLOW_QUERY_TIME: &str = "# Time: ";
+pub(crate) const SLOW_QUERY_USER: &str = "# User@Host: ";
 
 const CRITICAL: Severity = Severity::CRITICAL;
 const ERROR: Severity = Severity::ERROR;
@@ -102,13 +102,13 @@ const PHP_LEVEL: Element = OneOf(&[
 ]);
 
 /// The shape of Spark's times, in which a year of two digits comes first.
-pub const SPARK_TIME: &str = "99/99/99 99:99:99";
+pub(crate) const SPARK_TIME: &str = "99/99/99 99:99:99";
 
 /// The layout of a line whose time or level was found through its log's plan.
-pub static PLACED: Layout = Layout::new("planned", Possible, &[]);
+pub(crate) static PLACED: Layout = Layout::new("planned", Possible, &[]);
 
 /// The known layouts. The first layout that matches a line is used.
-pub static LAYOUTS: [Layout; 30] = [
+pub(crate) static LAYOUTS: [Layout; 30] = [
     Layout::new("Spark", Possible, &[TimeLike(SPARK_TIME), Space, Capitals, Space, ClassName]),
     Layout::new("Monolog", Certain, &[Time, Text("] "), NameBefore('.'), Capitals, Text(":")]),
     Layout::new("Celery", Certain, &[Time, Text(": "), Capitals, Text("/")]),

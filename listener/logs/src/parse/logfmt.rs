@@ -4,7 +4,7 @@ use metlog_formats::metlog_json::FIELDS_MAX;
 
 /// Adds the pairs of a line to `fields`. Returns `None` if the line has no pair, or is malformed. With `allows_flags`,
 /// a key without a value is `true`, except before the first pair, where it suggests prose. `value` is scratch space.
-pub fn read(line: &str, allows_flags: bool, value: &mut String, fields: &mut Fields) -> Option<()> {
+pub(super) fn read(line: &str, allows_flags: bool, value: &mut String, fields: &mut Fields) -> Option<()> {
     let mut rest = line.trim_ascii();
     let mut has_pair = false;
     while !rest.is_empty() {
@@ -36,7 +36,7 @@ fn word<'t>(text: &'t str, value: &mut String) -> &'t str {
 
 /// Reads a string in double quotes into `value`, and returns the text after it. An escape that is not a whole
 /// character, such as one byte of UTF-8, is kept unchanged.
-pub fn unquote<'t>(text: &'t str, value: &mut String) -> Option<&'t str> {
+pub(super) fn unquote<'t>(text: &'t str, value: &mut String) -> Option<&'t str> {
     let mut rest = text.strip_prefix('"')?;
     value.clear();
     loop {

@@ -32,31 +32,31 @@ pub(super) fn is_object(line: &str) -> bool {
 
 /// Whether the line is a JSON object other than an OTLP batch, or a request in an access log.
 #[inline]
-pub fn is_lone(line: &str) -> bool {
+pub(crate) fn is_lone(line: &str) -> bool {
     (is_object(line) && !is_otlp(line.as_bytes())) || is_usual_request(line)
 }
 
 /// Whether the payload of any of these lone lines may differ from the text in the line, because of an escape, a colour
 /// code or a template. If not, a line that lacks a searched text cannot match.
-pub fn may_change_text(lines: &str) -> bool {
+pub(crate) fn may_change_text(lines: &str) -> bool {
     let has_either = |one: u8, other: u8| memchr::memchr2(one, other, lines.as_bytes()).is_some();
     has_either(b'\\', ESCAPE) || (has_either(b'{', b'}') && COMPOSING_KEYS.is_match(lines))
 }
 
 /// The error for a lone line whose message depends on earlier lines.
 #[derive(Debug)]
-pub struct Dependent;
+pub(crate) struct Dependent;
 
 /// Parses the lone lines of one file. Each line is parsed in two extreme contexts; if both give the same message, so
 /// would the real context.
-pub struct LoneParser {
+pub(crate) struct LoneParser {
     parser: Parser,
     /// The context without any earlier line, and the context after lines that change as much as possible.
     extremes: [(Source, Previous); 2],
 }
 
 impl LoneParser {
-    pub fn new(parser: Parser, source: &Source) -> LoneParser {
+    pub(crate) fn new(parser: Parser, source: &Source) -> LoneParser {
         let with_plan = |plan: Plan| Source { plan, calendar: None, ..source.clone() };
         let order = Some(Choice { value: Order::Month, is_guess: false });
         let eager = Plan { has_inner_lines: true, order, ..Plan::default() };
@@ -67,7 +67,7 @@ impl LoneParser {
     }
 
     /// The line's message, or `None` for a counter or timer. `now` is the time of reading.
-    pub fn parse(&mut self, line: &str, now: i64) -> Result<Option<Record>, Dependent> {
+    pub(crate) fn parse(&mut self, line: &str, now: i64) -> Result<Option<Record>, Dependent> {
         let text = Text::new(line.to_owned());
         let [first, second] = &self.extremes;
         let record = self.parser.parse_lone(&text, first, now)?;

@@ -10,7 +10,7 @@ use metlog_model::wire::message::ENV_VERSION_WIRE;
 
 /// The result of decoding a line of Metlog JSON.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub(super) enum Kind {
     Message,
     /// A counter or timer.
     Statistic,
@@ -20,7 +20,7 @@ pub enum Kind {
 
 /// Reads Metlog JSON, reusing its buffers.
 #[derive(Debug)]
-pub struct Reader {
+pub(super) struct Reader {
     decoder: Decoder,
     rows: MessageRows,
     type_key: Finder<'static>,
@@ -32,7 +32,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    pub fn new() -> Reader {
+    pub(super) fn new() -> Reader {
         Reader {
             decoder: Decoder::default(),
             rows: MessageRows::default(),
@@ -49,7 +49,7 @@ impl Reader {
     /// Metlog JSON is an object with a string `type` and one of `payload`, `fields` and `env_version`. `expects_others`
     /// says that the log may also hold the JSON of other loggers. An object without `env_version` must then lack those
     /// loggers' keys, such as `msg`.
-    pub fn read(&mut self, text: &str, expects_others: bool, now: i64, record: &mut Record) -> Option<Kind> {
+    pub(super) fn read(&mut self, text: &str, expects_others: bool, now: i64, record: &mut Record) -> Option<Kind> {
         let has = |key: &Finder<'_>| key.find(text.as_bytes()).is_some();
         if !text.starts_with('{') || !has(&self.type_key) {
             return None;

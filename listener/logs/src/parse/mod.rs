@@ -38,15 +38,15 @@ pub(crate) use head::without_colours;
 pub(crate) use join::{Joiner, Settled};
 pub use keys::Keys;
 pub use metlog_model::rotation::PATH_FIELD;
-pub use options::{Format, Multiline, Options, UnknownFormat, UnknownMultiline};
+pub use options::{Format, Multiline, Options};
 pub(crate) use plan::{Plan, Progress};
 pub use read::SyslogParser;
 pub use read::unpacked;
-pub use severity::{Scale, UnknownScale};
+pub use severity::Scale;
 pub use shared::{SIMILAR_FIELD, SIMILAR_SEPARATOR};
 pub(crate) use survey::Planner;
 pub(crate) use time::{Calendar, Days};
-pub use time::{Time, TimeReader, UnknownZone, Zone, since_1970};
+pub use time::{Time, TimeReader, Zone, since_1970};
 pub use trace::guessed_parts;
 
 use crate::docker;
@@ -205,14 +205,14 @@ pub(crate) struct Source {
 
 impl Source {
     /// Sets the default logger, and the loggers of the logs whose rotations are named like this log.
-    pub fn set_name(&mut self, name: &str, similar_loggers: &BTreeSet<String>) {
+    pub(crate) fn set_name(&mut self, name: &str, similar_loggers: &BTreeSet<String>) {
         name.clone_into(&mut self.name);
         let loggers = Vec::from_iter(similar_loggers.iter().map(|logger| short(logger)));
         self.similar_loggers = (!loggers.is_empty()).then(|| loggers.join(SIMILAR_SEPARATOR));
     }
 
     /// Adds the fields of the Docker container whose log is at `path`, unless the log already has Kubernetes' fields.
-    pub fn add_docker(&mut self, containers: &mut docker::Containers, path: &Path) {
+    pub(crate) fn add_docker(&mut self, containers: &mut docker::Containers, path: &Path) {
         if let Some(fields) = containers.fields(path)
             && self.fields.is_empty()
         {

@@ -9,7 +9,7 @@ use metlog_model::wire::limits::NAME_BYTES_MAX;
 
 /// Decodes the records of a request. A record without a time gets `now`. Returns `None` unless every record is valid,
 /// and all of them together, each with a copy of its resource, are within the limit of `for_each_message`.
-pub fn records(text: &str, now: i64) -> Option<Vec<Record>> {
+pub(super) fn records(text: &str, now: i64) -> Option<Vec<Record>> {
     let request = json::to_protobuf(Signal::Logs.request(), text.as_bytes()).ok()?;
     let mut records = Vec::new();
     otlp_logs::for_each_message(&request, |message| {

@@ -8,7 +8,7 @@
 //! mix both kinds of line.
 mod progress;
 
-pub use progress::Progress;
+pub(crate) use progress::Progress;
 
 use super::head::Places;
 use super::severity::Scale;
@@ -18,7 +18,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 /// The decisions for one log. The default plan has none, and only decisions that have been made are stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Plan {
+pub(crate) struct Plan {
     /// The positions of the time and the level in text lines, as in `web1 cart TIME W slow`.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) places: Places,
@@ -68,13 +68,13 @@ pub struct Plan {
 
 /// A decision, and whether it is a guess. Each line that depends on a guess is counted and reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Choice<T> {
+pub(super) struct Choice<T> {
     pub value: T,
     pub is_guess: bool,
 }
 
 impl Plan {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         is_default(self)
     }
 }

@@ -20,9 +20,9 @@ mod syslog_text;
 mod times;
 pub mod unpacked;
 
-pub use inner::Inner;
-pub use observed::{Keyed, Observed};
-pub use repeated::{LastKeys, LastTime};
+pub(super) use inner::Inner;
+pub(super) use observed::{Keyed, Observed};
+pub(crate) use repeated::{LastKeys, LastTime};
 pub use syslog_text::SyslogParser;
 
 use super::container;

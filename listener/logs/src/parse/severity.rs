@@ -23,7 +23,7 @@ const NAMES: [(Severity, &[&str]); 7] = [
 ];
 
 /// Reads a name with any padding, a syslog number (0 to 7), or a number of pino and bunyan (10 to 60).
-pub fn read(text: &str) -> Option<Severity> {
+pub(crate) fn read(text: &str) -> Option<Severity> {
     match text {
         "info" | "INFO" => return Some(Severity::INFORMATIONAL),
         "debug" | "DEBUG" => return Some(Severity::DEBUG),
@@ -56,7 +56,7 @@ fn from_name(text: &str) -> Option<Severity> {
 
 /// Reads a text that is known to be a severity, such as the value of the key `level`. Besides the usual names and
 /// numbers, accepts names that are ordinary words elsewhere, such as `LOG`.
-pub fn from_field(text: &str) -> Option<Severity> {
+pub(crate) fn from_field(text: &str) -> Option<Severity> {
     read(text).or_else(|| match text.trim_end_matches(|c: char| c.is_ascii_digit()) {
         "LOG" | "http" | "SUCCESS" => Some(Severity::INFORMATIONAL),
         // PostgreSQL, MongoDB and Apache number their debug levels, as in `DEBUG2`.
@@ -70,7 +70,7 @@ pub fn from_field(text: &str) -> Option<Severity> {
 }
 
 /// Reads a level's name or letter, at a position or key where the file's other lines have their levels.
-pub fn from_word(text: &str) -> Option<Severity> {
+pub(crate) fn from_word(text: &str) -> Option<Severity> {
     match text {
         "T" | "t" => Some(Severity::DEBUG),
         "N" | "n" => Some(Severity::NOTICE),
@@ -83,7 +83,7 @@ pub fn from_word(text: &str) -> Option<Severity> {
 
 /// Reads a level's name or letter from a text that is rarely one. For speed, first checks whether any name has the same
 /// initial and length, and so misses the names that only [`from_field`] knows.
-pub fn from_unlikely_word(text: &str) -> Option<Severity> {
+pub(crate) fn from_unlikely_word(text: &str) -> Option<Severity> {
     /// For each initial, a bit for each length that a name with this initial has.
     static LENGTHS: LazyLock<[u32; 26]> = LazyLock::new(|| {
         let mut lengths = [0; 26];
@@ -98,7 +98,7 @@ pub fn from_unlikely_word(text: &str) -> Option<Severity> {
 }
 
 /// Reads the label that begins a message, as in `Error: no space`. A column such as `imap(ann): ` may come first.
-pub fn from_label(line: &str) -> Option<Severity> {
+pub(crate) fn from_label(line: &str) -> Option<Severity> {
     let (first, rest) = line.split_once(' ').unwrap_or((line, ""));
     // Punctuation or padding shows that the first word is a column, and not the start of a sentence.
     let is_column = first.contains([':', ')', ']']) || rest.starts_with(' ');
@@ -122,7 +122,7 @@ fn from_marked_word(word: &str) -> Option<Severity> {
 }
 
 /// Reads an ESXi tag such as `Wa(180)`, which is the level followed by syslog's priority.
-pub fn from_esxi_tag(word: &str) -> Option<Severity> {
+pub(crate) fn from_esxi_tag(word: &str) -> Option<Severity> {
     let (name, rest) = word.split_at_checked(2)?;
     let (priority, _) = rest.strip_prefix('(')?.split_once(')')?;
     priority.parse::<u8>().ok()?;
@@ -132,12 +132,12 @@ pub fn from_esxi_tag(word: &str) -> Option<Severity> {
 }
 
 /// Whether syslog's severity is one that programs give to every line that they forward. A level in the line then wins.
-pub fn is_default_priority(severity: u8) -> bool {
+pub(crate) fn is_default_priority(severity: u8) -> bool {
     severity == Severity::NOTICE.number() || severity == Severity::INFORMATIONAL.number()
 }
 
 /// Reads the number in a tag such as `%LINK-3-UPDOWN:`, which network devices write near the start of a message.
-pub fn from_cisco_tag(line: &str) -> Option<Severity> {
+pub(crate) fn from_cisco_tag(line: &str) -> Option<Severity> {
     let start = memchr::memchr(b'%', &line.as_bytes()[..line.len().min(CISCO_TAG_START_MAX)])?;
     let (tag, _) = line[start + 1..].split_once(':')?;
     let is_allowed = |byte: u8| byte.is_ascii_uppercase() || byte.is_ascii_digit() || b"_-".contains(&byte);
@@ -147,7 +147,7 @@ pub fn from_cisco_tag(line: &str) -> Option<Severity> {
 }
 
 /// Reads a syslog priority: the name of a severity, or the facility times eight plus the severity's number.
-pub fn from_priority(text: &str) -> Option<Severity> {
+pub(crate) fn from_priority(text: &str) -> Option<Severity> {
     text.trim().parse::<u8>().map_or_else(|_| read(text), |number| Severity::new(number % 8))
 }
 

@@ -92,7 +92,7 @@ pub(super) struct Shared([Option<Cached>; STREAMS.len()]);
 
 impl Shared {
     /// Adds the common fields to a line's fields. The cached copy is shared, unless the line has one of the same keys.
-    pub fn add(&mut self, mut given: Given<'_>, fields: &mut Fields) {
+    pub(super) fn add(&mut self, mut given: Given<'_>, fields: &mut Fields) {
         if given.service.is_some() && fields.get(SERVICE_FIELD).is_some() {
             given.service = None;
         }

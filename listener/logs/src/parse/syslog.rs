@@ -16,7 +16,7 @@ const TAGS: [&str; 7] = ["kernel", "rsyslogd", "syslogd", "sudo", "su", "root", 
 
 /// Reads a syslog line into the record. Unless `is_certain`, accepts only a line that can hardly be anything else.
 /// Returns the line's time and severity, and the layout that the file has now shown.
-pub fn read(
+pub(super) fn read(
     line: &str,
     is_certain: bool,
     context: Context<'_>,
@@ -40,7 +40,7 @@ pub fn read(
 }
 
 /// Fills the record from the parts of a line, except for its time. Returns the severity that the header states.
-pub fn fill(line: &Line<'_>, record: &mut Record) -> Option<u8> {
+pub(super) fn fill(line: &Line<'_>, record: &mut Record) -> Option<u8> {
     line.text.clone_into(&mut record.payload);
     if !line.application.is_empty() {
         short(line.application).clone_into(&mut record.logger);

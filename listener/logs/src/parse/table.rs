@@ -26,7 +26,7 @@ const EVENT_VIEWER: [&str; 2] = ["Event ID", "Task Category"];
 
 /// The columns of a table, as its header names them.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Table {
+pub(super) struct Table {
     /// The header line.
     pub header: String,
     /// Whether the header is a directive. If so, other lines with `#` are directives too, and `-` is an empty cell.
@@ -49,7 +49,7 @@ struct KnownColumn {
 
 impl Table {
     /// Parses a line as a header. Returns `None` if the line cannot be one.
-    pub fn from_header(line: &str) -> Option<Table> {
+    pub(crate) fn from_header(line: &str) -> Option<Table> {
         if let Some(names) = after_directive(line).map(str::trim) {
             let separator = ['\t', ','].into_iter().find(|separator| names.contains(*separator)).unwrap_or(' ');
             let names = names.split(separator).map(str::trim).filter(|name| !name.is_empty());
@@ -90,7 +90,7 @@ impl Table {
     }
 
     /// True if the header can hardly be a row, or a line of prose.
-    pub fn is_certain(&self, keys: &Keys) -> bool {
+    pub(crate) fn is_certain(&self, keys: &Keys) -> bool {
         let is_like_prose = self.separator != '\t' && self.header.contains(&format!("{} ", self.separator));
         self.is_w3c
             || self.names.iter().any(|name| keys.column_of(name).is_some())
@@ -106,7 +106,7 @@ impl Table {
     /// - `next` has all the names of this header.
     /// - `next` names the time, the severity and the text.
     /// - `next` names a time where a row would have a time, and has three names or two of the main columns.
-    pub fn gives_way_to(&self, next: &Table, keys: &Keys) -> bool {
+    pub(crate) fn gives_way_to(&self, next: &Table, keys: &Keys) -> bool {
         let is_kept =
             |name: &String| name.is_empty() || next.names.iter().any(|other| other.eq_ignore_ascii_case(name));
         // A row would have a time in the time column, and not the name of a time.
@@ -134,7 +134,7 @@ impl Table {
     }
 
     /// The user-facing name of the table's format.
-    pub fn format(&self) -> &'static str {
+    pub(super) fn format(&self) -> &'static str {
         match self.separator {
             _ if self.is_w3c => "W3C",
             '\t' => "TSV",
@@ -143,19 +143,19 @@ impl Table {
     }
 
     /// The message's column that the table's column with this name supplies, and its rank. The lowest rank wins.
-    pub fn column_of(&self, name: &str) -> Option<(Column, u8)> {
+    pub(crate) fn column_of(&self, name: &str) -> Option<(Column, u8)> {
         self.known.iter().find(|known| self.names[known.at] == name).map(|known| (known.column, known.rank))
     }
 
     /// Whether a line has no content: a directive, a repeated header, or only separators.
-    pub fn ignores(&self, line: &str) -> bool {
+    pub(super) fn ignores(&self, line: &str) -> bool {
         (self.is_w3c && line.starts_with('#'))
             || line == self.header
             || line.chars().all(|c| c == self.separator || c.is_whitespace())
     }
 
     /// Whether a quoted cell is still open at the end of this line. `is_open` says whether one was open at its start.
-    pub fn is_open_after(&self, line: &str, is_open: bool) -> bool {
+    pub(crate) fn is_open_after(&self, line: &str, is_open: bool) -> bool {
         if self.is_w3c || !line.contains('"') {
             return is_open;
         }
@@ -168,14 +168,14 @@ impl Table {
     }
 
     /// Whether a line is a complete row by itself. If so, a quote left open by the previous line was a stray quote.
-    pub fn is_whole_row(&self, line: &str) -> bool {
+    pub(crate) fn is_whole_row(&self, line: &str) -> bool {
         has_clock(line)
             && line.matches('"').count().is_multiple_of(2)
             && Cells::new(line, self.separator).count() == self.names.len()
     }
 
     /// Replaces `fields` with the row's non-empty cells. Returns `None` if the text is not a row of this table.
-    pub fn read(&self, text: &str, fields: &mut Fields) -> Option<()> {
+    pub(super) fn read(&self, text: &str, fields: &mut Fields) -> Option<()> {
         fields.clear();
         // CloudFront has spaces in its header, and tabs in its rows.
         let separator = if self.is_w3c && text.contains('\t') { '\t' } else { self.separator };
@@ -209,7 +209,7 @@ impl Table {
 }
 
 /// Whether the line is a `#Fields` directive, which explicitly declares a header.
-pub fn is_directive(line: &str) -> bool {
+pub(crate) fn is_directive(line: &str) -> bool {
     after_directive(line).is_some()
 }
 
@@ -218,13 +218,13 @@ fn after_directive(line: &str) -> Option<&str> {
 }
 
 /// Whether a file's name contains `.csv` or `.tsv`. A rotation may have added a further suffix.
-pub fn has_table_extension(file: &str) -> bool {
+pub(crate) fn has_table_extension(file: &str) -> bool {
     let file = file.to_ascii_lowercase();
     file.contains(".csv") || file.contains(".tsv")
 }
 
 /// Whether a line has so few values that it could be a title above a table.
-pub fn may_be_title(line: &str) -> bool {
+pub(crate) fn may_be_title(line: &str) -> bool {
     let values = |separator: char| Cells::new(line, separator).filter(|cell| !cell.is_empty()).count();
     SEPARATORS.into_iter().all(|separator| values(separator) <= TITLE_CELLS_MAX)
 }

@@ -40,14 +40,14 @@ const GUESSES_WITHOUT_LAYOUT_MAX: u8 = 8;
 
 /// A line, together with its head if it has one.
 #[derive(Debug, Clone, Copy)]
-pub struct Opening<'l> {
+pub(super) struct Opening<'l> {
     pub line: &'l str,
     pub head: Option<&'l Head>,
 }
 
 /// Which messages may be continued, on a guess, by a line without a layout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Guess {
+pub(super) enum Guess {
     Never,
     /// Only errors, and messages whose layout says that they are continued.
     Cautiously,
@@ -57,7 +57,7 @@ pub enum Guess {
 
 /// The state of a record after the lines that it has so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub struct Trace {
+pub(super) struct Trace {
     state: State,
     /// How many lines were joined on a guess.
     guesses: u8,
@@ -115,20 +115,20 @@ impl Opening<'_> {
 
     /// Whether the line is below warning level and starts no stack trace. A program would not log a traceback with such
     /// a message.
-    pub fn is_harmless(&self) -> bool {
+    pub(crate) fn is_harmless(&self) -> bool {
         !self.is_at_least(Severity::WARNING) && first_state(self.line) == State::None
     }
 }
 
 impl Trace {
     /// The state after the first line of a record.
-    pub fn after_first(first: Opening<'_>) -> Trace {
+    pub(crate) fn after_first(first: Opening<'_>) -> Trace {
         Trace { state: if first.head.is_some() { State::None } else { first_state(first.line) }, ..Trace::default() }
     }
 
     /// The state after the line `next`, or `None` if `next` starts a new record. `first` is the current record's first
     /// line.
-    pub fn after(self, first: Opening<'_>, next: Opening<'_>, guess: Guess) -> Option<Trace> {
+    pub(super) fn after(self, first: Opening<'_>, next: Opening<'_>, guess: Guess) -> Option<Trace> {
         let line = next.line.trim_ascii_end();
         let join_in = |state| Some(self.joined_in(state));
         // First, the lines that are decided by where they stand or by how they are indented.
@@ -219,7 +219,7 @@ impl Trace {
     }
 
     /// Whether the record ends with a line such as `Error: …` and some text, and no frames have confirmed the join yet.
-    pub fn awaits_frames(self) -> bool {
+    pub(crate) fn awaits_frames(self) -> bool {
         self.state == State::Named
     }
 
@@ -309,13 +309,13 @@ fn is_java_logging(first: Opening<'_>) -> bool {
 }
 
 /// Whether a record without a layout reports a failure. `first` is the record's first line, and `more` is the rest.
-pub fn is_failure(first: &str, more: &str) -> bool {
+pub(super) fn is_failure(first: &str, more: &str) -> bool {
     let has_trace = !more.is_empty() && matches!(first_state(first), State::Python | State::Thrown | State::Named);
     has_trace || has_stack_trace(more) || crash(first).is_some() || is_rails_error(first)
 }
 
 /// True if these lines have a stack trace of Python or Go, or a frame of JavaScript, the JVM or .NET.
-pub fn has_stack_trace(lines: &str) -> bool {
+pub(crate) fn has_stack_trace(lines: &str) -> bool {
     lines.lines().any(|line| {
         let is_frame = is_indented(line) && line.trim_ascii_start().starts_with("at ");
         let has_place = || line.contains('(') || line.trim_end_matches([' ', '{']).ends_with(char::is_numeric);
@@ -324,12 +324,12 @@ pub fn has_stack_trace(lines: &str) -> bool {
 }
 
 /// True for an indented line, and for the first line of a stack trace.
-pub fn is_part(line: &str) -> bool {
+pub(super) fn is_part(line: &str) -> bool {
     is_indented(line) || first_state(line) != State::None || is_exception(first_word(line))
 }
 
 /// True for the line with which a Python traceback begins.
-pub fn starts_traceback(line: &str) -> bool {
+pub(crate) fn starts_traceback(line: &str) -> bool {
     line.strip_prefix("  + Exception Group ").unwrap_or(line).starts_with(TRACEBACK) || is_syntax_error(line)
 }
 
@@ -340,7 +340,7 @@ fn is_syntax_error(line: &str) -> bool {
 
 /// Whether a traceback in these lines starts at the outermost frame, which shows an uncaught exception. The traceback
 /// of a logged exception starts at the function that caught it.
-pub fn is_uncaught(lines: &str) -> bool {
+pub(crate) fn is_uncaught(lines: &str) -> bool {
     let mut frames = lines.split(TRACEBACK).skip(1).filter_map(|traceback| traceback.lines().nth(1));
     lines.lines().nth(1).is_some_and(is_syntax_error)
         || frames

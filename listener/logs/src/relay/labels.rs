@@ -150,7 +150,7 @@ impl StreamLabels {
 
 /// Adds a line's own `labels`, and then its stream's labels. A label whose value is already in a column does not become
 /// a field. `keeps_severity` says that the line has stated its severity, which no label may then replace.
-pub fn adopt<'l>(
+pub(super) fn adopt<'l>(
     record: &mut Record,
     keeps_severity: bool,
     labels: impl Iterator<Item = (&'l str, &'l str)> + Clone,
@@ -229,7 +229,7 @@ fn fill_id(fields: &mut Fields, key: &str, value: &str) -> bool {
 
 /// Adds a field, unless it duplicates one of the record's first `own_count` fields. Shippers copy a line's keys into
 /// labels.
-pub fn add_field(record: &mut Record, own_count: usize, key: &str, value: &str) {
+pub(crate) fn add_field(record: &mut Record, own_count: usize, key: &str, value: &str) {
     if !record.fields.iter().take(own_count.min(SEARCHED_MAX)).any(|field| field == (key, value)) {
         record.fields.push(key, value);
     }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// Facts about the line that was parsed.
 #[derive(Debug, Clone, Copy)]
-pub struct Read {
+pub(super) struct Read {
     /// Whether the line is Metlog JSON, including counters and timers.
     pub is_metlog: bool,
     /// Whether the line is a counter or timer. If so, the record's payload is the line, and its other parts are unused.
@@ -20,13 +20,13 @@ pub struct Read {
 
 /// A parser and a joiner that keep no state between lines.
 #[derive(Debug)]
-pub struct Single {
+pub(super) struct Single {
     parser: Parser,
     joiner: Joiner<()>,
 }
 
 impl Single {
-    pub fn new(options: Options, keys: Keys) -> Single {
+    pub(super) fn new(options: Options, keys: Keys) -> Single {
         let mut parser = Parser::new(Options { multiline: Some(Multiline::Off), ..options });
         let mut joiner = Joiner::new(Path::new(""));
         joiner.source.is_single = true;
@@ -36,7 +36,7 @@ impl Single {
 
     /// Replaces `record` with the line's message. `now` is used if the line has no time. `is_dated` says that `now` is
     /// the shipper's timestamp, and not the time of receipt.
-    pub fn read(&mut self, text: &str, now: i64, is_dated: bool, record: &mut Record) -> Read {
+    pub(super) fn read(&mut self, text: &str, now: i64, is_dated: bool, record: &mut Record) -> Read {
         self.parser.is_dated = is_dated;
         let mut previous = Previous::default();
         let mut statistic = None;

@@ -35,7 +35,7 @@ struct StoredV1 {
 /// An unconfirmed datagram in version 1. It covers a file's lines from the stored position, or from the end of the
 /// previous part, up to `end`.
 #[derive(Debug, Deserialize)]
-pub struct PartV1 {
+pub(super) struct PartV1 {
     /// An index into the state's list of files.
     pub file: usize,
     pub end: u64,
@@ -43,7 +43,7 @@ pub struct PartV1 {
 
 /// What a state file holds.
 #[derive(Debug, Default)]
-pub struct State {
+pub(super) struct State {
     /// The sender ID, or `None` if there is no state file yet.
     pub sender: Option<u64>,
     pub window: Window,
@@ -54,7 +54,7 @@ pub struct State {
 
 /// A state file owned exclusively by this process.
 #[derive(Debug)]
-pub struct StateFile {
+pub(super) struct StateFile {
     path: PathBuf,
     /// The file's current content.
     saved: Vec<u8>,
@@ -64,7 +64,7 @@ pub struct StateFile {
 
 impl StateFile {
     /// The paths of the state file, its lock file, and the temporary file that replaces it.
-    pub fn paths(path: &Path) -> [PathBuf; 3] {
+    pub(super) fn paths(path: &Path) -> [PathBuf; 3] {
         ["", ".lock", ".new"].map(|suffix| {
             let mut path = path.as_os_str().to_owned();
             path.push(suffix);
@@ -73,7 +73,7 @@ impl StateFile {
     }
 
     /// Locks the file, and reads it if it exists.
-    pub fn open(path: &Path) -> io::Result<(StateFile, State)> {
+    pub(super) fn open(path: &Path) -> io::Result<(StateFile, State)> {
         let [path, lock, _] = StateFile::paths(path);
         let lock = File::create(lock)?;
         lock.try_lock().map_err(|error| match error {
@@ -89,7 +89,7 @@ impl StateFile {
     }
 
     /// Replaces the state file if its content has changed. The new content is on disk when this returns.
-    pub fn save(&mut self, sender: u64, window: &Window, tracked: &Tracked) -> io::Result<()> {
+    pub(super) fn save(&mut self, sender: u64, window: &Window, tracked: &Tracked) -> io::Result<()> {
         let sender = format!("{sender:016x}");
         let window = Cow::Borrowed(window);
         let tracked = Cow::Borrowed(tracked);

@@ -9,7 +9,7 @@ use std::io::Write;
 use std::time::Duration;
 
 /// A directory of logs, a shipper that can be killed, and a server that accepts each sequence number once.
-pub struct Harness {
+pub(super) struct Harness {
     directory: tempfile::TempDir,
     /// The paths and patterns that the next shipper is started with.
     pub paths: Vec<PathBuf>,
@@ -24,7 +24,7 @@ pub struct Harness {
 }
 
 impl Harness {
-    pub fn new(follow: bool) -> Harness {
+    pub(super) fn new(follow: bool) -> Harness {
         let directory = tempfile::tempdir().unwrap();
         let paths = vec![directory.path().join("app.log")];
         let now = Now { wall: 1, monotonic: Instant::now() };
@@ -50,15 +50,15 @@ impl Harness {
         Harness::new(true)
     }
 
-    pub fn path(&self, name: &str) -> PathBuf {
+    pub(super) fn path(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
 
-    pub fn append(&self, name: &str, bytes: impl AsRef<[u8]>) {
+    pub(super) fn append(&self, name: &str, bytes: impl AsRef<[u8]>) {
         fs::File::options().append(true).create(true).open(self.path(name)).unwrap().write_all(bytes.as_ref()).unwrap();
     }
 
-    pub fn rename(&self, from: &str, to: &str) {
+    pub(super) fn rename(&self, from: &str, to: &str) {
         fs::rename(self.path(from), self.path(to)).unwrap();
     }
 
@@ -76,7 +76,7 @@ impl Harness {
 
     /// Lets 400 ms pass, and sends the next window. Returns false if there is none. `arrives` decides whether a
     /// datagram gets through: it is called for each batch and then, if the server has them all, for the confirmation.
-    pub fn step(&mut self, mut arrives: impl FnMut() -> bool) -> bool {
+    pub(super) fn step(&mut self, mut arrives: impl FnMut() -> bool) -> bool {
         let mut shipper = self.shipper.take().unwrap_or_else(|| self.open().unwrap());
         self.now.monotonic += Duration::from_millis(400);
         let window = shipper.next_window(self.now).unwrap().cloned();
@@ -97,7 +97,7 @@ impl Harness {
     }
 
     /// Ships everything, and returns all lines that the server has. Unless `follow` is set, the shipper then exits.
-    pub fn ship(&mut self) -> Vec<String> {
+    pub(super) fn ship(&mut self) -> Vec<String> {
         // If lines are joined, a message waits a second for its next line, so more rounds must let that time pass.
         let rounds = if self.format == Format::Lines { 1 } else { 8 };
         for _ in 0..rounds {

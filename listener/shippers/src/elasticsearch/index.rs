@@ -20,7 +20,7 @@ const PERIODS: [&str; 4] = ["YYYY-MM", "YYYY.ww", "YYYY.w", "YYYYMM"];
 const ROLLOVER_DIGITS: usize = 6;
 
 /// The index's name without its date and version. Other numbers are kept. A name that is only a date is kept whole.
-pub fn logger_of(index: &str) -> String {
+pub(crate) fn logger_of(index: &str) -> String {
     let found = DAYS.iter().chain(&PERIODS).find_map(|layout| around_date(index, layout));
     let (before, after) = found.unwrap_or((index, ""));
     let logger = match without_version(before) {

@@ -3,7 +3,7 @@ use super::Labels;
 use std::ops::Range;
 
 /// Adds the labels in `text`. Returns `None` if the text is malformed.
-pub fn read(text: &str, labels: &mut Labels) -> Option<()> {
+pub(super) fn read(text: &str, labels: &mut Labels) -> Option<()> {
     let mut rest = match text.trim_ascii() {
         "" => "",
         text => text.strip_prefix('{')?.strip_suffix('}')?.trim_ascii(),

@@ -23,7 +23,7 @@ const IMPLAUSIBLE_FACTOR: f64 = 10.0;
 /// What is known about the writers besides their last totals. Saved in a section of its own in the state file, which
 /// older releases skip.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Histories {
+pub(crate) struct Histories {
     pub(super) of_writers: HashMap<Key, History>,
     /// For each relayed series, the writer that appeared most recently.
     pub(super) newest: HashMap<Key, Key>,
@@ -77,7 +77,7 @@ impl History {
 
 impl Histories {
     /// True if no writer is known.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.of_writers.is_empty()
     }
 

@@ -14,7 +14,7 @@ const EXCEPTION_BYTES: usize = 40;
 
 /// The weights of one timer's samples. A sample's weight is the inverse of its rate.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Weights {
+pub(crate) struct Weights {
     /// The weight of every sample that is not in `exceptions`.
     usual: f64,
     /// The samples with another weight, by the [`key`] of their value.
@@ -29,17 +29,17 @@ struct Exception {
 }
 
 impl Weights {
-    pub fn new(usual: f64) -> Weights {
+    pub(crate) fn new(usual: f64) -> Weights {
         Weights { usual, exceptions: HashMap::new() }
     }
 
     #[inline(always)]
-    pub fn usual(&self) -> f64 {
+    pub(crate) fn usual(&self) -> f64 {
         self.usual
     }
 
     /// Lists one sample whose weight is not the usual one. Returns the growth in bytes.
-    pub fn add_exception(&mut self, value: f64, weight: f64) -> usize {
+    pub(crate) fn add_exception(&mut self, value: f64, weight: f64) -> usize {
         let before = self.exceptions.len();
         self.add_exceptions(value, 1, clamp_weight(weight));
         (self.exceptions.len() - before) * EXCEPTION_BYTES
@@ -52,7 +52,7 @@ impl Weights {
     }
 
     /// Adds the weights of another portion of the window, whose samples are all in `later_runs`.
-    pub fn merge(&mut self, later: &Weights, later_runs: &[(f64, u64)]) {
+    pub(crate) fn merge(&mut self, later: &Weights, later_runs: &[(f64, u64)]) {
         if later.usual == self.usual {
             for (bits, exception) in &later.exceptions {
                 self.add_exceptions(f64::from_bits(*bits), exception.samples, exception.total_weight);
@@ -65,7 +65,7 @@ impl Weights {
     }
 
     /// The total weight of a run, which is all `samples` samples that have this value.
-    pub fn total(&self, value: f64, samples: u64) -> f64 {
+    pub(crate) fn total(&self, value: f64, samples: u64) -> f64 {
         let exception = self.exceptions.get(&key(value)).copied().unwrap_or_default();
         samples.saturating_sub(exception.samples) as f64 * clamp_weight(self.usual) + exception.total_weight
     }

@@ -13,7 +13,7 @@
 //! ```
 mod repeats;
 
-pub use repeats::Repeats;
+pub(crate) use repeats::Repeats;
 
 use super::body::{Body, split_within};
 use super::cors::{self, PREFLIGHT_SECONDS};
@@ -56,7 +56,7 @@ struct Intake {
 }
 
 /// This intake's routes; none if it is disabled.
-pub fn router(submit: Submit, config: Arc<SubmitConfig>, repeats: Repeats) -> Router {
+pub(crate) fn router(submit: Submit, config: Arc<SubmitConfig>, repeats: Repeats) -> Router {
     if !config.is_on() {
         return Router::new();
     }

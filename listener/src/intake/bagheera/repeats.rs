@@ -5,11 +5,11 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 /// Maximum number of documents remembered.
-pub const REMEMBERED_MAX: usize = 65_536;
+pub(crate) const REMEMBERED_MAX: usize = 65_536;
 
 /// Accepted documents, keyed by a hash of logger, id and body that outsiders cannot predict.
 #[derive(Debug, Clone, Default)]
-pub struct Repeats {
+pub(crate) struct Repeats {
     hasher: RandomState,
     known: Arc<Mutex<Documents>>,
 }
@@ -29,7 +29,7 @@ enum State {
 
 /// What is known about an incoming document.
 #[derive(Debug)]
-pub enum Begun {
+pub(crate) enum Begun {
     /// The document is new, and is now marked as in flight.
     New(UnderWay),
     /// The document is already on disk.
@@ -40,14 +40,14 @@ pub enum Begun {
 
 /// A document in flight. It is forgotten if dropped without [`UnderWay::done`].
 #[derive(Debug)]
-pub struct UnderWay {
+pub(crate) struct UnderWay {
     key: u64,
     known: Arc<Mutex<Documents>>,
 }
 
 impl Repeats {
     /// Looks up a document, and marks it as in flight if it is new.
-    pub fn begin(&self, logger: &str, id: &str, body: &[u8]) -> Begun {
+    pub(crate) fn begin(&self, logger: &str, id: &str, body: &[u8]) -> Begun {
         let key = self.hasher.hash_one((logger, id, body));
         let mut known = self.known.lock();
         match known.states.get(&key) {
@@ -63,7 +63,7 @@ impl Repeats {
 
 impl UnderWay {
     /// Marks the document as being on disk.
-    pub fn done(self) {
+    pub(crate) fn done(self) {
         let mut known = self.known.lock();
         known.states.insert(self.key, State::Done);
         known.done.push_back(self.key);

@@ -1,12 +1,12 @@
 //! The OpenAPI description of each HTTP intake. Each router registers its routes through its description.
 use metlog_runtime::openapi::Description;
 
-pub const MESSAGES: Description = Description::new(include_str!("messages.json"));
-pub const SUBMIT: Description = Description::new(include_str!("submit.json"));
-pub const OTLP: Description = Description::new(include_str!("otlp.json"));
-pub const JAEGER: Description = Description::new(include_str!("jaeger.json"));
-pub const ZIPKIN: Description = Description::new(include_str!("zipkin.json"));
-pub const SAMPLING: Description = Description::new(include_str!("sampling.json"));
+pub(crate) const MESSAGES: Description = Description::new(include_str!("messages.json"));
+pub(crate) const SUBMIT: Description = Description::new(include_str!("submit.json"));
+pub(crate) const OTLP: Description = Description::new(include_str!("otlp.json"));
+pub(crate) const JAEGER: Description = Description::new(include_str!("jaeger.json"));
+pub(crate) const ZIPKIN: Description = Description::new(include_str!("zipkin.json"));
+pub(crate) const SAMPLING: Description = Description::new(include_str!("sampling.json"));
 /// The description of Loki's and Elasticsearch's routes, which completes [`OPENAPI`].
 pub const SHIPPERS_OPENAPI: Description = Description::new(include_str!("shippers.json"));
 /// The tags and components that all descriptions share.

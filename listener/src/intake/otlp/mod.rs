@@ -17,12 +17,12 @@ use metlog_formats::otlp::proto::put_number;
 use metlog_formats::otlp::{self, Signal, json};
 
 /// The entry in `SERVERS` for the usual port of OTLP over gRPC.
-pub static GRPC: Server = Server { key: "otlp_grpc", name: "listener.otlp_grpc", default_port: 4317, service };
+pub(crate) static GRPC: Server = Server { key: "otlp_grpc", name: "listener.otlp_grpc", default_port: 4317, service };
 /// The entry in `SERVERS` for the usual port of OTLP over HTTP.
-pub static HTTP: Server = Server { key: "otlp_http", name: "listener.otlp_http", default_port: 4318, service };
+pub(super) static HTTP: Server = Server { key: "otlp_http", name: "listener.otlp_http", default_port: 4318, service };
 
 /// Maximum uncompressed request size: what the OpenTelemetry Collector accepts over HTTP.
-pub const REQUEST_BYTES_MAX: usize = 20 << 20;
+pub(crate) const REQUEST_BYTES_MAX: usize = 20 << 20;
 /// Maximum number of reasons listed in a response.
 const REASONS_MAX: usize = 8;
 const REFUSAL_REASONS: Reasons = Reasons { too_long: "otlp_too_long", unreadable: "otlp_unreadable" };

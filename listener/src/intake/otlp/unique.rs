@@ -18,7 +18,7 @@ const POINT_TIME: &[u32] = &[3];
 
 /// True if a protobuf request has a span, or a log record or data point with a time. Without a span ID or a time, a
 /// sender may legitimately report the same thing twice.
-pub fn is_unique(signal: Signal, request: &[u8]) -> bool {
+pub(crate) fn is_unique(signal: Signal, request: &[u8]) -> bool {
     let scopes = messages(request, REQUEST_RESOURCES).flat_map(|resource| messages(resource, RESOURCE_SCOPES));
     let mut items = scopes.flat_map(|scope| messages(scope, SCOPE_ITEMS));
     match signal {

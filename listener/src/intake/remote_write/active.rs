@@ -27,11 +27,11 @@ use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 /// The rejection reason for a series that has the same labels as another series after privacy rules.
-pub const MERGED_BY_PRIVACY: &str = "privacy_merges_series";
+pub(crate) const MERGED_BY_PRIVACY: &str = "privacy_merges_series";
 /// The default of [`crate::config::Options::remote_write_series_max`]. A million series take 35 MB.
 const SERIES_MAX: usize = 1_000_000;
 /// A series is active for this long after its last sample, unless that sample was a staleness marker.
-pub const ACTIVE_MINUTES: u32 = 20;
+pub(crate) const ACTIVE_MINUTES: u32 = 20;
 /// Metadata is stored again this often, so that a query of recent rows finds all metadata.
 const METADATA_MINUTES: u32 = 60;
 /// The maximum number of metadata entries remembered. Further entries are stored each time that they are sent.
@@ -39,7 +39,7 @@ const METADATA_MAX: usize = 100_000;
 
 /// The active series of one listener.
 #[derive(Debug)]
-pub struct ActiveSeries {
+pub(crate) struct ActiveSeries {
     /// The maximum number of active series.
     pub series_max: usize,
     hasher: DefaultHashBuilder,
@@ -76,7 +76,7 @@ struct Holder {
 
 /// Admits the series of one request.
 #[derive(Debug)]
-pub struct Admission<'a> {
+pub(crate) struct Admission<'a> {
     active: &'a ActiveSeries,
     rules: &'a Rules,
     /// The hashes of the request's metadata that has not been stored recently.
@@ -86,19 +86,19 @@ pub struct Admission<'a> {
 }
 
 impl ActiveSeries {
-    pub fn new(series_max: Option<usize>, cache: Arc<CacheAccount>) -> ActiveSeries {
+    pub(crate) fn new(series_max: Option<usize>, cache: Arc<CacheAccount>) -> ActiveSeries {
         let hasher = Default::default();
         let known = Mutex::new(Tracked { valid: ValidLabels::new(cache), ..Tracked::default() });
         ActiveSeries { series_max: series_max.unwrap_or(SERIES_MAX), hasher, started: Instant::now(), known }
     }
 
     /// Starts a request, whose series will be stored under these privacy rules.
-    pub fn begin<'a>(&'a self, rules: &'a Rules) -> Admission<'a> {
+    pub(crate) fn begin<'a>(&'a self, rules: &'a Rules) -> Admission<'a> {
         self.begin_at((self.started.elapsed().as_secs() / 60) as u32, rules)
     }
 
     /// Says which metrics take the room for series, if less than a tenth of it is left.
-    pub fn explain_lack_of_room(&self) -> Option<String> {
+    pub(crate) fn explain_lack_of_room(&self) -> Option<String> {
         let known = self.known.lock();
         if known.series.len() < self.series_max - self.series_max / 10 {
             return None;
@@ -207,7 +207,7 @@ impl Admission<'_> {
     }
 
     /// Records that the request's metadata is in the journal.
-    pub fn commit_metadata(self) {
+    pub(crate) fn commit_metadata(self) {
         let metadata = &mut self.active.known.lock().metadata;
         metadata.extend(self.new_metadata.into_iter().take(METADATA_MAX.saturating_sub(metadata.len())));
     }

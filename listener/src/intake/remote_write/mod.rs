@@ -9,7 +9,7 @@
 mod active;
 mod valid;
 
-pub use active::{ActiveSeries, Admission};
+pub(crate) use active::{ActiveSeries, Admission};
 
 use super::body::Body;
 use super::failure::{Failure, Reasons, Unavailable};
@@ -37,7 +37,7 @@ const CONTENT_TYPES: &str = "the content type must be application/x-protobuf, \
     optionally with proto=prometheus.WriteRequest or proto=io.prometheus.write.v2.Request";
 
 /// The handlers for `/api/v1/write`.
-pub fn methods<S>(submit: Submit, config: Arc<SubmitConfig>, active: Arc<ActiveSeries>) -> MethodRouter<S>
+pub(crate) fn methods<S>(submit: Submit, config: Arc<SubmitConfig>, active: Arc<ActiveSeries>) -> MethodRouter<S>
 where
     S: Clone + Send + Sync + 'static,
 {

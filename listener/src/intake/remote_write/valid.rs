@@ -24,17 +24,17 @@ pub(super) struct ValidLabels {
 }
 
 impl ValidLabels {
-    pub fn new(account: Arc<CacheAccount>) -> ValidLabels {
+    pub(super) fn new(account: Arc<CacheAccount>) -> ValidLabels {
         account.bytes.store(0, Ordering::Relaxed);
         ValidLabels { numbers: KeyNumbers::default(), parsed: Vec::new(), account }
     }
 
-    pub fn find(&mut self, encoded: &[u8]) -> Option<Parsed> {
+    pub(super) fn find(&mut self, encoded: &[u8]) -> Option<Parsed> {
         self.numbers.find(encoded).map(|number| self.parsed[number as usize])
     }
 
     /// Adds labels if there is room for them. `parse` is called only then.
-    pub fn add(&mut self, encoded: &[u8], parse: impl FnOnce() -> Parsed) {
+    pub(super) fn add(&mut self, encoded: &[u8], parse: impl FnOnce() -> Parsed) {
         // The buffers double when they grow.
         let has_room = 2 * (self.memory_bytes() + encoded.len()) <= self.account.bytes_max;
         if has_room && self.numbers.find(encoded).is_none() {
@@ -45,7 +45,7 @@ impl ValidLabels {
     }
 
     /// Forgets all series, so that those that have ended make room for new ones.
-    pub fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         *self = ValidLabels::new(self.account.clone());
     }
 

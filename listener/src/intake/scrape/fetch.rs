@@ -25,7 +25,7 @@ const REDIRECTS_MAX: usize = 5;
 
 /// Why a scrape failed. The same cause always gives the same text, so that a lasting failure is logged only once.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(super) enum Error {
     #[error("{}: {source}", path.display())]
     File { path: PathBuf, source: std::io::Error },
     #[error(transparent)]
@@ -64,7 +64,7 @@ impl From<reqwest::Error> for Error {
 
 /// Fetches the pages of all targets with the same settings, which share its HTTP clients.
 #[derive(Debug)]
-pub struct Fetcher {
+pub(super) struct Fetcher {
     /// The settings, without targets.
     pub job: ScrapeJob,
     /// True if the targets use HTTPS. The system's certificates are not loaded otherwise.
@@ -89,7 +89,7 @@ struct Clients {
 }
 
 /// A page, and the memory that it takes.
-pub struct Fetched {
+pub(super) struct Fetched {
     pub text: Vec<u8>,
     pub syntax: Syntax,
     pub room: Room,
@@ -113,7 +113,7 @@ fn tls_files(job: &ScrapeJob) -> Result<tls::Files, Error> {
 }
 
 impl Fetcher {
-    pub fn new(job: ScrapeJob, has_tls: bool) -> Fetcher {
+    pub(super) fn new(job: ScrapeJob, has_tls: bool) -> Fetcher {
         Fetcher { names: Names::new(&job), job, has_tls, clients: Mutex::default() }
     }
 
@@ -150,7 +150,7 @@ impl Fetcher {
     }
 
     /// Fetches and decompresses the page at `url`, within the job's timeout.
-    pub async fn fetch(&self, url: &Url, submit: &Submit) -> Result<Fetched, Error> {
+    pub(super) async fn fetch(&self, url: &Url, submit: &Submit) -> Result<Fetched, Error> {
         tokio::time::timeout(self.job.timeout, self.get(url, submit)).await.map_err(|_| Error::Timeout)?
     }
 

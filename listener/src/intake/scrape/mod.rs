@@ -36,7 +36,7 @@ type Labels = BTreeMap<String, String>;
 
 /// All targets of a listener.
 #[derive(Debug)]
-pub struct Scrapers {
+pub(crate) struct Scrapers {
     /// The active series, whose limit is shared with remote write.
     active: Arc<ActiveSeries>,
     submit: Submit,
@@ -65,7 +65,12 @@ struct Running {
 }
 
 impl Scrapers {
-    pub fn new(submit: Submit, active: Arc<ActiveSeries>, problems: Arc<Problems>, runtime: &Handle) -> Scrapers {
+    pub(crate) fn new(
+        submit: Submit,
+        active: Arc<ActiveSeries>,
+        problems: Arc<Problems>,
+        runtime: &Handle,
+    ) -> Scrapers {
         Scrapers {
             active,
             quota: Budget::new(submit.ingest.budget().bytes_max() / MEMORY_FRACTION),
@@ -136,7 +141,7 @@ impl Scrapers {
     }
 
     /// Abandons the scrapes in progress. No staleness markers are written, since the series continue after a restart.
-    pub fn stop(&self) {
+    pub(crate) fn stop(&self) {
         // Dropping a `JoinSet` aborts its tasks.
         self.tasks.lock().take();
     }

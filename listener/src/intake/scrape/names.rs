@@ -9,7 +9,7 @@ use regex::Regex;
 
 /// The `keep` and `drop` patterns of a job.
 #[derive(Debug)]
-pub struct Names {
+pub(super) struct Names {
     keep: Vec<Name>,
     drop: Vec<Name>,
 }
@@ -45,12 +45,12 @@ pub fn as_regex(pattern: &str) -> Result<Option<Regex>, regex::Error> {
 }
 
 impl Names {
-    pub fn new(job: &ScrapeJob) -> Names {
+    pub(super) fn new(job: &ScrapeJob) -> Names {
         let name = |glob: &Pattern| Name { glob: glob.clone(), regex: as_regex(glob.as_str()).ok().flatten() };
         Names { keep: job.keep.iter().map(name).collect(), drop: job.drop.iter().map(name).collect() }
     }
 
-    pub fn keeps(&self, name: &str) -> bool {
+    pub(super) fn keeps(&self, name: &str) -> bool {
         let matches = |pattern: &Name| {
             pattern.glob.matches(name) || pattern.regex.as_ref().is_some_and(|regex| regex.is_match(name))
         };

@@ -40,7 +40,7 @@ const PUNCTUAL_FRACTION: i64 = 100;
 
 /// An instruction for a target's task.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Order {
+pub(super) enum Order {
     /// Scrape the target periodically.
     Scrape(Arc<Plan>),
     /// End the target's series at this time, in ms since 1970, and stop.
@@ -49,7 +49,7 @@ pub enum Order {
 
 /// What to scrape, and with which settings.
 #[derive(Debug, PartialEq)]
-pub struct Plan {
+pub(super) struct Plan {
     /// The job's settings and HTTP clients.
     pub fetcher: Arc<Fetcher>,
     pub url: Url,
@@ -58,7 +58,7 @@ pub struct Plan {
 }
 
 /// The current problems of a target.
-pub type Findings = Vec<(Level, String)>;
+pub(super) type Findings = Vec<(Level, String)>;
 
 /// The samples of the last scrape, and their memory reservation.
 #[derive(Default)]
@@ -77,7 +77,7 @@ struct ParsedPage {
 }
 
 /// The state that one target's task keeps between scrapes.
-pub struct Scraper {
+pub(super) struct Scraper {
     /// The way into the journal.
     submit: Submit,
     /// The listener's active series, whose number is limited.
@@ -90,7 +90,7 @@ pub struct Scraper {
 }
 
 /// The current time in ms since 1970.
-pub fn now() -> i64 {
+pub(super) fn now() -> i64 {
     crate::clock::wall() / 1_000
 }
 
@@ -139,12 +139,12 @@ impl Plan {
 }
 
 impl Scraper {
-    pub fn new(submit: Submit, active: Arc<ActiveSeries>, quota: Reservation) -> Scraper {
+    pub(super) fn new(submit: Submit, active: Arc<ActiveSeries>, quota: Reservation) -> Scraper {
         Scraper { submit, active, previous: Arc::default(), quota, last: None }
     }
 
     /// Scrapes the target until an order ends its series. `report` gets the problems found by each scrape.
-    pub async fn run(mut self, mut orders: watch::Receiver<Order>, report: impl Fn(Findings)) {
+    pub(super) async fn run(mut self, mut orders: watch::Receiver<Order>, report: impl Fn(Findings)) {
         loop {
             let order = orders.borrow_and_update().clone();
             let plan = match order {

@@ -18,7 +18,7 @@ const MARKED_AS_AUTHORITY: &str = "CaUsedAsEndEntity";
 
 /// Why a job's TLS files cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(super) enum Error {
     #[error("`{0}` has no valid certificate")]
     NoCertificate(&'static str),
     #[error("`key_file` does not have the private key of `cert_file`")]
@@ -29,7 +29,7 @@ pub enum Error {
 
 /// The contents of a job's TLS files, in PEM.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Files {
+pub(super) struct Files {
     pub authorities: Option<String>,
     pub certificate: Option<String>,
     pub key: Option<String>,
@@ -44,7 +44,7 @@ impl std::fmt::Debug for Files {
 
 impl Files {
     /// Configures an HTTP client with these files. Without `authorities`, the client keeps its default roots.
-    pub fn configure(&self, client: ClientBuilder) -> Result<ClientBuilder, Error> {
+    pub(super) fn configure(&self, client: ClientBuilder) -> Result<ClientBuilder, Error> {
         #[expect(deprecated, reason = "object_store brings ring, and one TLS stack is enough")]
         let provider = Arc::new(ring::default_provider());
         let key = self.key.as_deref().unwrap_or_default();

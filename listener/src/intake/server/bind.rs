@@ -7,7 +7,7 @@ use tokio::net::TcpListener;
 
 /// A server's bound address.
 #[derive(Debug)]
-pub struct BoundServer {
+pub(crate) struct BoundServer {
     /// The server's registry entry.
     pub server: &'static Server,
     /// The non-blocking socket.
@@ -21,7 +21,7 @@ pub struct BoundServer {
 ///
 /// # Errors
 /// Names the first configured address that cannot be bound.
-pub fn bind_all(config: &Config, left_out: &mut Vec<String>) -> io::Result<Vec<BoundServer>> {
+pub(crate) fn bind_all(config: &Config, left_out: &mut Vec<String>) -> io::Result<Vec<BoundServer>> {
     let mut bound = Vec::new();
     let (defaults, configured): (Vec<_>, Vec<_>) = config.servers.iter().partition(|serve| serve.is_default);
     for Serve { key, addresses, is_default } in configured.into_iter().chain(defaults) {
@@ -42,7 +42,7 @@ pub fn bind_all(config: &Config, left_out: &mut Vec<String>) -> io::Result<Vec<B
 }
 
 /// The warning for a default address in use by another program.
-pub fn in_use(key: &str, address: SocketAddr) -> String {
+pub(crate) fn in_use(key: &str, address: SocketAddr) -> String {
     format!(
         "listener.{key}: not listening on {address}: already in use; set `{key}` in [listener] to change or disable it"
     )

@@ -4,7 +4,7 @@
 mod bind;
 
 pub use super::service::Server;
-pub use bind::{BoundServer, bind_all, in_use};
+pub(crate) use bind::{BoundServer, bind_all, in_use};
 
 use super::sampling::SAMPLING;
 use super::{otlp, traces};
@@ -22,6 +22,6 @@ pub static SERVERS: &[&Server] = &[
 ];
 
 /// The server with this key.
-pub fn find_by_key(key: &str) -> Option<&'static Server> {
+pub(crate) fn find_by_key(key: &str) -> Option<&'static Server> {
     SERVERS.iter().copied().find(|server| server.key == key)
 }

@@ -28,7 +28,7 @@ const COMPRESSED: [&[u8]; 2] = [b"\x1f\x8b", b"\x28\xb5\x2f\xfd"];
 const PARAMETERS: [&str; 6] = ["format", "time_zone", "time_key", "severity_key", "severity_scale", "message_key"];
 
 /// Reads the parser's settings from a URL's query; `None` if the query has no `format`.
-pub fn options(query: &str) -> Result<Option<(Options, Keys)>, Failure> {
+pub(crate) fn options(query: &str) -> Result<Option<(Options, Keys)>, Failure> {
     fn invalid<E: Display>(name: &'static str) -> impl Fn(E) -> Failure {
         move |error| Failure::Invalid(format!("the parameter `{name}` is invalid: {error}"))
     }
@@ -53,7 +53,7 @@ pub fn options(query: &str) -> Result<Option<(Options, Keys)>, Failure> {
 
 /// Journals the lines of an authorised request, and responds once the lines are on disk. `options` has the format of
 /// the lines, and the `Keys` under which they have their time, level and text.
-pub async fn respond(submit: &Submit, request: Request, options: (Options, Keys)) -> Result<Response, Failure> {
+pub(crate) async fn respond(submit: &Submit, request: Request, options: (Options, Keys)) -> Result<Response, Failure> {
     let source = peer_of(&request);
     let ingest = submit.ingest.clone();
     let decode = move |body: Vec<u8>, batch: &mut Batch<'_>| read(body, options, &ingest.privacy_rules(), batch);

@@ -37,7 +37,7 @@ struct Intake {
 }
 
 /// This intake's routes.
-pub fn router(submit: Submit, config: Arc<SubmitConfig>) -> Router {
+pub(super) fn router(submit: Submit, config: Arc<SubmitConfig>) -> Router {
     let routes = [
         ("/loki/api/v1/push", post(loki::push)),
         // Vector checks this path before it sends to Loki.

@@ -51,7 +51,7 @@ const ITEM_BYTES_MAX: usize = 65_536;
 /// The rejection reason for an item that is longer than [`ITEM_BYTES_MAX`].
 pub(super) const TOO_LONG: &str = "message_too_long";
 /// Pipeline workers that serve requests in parallel.
-pub const WORKERS: usize = 2;
+pub(crate) const WORKERS: usize = 2;
 /// Requests are journaled on at most two threads per core, or this many if that is more. Each thread keeps memory of
 /// its own, and more threads would only wait for the workers.
 const THREADS_MIN: usize = 8;
@@ -426,7 +426,7 @@ impl Submit {
     }
 
     /// Counts messages refused before they are journaled.
-    pub fn refuse_many(&self, reason: &'static str, count: u64, source: Source) {
+    pub(crate) fn refuse_many(&self, reason: &'static str, count: u64, source: Source) {
         self.ingest.reject(reason, count, source, b"");
     }
 

@@ -19,20 +19,20 @@ struct Wait {
 
 /// The requests that wait for the store.
 #[derive(Debug)]
-pub struct Storing {
+pub(super) struct Storing {
     pipeline: Arc<Pipeline>,
     /// The oldest wait for the store, which is remembered even if its client gives up.
     oldest: Mutex<Option<Wait>>,
 }
 
 impl Storing {
-    pub fn new(pipeline: Arc<Pipeline>) -> Storing {
+    pub(super) fn new(pipeline: Arc<Pipeline>) -> Storing {
         Storing { pipeline, oldest: Mutex::default() }
     }
 
     /// True if the store is stalled, so further requests should be refused. Their clients would time out, and each
     /// retry would add another copy of the rows.
-    pub fn is_stalled(&self) -> bool {
+    pub(crate) fn is_stalled(&self) -> bool {
         let oldest = *self.oldest.lock();
         oldest.is_some_and(|wait| wait.since.elapsed() >= STALLED_AFTER && !self.is_stored(wait.segment))
     }
@@ -42,7 +42,7 @@ impl Storing {
     /// refused the request's rows.
     ///
     /// There is no time limit: the rows will be stored anyway, so an error would only make the client send them twice.
-    pub async fn wait(&self, position: u64, window: Option<u64>) -> bool {
+    pub(super) async fn wait(&self, position: u64, window: Option<u64>) -> bool {
         let Pipeline { active, outbox, counters, .. } = &*self.pipeline;
         // Values become rows of the segment in which their window closes.
         if let Some(serial) = window {

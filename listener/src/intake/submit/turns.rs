@@ -17,23 +17,23 @@ const COMPRESSION_RATIO: usize = 20;
 const WAIT_MAX: Duration = Duration::from_secs(120);
 /// A request whose body takes longer than this to arrive releases its permit, so that a stalled sender does not hold up
 /// the others.
-pub const ARRIVAL_MAX: Duration = Duration::from_secs(2);
+pub(crate) const ARRIVAL_MAX: Duration = Duration::from_secs(2);
 
 /// The queue of Fluent Bit's requests.
 #[derive(Debug)]
-pub struct Turns {
+pub(crate) struct Turns {
     bytes: Semaphore,
     bytes_max: usize,
 }
 
 impl Turns {
-    pub fn new(requests_bytes: usize) -> Turns {
+    pub(crate) fn new(requests_bytes: usize) -> Turns {
         let bytes_max = requests_bytes / MEMORY_FRACTION;
         Turns { bytes: Semaphore::new(bytes_max), bytes_max }
     }
 
     /// Waits for a request's turn, which lasts until the permit is dropped. Requests of other clients do not wait.
-    pub fn wait(&self, request: &Request) -> impl Future<Output = Option<SemaphorePermit<'_>>> + use<'_> {
+    pub(crate) fn wait(&self, request: &Request) -> impl Future<Output = Option<SemaphorePermit<'_>>> + use<'_> {
         let headers = request.headers();
         let length = headers.get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
         let ratio = if headers.contains_key(header::CONTENT_ENCODING) { COMPRESSION_RATIO } else { 1 };
@@ -50,6 +50,6 @@ impl Turns {
     }
 }
 
-pub fn is_fluent_bit(headers: &HeaderMap) -> bool {
+pub(crate) fn is_fluent_bit(headers: &HeaderMap) -> bool {
     headers.get(header::USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Fluent-Bit"))
 }

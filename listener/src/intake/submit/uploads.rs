@@ -6,14 +6,14 @@ use std::net::IpAddr;
 
 /// The bytes of unfinished bodies by client address. An address with no bytes has no entry.
 #[derive(Debug)]
-pub struct Uploads {
+pub(crate) struct Uploads {
     bytes: Mutex<HashMap<Option<IpAddr>, usize>>,
     address_bytes_max: usize,
 }
 
 /// One unfinished body, whose bytes count against its address until this value is dropped.
 #[derive(Debug)]
-pub struct Upload<'u> {
+pub(crate) struct Upload<'u> {
     uploads: &'u Uploads,
     address: Option<IpAddr>,
     bytes: usize,
@@ -21,18 +21,18 @@ pub struct Upload<'u> {
 
 impl Uploads {
     /// Creates the tracker. One address may use half of `requests_bytes`, which is more than the largest request.
-    pub fn new(requests_bytes: usize) -> Uploads {
+    pub(crate) fn new(requests_bytes: usize) -> Uploads {
         Uploads { bytes: Mutex::default(), address_bytes_max: requests_bytes / 2 }
     }
 
-    pub fn begin(&self, address: Option<IpAddr>) -> Upload<'_> {
+    pub(crate) fn begin(&self, address: Option<IpAddr>) -> Upload<'_> {
         Upload { uploads: self, address, bytes: 0 }
     }
 }
 
 impl Upload<'_> {
     /// Sets the body's size. Returns false, and changes nothing, if the address would exceed its limit.
-    pub fn resize(&mut self, bytes: usize) -> bool {
+    pub(crate) fn resize(&mut self, bytes: usize) -> bool {
         let mut by_address = self.uploads.bytes.lock();
         let total = by_address.get(&self.address).copied().unwrap_or(0) - self.bytes + bytes;
         if total > self.uploads.address_bytes_max {

@@ -12,7 +12,7 @@ use axum::routing::post;
 use metlog_formats::jaeger;
 
 /// This server's entry in `SERVERS`.
-pub static JAEGER_GRPC: Server =
+pub(crate) static JAEGER_GRPC: Server =
     Server { key: "jaeger_grpc", name: "listener.jaeger_grpc", default_port: 14250, service };
 
 const POST_SPANS: RequestFormat = RequestFormat {

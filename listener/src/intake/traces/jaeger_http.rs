@@ -12,7 +12,7 @@ use axum::routing::{get, post};
 use metlog_formats::jaeger;
 
 /// This server's entry in `SERVERS`.
-pub static JAEGER_HTTP: Server =
+pub(crate) static JAEGER_HTTP: Server =
     Server { key: "jaeger_http", name: "listener.jaeger_http", default_port: 14268, service };
 
 const BATCH: RequestFormat = RequestFormat {

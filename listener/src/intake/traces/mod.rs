@@ -7,10 +7,10 @@ mod jaeger_http;
 mod scribe;
 mod zipkin;
 
-pub use jaeger_grpc::JAEGER_GRPC;
-pub use jaeger_http::JAEGER_HTTP;
-pub use scribe::{MILO, SCRIBE};
-pub use zipkin::ZIPKIN;
+pub(crate) use jaeger_grpc::JAEGER_GRPC;
+pub(crate) use jaeger_http::JAEGER_HTTP;
+pub(crate) use scribe::{MILO, SCRIBE};
+pub(super) use zipkin::ZIPKIN;
 
 use super::body::Body;
 use super::failure::{Failure, Reasons};

@@ -23,10 +23,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
 /// This server's entry in `SERVERS`.
-pub static SCRIBE: Server = Server { key: "scribe", name: "listener.scribe", default_port: 1463, service };
+pub(crate) static SCRIBE: Server = Server { key: "scribe", name: "listener.scribe", default_port: 1463, service };
 
 /// The entry in `SERVERS` for a second Scribe server, on the collector port of the Milo tracer.
-pub static MILO: Server = Server { key: "milo", name: "listener.milo", default_port: 2100, service };
+pub(crate) static MILO: Server = Server { key: "milo", name: "listener.milo", default_port: 2100, service };
 
 /// Maximum wait for the next call.
 const IDLE: Duration = Duration::from_secs(600);

@@ -15,7 +15,7 @@ use metlog_formats::zipkin::{self, request};
 use tower::ServiceExt;
 
 /// This server's entry in `SERVERS`.
-pub static ZIPKIN: Server = Server { key: "zipkin", name: "listener.zipkin", default_port: 9411, service };
+pub(crate) static ZIPKIN: Server = Server { key: "zipkin", name: "listener.zipkin", default_port: 9411, service };
 
 const REASONS: Reasons = Reasons { unreadable: "zipkin_unreadable", ..Reasons::GENERAL };
 const NOT_FOUND: &str = "no such path: send spans to /api/v2/spans";

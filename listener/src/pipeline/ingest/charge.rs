@@ -16,7 +16,7 @@ const TOO_LARGE: &str = "datagram_too_large";
 impl Ingest {
     /// The memory that decoding these datagrams takes. `input` is the input's key in `[listener]`. The result is
     /// accurate enough to be compared with `bytes_max`.
-    pub fn decoded_bytes<'d>(
+    pub(crate) fn decoded_bytes<'d>(
         &self,
         input: Option<&'static str>,
         code: u8,

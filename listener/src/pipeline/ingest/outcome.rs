@@ -3,7 +3,7 @@ use crate::ledger::Totals;
 
 /// The outcome of ingesting a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum IngestOutcome {
+pub(crate) enum IngestOutcome {
     /// At least a part of the batch is in the journal, and all of its messages are counted.
     Journaled {
         /// The journal position at which the batch ends: see [`Syncer::synced`](crate::pipeline::Syncer::synced).
@@ -21,7 +21,7 @@ pub enum IngestOutcome {
 
 /// What a batch contained.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Contents {
+pub(crate) struct Contents {
     /// The serial number of the statsd window that may hold values from the batch.
     pub window: Option<u64>,
     pub counts: Totals,

@@ -56,7 +56,7 @@ fn sample(&(time, value): &(u64, f64)) -> Vec<u8> {
 }
 
 /// A request of version 1.0 with one series.
-pub fn series(labels: &[(&str, &str)], samples: &[(u64, f64)]) -> Vec<u8> {
+pub(crate) fn series(labels: &[(&str, &str)], samples: &[(u64, f64)]) -> Vec<u8> {
     let mut fields: Vec<u8> = Vec::new();
     for (name, value) in labels {
         let label = [field(LABEL_NAME, name.as_bytes()), field(LABEL_VALUE, value.as_bytes())].concat();

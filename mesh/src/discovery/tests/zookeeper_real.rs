@@ -1,7 +1,8 @@
 //! Tests against a real ZooKeeper. A script starts the server, names it in `METLOG_TEST_ZOOKEEPER`, and simulates the
 //! older system's agents. One test needs no server.
 use super::*;
-use crate::discovery::zookeeper::{Config, PROTOCOL_GRPC, PROTOCOL_LABEL, ZooKeeper};
+use crate::discovery::zookeeper::{Config, ZooKeeper};
+use crate::node::{PROTOCOL_GRPC, PROTOCOL_LABEL};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use zookeeper_client::Client;

@@ -79,14 +79,6 @@ impl Value {
         }
     }
 
-    /// Returns the integer, or `None` for any other type.
-    pub fn as_int(&self) -> Option<i64> {
-        match self {
-            Value::Int(value) => Some(*value),
-            _ => None,
-        }
-    }
-
     fn to_json(&self) -> String {
         match self {
             Value::Empty => "null".to_owned(),

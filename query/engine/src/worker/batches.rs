@@ -23,7 +23,7 @@ use std::sync::atomic::Ordering;
 use tokio::sync::watch;
 
 /// Maximum result size in Arrow's stream format.
-pub const BYTES_MAX: usize = 64 << 20;
+pub(super) const BYTES_MAX: usize = 64 << 20;
 
 /// The most rows in a buffered result if the pool has no row limit. [`BYTES_MAX`] alone is not enough, because callers
 /// convert each row into a value that takes more memory than it does in Arrow.

@@ -10,7 +10,7 @@ use std::collections::{HashMap, HashSet};
 
 /// An argument's value.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Value {
+pub(crate) enum Value {
     Series(Vec<Series>),
     Integer(i64),
     Float(f64),
@@ -21,7 +21,7 @@ pub enum Value {
 
 impl Value {
     /// Formats a number or a string as it appears in a series' name. Other values give an empty string.
-    pub fn shown(&self) -> String {
+    pub(crate) fn shown(&self) -> String {
         match self {
             Value::Integer(number) => number.to_string(),
             Value::Float(number) => shortest(*number),
@@ -33,7 +33,7 @@ impl Value {
 
 /// State that a call can set for the later calls of the same request.
 #[derive(Debug, Default)]
-pub struct RequestState {
+pub(crate) struct RequestState {
     /// The fraction of values that must be present for an aggregate to be non-null, if the function `setXFilesFactor`
     /// has set it. Overrides the request's `xFilesFactor` parameter.
     pub x_files_factor: Option<f64>,
@@ -43,7 +43,7 @@ pub struct RequestState {
 
 /// A call's arguments, indexed by the position of the parameter.
 #[derive(Debug)]
-pub struct Args {
+pub(crate) struct Args {
     values: Vec<Vec<Value>>,
     /// The series of the first argument, evaluated again over another time range, such as the earlier range of
     /// `timeShift`. Set only if [`super::Spec::again`] asked for such a range.
@@ -61,7 +61,7 @@ impl Args {
     }
 
     /// Returns the series of all arguments, and those in `reads`.
-    pub fn all_series(&self) -> impl Iterator<Item = &Series> {
+    pub(crate) fn all_series(&self) -> impl Iterator<Item = &Series> {
         let lists = self.values.iter().flatten().filter_map(|value| match value {
             Value::Series(series) => Some(series),
             _ => None,
@@ -71,7 +71,7 @@ impl Args {
 
     /// Estimates how many bytes the numbers and strings among the arguments add to a result's name, which repeats them:
     /// `scale(a.b,2)`.
-    pub fn text_bytes(&self) -> usize {
+    pub(crate) fn text_bytes(&self) -> usize {
         self.values
             .iter()
             .flatten()
@@ -81,7 +81,7 @@ impl Args {
     }
 
     /// Takes the series at a position, concatenating multiple lists.
-    pub fn series(&mut self, place: usize) -> Vec<Series> {
+    pub(crate) fn series(&mut self, place: usize) -> Vec<Series> {
         let values = self.values.get_mut(place).map(std::mem::take).unwrap_or_default();
         let lists = values.into_iter().filter_map(|value| match value {
             Value::Series(series) => Some(series),
@@ -91,7 +91,7 @@ impl Args {
     }
 
     /// Borrows the series at a position.
-    pub fn seen(&self, place: usize) -> &[Series] {
+    pub(crate) fn seen(&self, place: usize) -> &[Series] {
         match self.value(place) {
             Some(Value::Series(series)) => series,
             _ => &[],
@@ -99,17 +99,17 @@ impl Args {
     }
 
     /// Returns the first value at a position, or `None` if the argument is omitted or `none`.
-    pub fn value(&self, place: usize) -> Option<&Value> {
+    pub(crate) fn value(&self, place: usize) -> Option<&Value> {
         self.values(place).first().filter(|value| **value != Value::None)
     }
 
     /// Returns all values at a position. A variadic parameter may have several.
-    pub fn values(&self, place: usize) -> &[Value] {
+    pub(crate) fn values(&self, place: usize) -> &[Value] {
         self.values.get(place).map_or(&[], Vec::as_slice)
     }
 
     /// Returns the number at a position, if one was given.
-    pub fn number(&self, place: usize) -> Option<f64> {
+    pub(crate) fn number(&self, place: usize) -> Option<f64> {
         match self.value(place) {
             Some(Value::Float(number)) => Some(*number),
             Some(Value::Integer(number)) => Some(*number as f64),
@@ -118,7 +118,7 @@ impl Args {
     }
 
     /// Returns the integer at a position, or the default if none was given.
-    pub fn integer(&self, place: usize, default: i64) -> i64 {
+    pub(crate) fn integer(&self, place: usize, default: i64) -> i64 {
         match self.value(place) {
             Some(Value::Integer(number)) => *number,
             _ => default,
@@ -126,7 +126,7 @@ impl Args {
     }
 
     /// Returns the string at a position, if one was given.
-    pub fn text(&self, place: usize) -> Option<&str> {
+    pub(crate) fn text(&self, place: usize) -> Option<&str> {
         match self.value(place) {
             Some(Value::Text(text)) => Some(text),
             _ => None,
@@ -134,23 +134,23 @@ impl Args {
     }
 
     /// Returns the set of integers given for a variadic parameter.
-    pub fn integers(&self, place: usize) -> HashSet<i64> {
+    pub(crate) fn integers(&self, place: usize) -> HashSet<i64> {
         let integer = |value: &Value| if let Value::Integer(number) = value { Some(*number) } else { None };
         self.values(place).iter().filter_map(integer).collect()
     }
 
     /// Formats the argument as it appears in a series' name, or returns the default if the argument is omitted.
-    pub fn shown(&self, place: usize, default: &str) -> String {
+    pub(crate) fn shown(&self, place: usize, default: &str) -> String {
         self.value(place).map_or_else(|| default.to_owned(), Value::shown)
     }
 
     /// Parses the time at a position, if one was given, into seconds since 1970 UTC.
-    pub fn time(&self, place: usize, context: &Context) -> Result<Option<i64>, CallError> {
+    pub(crate) fn time(&self, place: usize, context: &Context) -> Result<Option<i64>, CallError> {
         Ok(self.text(place).map(|text| attime::parse(text, context.zone, context.now)).transpose()?)
     }
 
     /// Returns whether the argument is `true`. An omitted argument counts as false.
-    pub fn is_true(&self, place: usize) -> bool {
+    pub(crate) fn is_true(&self, place: usize) -> bool {
         matches!(self.value(place), Some(Value::Boolean(true)))
     }
 }

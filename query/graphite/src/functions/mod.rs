@@ -22,8 +22,8 @@ mod sequence;
 mod subqueries;
 mod windows;
 
-pub use args::{Args, RequestState, Value};
-pub use error::CallError;
+pub(crate) use args::{Args, RequestState, Value};
+pub(crate) use error::CallError;
 pub(super) use error::InvalidRegex;
 pub(super) use rename::compile;
 
@@ -32,7 +32,7 @@ use arrow::array::timezone::Tz;
 
 /// The time range and settings under which a function is called.
 #[derive(Debug, Clone)]
-pub struct Context {
+pub(crate) struct Context {
     /// Start of the requested range, in seconds since 1970 UTC.
     pub from: i64,
     /// End of the requested range, in seconds since 1970 UTC.
@@ -67,7 +67,7 @@ impl Context {
 
 /// Series that a function needs besides its arguments.
 #[derive(Debug)]
-pub enum Read {
+pub(crate) enum Read {
     /// The function's first argument, evaluated over another range.
     Range(Context),
     /// Another target, evaluated over the requested range.
@@ -78,7 +78,7 @@ pub enum Read {
 
 /// The type of a parameter. The dashboard tool Grafana chooses an input field by this type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Type {
+pub(crate) enum Type {
     SeriesList,
     /// Any number of series lists, which are concatenated.
     SeriesLists,
@@ -127,7 +127,7 @@ impl Type {
 
 /// The declaration of one parameter of a function.
 #[derive(Debug, Clone, Copy)]
-pub struct Param {
+pub(crate) struct Param {
     name: &'static str,
     r#type: Type,
     /// The default value as JSON, or `None` if the parameter is required.
@@ -168,7 +168,7 @@ type Reads = fn(&Context, &Args) -> Result<Vec<Read>, CallError>;
 
 /// The declaration and implementation of one function.
 #[derive(Debug, Clone, Copy)]
-pub struct Spec {
+pub(crate) struct Spec {
     /// The name by which targets call the function.
     pub name: &'static str,
     /// The group under which Grafana's query editor lists the function.
@@ -195,7 +195,7 @@ const fn spec(
 }
 
 /// Returns all functions, grouped by the file that defines them.
-pub fn all() -> impl Iterator<Item = &'static Spec> {
+pub(crate) fn all() -> impl Iterator<Item = &'static Spec> {
     [
         combine::ALL,
         change::ALL,
@@ -217,7 +217,7 @@ pub fn all() -> impl Iterator<Item = &'static Spec> {
 }
 
 /// The function with this name.
-pub fn find(name: &str) -> Option<&'static Spec> {
+pub(crate) fn find(name: &str) -> Option<&'static Spec> {
     all().find(|spec| spec.name == name)
 }
 
@@ -234,7 +234,7 @@ impl Spec {
     ///
     /// # Errors
     /// If an argument is missing or has the wrong type, or there are too many.
-    pub fn bind(&self, by_place: Vec<Value>, by_name: Vec<(String, Value)>) -> Result<Args, CallError> {
+    pub(crate) fn bind(&self, by_place: Vec<Value>, by_name: Vec<(String, Value)>) -> Result<Args, CallError> {
         let mut values: Vec<Vec<Value>> = vec![Vec::new(); self.params.len()];
         let function = self.name;
         let given = by_place.len();
@@ -265,28 +265,28 @@ impl Spec {
     ///
     /// # Errors
     /// If the arguments are invalid.
-    pub fn call(&self, context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
+    pub(crate) fn call(&self, context: &Context, args: &mut Args) -> Result<Vec<Series>, CallError> {
         (self.run)(context, args).map_err(|why| self.failed(why))
     }
 
     /// Returns the name of the first parameter, or an empty string if there is none.
-    pub fn first_parameter(&self) -> &'static str {
+    pub(crate) fn first_parameter(&self) -> &'static str {
         self.params.first().map_or("", |param| param.name)
     }
 
     /// Prefixes an error with the function's name.
-    pub fn failed(&self, why: CallError) -> CallError {
+    pub(crate) fn failed(&self, why: CallError) -> CallError {
         why.in_function(self.name)
     }
 
     /// Returns whether the function can pad every series to the length of the longest, which takes extra memory.
-    pub fn aligns_series(&self) -> bool {
+    pub(crate) fn aligns_series(&self) -> bool {
         (self.group == "Combine" && self.name != "group")
             || ["transformNull", "removeBetweenPercentile"].contains(&self.name)
     }
 
     /// Returns the function's entry for `/functions`.
-    pub fn described(&self) -> serde_json::Value {
+    pub(crate) fn described(&self) -> serde_json::Value {
         let params = self.params.iter().map(|param| {
             let mut json = serde_json::json!({
                 "name": param.name, "type": param.r#type.name(), "required": param.default.is_none(),

@@ -76,7 +76,7 @@ pub fn root_of(error: &DataFusionError) -> &DataFusionError {
 }
 
 /// The message without the position, which [`place`] extracts.
-pub fn parser_text(error: &ParserError) -> &str {
+pub(crate) fn parser_text(error: &ParserError) -> &str {
     match error {
         ParserError::TokenizerError(text) | ParserError::ParserError(text) => {
             place(text).map_or(text.as_str(), |(message, _)| message)

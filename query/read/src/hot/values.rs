@@ -51,7 +51,7 @@ fn finder(part: &str, ignores_case: bool) -> Option<bytes::Regex> {
 
 impl CompiledTest {
     /// Compiles a test. Returns `None` if a pattern is invalid or too large.
-    pub fn new(test: &Test) -> Option<CompiledTest> {
+    pub(super) fn new(test: &Test) -> Option<CompiledTest> {
         let (text, is_wanted) = match test {
             Test::IsNull => return Some(CompiledTest::IsNull),
             Test::IsNotNull => return Some(CompiledTest::IsNotNull),
@@ -79,7 +79,7 @@ impl CompiledTest {
 
     /// True if a text or null passes. A test that is meant for numbers keeps every text.
     #[inline]
-    pub fn passes_text(&self, text: Option<&str>) -> bool {
+    pub(crate) fn passes_text(&self, text: Option<&str>) -> bool {
         let Some(text) = text else { return self.passes_null() };
         match self {
             CompiledTest::IsNull => false,
@@ -100,7 +100,7 @@ impl CompiledTest {
     }
 
     #[inline]
-    pub fn passes_integer(&self, value: i64) -> bool {
+    pub(crate) fn passes_integer(&self, value: i64) -> bool {
         match self {
             CompiledTest::Number(order, Number::Integer(constant)) => order.accepts(value.cmp(constant)),
             _ => !self.passes_null(),
@@ -108,7 +108,7 @@ impl CompiledTest {
     }
 
     #[inline]
-    pub fn passes_double(&self, value: f64) -> bool {
+    pub(crate) fn passes_double(&self, value: f64) -> bool {
         match self {
             CompiledTest::Number(order, number) => doubles(value, *order, *number),
             _ => !self.passes_null(),
@@ -116,13 +116,17 @@ impl CompiledTest {
     }
 
     #[inline]
-    pub fn passes_null(&self) -> bool {
+    pub(crate) fn passes_null(&self) -> bool {
         matches!(self, CompiledTest::IsNull)
     }
 
     /// Returns the indexes in `range` of the texts that pass, by searching the array's bytes as one string. Returns
     /// `None` if the test has no substring to search for.
-    pub fn find<'f>(&'f self, texts: &'f StringArray, range: Range<usize>) -> Option<impl Iterator<Item = usize> + 'f> {
+    pub(super) fn find<'f>(
+        &'f self,
+        texts: &'f StringArray,
+        range: Range<usize>,
+    ) -> Option<impl Iterator<Item = usize> + 'f> {
         let CompiledTest::Text { finder: Some(finder), .. } = self else { return None };
         let offsets = &texts.value_offsets()[..=range.end];
         let bytes = &texts.value_data()[..offsets[range.end] as usize];

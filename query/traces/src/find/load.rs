@@ -303,7 +303,7 @@ impl Found {
     }
 
     /// Like [`Found::otlp`], but returns chunks that each hold at most `spans_max` spans of one trace.
-    pub fn otlp_in_pieces(&self, adjustments: Adjustments, spans_max: usize) -> Vec<TracesData> {
+    pub(crate) fn otlp_in_pieces(&self, adjustments: Adjustments, spans_max: usize) -> Vec<TracesData> {
         if adjustments == Adjustments::NONE && !self.has_halves() {
             let mut by_trace: HashMap<TraceId, Vec<read::Span<'_>>> = HashMap::new();
             for span in self.rows.iter().flat_map(Spans::iter) {

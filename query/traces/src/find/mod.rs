@@ -16,7 +16,7 @@ mod tag_condition;
 mod tags;
 
 pub use load::Found;
-pub use outline::{OUTLINE_MAX, Outline};
+pub use outline::Outline;
 pub use over_time::{Bucket, OverTime};
 pub use red::{Point, Red, RedQuery, Series};
 pub use search::{Order, Search};
@@ -33,10 +33,10 @@ use metlog_read::columns::{Columns, text};
 use std::sync::{Arc, OnceLock};
 
 /// The approximate number of spans that one query reads while loading large traces.
-pub const SPANS_A_PAGE: usize = 20_000;
+pub(crate) const SPANS_A_PAGE: usize = 20_000;
 
 /// Maximum number of spans in a result, across all its traces.
-pub const SPANS_MAX: usize = 200_000;
+pub(crate) const SPANS_MAX: usize = 200_000;
 
 /// Receives the reason why a read is partial.
 type Reporter = Arc<dyn Fn(&str) + Send + Sync>;
@@ -65,7 +65,7 @@ impl Traces {
     }
 
     /// Runs `read` with partial reads allowed. The result is marked as partial if any read was partial.
-    pub async fn allow_partial<T, F: Future<Output = Result<T, Error>>>(
+    pub(crate) async fn allow_partial<T, F: Future<Output = Result<T, Error>>>(
         self,
         read: impl FnOnce(Traces) -> F,
     ) -> Result<MaybePartial<T>, Error> {

@@ -11,7 +11,7 @@ use metlog_runtime::boxed;
 use std::sync::Arc;
 
 /// Maximum number of spans in an outline.
-pub const OUTLINE_MAX: usize = 300_000;
+pub(crate) const OUTLINE_MAX: usize = 300_000;
 
 /// Attributes that identify a host.
 const HOSTS: [&str; 3] = ["host.id", "host.ip", "host.name"];

@@ -143,7 +143,7 @@ impl Search {
     }
 
     /// Like [`Search::condition`], but without the time range, for callers that have a range of their own.
-    pub fn condition_at_any_time(&self) -> String {
+    pub(crate) fn condition_at_any_time(&self) -> String {
         sql::all(&self.criteria())
     }
 

@@ -40,7 +40,7 @@ impl Traces {
 
     /// Returns the sorted names of all services, including [`NO_SERVICE`] if some span has no service.
     #[boxed]
-    pub async fn shown_services(&self) -> Result<Vec<String>, Error> {
+    pub(crate) async fn shown_services(&self) -> Result<Vec<String>, Error> {
         let names = self.distinct_services().await?;
         Ok(Vec::from_iter(names.iter().map(|name| shown_service(name).to_owned()).collect::<BTreeSet<_>>()))
     }

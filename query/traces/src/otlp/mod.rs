@@ -12,7 +12,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 /// The attribute that carries a span's warnings in OTLP, as in Jaeger.
-pub const WARNINGS: &str = "@jaeger@warnings";
+pub(crate) const WARNINGS: &str = "@jaeger@warnings";
 
 /// Converts spans to OTLP, grouped by distinct resource and scope in order of first appearance.
 pub fn write<'a>(spans: impl IntoIterator<Item = &'a Span>) -> TracesData {
@@ -133,7 +133,7 @@ fn any_value(value: &Value) -> AnyValue {
 }
 
 /// Converts an OTLP value; `None` becomes an empty value.
-pub fn read_value(value: Option<&AnyValue>) -> Value {
+pub(crate) fn read_value(value: Option<&AnyValue>) -> Value {
     let entries = |list: &KeyValueList| list.values.iter().map(read_pair).collect();
     match value.and_then(|value| value.value.as_ref()) {
         None => Value::Empty,

@@ -254,7 +254,7 @@ fn is_known(name: &str, known: &[String]) -> bool {
 
 /// Returns the full field names that a name without a prefix could stand for, such as `fields.user` for `user`. `known`
 /// lists fields that are known to exist.
-pub fn fields_named(table: Table, name: &str, known: &[String]) -> Vec<String> {
+pub(crate) fn fields_named(table: Table, name: &str, known: &[String]) -> Vec<String> {
     places::of(table, name, known).into_iter().filter(|place| place.contains('.')).collect()
 }
 

@@ -17,68 +17,68 @@ use std::borrow::Cow;
 
 /// The fields of `Batch`.
 mod batch_field {
-    pub const SPANS: u32 = 1;
-    pub const PROCESS: u32 = 2;
+    pub(super) const SPANS: u32 = 1;
+    pub(crate) const PROCESS: u32 = 2;
 }
 
 /// The fields of `Process`.
 mod process_field {
-    pub const SERVICE_NAME: u32 = 1;
-    pub const TAGS: u32 = 2;
+    pub(crate) const SERVICE_NAME: u32 = 1;
+    pub(super) const TAGS: u32 = 2;
 }
 
 /// The fields of `Span`.
 mod span_field {
-    pub const TRACE_ID: u32 = 1;
-    pub const SPAN_ID: u32 = 2;
-    pub const OPERATION_NAME: u32 = 3;
-    pub const REFERENCES: u32 = 4;
-    pub const FLAGS: u32 = 5;
-    pub const START_TIME: u32 = 6;
-    pub const DURATION: u32 = 7;
-    pub const TAGS: u32 = 8;
-    pub const LOGS: u32 = 9;
-    pub const PROCESS: u32 = 10;
-    pub const WARNINGS: u32 = 12;
+    pub(super) const TRACE_ID: u32 = 1;
+    pub(crate) const SPAN_ID: u32 = 2;
+    pub(super) const OPERATION_NAME: u32 = 3;
+    pub(crate) const REFERENCES: u32 = 4;
+    pub(crate) const FLAGS: u32 = 5;
+    pub(crate) const START_TIME: u32 = 6;
+    pub(super) const DURATION: u32 = 7;
+    pub(super) const TAGS: u32 = 8;
+    pub(super) const LOGS: u32 = 9;
+    pub(crate) const PROCESS: u32 = 10;
+    pub(crate) const WARNINGS: u32 = 12;
 }
 
 /// The fields of `Timestamp` and `Duration`.
 mod time_field {
-    pub const SECONDS: u32 = 1;
-    pub const NANOS: u32 = 2;
+    pub(super) const SECONDS: u32 = 1;
+    pub(crate) const NANOS: u32 = 2;
 }
 
 /// The fields of `SpanRef`.
 mod reference_field {
-    pub const TRACE_ID: u32 = 1;
-    pub const SPAN_ID: u32 = 2;
-    pub const TYPE: u32 = 3;
+    pub(super) const TRACE_ID: u32 = 1;
+    pub(crate) const SPAN_ID: u32 = 2;
+    pub(super) const TYPE: u32 = 3;
 }
 
 /// The fields of `Log`.
 mod log_field {
-    pub const TIMESTAMP: u32 = 1;
-    pub const FIELDS: u32 = 2;
+    pub(super) const TIMESTAMP: u32 = 1;
+    pub(super) const FIELDS: u32 = 2;
 }
 
 /// The fields of `KeyValue`.
 mod tag_field {
-    pub const KEY: u32 = 1;
-    pub const TYPE: u32 = 2;
-    pub const STRING: u32 = 3;
-    pub const BOOL: u32 = 4;
-    pub const INT: u32 = 5;
-    pub const DOUBLE: u32 = 6;
-    pub const BINARY: u32 = 7;
+    pub(super) const KEY: u32 = 1;
+    pub(super) const TYPE: u32 = 2;
+    pub(super) const STRING: u32 = 3;
+    pub(crate) const BOOL: u32 = 4;
+    pub(super) const INT: u32 = 5;
+    pub(super) const DOUBLE: u32 = 6;
+    pub(super) const BINARY: u32 = 7;
 }
 
 /// The values of the enum `ValueType`.
 mod tag_type {
-    pub const STRING: u64 = 0;
-    pub const BOOL: u64 = 1;
-    pub const INT: u64 = 2;
-    pub const DOUBLE: u64 = 3;
-    pub const BINARY: u64 = 4;
+    pub(super) const STRING: u64 = 0;
+    pub(crate) const BOOL: u64 = 1;
+    pub(super) const INT: u64 = 2;
+    pub(super) const DOUBLE: u64 = 3;
+    pub(super) const BINARY: u64 = 4;
 }
 
 /// The only field of a `PostSpansRequest`.

@@ -206,32 +206,32 @@ fn a_batch_in_a_request_is_accepted_only_if_complete() {
 
 /// Numbers from jaeger-idl's `collector.proto` and `model.proto`. A field is named `MESSAGE_FIELD`.
 mod idl {
-    pub const REQUEST_BATCH: u8 = 1;
-    pub const BATCH_SPANS: u8 = 1;
-    pub const BATCH_PROCESS: u8 = 2;
-    pub const PROCESS_SERVICE_NAME: u8 = 1;
-    pub const PROCESS_TAGS: u8 = 2;
-    pub const SPAN_TRACE_ID: u8 = 1;
-    pub const SPAN_ID: u8 = 2;
-    pub const SPAN_OPERATION_NAME: u8 = 3;
-    pub const SPAN_REFERENCES: u8 = 4;
-    pub const SPAN_FLAGS: u8 = 5;
-    pub const SPAN_START_TIME: u8 = 6;
-    pub const SPAN_DURATION: u8 = 7;
-    pub const SPAN_TAGS: u8 = 8;
-    pub const SPAN_LOGS: u8 = 9;
-    pub const SPAN_WARNINGS: u8 = 12;
-    pub const REFERENCE_TRACE_ID: u8 = 1;
-    pub const REFERENCE_SPAN_ID: u8 = 2;
-    pub const LOG_TIMESTAMP: u8 = 1;
-    pub const LOG_FIELDS: u8 = 2;
-    pub const TIME_SECONDS: u8 = 1;
-    pub const TAG_KEY: u8 = 1;
-    pub const TAG_TYPE: u8 = 2;
-    pub const TAG_STRING: u8 = 3;
-    pub const TAG_INT: u8 = 5;
+    pub(crate) const REQUEST_BATCH: u8 = 1;
+    pub(crate) const BATCH_SPANS: u8 = 1;
+    pub(crate) const BATCH_PROCESS: u8 = 2;
+    pub(crate) const PROCESS_SERVICE_NAME: u8 = 1;
+    pub(crate) const PROCESS_TAGS: u8 = 2;
+    pub(crate) const SPAN_TRACE_ID: u8 = 1;
+    pub(crate) const SPAN_ID: u8 = 2;
+    pub(crate) const SPAN_OPERATION_NAME: u8 = 3;
+    pub(crate) const SPAN_REFERENCES: u8 = 4;
+    pub(crate) const SPAN_FLAGS: u8 = 5;
+    pub(crate) const SPAN_START_TIME: u8 = 6;
+    pub(crate) const SPAN_DURATION: u8 = 7;
+    pub(crate) const SPAN_TAGS: u8 = 8;
+    pub(crate) const SPAN_LOGS: u8 = 9;
+    pub(crate) const SPAN_WARNINGS: u8 = 12;
+    pub(crate) const REFERENCE_TRACE_ID: u8 = 1;
+    pub(crate) const REFERENCE_SPAN_ID: u8 = 2;
+    pub(crate) const LOG_TIMESTAMP: u8 = 1;
+    pub(crate) const LOG_FIELDS: u8 = 2;
+    pub(super) const TIME_SECONDS: u8 = 1;
+    pub(crate) const TAG_KEY: u8 = 1;
+    pub(crate) const TAG_TYPE: u8 = 2;
+    pub(crate) const TAG_STRING: u8 = 3;
+    pub(crate) const TAG_INT: u8 = 5;
     /// The value of `TAG_TYPE` for an integer.
-    pub const TYPE_INT: u8 = 2;
+    pub(crate) const TYPE_INT: u8 = 2;
 }
 
 /// A protobuf field whose length claims five bytes, of which none follows.

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 /// The format of Metlog JSON messages.
 #[derive(Debug)]
-pub struct MetlogJson;
+pub(crate) struct MetlogJson;
 
 /// The decoder, whose buffers are reused across messages.
 #[derive(Debug, Default)]

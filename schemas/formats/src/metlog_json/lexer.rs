@@ -27,7 +27,7 @@ impl From<JiterError> for Invalid {
 
 /// A position in JSON text. A method named `known_…` may only be called after [`Lexer::peek`] has returned that kind of
 /// value.
-pub struct Lexer<'t> {
+pub(super) struct Lexer<'t> {
     text: &'t str,
     position: usize,
     /// The contents of the last string that had escapes.
@@ -35,12 +35,12 @@ pub struct Lexer<'t> {
 }
 
 impl<'t> Lexer<'t> {
-    pub fn new(text: &'t str) -> Lexer<'t> {
+    pub(super) fn new(text: &'t str) -> Lexer<'t> {
         Lexer { text, position: 0, unescaped: String::new() }
     }
 
     /// The offset in the text of the next unread byte.
-    pub fn current_index(&self) -> usize {
+    pub(super) fn current_index(&self) -> usize {
         self.position
     }
 
@@ -74,26 +74,26 @@ impl<'t> Lexer<'t> {
 
     /// The kind of the next value.
     #[inline(always)]
-    pub fn peek(&mut self) -> Result<Peek, Invalid> {
+    pub(super) fn peek(&mut self) -> Result<Peek, Invalid> {
         self.byte().map(Peek::new)
     }
 
     /// Checks that only white space is left.
-    pub fn finish(&mut self) -> Result<(), Invalid> {
+    pub(super) fn finish(&mut self) -> Result<(), Invalid> {
         let is_at_end = self.byte().is_err();
         if is_at_end { Ok(()) } else { Err(Invalid) }
     }
 
     /// Enters an object and returns its first key; `None` if the object is empty.
     #[inline(always)]
-    pub fn known_object(&mut self) -> Result<Option<&str>, Invalid> {
+    pub(super) fn known_object(&mut self) -> Result<Option<&str>, Invalid> {
         self.position += 1;
         if self.consume_if(b'}')? { Ok(None) } else { self.key().map(Some) }
     }
 
     /// Moves to an object's next member, and returns that member's key; `None` at the end of the object.
     #[inline(always)]
-    pub fn next_key(&mut self) -> Result<Option<&str>, Invalid> {
+    pub(super) fn next_key(&mut self) -> Result<Option<&str>, Invalid> {
         if self.consume_if(b',')? {
             return self.key().map(Some);
         }
@@ -113,13 +113,13 @@ impl<'t> Lexer<'t> {
     }
 
     /// Enters an array and returns the kind of its first item; `None` if the array is empty.
-    pub fn known_array(&mut self) -> Result<Option<Peek>, Invalid> {
+    pub(super) fn known_array(&mut self) -> Result<Option<Peek>, Invalid> {
         self.position += 1;
         if self.consume_if(b']')? { Ok(None) } else { self.peek().map(Some) }
     }
 
     /// The kind of the next item; `None` at the end of the array.
-    pub fn array_step(&mut self) -> Result<Option<Peek>, Invalid> {
+    pub(super) fn array_step(&mut self) -> Result<Option<Peek>, Invalid> {
         if self.consume_if(b',')? {
             return self.peek().map(Some);
         }
@@ -128,7 +128,7 @@ impl<'t> Lexer<'t> {
     }
 
     #[inline(always)]
-    pub fn known_str(&mut self) -> Result<&str, Invalid> {
+    pub(super) fn known_str(&mut self) -> Result<&str, Invalid> {
         Ok(self.string()?.unwrap_or(&self.unescaped))
     }
 
@@ -160,7 +160,7 @@ impl<'t> Lexer<'t> {
 
     /// Consumes a number, and returns the number's text as it was written.
     #[inline]
-    pub fn known_number_bytes(&mut self, peek: Peek) -> Result<&'t [u8], Invalid> {
+    pub(super) fn known_number_bytes(&mut self, peek: Peek) -> Result<&'t [u8], Invalid> {
         let start = self.position;
         let rest = &self.text.as_bytes()[self.position..];
         // The fast path takes a short integer without a sign or a leading zero, if a delimiter follows directly.
@@ -173,11 +173,11 @@ impl<'t> Lexer<'t> {
         Ok(&rest[..self.position - start])
     }
 
-    pub fn known_null(&mut self) -> Result<(), Invalid> {
+    pub(super) fn known_null(&mut self) -> Result<(), Invalid> {
         self.delegate(Jiter::known_null)
     }
 
-    pub fn known_bool(&mut self, peek: Peek) -> Result<bool, Invalid> {
+    pub(super) fn known_bool(&mut self, peek: Peek) -> Result<bool, Invalid> {
         self.delegate(|jiter| jiter.known_bool(peek))
     }
 

@@ -45,7 +45,7 @@ tokens!(lexer_tokens, Lexer);
 tokens!(jiter_tokens, Jiter);
 
 /// Panics unless the lexer and `jiter` read the same tokens, and both accept or both refuse the text.
-pub fn compare(text: &str) {
+pub(super) fn compare(text: &str) {
     let mut from_lexer = Vec::new();
     let mut from_jiter = Vec::new();
     let jiter_result = jiter_tokens(&mut Jiter::new(text.as_bytes()).with_allow_inf_nan(), 0, &mut from_jiter);

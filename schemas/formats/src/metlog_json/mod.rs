@@ -41,7 +41,8 @@ mod surrogates;
 pub(super) mod timestamp;
 
 pub(super) use format::CODE;
-pub use format::{MetlogJson, Scratch};
+pub(crate) use format::MetlogJson;
+pub use format::Scratch;
 pub use redact::as_json;
 pub use statistic::{Statistic, kind_of, statistic};
 pub(super) use surrogates::replace_surrogates;
@@ -65,7 +66,7 @@ pub const PATH_BYTES_MAX: usize = 128;
 pub const FIELDS_MAX: usize = 10_000;
 /// The keys and values flattened from nested members may total this many times the message size, plus
 /// [`EXPANSION_BYTES`].
-pub const EXPANSION_FACTOR: usize = 2;
+pub(crate) const EXPANSION_FACTOR: usize = 2;
 /// The bytes allowed for flattened keys and values, in addition to [`EXPANSION_FACTOR`] times the message size.
 pub const EXPANSION_BYTES: usize = 16 << 10;
 /// The key of the members beyond [`FIELDS_MAX`].
@@ -183,7 +184,7 @@ fn split_first_object(text: &[u8]) -> (&[u8], &[u8]) {
 ///
 /// # Errors
 /// A description of the error, if the input is not a JSON array.
-pub fn array_items(array: &[u8]) -> Result<Vec<&[u8]>, String> {
+pub(crate) fn array_items(array: &[u8]) -> Result<Vec<&[u8]>, String> {
     first_array_items(array, usize::MAX)
 }
 

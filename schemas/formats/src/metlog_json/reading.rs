@@ -75,7 +75,7 @@ fn key_of(key: &str) -> Key {
 
 impl Reading<'_, '_, '_> {
     /// Parses the whole text, as described in the parent module.
-    pub fn message(&mut self) -> Result<(), Refusal> {
+    pub(super) fn message(&mut self) -> Result<(), Refusal> {
         match self.text.trim_ascii_start().bytes().next() {
             None => return Err(Refusal::Empty),
             Some(b'{') => (),

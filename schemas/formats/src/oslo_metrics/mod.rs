@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 
 /// The format of OpenStack's oslo.metrics.
 #[derive(Debug)]
-pub struct OsloMetrics;
+pub(crate) struct OsloMetrics;
 
 /// This format needs no state from one datagram to the next.
 #[derive(Debug, Default)]

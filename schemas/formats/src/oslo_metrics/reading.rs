@@ -43,7 +43,7 @@ impl Reading {
     ///
     /// # Errors
     /// The refusal reason.
-    pub fn parse(datagram: &[u8]) -> Result<Reading, &'static str> {
+    pub(super) fn parse(datagram: &[u8]) -> Result<Reading, &'static str> {
         let metric: Metric<'_> = serde_json::from_slice(datagram).map_err(|error| match error.classify() {
             serde_json::error::Category::Data => "oslo_bad_metric",
             _ => "not_json",
@@ -76,7 +76,7 @@ impl Reading {
     }
 
     /// The metric's full name: `module.name`.
-    pub fn name(&self) -> String {
+    pub(super) fn name(&self) -> String {
         format!("{}.{}", self.module, self.metric)
     }
 
@@ -86,12 +86,12 @@ impl Reading {
     }
 
     /// The name with its tags, for the `name` of an [`super::OwnedSample`].
-    pub fn into_series(self) -> String {
+    pub(super) fn into_series(self) -> String {
         self.series()
     }
 
     /// Serialises the reading as an oslo.metrics datagram.
-    pub fn to_json(&self) -> Value {
+    pub(super) fn to_json(&self) -> Value {
         let action = if self.kind == MetricKind::Counter { "inc" } else { "observe" };
         let labels: serde_json::Map<_, _> =
             self.tags.iter().map(|(key, value)| (key.clone(), value.as_str().into())).collect();

@@ -259,7 +259,7 @@ const SEVERITIES: &[&str] = &[
 ];
 
 /// `ExportMetricsServiceRequest`
-pub static METRICS_REQUEST: Message =
+pub(crate) static METRICS_REQUEST: Message =
     Message { fields: &[many("resourceMetrics", "resource_metrics", 1, &RESOURCE_METRICS)] };
 
 pub(super) static RESOURCE_METRICS: Message = Message {

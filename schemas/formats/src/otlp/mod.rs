@@ -71,7 +71,7 @@ pub fn count(signal: Signal, request: &[u8]) -> Result<u64, Malformed> {
 ///
 /// # Errors
 /// If the bytes are not a valid resource.
-pub fn count_in(signal: Signal, resource: &[u8]) -> Result<u64, Malformed> {
+pub(crate) fn count_in(signal: Signal, resource: &[u8]) -> Result<u64, Malformed> {
     sum(resource, resource_group_field::SCOPES, |scope| count_in_scope(signal, scope))
 }
 

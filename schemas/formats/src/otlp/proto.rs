@@ -1,6 +1,6 @@
 //! Field-level protobuf: a non-allocating cursor over a message's bytes, and a writer.
 use metlog_wire::varint;
-pub use metlog_wire::varint::put as put_varint;
+pub(crate) use metlog_wire::varint::put as put_varint;
 use std::borrow::Cow;
 
 /// A field starts with a tag, a varint. The tag's low bits are the wire type, and the other bits the field's number.
@@ -9,10 +9,10 @@ const WIRE_TYPE_MASK: u64 = (1 << WIRE_TYPE_BITS) - 1;
 
 /// The wire types, which say how a field's value is encoded.
 pub(super) mod wire_type {
-    pub const VARINT: u64 = 0;
-    pub const FIXED64: u64 = 1;
-    pub const BYTES: u64 = 2;
-    pub const FIXED32: u64 = 5;
+    pub(crate) const VARINT: u64 = 0;
+    pub(crate) const FIXED64: u64 = 1;
+    pub(crate) const BYTES: u64 = 2;
+    pub(crate) const FIXED32: u64 = 5;
 }
 
 /// The bytes are not a protobuf message, or not the expected one.
@@ -91,7 +91,7 @@ impl<'a> Value<'a> {
     ///
     /// # Errors
     /// If the value has another wire type.
-    pub fn fixed32(self) -> Result<u32, Malformed> {
+    pub(crate) fn fixed32(self) -> Result<u32, Malformed> {
         if let Value::Fixed32(value) = self { Ok(value) } else { Err(Malformed) }
     }
 
@@ -107,7 +107,7 @@ impl<'a> Value<'a> {
     ///
     /// # Errors
     /// If the value is neither an eight-byte number nor a packed list of such numbers.
-    pub fn fixed64s(self, to: &mut Vec<u64>) -> Result<(), Malformed> {
+    pub(crate) fn fixed64s(self, to: &mut Vec<u64>) -> Result<(), Malformed> {
         match self {
             Value::Fixed64(value) => to.push(value),
             Value::Bytes(packed) => {
@@ -126,7 +126,7 @@ impl<'a> Value<'a> {
     ///
     /// # Errors
     /// If the value is neither a varint nor a packed list of varints.
-    pub fn varints(self, to: &mut Vec<u64>) -> Result<(), Malformed> {
+    pub(crate) fn varints(self, to: &mut Vec<u64>) -> Result<(), Malformed> {
         self.each_varint(|value| to.push(value))
     }
 
@@ -147,7 +147,7 @@ impl<'a> Value<'a> {
 }
 
 /// Decodes a `sint32`, whose zigzag encoding writes 0, -1, 1, -2, … as 0, 1, 2, 3, ….
-pub fn zigzag(value: u64) -> i32 {
+pub(crate) fn zigzag(value: u64) -> i32 {
     let value = value as u32;
     (value >> 1).cast_signed() ^ -((value & 1).cast_signed())
 }
@@ -278,7 +278,7 @@ pub fn put_fixed64(field: u32, value: u64, to: &mut Vec<u8>) {
 }
 
 /// Appends a four-byte field.
-pub fn put_fixed32(field: u32, value: u32, to: &mut Vec<u8>) {
+pub(crate) fn put_fixed32(field: u32, value: u32, to: &mut Vec<u8>) {
     put_varint(tag(field, wire_type::FIXED32), to);
     to.extend_from_slice(&value.to_le_bytes());
 }

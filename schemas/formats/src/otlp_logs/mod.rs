@@ -23,7 +23,7 @@ use serde_json::Value;
 
 /// The format of OTLP's log requests, whose records become rows of `messages`.
 #[derive(Debug)]
-pub struct OtlpLogs;
+pub(crate) struct OtlpLogs;
 
 /// This format needs no state from one request to the next.
 #[derive(Debug, Default)]

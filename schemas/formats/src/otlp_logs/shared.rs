@@ -25,7 +25,7 @@ pub(super) struct Resource {
 
 impl Resource {
     /// Reads the resource of a `ResourceLogs`.
-    pub fn read(resource_logs: &[u8]) -> Result<Resource, Malformed> {
+    pub(super) fn read(resource_logs: &[u8]) -> Result<Resource, Malformed> {
         let mut resource = Resource::default();
         each(resource_logs, resource_group_field::RESOURCE, |encoded| {
             each(encoded, resource_field::ATTRIBUTES, |pair| resource.add_attribute(pair))
@@ -47,7 +47,7 @@ impl Resource {
 
     /// Sets a row's logger, host name and process ID.
     #[inline]
-    pub fn fill_columns(&self, row: &mut Row<'_>) {
+    pub(crate) fn fill_columns(&self, row: &mut Row<'_>) {
         row.text(Text::Logger, &self.logger);
         row.text(Text::Hostname, &self.hostname);
         row.pid = self.pid;
@@ -66,14 +66,14 @@ pub(super) struct Shared<'r> {
 
 impl<'r> Shared<'r> {
     /// Reads the scope of a `ScopeLogs`.
-    pub fn read(resource: &'r Resource, scope_logs: &[u8]) -> Result<Shared<'r>, Malformed> {
+    pub(super) fn read(resource: &'r Resource, scope_logs: &[u8]) -> Result<Shared<'r>, Malformed> {
         let mut scope_fields = Fields::new();
         each(scope_logs, scope_group_field::SCOPE, |scope| add_scope(scope, &mut scope_fields))?;
         Ok(Shared { resource, bytes: resource.bytes + text_bytes(&scope_fields), scope_fields })
     }
 
     /// The resource's fields, and then the scope's.
-    pub fn fields(&self) -> impl Iterator<Item = (&str, &str)> + Clone {
+    pub(super) fn fields(&self) -> impl Iterator<Item = (&str, &str)> + Clone {
         let all = self.resource.fields.iter().chain(&self.scope_fields);
         all.map(|(key, value)| (key.as_str(), value.as_str()))
     }

@@ -24,7 +24,7 @@ use serde_json::Value;
 
 /// The format of OTLP's metric requests, whose data points become rows of `metrics`.
 #[derive(Debug)]
-pub struct OtlpMetrics;
+pub(crate) struct OtlpMetrics;
 
 /// This format needs no state from one request to the next.
 #[derive(Debug, Default)]

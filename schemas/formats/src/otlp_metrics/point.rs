@@ -75,7 +75,7 @@ impl<'a> Point<'a> {
     ///
     /// # Errors
     /// If the bytes are not a valid point of this kind.
-    pub fn read(kind: PointKind, bytes: &'a [u8]) -> Result<Point<'a>, Malformed> {
+    pub(super) fn read(kind: PointKind, bytes: &'a [u8]) -> Result<Point<'a>, Malformed> {
         let mut point = Point { has_value: true, ..Point::default() };
         let mut cursor = Cursor::new(bytes);
         while let Some((number, field)) = cursor.next()? {
@@ -217,7 +217,7 @@ impl<'a> Point<'a> {
     ///
     /// # Errors
     /// If the bounds are not sorted, the buckets do not match the bounds or the count, or the count is too large.
-    pub fn check(&mut self, kind: PointKind) -> Result<(), Malformed> {
+    pub(super) fn check(&mut self, kind: PointKind) -> Result<(), Malformed> {
         let total = self.buckets.iter().try_fold(self.zeros, |sum, (_, count)| sum.checked_add(*count));
         let is_sorted = self.bounds.is_sorted_by(|a, b| a < b) && self.bounds.iter().all(|bound| !bound.is_nan());
         let matches_bounds =
@@ -250,7 +250,7 @@ impl<'a> Point<'a> {
     /// therefore taken to have no total, with two exceptions: the point has no start time, or its start time is not
     /// before its own time, which marks the start of a series. No reset is missed that way, because a series that
     /// resets also gets a new start time.
-    pub fn lacks_total(&self, kind: PointKind) -> bool {
+    pub(crate) fn lacks_total(&self, kind: PointKind) -> bool {
         match kind {
             PointKind::Gauge | PointKind::Sum => self.value.is_none(),
             _ => self.count == 0 && self.sum.is_none() && self.start != 0 && self.start < self.time,
@@ -259,7 +259,7 @@ impl<'a> Point<'a> {
 
     /// The point as a cumulative total since its start. The total's `numbers` are `[value]` for a number point, and
     /// `[count, zeros, sum]` for any other.
-    pub fn total(&self, kind: PointKind) -> Total {
+    pub(super) fn total(&self, kind: PointKind) -> Total {
         let numbers = match kind {
             PointKind::Gauge | PointKind::Sum => vec![self.value.unwrap_or(f64::NAN)],
             _ => vec![self.count as f64, self.zeros as f64, self.sum.unwrap_or(f64::NAN)],
@@ -271,7 +271,7 @@ impl<'a> Point<'a> {
     }
 
     /// Replaces the total with its increase. `min` and `max` stay, as bounds for the sketch and the extremes.
-    pub fn replace_total(&mut self, kind: PointKind, increase: Total) {
+    pub(crate) fn replace_total(&mut self, kind: PointKind, increase: Total) {
         // The indexes follow the order of the numbers in `Point::total`.
         let number = |at: usize| increase.numbers.get(at).copied().filter(|number| number.is_finite());
         match kind {
@@ -288,7 +288,7 @@ impl<'a> Point<'a> {
 
     /// Builds a sketch from the histogram's buckets, with each value clamped to `min` and `max`. Returns `None` if
     /// there are no buckets, or if a bucket has no finite value to represent it.
-    pub fn sketch(&self, kind: PointKind) -> Option<Vec<u8>> {
+    pub(super) fn sketch(&self, kind: PointKind) -> Option<Vec<u8>> {
         let mut sketch = DDSketch::new(Config::defaults());
         if self.zeros > 0 {
             sketch.add_with_count(self.within_range(0.0), self.zeros);
@@ -311,7 +311,7 @@ impl<'a> Point<'a> {
 
     /// The least and the greatest value that a histogram's samples can have: the outer edges of the buckets that have a
     /// count, clamped to `min` and `max`. Returns `None` if there are no samples, or nothing is known of their values.
-    pub fn extremes(&self, kind: PointKind) -> Option<(f64, f64)> {
+    pub(super) fn extremes(&self, kind: PointKind) -> Option<(f64, f64)> {
         if self.count == 0 || kind == PointKind::Summary {
             return None;
         }

@@ -29,13 +29,13 @@ use std::collections::{HashMap, HashSet};
 
 /// The protobuf fields in which an identity is encoded. A tag's value has the number after its key's.
 mod identity_field {
-    pub const NAME: u32 = 1;
-    pub const KIND: u32 = 2;
-    pub const HOSTNAME: u32 = 3;
-    pub const TAG_KEY: u32 = 4;
-    pub const BOUND: u32 = 6;
-    pub const SCOPE_TAG_KEY: u32 = 7;
-    pub const DETAIL: u32 = 9;
+    pub(super) const NAME: u32 = 1;
+    pub(crate) const KIND: u32 = 2;
+    pub(crate) const HOSTNAME: u32 = 3;
+    pub(crate) const TAG_KEY: u32 = 4;
+    pub(crate) const BOUND: u32 = 6;
+    pub(crate) const SCOPE_TAG_KEY: u32 = 7;
+    pub(super) const DETAIL: u32 = 9;
 }
 
 /// The maximum bytes of a schema URL that go into an identity. The limit is needed because every point repeats the URL.
@@ -106,7 +106,7 @@ pub(super) struct Resource {
 
 impl Resource {
     /// Reads the resource of a `ResourceMetrics`.
-    pub fn read(resource_metrics: &[u8]) -> Result<Resource, Malformed> {
+    pub(super) fn read(resource_metrics: &[u8]) -> Result<Resource, Malformed> {
         let mut resource = Resource::default();
         each(resource_metrics, resource_group_field::RESOURCE, |encoded| {
             each(encoded, resource_field::ATTRIBUTES, |pair| resource.add_attribute(pair))
@@ -141,7 +141,11 @@ pub(super) struct Shared<'r> {
 
 impl<'r> Shared<'r> {
     /// Reads the scope of a `ScopeMetrics`.
-    pub fn read(resource: &'r Resource, scope_metrics: &[u8], revision: Revision) -> Result<Shared<'r>, Malformed> {
+    pub(super) fn read(
+        resource: &'r Resource,
+        scope_metrics: &[u8],
+        revision: Revision,
+    ) -> Result<Shared<'r>, Malformed> {
         let mut shared = Shared { resource, scope: Attributes::default(), scope_tags: Vec::new() };
         each(scope_metrics, scope_group_field::SCOPE, |scope| shared.add_name(scope))?;
         // The first revision identifies a scope by its name alone, without its version, attributes and schema URL.
@@ -155,12 +159,12 @@ impl<'r> Shared<'r> {
     }
 
     /// The size of the tags' keys and values, of which each point gets a copy.
-    pub fn tag_bytes(&self) -> usize {
+    pub(crate) fn tag_bytes(&self) -> usize {
         self.resource.attributes.bytes + self.scope.bytes
     }
 
     /// What else each point copies: the host name, and [`ATTRIBUTE_BYTES`] for each attribute, even an empty one.
-    pub fn other_bytes(&self) -> usize {
+    pub(super) fn other_bytes(&self) -> usize {
         let attributes = self.resource.attributes.details.len() + self.scope.details.len();
         self.resource.hostname.len() + ATTRIBUTE_BYTES * attributes
     }
@@ -217,7 +221,7 @@ pub(super) struct Series {
 impl Series {
     /// Builds a point's tags and identity. If keys collide, the point's own tag keeps its name, and the others get a
     /// suffix.
-    pub fn new(
+    pub(super) fn new(
         name: &str,
         unit: &str,
         kind: PointKind,
@@ -269,7 +273,7 @@ impl Series {
     }
 
     /// The whole identity and its first part, under which the listener looks up the series' last total.
-    pub fn id(&self) -> SeriesId<'_> {
+    pub(super) fn id(&self) -> SeriesId<'_> {
         SeriesId { bytes: &self.identity, first_revision: &self.identity[..self.first_revision_bytes] }
     }
 }

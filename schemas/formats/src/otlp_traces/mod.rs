@@ -10,7 +10,7 @@ use serde_json::Value;
 
 /// The format of OTLP's trace requests, whose spans become rows of `spans`.
 #[derive(Debug)]
-pub struct OtlpTraces;
+pub(crate) struct OtlpTraces;
 
 /// This format needs no state from one request to the next.
 #[derive(Debug, Default)]

@@ -18,40 +18,40 @@ use std::convert::Infallible;
 
 /// The fields of a `TimeSeries`. Exemplars and histograms have swapped their numbers in version 2.0.
 mod series_field {
-    pub const LABELS: u32 = 1;
-    pub const SAMPLES: u32 = 2;
-    pub const V1_EXEMPLARS: u32 = 3;
-    pub const V1_HISTOGRAMS: u32 = 4;
-    pub const V2_HISTOGRAMS: u32 = 3;
-    pub const V2_EXEMPLARS: u32 = 4;
-    pub const V2_METADATA: u32 = 5;
+    pub(super) const LABELS: u32 = 1;
+    pub(super) const SAMPLES: u32 = 2;
+    pub(super) const V1_EXEMPLARS: u32 = 3;
+    pub(crate) const V1_HISTOGRAMS: u32 = 4;
+    pub(super) const V2_HISTOGRAMS: u32 = 3;
+    pub(super) const V2_EXEMPLARS: u32 = 4;
+    pub(super) const V2_METADATA: u32 = 5;
 }
 
 /// The fields of a `Label`.
 mod label_field {
-    pub const NAME: u32 = 1;
-    pub const VALUE: u32 = 2;
+    pub(super) const NAME: u32 = 1;
+    pub(super) const VALUE: u32 = 2;
 }
 
 /// The fields of a `Sample`.
 mod sample_field {
-    pub const VALUE: u32 = 1;
-    pub const TIMESTAMP: u32 = 2;
+    pub(super) const VALUE: u32 = 1;
+    pub(super) const TIMESTAMP: u32 = 2;
 }
 
 /// The fields of a `MetricMetadata` of version 1.0.
 mod metadata_field {
-    pub const TYPE: u32 = 1;
-    pub const NAME: u32 = 2;
-    pub const HELP: u32 = 4;
-    pub const UNIT: u32 = 5;
+    pub(super) const TYPE: u32 = 1;
+    pub(super) const NAME: u32 = 2;
+    pub(super) const HELP: u32 = 4;
+    pub(super) const UNIT: u32 = 5;
 }
 
 /// The fields of a `Metadata` of version 2.0, whose texts are references to symbols.
 mod metadata_v2_field {
-    pub const TYPE: u32 = 1;
-    pub const HELP: u32 = 3;
-    pub const UNIT: u32 = 4;
+    pub(super) const TYPE: u32 = 1;
+    pub(super) const HELP: u32 = 3;
+    pub(super) const UNIT: u32 = 4;
 }
 
 /// The label with the metric's name.
@@ -135,7 +135,7 @@ pub(crate) struct Metadata<'a> {
 
 impl<'a> Series<'a> {
     /// Parses a `TimeSeries` of version 1.0, or of version 2.0 if the request's `symbols` are given.
-    pub fn read(&mut self, message: &'a [u8], symbols: Option<&[Option<&'a str>]>) -> Result<(), Malformed> {
+    pub(crate) fn read(&mut self, message: &'a [u8], symbols: Option<&[Option<&'a str>]>) -> Result<(), Malformed> {
         // Reset all fields, but keep the memory of `labels`.
         self.labels.clear();
         *self = Series { labels: std::mem::take(&mut self.labels), is_readable: true, message, ..Series::default() };
@@ -210,21 +210,21 @@ impl<'a> Series<'a> {
     }
 
     /// The value of a label; empty if the series has no such label.
-    pub fn label(&self, name: &str) -> &'a str {
+    pub(crate) fn label(&self, name: &str) -> &'a str {
         self.labels.iter().find(|(other, _)| *other == name).map_or("", |(_, value)| *value)
     }
 
-    pub fn each_sample(&self, visit: impl FnMut(Sample)) -> Result<(), Malformed> {
+    pub(crate) fn each_sample(&self, visit: impl FnMut(Sample)) -> Result<(), Malformed> {
         each_sample(self.message, visit)
     }
 
     /// Appends the series' original bytes to a `WriteRequest`. Only valid if `is_plain` is true.
-    pub fn copy(&self, to: &mut Vec<u8>) {
+    pub(crate) fn copy(&self, to: &mut Vec<u8>) {
         put_bytes(SERIES, self.message, to);
     }
 
     /// Appends the series to a `WriteRequest`, with these labels and the samples that have a valid time.
-    pub fn write(&self, labels: &[(&str, &str)], to: &mut Vec<u8>) -> Result<(), Malformed> {
+    pub(crate) fn write(&self, labels: &[(&str, &str)], to: &mut Vec<u8>) -> Result<(), Malformed> {
         put_message(SERIES, to, |to| {
             for (name, value) in labels {
                 put_label(name, value, to);
@@ -242,7 +242,7 @@ impl<'a> Outline<'a> {
     /// Reads the outline of a series; `None` if the series is malformed, has no samples, has a sample with an invalid
     /// time, or has fields other than labels and samples.
     #[inline]
-    pub fn read(message: &'a [u8]) -> Option<Outline<'a>> {
+    pub(crate) fn read(message: &'a [u8]) -> Option<Outline<'a>> {
         let mut outline = Outline { labels: &[], samples: 0, ends: false, newest: i64::MIN };
         let mut fields = Cursor::new(message);
         while let Some((number, value)) = fields.next().ok()? {
@@ -263,7 +263,7 @@ impl<'a> Outline<'a> {
 
 impl Sample {
     /// Creates a sample, or a staleness marker if `value` is `None`.
-    pub fn new(milliseconds: i64, value: Option<f64>) -> Sample {
+    pub(crate) fn new(milliseconds: i64, value: Option<f64>) -> Sample {
         Sample { milliseconds, bits: value.map_or(STALE, f64::to_bits) }
     }
 
@@ -290,25 +290,25 @@ impl Sample {
     }
 
     /// The sample's time in µs; `None` if the time is outside the range of partitions.
-    pub fn time(self) -> Option<i64> {
+    pub(crate) fn time(self) -> Option<i64> {
         self.milliseconds.checked_mul(1_000).filter(|time| (TIMESTAMP_MIN..TIMESTAMP_END).contains(time))
     }
 
     /// The sample's value; `None` for a staleness marker.
-    pub fn value(self) -> Option<f64> {
+    pub(crate) fn value(self) -> Option<f64> {
         (self.bits != STALE).then_some(f64::from_bits(self.bits))
     }
 }
 
 impl<'a> Metadata<'a> {
     /// Creates metadata. `kind` is one of [`TYPES`]; anything else counts as `unknown`.
-    pub fn new(name: &'a str, kind: Option<&str>, help: &'a str, unit: &'a str) -> Metadata<'a> {
+    pub(crate) fn new(name: &'a str, kind: Option<&str>, help: &'a str, unit: &'a str) -> Metadata<'a> {
         let kind = TYPES.iter().position(|known| Some(*known) == kind).unwrap_or_default() as u64;
         Metadata { name, kind, help, unit }
     }
 
     /// Parses a `MetricMetadata` of version 1.0; `None` if the message has no name, or a text is not UTF-8.
-    pub fn read(message: &'a [u8]) -> Result<Option<Metadata<'a>>, Malformed> {
+    pub(crate) fn read(message: &'a [u8]) -> Result<Option<Metadata<'a>>, Malformed> {
         let mut fields = Cursor::new(message);
         let mut kind = 0;
         let mut name = Some("");
@@ -348,7 +348,7 @@ impl<'a> Metadata<'a> {
 
     /// This metadata under the name of the metric that a series belongs to: `latency` for a histogram's
     /// `latency_bucket`.
-    pub fn for_series(self, name: &'a str) -> Metadata<'a> {
+    pub(crate) fn for_series(self, name: &'a str) -> Metadata<'a> {
         let suffixes: &[&str] = match self.kind() {
             "histogram" | "summary" => &["_bucket", "_sum", "_count"],
             "gaugehistogram" => &["_bucket", "_gsum", "_gcount"],
@@ -358,12 +358,12 @@ impl<'a> Metadata<'a> {
     }
 
     /// The name of the metric's type; `unknown` for a number that is not in [`TYPES`].
-    pub fn kind(&self) -> &'static str {
+    pub(crate) fn kind(&self) -> &'static str {
         usize::try_from(self.kind).ok().and_then(|kind| TYPES.get(kind)).unwrap_or(&TYPES[0])
     }
 
     /// Appends the metadata to a `WriteRequest`.
-    pub fn write(&self, to: &mut Vec<u8>) {
+    pub(crate) fn write(&self, to: &mut Vec<u8>) {
         put_infallible(METADATA, to, |to| {
             put_number(metadata_field::TYPE, self.kind, to);
             for (field, text) in [

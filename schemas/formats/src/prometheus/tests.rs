@@ -10,29 +10,29 @@ use proptest::prelude::*;
 
 /// Numbers from Prometheus's protobuf definitions. A field is named `MESSAGE_FIELD`.
 mod idl {
-    pub const V1_REQUEST_SERIES: u32 = 1;
-    pub const V1_REQUEST_METADATA: u32 = 3;
-    pub const V2_REQUEST_SYMBOLS: u32 = 4;
-    pub const V2_REQUEST_SERIES: u32 = 5;
-    pub const SERIES_LABELS: u32 = 1;
-    pub const SERIES_SAMPLES: u32 = 2;
-    pub const V1_SERIES_EXEMPLARS: u32 = 3;
-    pub const V1_SERIES_HISTOGRAMS: u32 = 4;
-    pub const V2_SERIES_HISTOGRAMS: u32 = 3;
-    pub const V2_SERIES_EXEMPLARS: u32 = 4;
-    pub const V2_SERIES_METADATA: u32 = 5;
-    pub const LABEL_NAME: u32 = 1;
-    pub const LABEL_VALUE: u32 = 2;
-    pub const SAMPLE_VALUE: u32 = 1;
-    pub const SAMPLE_TIMESTAMP: u32 = 2;
-    pub const METADATA_TYPE: u32 = 1;
-    pub const V1_METADATA_NAME: u32 = 2;
-    pub const V1_METADATA_HELP: u32 = 4;
-    pub const V1_METADATA_UNIT: u32 = 5;
-    pub const V2_METADATA_HELP: u32 = 3;
-    pub const V2_METADATA_UNIT: u32 = 4;
+    pub(crate) const V1_REQUEST_SERIES: u32 = 1;
+    pub(crate) const V1_REQUEST_METADATA: u32 = 3;
+    pub(crate) const V2_REQUEST_SYMBOLS: u32 = 4;
+    pub(crate) const V2_REQUEST_SERIES: u32 = 5;
+    pub(crate) const SERIES_LABELS: u32 = 1;
+    pub(crate) const SERIES_SAMPLES: u32 = 2;
+    pub(crate) const V1_SERIES_EXEMPLARS: u32 = 3;
+    pub(crate) const V1_SERIES_HISTOGRAMS: u32 = 4;
+    pub(crate) const V2_SERIES_HISTOGRAMS: u32 = 3;
+    pub(crate) const V2_SERIES_EXEMPLARS: u32 = 4;
+    pub(crate) const V2_SERIES_METADATA: u32 = 5;
+    pub(super) const LABEL_NAME: u32 = 1;
+    pub(super) const LABEL_VALUE: u32 = 2;
+    pub(super) const SAMPLE_VALUE: u32 = 1;
+    pub(crate) const SAMPLE_TIMESTAMP: u32 = 2;
+    pub(crate) const METADATA_TYPE: u32 = 1;
+    pub(crate) const V1_METADATA_NAME: u32 = 2;
+    pub(crate) const V1_METADATA_HELP: u32 = 4;
+    pub(crate) const V1_METADATA_UNIT: u32 = 5;
+    pub(crate) const V2_METADATA_HELP: u32 = 3;
+    pub(crate) const V2_METADATA_UNIT: u32 = 4;
     /// The value of `METADATA_TYPE` for a histogram.
-    pub const TYPE_HISTOGRAM: u64 = 3;
+    pub(crate) const TYPE_HISTOGRAM: u64 = 3;
 }
 
 /// The special NaN with which Prometheus marks the end of a series. Its row has a null value.

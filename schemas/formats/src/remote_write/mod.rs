@@ -21,7 +21,7 @@ const MALFORMED: &str = "remote_write_unreadable";
 
 /// The format of Prometheus's remote write requests.
 #[derive(Debug)]
-pub struct RemoteWrite;
+pub(crate) struct RemoteWrite;
 
 /// Reusable buffers for the current series.
 #[derive(Debug, Default)]

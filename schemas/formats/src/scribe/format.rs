@@ -22,8 +22,8 @@ use serde_json::Value;
 
 /// The fields of `LogEntry`.
 mod entry_field {
-    pub const CATEGORY: i16 = 1;
-    pub const MESSAGE: i16 = 2;
+    pub(crate) const CATEGORY: i16 = 1;
+    pub(super) const MESSAGE: i16 = 2;
 }
 
 /// The format of Scribe's log entries.

@@ -25,26 +25,26 @@ use std::collections::HashMap;
 
 /// The fields of a span.
 mod span_field {
-    pub const TRACE_ID: i16 = 1;
-    pub const NAME: i16 = 2;
-    pub const ID: i16 = 3;
-    pub const PARENT_ID: i16 = 4;
-    pub const CLIENT_HOST: i16 = 5;
-    pub const SERVER_HOST: i16 = 6;
-    pub const EVENTS: i16 = 7;
-    pub const ANNOTATIONS: i16 = 8;
-    pub const COUNTERS: i16 = 9;
+    pub(super) const TRACE_ID: i16 = 1;
+    pub(super) const NAME: i16 = 2;
+    pub(super) const ID: i16 = 3;
+    pub(crate) const PARENT_ID: i16 = 4;
+    pub(crate) const CLIENT_HOST: i16 = 5;
+    pub(crate) const SERVER_HOST: i16 = 6;
+    pub(crate) const EVENTS: i16 = 7;
+    pub(crate) const ANNOTATIONS: i16 = 8;
+    pub(super) const COUNTERS: i16 = 9;
 }
 
 /// The fields of an event.
 mod event_field {
-    pub const TIMESTAMP: i16 = 1;
-    pub const TYPE: i16 = 2;
-    pub const VALUE: i16 = 3;
+    pub(super) const TIMESTAMP: i16 = 1;
+    pub(super) const TYPE: i16 = 2;
+    pub(super) const VALUE: i16 = 3;
 }
 
 /// The Scribe category of Milo's log entries.
-pub const CATEGORY: &[u8] = b"Milo-Trace";
+pub(crate) const CATEGORY: &[u8] = b"Milo-Trace";
 /// The first bytes of a frame.
 const MAGIC: [u8; 4] = [0x8b, 0xad, 0xf0, 0x0d];
 /// The size of a frame's header: [`MAGIC`] and the span's length.

@@ -25,22 +25,22 @@ fn entry(category: &[u8], message: &[u8]) -> Vec<u8> {
 
 /// The field ids of Milo's span.
 mod span_field {
-    pub const TRACE_ID: i16 = 1;
-    pub const NAME: i16 = 2;
-    pub const ID: i16 = 3;
-    pub const PARENT_ID: i16 = 4;
-    pub const CLIENT_HOST: i16 = 5;
-    pub const SERVER_HOST: i16 = 6;
-    pub const EVENTS: i16 = 7;
-    pub const ANNOTATIONS: i16 = 8;
-    pub const COUNTERS: i16 = 9;
+    pub(super) const TRACE_ID: i16 = 1;
+    pub(super) const NAME: i16 = 2;
+    pub(super) const ID: i16 = 3;
+    pub(crate) const PARENT_ID: i16 = 4;
+    pub(crate) const CLIENT_HOST: i16 = 5;
+    pub(crate) const SERVER_HOST: i16 = 6;
+    pub(crate) const EVENTS: i16 = 7;
+    pub(crate) const ANNOTATIONS: i16 = 8;
+    pub(super) const COUNTERS: i16 = 9;
 }
 
 /// The field ids of Milo's event.
 mod event_field {
-    pub const TIMESTAMP: i16 = 1;
-    pub const TYPE: i16 = 2;
-    pub const VALUE: i16 = 3;
+    pub(super) const TIMESTAMP: i16 = 1;
+    pub(super) const TYPE: i16 = 2;
+    pub(super) const VALUE: i16 = 3;
 }
 
 /// The types of Milo's events.

@@ -21,14 +21,14 @@ pub(super) struct Line<'a> {
 
 impl<'a> Line<'a> {
     /// Splits a line with the rule `name`; `None` if it has no value.
-    pub fn new(text: &'a [u8], name: impl Fn(&'a [u8]) -> Parsed<'a, &'a [u8]>) -> Option<Line<'a>> {
+    pub(super) fn new(text: &'a [u8], name: impl Fn(&'a [u8]) -> Parsed<'a, &'a [u8]>) -> Option<Line<'a>> {
         let (groups, name) = name(text).ok()?;
         let tags = line::tags(groups).ok().map(|(_, tags)| tags);
         Some(Line { text, name, groups, tags, is_packed: tags.is_some() })
     }
 
     /// Reads the groups with the rule `group`, and reports all their values, or else rejects the line as a whole.
-    pub fn read(&self, group: impl Fn(&'a [u8]) -> Parsed<'a, Group<'a>>, lines: &mut impl Lines) {
+    pub(super) fn read(&self, group: impl Fn(&'a [u8]) -> Parsed<'a, Group<'a>>, lines: &mut impl Lines) {
         let Ok((others, first)) = group(self.groups) else { return };
         // A single value is checked as it is reported.
         if others.is_empty() && !first.values.contains(&b':') {
@@ -89,7 +89,7 @@ impl<'a> Line<'a> {
     }
 
     /// Reports each of a group's values, as a sample or as invalid.
-    pub fn report(&self, group: &Group<'a>, lines: &mut impl Lines) {
+    pub(super) fn report(&self, group: &Group<'a>, lines: &mut impl Lines) {
         let timer = group.r#type.map(|r#type| r#type.timer).unwrap_or_default();
         for text in group.each_value() {
             match (self.sample(group, text), group.own_time()) {

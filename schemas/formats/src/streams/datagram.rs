@@ -112,7 +112,7 @@ impl<'a> Reader<'a> {
 
     /// An upper bound on the size of the datagram that `flatten` returns, in which each message has a copy of its
     /// stream's fields.
-    pub fn flat_bytes(&self) -> usize {
+    pub(crate) fn flat_bytes(&self) -> usize {
         let size = |fields: &Pairs<'_>| {
             fields.iter().map(|(key, value)| key.len() + value.len() + LENGTHS_BYTES).sum::<usize>()
         };

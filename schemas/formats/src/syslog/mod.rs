@@ -46,7 +46,6 @@ pub const CODE: u8 = 45;
 impl Format for Syslog {
     const NAME: &'static str = "syslog";
     const CODE: u8 = CODE;
-    const NEEDS_ARRIVAL: bool = true;
     const SOCKETS: &'static [Socket] = &[
         Socket::new("syslog", CODE, Transport::Udp),
         Socket::new("syslog_tcp", CODE, Transport::TcpLines),

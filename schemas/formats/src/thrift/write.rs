@@ -8,7 +8,8 @@ pub mod code {
     /// The end of a struct.
     pub const STOP: u8 = 0;
     /// `bool`
-    pub const BOOL: u8 = 2;
+    #[cfg(test)]
+    pub(crate) const BOOL: u8 = 2;
     /// `double`
     pub const DOUBLE: u8 = 4;
     /// `i32`

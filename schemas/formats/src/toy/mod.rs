@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 /// The format for tests whose lines are `name=value`.
 #[derive(Debug)]
-pub struct ToyLines;
+pub(crate) struct ToyLines;
 
 /// Counts the rows of the current record, to give each row a unique id.
 #[derive(Debug, Default)]

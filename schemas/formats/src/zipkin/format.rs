@@ -8,7 +8,7 @@ use serde_json::Value;
 
 /// The format of Zipkin's span lists, in JSON, Thrift or protobuf.
 #[derive(Debug)]
-pub struct Zipkin;
+pub(crate) struct Zipkin;
 
 /// The format's journal record code.
 pub const CODE: u8 = 41;

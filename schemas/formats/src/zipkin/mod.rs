@@ -20,7 +20,8 @@ mod tests;
 pub mod thrift;
 mod v1;
 
-pub use format::{CODE, Zipkin};
+pub use format::CODE;
+pub(crate) use format::Zipkin;
 
 /// Zipkin needs no state from one list to the next.
 #[derive(Debug, Default)]

@@ -13,44 +13,44 @@ use std::borrow::Cow;
 
 /// The field of `ListOfSpans`.
 mod list_field {
-    pub const SPANS: u32 = 1;
+    pub(super) const SPANS: u32 = 1;
 }
 
 /// The fields of `Span`.
 mod span_field {
-    pub const TRACE_ID: u32 = 1;
-    pub const PARENT_ID: u32 = 2;
-    pub const ID: u32 = 3;
-    pub const KIND: u32 = 4;
-    pub const NAME: u32 = 5;
-    pub const TIMESTAMP: u32 = 6;
-    pub const DURATION: u32 = 7;
-    pub const LOCAL_ENDPOINT: u32 = 8;
-    pub const REMOTE_ENDPOINT: u32 = 9;
-    pub const ANNOTATIONS: u32 = 10;
-    pub const TAGS: u32 = 11;
-    pub const DEBUG: u32 = 12;
-    pub const SHARED: u32 = 13;
+    pub(super) const TRACE_ID: u32 = 1;
+    pub(crate) const PARENT_ID: u32 = 2;
+    pub(super) const ID: u32 = 3;
+    pub(crate) const KIND: u32 = 4;
+    pub(super) const NAME: u32 = 5;
+    pub(super) const TIMESTAMP: u32 = 6;
+    pub(super) const DURATION: u32 = 7;
+    pub(crate) const LOCAL_ENDPOINT: u32 = 8;
+    pub(crate) const REMOTE_ENDPOINT: u32 = 9;
+    pub(crate) const ANNOTATIONS: u32 = 10;
+    pub(super) const TAGS: u32 = 11;
+    pub(super) const DEBUG: u32 = 12;
+    pub(super) const SHARED: u32 = 13;
 }
 
 /// The fields of `Endpoint`.
 mod endpoint_field {
-    pub const SERVICE_NAME: u32 = 1;
-    pub const IPV4: u32 = 2;
-    pub const IPV6: u32 = 3;
-    pub const PORT: u32 = 4;
+    pub(crate) const SERVICE_NAME: u32 = 1;
+    pub(super) const IPV4: u32 = 2;
+    pub(crate) const IPV6: u32 = 3;
+    pub(super) const PORT: u32 = 4;
 }
 
 /// The fields of `Annotation`.
 mod annotation_field {
-    pub const TIMESTAMP: u32 = 1;
-    pub const VALUE: u32 = 2;
+    pub(super) const TIMESTAMP: u32 = 1;
+    pub(super) const VALUE: u32 = 2;
 }
 
 /// The fields of an entry of the map `tags`.
 mod tag_field {
-    pub const KEY: u32 = 1;
-    pub const VALUE: u32 = 2;
+    pub(super) const KEY: u32 = 1;
+    pub(super) const VALUE: u32 = 2;
 }
 
 /// The reason under which all refusals of invalid protobuf are counted.

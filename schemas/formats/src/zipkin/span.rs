@@ -28,7 +28,7 @@ pub(super) struct Endpoint<'a> {
 
 impl Endpoint<'_> {
     /// True if no field is set.
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.service.is_empty() && !self.has_address()
     }
 
@@ -81,7 +81,7 @@ pub(super) struct Span<'a> {
 impl Span<'_> {
     /// Writes the span as a row of `out` and counts it as accepted, or counts its refusal. `entry` holds the time of
     /// receipt, and `bytes` is the original input, which is reported with a refusal.
-    pub fn write(&self, entry: Entry, out: &mut Decoded, bytes: &[u8]) {
+    pub(super) fn write(&self, entry: Entry, out: &mut Decoded, bytes: &[u8]) {
         let rows = out.rows.of::<SpanRows>();
         // Nanosecond timestamps overflow in 2554.
         let Some(start) = self.timestamp.checked_mul(NANOS_PER_MICRO) else {

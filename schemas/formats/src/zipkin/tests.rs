@@ -130,25 +130,25 @@ fn a_v1_consumer_span_lasts_from_wire_receive_to_message_receive() {
 
 /// Numbers from `zipkinCore.thrift`. A field is named `STRUCT_FIELD`.
 mod v1_idl {
-    pub const SPAN_TRACE_ID_LOW: i16 = 1;
-    pub const SPAN_NAME: i16 = 3;
-    pub const SPAN_ID: i16 = 4;
-    pub const SPAN_PARENT_ID: i16 = 5;
-    pub const SPAN_ANNOTATIONS: i16 = 6;
-    pub const SPAN_BINARY_ANNOTATIONS: i16 = 8;
-    pub const SPAN_DEBUG: i16 = 9;
-    pub const SPAN_TRACE_ID_HIGH: i16 = 12;
-    pub const ANNOTATION_TIMESTAMP: i16 = 1;
-    pub const ANNOTATION_VALUE: i16 = 2;
-    pub const ANNOTATION_ENDPOINT: i16 = 3;
-    pub const BINARY_KEY: i16 = 1;
-    pub const BINARY_VALUE: i16 = 2;
-    pub const BINARY_TYPE: i16 = 3;
-    pub const ENDPOINT_IPV4: i16 = 1;
-    pub const ENDPOINT_PORT: i16 = 2;
-    pub const ENDPOINT_SERVICE_NAME: i16 = 3;
+    pub(crate) const SPAN_TRACE_ID_LOW: i16 = 1;
+    pub(crate) const SPAN_NAME: i16 = 3;
+    pub(crate) const SPAN_ID: i16 = 4;
+    pub(crate) const SPAN_PARENT_ID: i16 = 5;
+    pub(crate) const SPAN_ANNOTATIONS: i16 = 6;
+    pub(crate) const SPAN_BINARY_ANNOTATIONS: i16 = 8;
+    pub(crate) const SPAN_DEBUG: i16 = 9;
+    pub(crate) const SPAN_TRACE_ID_HIGH: i16 = 12;
+    pub(crate) const ANNOTATION_TIMESTAMP: i16 = 1;
+    pub(crate) const ANNOTATION_VALUE: i16 = 2;
+    pub(crate) const ANNOTATION_ENDPOINT: i16 = 3;
+    pub(crate) const BINARY_KEY: i16 = 1;
+    pub(crate) const BINARY_VALUE: i16 = 2;
+    pub(crate) const BINARY_TYPE: i16 = 3;
+    pub(crate) const ENDPOINT_IPV4: i16 = 1;
+    pub(crate) const ENDPOINT_PORT: i16 = 2;
+    pub(crate) const ENDPOINT_SERVICE_NAME: i16 = 3;
     /// The value of `BINARY_TYPE` for a 64-bit integer.
-    pub const TYPE_I64: i32 = 4;
+    pub(crate) const TYPE_I64: i32 = 4;
 }
 
 /// Thrift's type code for `i16`, which the module `code` lacks.
@@ -208,25 +208,25 @@ fn v1_spans_in_thrift_become_rows() {
 
 /// Numbers from `zipkin.proto`. A field is named `MESSAGE_FIELD`.
 mod v2_idl {
-    pub const LIST_SPANS: u8 = 1;
-    pub const SPAN_TRACE_ID: u8 = 1;
-    pub const SPAN_ID: u8 = 3;
-    pub const SPAN_KIND: u8 = 4;
-    pub const SPAN_NAME: u8 = 5;
-    pub const SPAN_TIMESTAMP: u8 = 6;
-    pub const SPAN_DURATION: u8 = 7;
-    pub const SPAN_LOCAL_ENDPOINT: u8 = 8;
-    pub const SPAN_ANNOTATIONS: u8 = 10;
-    pub const SPAN_TAGS: u8 = 11;
-    pub const SPAN_SHARED: u8 = 13;
-    pub const ENDPOINT_SERVICE_NAME: u8 = 1;
-    pub const ENDPOINT_IPV4: u8 = 2;
-    pub const ANNOTATION_TIMESTAMP: u8 = 1;
-    pub const ANNOTATION_VALUE: u8 = 2;
-    pub const TAG_KEY: u8 = 1;
-    pub const TAG_VALUE: u8 = 2;
+    pub(crate) const LIST_SPANS: u8 = 1;
+    pub(crate) const SPAN_TRACE_ID: u8 = 1;
+    pub(crate) const SPAN_ID: u8 = 3;
+    pub(crate) const SPAN_KIND: u8 = 4;
+    pub(crate) const SPAN_NAME: u8 = 5;
+    pub(crate) const SPAN_TIMESTAMP: u8 = 6;
+    pub(crate) const SPAN_DURATION: u8 = 7;
+    pub(crate) const SPAN_LOCAL_ENDPOINT: u8 = 8;
+    pub(crate) const SPAN_ANNOTATIONS: u8 = 10;
+    pub(crate) const SPAN_TAGS: u8 = 11;
+    pub(crate) const SPAN_SHARED: u8 = 13;
+    pub(crate) const ENDPOINT_SERVICE_NAME: u8 = 1;
+    pub(crate) const ENDPOINT_IPV4: u8 = 2;
+    pub(crate) const ANNOTATION_TIMESTAMP: u8 = 1;
+    pub(crate) const ANNOTATION_VALUE: u8 = 2;
+    pub(crate) const TAG_KEY: u8 = 1;
+    pub(crate) const TAG_VALUE: u8 = 2;
     /// The value of `SPAN_KIND` for a client.
-    pub const KIND_CLIENT: u8 = 1;
+    pub(crate) const KIND_CLIENT: u8 = 1;
 }
 
 /// A length-delimited protobuf field (wire type 2) with fewer than 128 bytes.

@@ -14,54 +14,54 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 /// The fields of `Span`.
 mod span_field {
-    pub const TRACE_ID_LOW: i16 = 1;
-    pub const NAME: i16 = 3;
-    pub const ID: i16 = 4;
-    pub const PARENT_ID: i16 = 5;
-    pub const ANNOTATIONS: i16 = 6;
-    pub const BINARY_ANNOTATIONS: i16 = 8;
-    pub const DEBUG: i16 = 9;
-    pub const TIMESTAMP: i16 = 10;
-    pub const DURATION: i16 = 11;
-    pub const TRACE_ID_HIGH: i16 = 12;
+    pub(crate) const TRACE_ID_LOW: i16 = 1;
+    pub(super) const NAME: i16 = 3;
+    pub(super) const ID: i16 = 4;
+    pub(crate) const PARENT_ID: i16 = 5;
+    pub(crate) const ANNOTATIONS: i16 = 6;
+    pub(crate) const BINARY_ANNOTATIONS: i16 = 8;
+    pub(super) const DEBUG: i16 = 9;
+    pub(super) const TIMESTAMP: i16 = 10;
+    pub(super) const DURATION: i16 = 11;
+    pub(crate) const TRACE_ID_HIGH: i16 = 12;
 }
 
 /// The fields of `Annotation`.
 mod annotation_field {
-    pub const TIMESTAMP: i16 = 1;
-    pub const VALUE: i16 = 2;
-    pub const ENDPOINT: i16 = 3;
+    pub(super) const TIMESTAMP: i16 = 1;
+    pub(super) const VALUE: i16 = 2;
+    pub(crate) const ENDPOINT: i16 = 3;
 }
 
 /// The fields of `BinaryAnnotation`.
 mod binary_field {
-    pub const KEY: i16 = 1;
-    pub const VALUE: i16 = 2;
-    pub const TYPE: i16 = 3;
-    pub const ENDPOINT: i16 = 4;
+    pub(super) const KEY: i16 = 1;
+    pub(super) const VALUE: i16 = 2;
+    pub(super) const TYPE: i16 = 3;
+    pub(crate) const ENDPOINT: i16 = 4;
 }
 
 /// The fields of `Endpoint`.
 mod endpoint_field {
-    pub const IPV4: i16 = 1;
-    pub const PORT: i16 = 2;
-    pub const SERVICE_NAME: i16 = 3;
-    pub const IPV6: i16 = 4;
+    pub(super) const IPV4: i16 = 1;
+    pub(super) const PORT: i16 = 2;
+    pub(crate) const SERVICE_NAME: i16 = 3;
+    pub(crate) const IPV6: i16 = 4;
 }
 
 /// The values of the enum `AnnotationType`.
 mod value_type {
-    pub const BOOL: i32 = 0;
-    pub const I16: i32 = 2;
-    pub const I32: i32 = 3;
-    pub const I64: i32 = 4;
-    pub const DOUBLE: i32 = 5;
-    pub const STRING: i32 = 6;
+    pub(crate) const BOOL: i32 = 0;
+    pub(super) const I16: i32 = 2;
+    pub(super) const I32: i32 = 3;
+    pub(super) const I64: i32 = 4;
+    pub(super) const DOUBLE: i32 = 5;
+    pub(super) const STRING: i32 = 6;
 }
 
 /// Decodes a span list into rows. After a Thrift error the rest of the list is unreadable, so the remaining spans are
 /// counted as refused, using the span count that the list claims.
-pub fn decode_list<'a, P: Protocol<'a>>(mut reader: P, entry: Entry, out: &mut Decoded) {
+pub(crate) fn decode_list<'a, P: Protocol<'a>>(mut reader: P, entry: Entry, out: &mut Decoded) {
     let bytes = reader.rest();
     let len = match strict_struct_list(&mut reader) {
         Ok(len) => len,

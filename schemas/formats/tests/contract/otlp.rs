@@ -22,7 +22,7 @@ const RESOURCE_SCOPES: u32 = 2;
 const SCOPE_ITEMS: u32 = 2;
 
 /// Runs all phases of decoding on a protobuf request, as the listener does.
-pub fn decode(signal: Signal, request: &[u8]) -> Decoded {
+pub(crate) fn decode(signal: Signal, request: &[u8]) -> Decoded {
     let mut scratch = Scratch::default();
     let mut out = Decoded::default();
     let entry = Entry { index: 0, received_at: 7 };

@@ -9,7 +9,7 @@ use metlog_model::wire::Message;
 const SIGNALS: [Signal; 3] = [Signal::Traces, Signal::Logs, Signal::Metrics];
 
 /// Privacy rules that change nothing.
-pub struct Permissive;
+pub(crate) struct Permissive;
 
 impl Redactor for Permissive {
     fn message(&self, _: &mut Message) -> Result<(), &'static str> {

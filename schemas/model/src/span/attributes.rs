@@ -35,17 +35,17 @@ pub(crate) fn nested_type() -> DataType {
 
 /// The letters that stand for value types.
 pub(super) mod letter {
-    pub const STR: u8 = b's';
-    pub const INT: u8 = b'i';
-    pub const DOUBLE: u8 = b'd';
-    pub const BOOL: u8 = b'b';
-    pub const BYTES: u8 = b'x';
+    pub(crate) const STR: u8 = b's';
+    pub(crate) const INT: u8 = b'i';
+    pub(crate) const DOUBLE: u8 = b'd';
+    pub(crate) const BOOL: u8 = b'b';
+    pub(crate) const BYTES: u8 = b'x';
     /// A value whose `AnyValue` is stored in the column of nested values.
-    pub const NESTED: u8 = b'j';
+    pub(crate) const NESTED: u8 = b'j';
     /// An empty `AnyValue`.
-    pub const EMPTY: u8 = b'e';
+    pub(crate) const EMPTY: u8 = b'e';
     /// No value at all.
-    pub const MISSING: u8 = b'n';
+    pub(crate) const MISSING: u8 = b'n';
 }
 
 /// Attribute sets, stored contiguously. Attributes are added to the open set, until [`Attributes::close`] ends that

@@ -21,7 +21,7 @@ pub(crate) use attributes::nested_type;
 pub use id::{hex, unhex};
 pub use metlog_wire::span::{SpanKind, Status};
 pub(crate) use parts::{event_fields, link_fields};
-pub use probability::probability_of_trace_state;
+pub(crate) use probability::probability_of_trace_state;
 pub use row::SpanRow;
 pub use rows::SpanRows;
 pub use shared::Set;
@@ -35,9 +35,9 @@ pub const SPAN_PARTS_MAX: usize = 128 * 1024;
 pub const SHARED_BYTES_MAX: usize = 64 * 1024;
 /// Maximum bytes of copied resources and scopes per journal record, so that a small request cannot expand to gigabytes.
 /// A listener lifts this limit, because it charges a request's rows to its memory budget beforehand.
-pub const SHARED_RECORD_BYTES_MAX: usize = 256 << 20;
+pub(crate) const SHARED_RECORD_BYTES_MAX: usize = 256 << 20;
 /// Maximum nesting depth of an attribute value, chosen to fit protobuf readers with a limit of 100 nested messages.
-pub const NESTING_MAX: usize = 30;
+pub(crate) const NESTING_MAX: usize = 30;
 
 /// An attribute value, borrowed from the input.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -120,9 +120,9 @@ pub mod presence {
     /// An empty status was given.
     pub const STATUS: i32 = 1;
     /// No resource was given.
-    pub const NO_RESOURCE: i32 = 2;
+    pub(crate) const NO_RESOURCE: i32 = 2;
     /// No scope was given.
-    pub const NO_SCOPE: i32 = 4;
+    pub(crate) const NO_SCOPE: i32 = 4;
     /// The parent was given as eight zeros.
     pub const ZERO_PARENT: i32 = 8;
 }

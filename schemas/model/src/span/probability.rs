@@ -9,7 +9,7 @@ const POWER_MAX: u32 = 62;
 /// 56-bit rejection threshold in hexadecimal, or the legacy `p`, which means a probability of 2^-p.
 ///
 /// The result is above 0 and at most 1: `ot=th:8` gives 0.5, and `ot=p:3` gives 0.125.
-pub fn probability_of_trace_state(state: &str) -> Option<f64> {
+pub(crate) fn probability_of_trace_state(state: &str) -> Option<f64> {
     if !state.contains("ot=") {
         return None;
     }

@@ -298,7 +298,7 @@ impl SpanRows {
 
 impl SpanRows {
     /// Resets the count of copied resource and scope bytes, which is limited per journal record.
-    pub fn reset_shared_bytes(&mut self) {
+    pub(crate) fn reset_shared_bytes(&mut self) {
         self.shared_bytes = 0;
     }
 

@@ -18,24 +18,24 @@ use std::io::Write as _;
 
 /// The protobuf fields of `AnyValue`.
 mod any_field {
-    pub const STRING: u64 = 1;
-    pub const BOOL: u64 = 2;
-    pub const INT: u64 = 3;
-    pub const DOUBLE: u64 = 4;
-    pub const LIST: u64 = 5;
-    pub const MAP: u64 = 6;
-    pub const BYTES: u64 = 7;
+    pub(super) const STRING: u64 = 1;
+    pub(super) const BOOL: u64 = 2;
+    pub(super) const INT: u64 = 3;
+    pub(super) const DOUBLE: u64 = 4;
+    pub(super) const LIST: u64 = 5;
+    pub(super) const MAP: u64 = 6;
+    pub(super) const BYTES: u64 = 7;
 }
 
 /// The protobuf field of `ArrayValue` and of `KeyValueList`.
 mod list_field {
-    pub const VALUES: u64 = 1;
+    pub(super) const VALUES: u64 = 1;
 }
 
 /// The protobuf fields of `KeyValue`.
 mod pair_field {
-    pub const KEY: u64 = 1;
-    pub const VALUE: u64 = 2;
+    pub(super) const KEY: u64 = 1;
+    pub(super) const VALUE: u64 = 2;
 }
 
 /// Appends bytes as base64, with padding.

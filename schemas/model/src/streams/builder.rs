@@ -89,18 +89,18 @@ pub(crate) struct StreamColumn {
 
 impl StreamColumn {
     /// A column for rows whose fields are sorted by key. The streams and the rows' own fields must each be sorted.
-    pub fn sorted() -> StreamColumn {
+    pub(crate) fn sorted() -> StreamColumn {
         StreamColumn { is_sorted: true, ..StreamColumn::default() }
     }
 
     /// Bytes of text, as if each row had a copy of its stream.
-    pub fn text_bytes(&self) -> usize {
+    pub(crate) fn text_bytes(&self) -> usize {
         self.text_bytes + self.keys.bytes.len() + self.values.bytes.len()
     }
 
     /// Sets the constants of all streams that are created from now on. Existing streams contain the old constants, so a
     /// change stops those streams from being found again.
-    pub fn set_constants(&mut self, constants: &[(String, String)]) {
+    pub(crate) fn set_constants(&mut self, constants: &[(String, String)]) {
         if self.constants != constants {
             constants.clone_into(&mut self.constants);
             self.constants_stream = None;
@@ -110,7 +110,7 @@ impl StreamColumn {
 
     /// The stream for a row that was given no stream: only the constants, or `None` if there are no constants.
     #[inline]
-    pub fn constants_stream(&mut self) -> Option<StreamId> {
+    pub(crate) fn constants_stream(&mut self) -> Option<StreamId> {
         if self.constants_stream.is_none() && !self.constants.is_empty() {
             self.constants_stream = Some(self.find_or_add(std::iter::empty()));
         }
@@ -118,7 +118,7 @@ impl StreamColumn {
     }
 
     /// Finds or creates the stream that has these fields, followed by the constants whose keys the fields lack.
-    pub fn find_or_add<'f>(&mut self, fields: impl Iterator<Item = (&'f str, &'f str)> + Clone) -> StreamId {
+    pub(crate) fn find_or_add<'f>(&mut self, fields: impl Iterator<Item = (&'f str, &'f str)> + Clone) -> StreamId {
         self.content.clear();
         for text in fields.clone().flat_map(|(key, value)| [key, value]) {
             self.content.extend_from_slice(&(text.len() as u32).to_le_bytes());
@@ -150,7 +150,7 @@ impl StreamColumn {
     /// Attaches a stream to the row at index `row`. Returns false, and changes nothing, if the row would then have a
     /// duplicate key.
     #[inline]
-    pub fn share<'k>(&mut self, id: StreamId, row: usize, mut own_keys: impl Iterator<Item = &'k [u8]>) -> bool {
+    pub(crate) fn share<'k>(&mut self, id: StreamId, row: usize, mut own_keys: impl Iterator<Item = &'k [u8]>) -> bool {
         let stream = self.stream(id.index);
         let has_key = |key: &[u8]| {
             stream.filter & filter_bit(key) != 0
@@ -170,7 +170,11 @@ impl StreamColumn {
 
     /// Attaches the stream with these keys and values to a range of rows, such as the spans of one resource. No key
     /// may occur twice in a row.
-    pub fn share_all<'f>(&mut self, fields: impl Iterator<Item = (&'f [u8], &'f [u8])> + Clone, rows: Range<usize>) {
+    pub(crate) fn share_all<'f>(
+        &mut self,
+        fields: impl Iterator<Item = (&'f [u8], &'f [u8])> + Clone,
+        rows: Range<usize>,
+    ) {
         if fields.clone().next().is_none() {
             return;
         }
@@ -201,7 +205,7 @@ impl StreamColumn {
     }
 
     /// A stream's keys and values, and whether each is a constant.
-    pub fn fields(&self, id: StreamId) -> impl Iterator<Item = (&str, &str, bool)> {
+    pub(crate) fn fields(&self, id: StreamId) -> impl Iterator<Item = (&str, &str, bool)> {
         let entries = self.stream(id.index).entries.clone();
         entries.enumerate().map(move |(position, at)| {
             let key = self.keys.text(at).unwrap_or_default();
@@ -211,7 +215,7 @@ impl StreamColumn {
 
     /// Drains the streams, and combines them with the rows' `own` fields into a compact column. Returns `own` unchanged
     /// if no row has a stream.
-    pub fn drain(&mut self, own: ArrayRef) -> Result<ArrayRef, ArrowError> {
+    pub(crate) fn drain(&mut self, own: ArrayRef) -> Result<ArrayRef, ArrowError> {
         let column = if self.row_streams.is_empty() { Ok(own) } else { self.compact(own) };
         self.clear();
         column
@@ -234,7 +238,7 @@ impl StreamColumn {
     }
 
     /// Discards the streams if no row uses any, so that the streams of rejected rows do not accumulate.
-    pub fn forget_unused(&mut self) {
+    pub(crate) fn forget_unused(&mut self) {
         if self.row_streams.is_empty() && !self.streams.is_empty() {
             self.clear();
         }

@@ -30,12 +30,12 @@ pub(crate) struct ListColumn {
 
 impl ListColumn {
     /// Bytes of text, as if each row had a copy of its list.
-    pub fn text_bytes(&self) -> usize {
+    pub(crate) fn text_bytes(&self) -> usize {
         self.text_bytes
     }
 
     /// Appends this many rows, whose lists all have these items.
-    pub fn push(&mut self, items: &Packed, rows: usize) {
+    pub(crate) fn push(&mut self, items: &Packed, rows: usize) {
         let last = self.last.clone().map(|at| self.items.get(at));
         if self.ends.is_empty() || !last.eq((0..items.len()).map(|at| items.get(at))) {
             self.items.repeat(items, 1);
@@ -47,7 +47,7 @@ impl ListColumn {
     }
 
     /// Drains the rows into a compact column. If no list has an item, returns `empty_lists`, which has the table's type.
-    pub fn drain(&mut self, empty_lists: ArrayRef) -> Result<ArrayRef, ArrowError> {
+    pub(crate) fn drain(&mut self, empty_lists: ArrayRef) -> Result<ArrayRef, ArrowError> {
         let ListColumn { mut items, mut ends, mut indexes, .. } = std::mem::take(self);
         if items.ends.is_empty() {
             return Ok(empty_lists);

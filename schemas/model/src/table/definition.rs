@@ -140,7 +140,7 @@ impl Definition {
 
     /// Sets [`Definition::series`].
     #[must_use]
-    pub fn with_series(mut self, columns: &'static [&'static str]) -> Definition {
+    pub(crate) fn with_series(mut self, columns: &'static [&'static str]) -> Definition {
         self.series = Some(columns);
         self
     }

@@ -9,60 +9,60 @@ pub(super) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     #[inline(always)]
-    pub fn new(bytes: &'a [u8]) -> Reader<'a> {
+    pub(super) fn new(bytes: &'a [u8]) -> Reader<'a> {
         Reader { rest: bytes }
     }
 
     #[inline(always)]
-    pub fn take(&mut self, length: usize) -> Result<&'a [u8], Refusal> {
+    pub(super) fn take(&mut self, length: usize) -> Result<&'a [u8], Refusal> {
         let (taken, rest) = self.rest.split_at_checked(length).ok_or(Refusal::Truncated)?;
         self.rest = rest;
         Ok(taken)
     }
 
     #[inline(always)]
-    pub fn array<const N: usize>(&mut self) -> Result<[u8; N], Refusal> {
+    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], Refusal> {
         let (taken, rest) = self.rest.split_first_chunk().ok_or(Refusal::Truncated)?;
         self.rest = rest;
         Ok(*taken)
     }
 
     #[inline(always)]
-    pub fn byte(&mut self) -> Result<u8, Refusal> {
+    pub(super) fn byte(&mut self) -> Result<u8, Refusal> {
         let [byte] = self.array()?;
         Ok(byte)
     }
 
     #[inline(always)]
-    pub fn u64(&mut self) -> Result<u64, Refusal> {
+    pub(super) fn u64(&mut self) -> Result<u64, Refusal> {
         Ok(u64::from_le_bytes(self.array()?))
     }
 
     #[inline(always)]
-    pub fn f64(&mut self) -> Result<f64, Refusal> {
+    pub(super) fn f64(&mut self) -> Result<f64, Refusal> {
         Ok(f64::from_le_bytes(self.array()?))
     }
 
     #[inline(always)]
-    pub fn varint(&mut self) -> Result<u64, Refusal> {
+    pub(super) fn varint(&mut self) -> Result<u64, Refusal> {
         crate::varint::take(&mut self.rest).ok_or(Refusal::Truncated)
     }
 
     /// Reads a varint into a `u32`; a larger value becomes `u32::MAX`.
-    pub fn varint_u32(&mut self) -> Result<u32, Refusal> {
+    pub(super) fn varint_u32(&mut self) -> Result<u32, Refusal> {
         Ok(u32::try_from(self.varint()?).unwrap_or(u32::MAX))
     }
 
     /// Reads a varint length and that many bytes. The bytes are not checked to be UTF-8.
     #[inline(always)]
-    pub fn text(&mut self) -> Result<&'a [u8], Refusal> {
+    pub(super) fn text(&mut self) -> Result<&'a [u8], Refusal> {
         let length = self.varint()?;
         self.take(usize::try_from(length).unwrap_or(usize::MAX))
     }
 
     /// Reads a length byte and that many bytes. The bytes are not checked to be UTF-8.
     #[inline(always)]
-    pub fn name(&mut self) -> Result<&'a [u8], Refusal> {
+    pub(super) fn name(&mut self) -> Result<&'a [u8], Refusal> {
         let length = self.byte()?;
         self.take(length.into())
     }
@@ -70,7 +70,7 @@ impl<'a> Reader<'a> {
     /// Reads a frame's `u16` length, and returns the frame's body. A length of 0 marks a long frame, or else an empty
     /// one.
     #[inline(always)]
-    pub fn frame(&mut self) -> Result<&'a [u8], Refusal> {
+    pub(super) fn frame(&mut self) -> Result<&'a [u8], Refusal> {
         match u16::from_le_bytes(self.array()?) {
             0 => Ok(self.long_frame().unwrap_or_default()),
             length => self.take(length.into()),
@@ -92,7 +92,7 @@ impl<'a> Reader<'a> {
 
     /// The bytes that were read since `start`, which is an earlier value of `rest`.
     #[inline(always)]
-    pub fn taken_since(&self, start: &'a [u8]) -> &'a [u8] {
+    pub(super) fn taken_since(&self, start: &'a [u8]) -> &'a [u8] {
         &start[..start.len() - self.rest.len()]
     }
 }

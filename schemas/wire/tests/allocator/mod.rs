@@ -37,7 +37,7 @@ unsafe impl GlobalAlloc for Counting {
 static ALLOCATOR: Counting = Counting;
 
 /// The result of `run`, and how many allocations it made on this thread.
-pub fn counted<T>(run: impl FnOnce() -> T) -> (T, u64) {
+pub(super) fn counted<T>(run: impl FnOnce() -> T) -> (T, u64) {
     let before = ALLOCATIONS.get();
     let given = run();
     (given, ALLOCATIONS.get() - before)

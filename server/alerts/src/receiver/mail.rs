@@ -38,7 +38,7 @@ const WORD_CHARACTERS_MAX: usize = 4;
 
 /// Why a mail did not reach all of its recipients.
 #[derive(Debug, thiserror::Error)]
-pub enum MailError {
+pub(crate) enum MailError {
     #[error("`{0}` is not a mail address")]
     Address(String),
     #[error("the mail cannot be written: {0}")]

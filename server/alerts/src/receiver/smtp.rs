@@ -18,7 +18,7 @@ const SESSION_CODES: [u16; 6] = [421, 454, 530, 534, 535, 538];
 /// Why a mail was not accepted.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{why}")]
-pub struct Rejection {
+pub(crate) struct Rejection {
     pub why: String,
     /// True for a reply of 5xx, after which a client must not repeat the request.
     pub is_permanent: bool,
@@ -31,10 +31,10 @@ impl From<smtp::Error> for Rejection {
 }
 
 /// The server's answer for each recipient, or an error if the session itself failed.
-pub type Answers = Result<Vec<(Address, Result<(), Rejection>)>, Rejection>;
+pub(super) type Answers = Result<Vec<(Address, Result<(), Rejection>)>, Rejection>;
 
 /// A mail server's address, TLS settings and credentials.
-pub struct Server {
+pub(super) struct Server {
     host: String,
     port: u16,
     /// The settings for TLS from the start of the connection, if that is configured.
@@ -46,7 +46,7 @@ pub struct Server {
 
 impl Server {
     /// Prepares the settings, without connecting. `own_name` is the domain with which this client greets the server.
-    pub fn new(config: &MailConfig, own_name: &str) -> Result<Server, Rejection> {
+    pub(super) fn new(config: &MailConfig, own_name: &str) -> Result<Server, Rejection> {
         let tls = |mode| (config.tls == mode).then(|| TlsParameters::new(config.host.clone())).transpose();
         if let Some((_, password)) = &config.login {
             register(password);
@@ -62,7 +62,7 @@ impl Server {
     }
 
     /// Sends a message. The answers go to `report` before the connection is closed, since closing may be slow too.
-    pub fn send(&self, from: &Address, to: &[Address], message: &[u8], report: impl FnOnce(Answers)) {
+    pub(super) fn send(&self, from: &Address, to: &[Address], message: &[u8], report: impl FnOnce(Answers)) {
         let address = (self.host.as_str(), self.port);
         let tls = self.implicit_tls.as_ref();
         match SmtpConnection::connect(address, Some(REPLY_TIMEOUT), &self.greeting, tls, None) {

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 pub type Labels = BTreeMap<String, String>;
 
 /// Maximum concurrent alerts per rule.
-pub const INSTANCES_MAX: usize = 1_000;
+pub(crate) const INSTANCES_MAX: usize = 1_000;
 /// The most bytes of a label's value that an alert keeps. A column of SQL can hold a whole stack trace.
 const LABEL_BYTES_MAX: usize = 4_096;
 /// The most characters of a label's value that pages and messages show. Alerts and silences that earlier releases stored

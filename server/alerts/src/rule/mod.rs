@@ -15,7 +15,7 @@ use metlog_reports::report::Problem;
 use metlog_reports::statement::{Language, Prepared, Statement};
 
 /// The `severity` label of a rule that sets none.
-pub const DEFAULT_SEVERITY: &str = "warning";
+pub(crate) const DEFAULT_SEVERITY: &str = "warning";
 
 /// The parameter for the length of a chart's buckets.
 pub(crate) const BUCKET: &str = "bucket";
@@ -182,7 +182,7 @@ impl Rule {
     }
 
     /// Formats a value with few digits, but enough to show on which side of the threshold the value lies.
-    pub fn format_value(&self, value: f64) -> String {
+    pub(crate) fn format_value(&self, value: f64) -> String {
         let side = |number: f64| number.partial_cmp(&self.threshold);
         let mut texts = std::iter::once(rounded(value)).chain((1..16).map(|places| format!("{value:.places$}")));
         let is_close = |shown: f64| (shown - value).abs() <= 0.005 * value.abs();

@@ -58,7 +58,7 @@ struct Timing {
 
 impl Schedule {
     /// Creates a schedule that evaluates at most `slots` rules at a time.
-    pub fn new(slots: usize) -> Schedule {
+    pub(crate) fn new(slots: usize) -> Schedule {
         Schedule {
             started: OnceLock::new(),
             downtime: OnceLock::new(),
@@ -70,18 +70,18 @@ impl Schedule {
     }
 
     /// Forgets the idle rules that are not in `names`.
-    pub fn keep(&self, names: &[&str]) {
+    pub(crate) fn keep(&self, names: &[&str]) {
         let names = BTreeSet::from_iter(names.iter().copied());
         self.rules.lock().retain(|name, timing| timing.due.is_some() || names.contains(name.as_str()));
     }
 
     /// Makes a rule due. If the rule is being evaluated, the new evaluation follows the current one.
-    pub fn request(&self, rule: &str) {
+    pub(crate) fn request(&self, rule: &str) {
         self.rules.lock().entry(rule.to_owned()).or_default().is_requested = true;
     }
 
     /// Returns true if the caller should evaluate the rule now. The caller must then call [`Schedule::end`].
-    pub fn begin(&self, rule: &str, is_due: bool) -> bool {
+    pub(crate) fn begin(&self, rule: &str, is_due: bool) -> bool {
         let mut rules = self.rules.lock();
         let timing = rules.entry(rule.to_owned()).or_default();
         let begins = timing.due.is_none() && (is_due || timing.is_requested);
@@ -93,19 +93,19 @@ impl Schedule {
     }
 
     /// True between [`Schedule::begin`] and [`Schedule::end`].
-    pub fn is_running(&self, rule: &str) -> bool {
+    pub(crate) fn is_running(&self, rule: &str) -> bool {
         self.rules.lock().get(rule).is_some_and(|timing| timing.due.is_some())
     }
 
     /// Records that the rule's evaluation is over, and how long after becoming due.
-    pub fn end(&self, rule: &str) {
+    pub(crate) fn end(&self, rule: &str) {
         if let Some(timing) = self.rules.lock().get_mut(rule) {
             timing.lateness = timing.due.take().map(|due| due.elapsed()).unwrap_or_default();
         }
     }
 
     /// Returns the time from when the rule last became due until its result.
-    pub fn lateness(&self, rule: &str) -> Duration {
+    pub(crate) fn lateness(&self, rule: &str) -> Duration {
         self.rules.lock().get(rule).map(|timing| timing.lateness).unwrap_or_default()
     }
 
@@ -113,13 +113,13 @@ impl Schedule {
     ///
     /// A rule that catches up after a delay or a restart skips a period that is too old, or cannot be read completely
     /// and in time.
-    pub fn skip(&self, rule: &str, time: Micros) {
+    pub(crate) fn skip(&self, rule: &str, time: Micros) {
         self.rules.lock().entry(rule.to_owned()).or_default().skipped += time;
     }
 
     /// Waits for the turn and for a permit from `slots`, and then runs `evaluation` to its end. `served` is the number
     /// of rules that will use this evaluation's listing of the data files, and sets the timeout of the turn.
-    pub async fn in_turn<T>(&self, served: usize, evaluation: impl Future<Output = T>) -> T {
+    pub(crate) async fn in_turn<T>(&self, served: usize, evaluation: impl Future<Output = T>) -> T {
         let turn = self.turn.lock().await;
         let _slot = self.slots.acquire().await;
         let mut evaluation = std::pin::pin!(evaluation);
@@ -133,12 +133,12 @@ impl Schedule {
 
     /// Runs a recording rule's query once it has a permit from `slots`. Recording rules run one after another, and each
     /// would otherwise wait for the turns of all alert rules that have become due meanwhile.
-    pub async fn out_of_turn<T>(&self, query: impl Future<Output = T>) -> T {
+    pub(crate) async fn out_of_turn<T>(&self, query: impl Future<Output = T>) -> T {
         let _slot = self.slots.acquire().await;
         query.await
     }
 
-    pub fn metrics_text(&self) -> String {
+    pub(crate) fn metrics_text(&self) -> String {
         let rules = self.rules.lock();
         let mut page = Exposition::default();
         let mut add = |name: &str, help: &str, value: fn(&Timing) -> f64| {

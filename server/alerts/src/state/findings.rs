@@ -26,7 +26,7 @@ const LATE_ALERT_TIME: Micros = MINUTE;
 
 /// How much a result proves, given that rows may be missing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Certainty {
+pub(crate) enum Certainty {
     /// The result proves its breaches, and that there are no others.
     #[default]
     Complete,
@@ -38,7 +38,7 @@ pub enum Certainty {
 
 /// The result of one window.
 #[derive(Debug, Default)]
-pub struct Finding {
+pub(crate) struct Finding {
     /// The end of the window.
     pub end: Micros,
     /// The breaches, and the worst value.

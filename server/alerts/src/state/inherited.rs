@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// An alert that the receiver may still consider to be firing.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Inherited {
+pub(crate) struct Inherited {
     pub rule: String,
     pub key: String,
     /// A digest of the receiver's address.
@@ -16,12 +16,12 @@ pub struct Inherited {
 
 impl Inherited {
     /// Returns the name of the alert's receiver.
-    pub fn receiver(&self) -> &str {
+    pub(crate) fn receiver(&self) -> &str {
         self.tracked.receiver()
     }
 
     /// Returns the rule, key and destination, which together identify the alert.
-    pub fn id(&self) -> [String; 3] {
+    pub(crate) fn id(&self) -> [String; 3] {
         [self.rule.clone(), self.key.clone(), self.destination.clone()]
     }
 }
@@ -29,7 +29,7 @@ impl Inherited {
 impl State {
     /// Returns the alerts that a server that replaces this one would have to resolve. `destination` maps a receiver's
     /// name to a digest of its address, and receivers for which it returns `None` are left out.
-    pub fn unresolved(&self, destination: impl Fn(&str) -> Option<String>) -> Vec<Inherited> {
+    pub(crate) fn unresolved(&self, destination: impl Fn(&str) -> Option<String>) -> Vec<Inherited> {
         let mut all = Vec::new();
         for (rule, known) in &self.rules {
             for (key, tracked) in known.alerts.iter().filter(|(_, tracked)| tracked.was_posted) {
@@ -46,7 +46,7 @@ impl State {
     }
 
     /// Adds another server's alert, which the next evaluation then continues or resolves.
-    pub fn inherit(&mut self, Inherited { rule, key, is_of_saved_rule, tracked, .. }: Inherited) {
+    pub(crate) fn inherit(&mut self, Inherited { rule, key, is_of_saved_rule, tracked, .. }: Inherited) {
         let new = || RuleState { title: tracked.title.clone(), is_of_saved_rule, ..RuleState::default() };
         let known = self.rules.entry(rule).or_insert_with(new);
         match known.alerts.get_mut(&key).filter(|own| own.alert.phase != Phase::Pending) {

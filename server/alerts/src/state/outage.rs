@@ -13,7 +13,7 @@ const TITLE: &str = "Alert rules lack rows";
 impl State {
     /// Raises or resolves the alert about partial results. `rules` names the valid rules. Without a `default` route,
     /// the alert goes to the receivers of the affected rules.
-    pub fn report_outage(&mut self, rules: &[String], default: Option<&Route>, now: Micros) {
+    pub(crate) fn report_outage(&mut self, rules: &[String], default: Option<&Route>, now: Micros) {
         let affected: Vec<&RuleState> = self.rules.values().filter(|known| known.gap.is_some()).collect();
         let Some(why) = affected.iter().max_by_key(|known| known.evaluated).and_then(|known| known.gap.clone()) else {
             // No rule reports a gap. But a server that has just started, and has taken this alert over from its

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 /// The loggers whose rows something may have come from.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Scope {
+pub(crate) struct Scope {
     /// `None` means all loggers.
     pub loggers: Option<BTreeSet<String>>,
 }
@@ -23,7 +23,7 @@ impl Scope {
 
 /// The loggers that a saved rule has now.
 #[derive(Debug, Clone)]
-pub struct PresentScope {
+pub(crate) struct PresentScope {
     pub scope: Scope,
     /// True if the rule has no owner. Whatever an earlier release recorded about the rule is then within `scope`, since
     /// those releases never changed an item's loggers.

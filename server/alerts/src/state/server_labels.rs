@@ -29,7 +29,7 @@ impl Tracked {
 
 impl State {
     /// Gives the server's present labels to all alerts that are not resolved.
-    pub fn apply_server_labels(&mut self, labels: &Labels, now: Micros) {
+    pub(crate) fn apply_server_labels(&mut self, labels: &Labels, now: Micros) {
         for known in self.rules.values_mut() {
             let mut changes = Vec::new();
             for (key, tracked) in known.alerts.iter().filter(|(_, it)| it.alert.phase != Phase::Resolved) {

@@ -4,14 +4,14 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 
 /// Name of the session cookie with TLS: browsers accept it only from this exact host, and only over TLS.
-pub const COOKIE_TLS: &str = "__Host-metlog";
+pub(crate) const COOKIE_TLS: &str = "__Host-metlog";
 
 /// Name of the session cookie without TLS.
-pub const COOKIE: &str = "metlog_session";
+pub(crate) const COOKIE: &str = "metlog_session";
 
 /// The parsed value of an `Authorization` header.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Authorization {
+pub(super) enum Authorization {
     /// A user name and a password.
     Basic(String, String),
     /// An API token, or a session's ID. Clients of Flight SQL send that ID here and not in a cookie.
@@ -21,14 +21,14 @@ pub enum Authorization {
 }
 
 /// Parses the `Authorization` header, if present.
-pub fn authorization(headers: &HeaderMap) -> Option<Authorization> {
+pub(super) fn authorization(headers: &HeaderMap) -> Option<Authorization> {
     let value = headers.get(header::AUTHORIZATION)?;
     Some(value.to_str().ok().and_then(parse).unwrap_or(Authorization::Unreadable))
 }
 
 /// Parses the header value. In Basic credentials, the name ends at the first colon, so only the password can contain
 /// colons.
-pub fn parse(value: &str) -> Option<Authorization> {
+pub(super) fn parse(value: &str) -> Option<Authorization> {
     let (scheme, rest) = value.trim().split_once(' ')?;
     let rest = rest.trim();
     if scheme.eq_ignore_ascii_case("bearer") {
@@ -44,7 +44,7 @@ pub fn parse(value: &str) -> Option<Authorization> {
 }
 
 /// Returns the session's ID from the cookie. With TLS, only `COOKIE_TLS` counts, which no other host can have set.
-pub fn session(headers: &HeaderMap, is_tls: bool) -> Option<&str> {
+pub(super) fn session(headers: &HeaderMap, is_tls: bool) -> Option<&str> {
     let wanted = if is_tls { COOKIE_TLS } else { COOKIE };
     let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
     let pairs = cookies.flat_map(|cookies| cookies.split(';')).filter_map(|pair| pair.trim().split_once('='));
@@ -55,7 +55,7 @@ pub fn session(headers: &HeaderMap, is_tls: bool) -> Option<&str> {
 ///
 /// With `SameSite=Strict`, a link in a chat would lead to the login form. `origin` refuses all else that other sites
 /// ask.
-pub fn set_cookie(session: &str, is_tls: bool, seconds: u64) -> String {
+pub(crate) fn set_cookie(session: &str, is_tls: bool, seconds: u64) -> String {
     let (name, secure) = if is_tls { (COOKIE_TLS, "; Secure") } else { (COOKIE, "") };
     format!("{name}={session}; Path=/; HttpOnly; SameSite=Lax; Max-Age={seconds}{secure}")
 }

@@ -12,7 +12,7 @@ use serde_json::json;
 use std::sync::Arc;
 
 /// The OpenAPI description of this file's routes.
-pub const OPENAPI: Description = Description::new(include_str!("login.json"));
+pub(crate) const OPENAPI: Description = Description::new(include_str!("login.json"));
 
 /// What the login page shows.
 #[derive(Debug, Clone, Copy)]
@@ -32,13 +32,13 @@ pub type LoginPage = fn(&LoginForm<'_>) -> Response;
 
 /// A request extension that says how the request arrived.
 #[derive(Debug, Clone, Copy)]
-pub struct Connection {
+pub(super) struct Connection {
     /// Whether the client used TLS, either to this server or to a trusted proxy.
     pub is_tls: bool,
 }
 
 /// Routes for login, logout and the current user.
-pub fn routes(access: &Arc<Access>) -> Router {
+pub(super) fn routes(access: &Arc<Access>) -> Router {
     let routes = [("/login", get(form).post(log_in)), ("/logout", post(log_out)), ("/api/user", get(user))];
     OPENAPI.register(Router::new(), Router::route, routes).with_state(Arc::clone(access))
 }

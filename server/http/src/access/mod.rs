@@ -55,7 +55,7 @@ pub(crate) enum AuthError {
 
 impl AuthError {
     /// A human-readable message.
-    pub fn message(self) -> &'static str {
+    pub(crate) fn message(self) -> &'static str {
         match self {
             AuthError::Missing => "authentication is required: log in, or send a token or a username and password",
             AuthError::Wrong => "invalid or expired credentials",
@@ -228,7 +228,7 @@ impl Access {
     }
 
     /// Returns the permissions of the session's user, or `None` if the session is unknown or has ended.
-    pub fn by_session(&self, session: &str) -> Option<Permissions> {
+    pub(crate) fn by_session(&self, session: &str) -> Option<Permissions> {
         self.by_session_under(&self.policy(), session)
     }
 
@@ -238,7 +238,7 @@ impl Access {
     }
 
     /// True if the request is authenticated by a session cookie.
-    pub fn has_session(&self, headers: &HeaderMap, is_tls: bool) -> bool {
+    pub(crate) fn has_session(&self, headers: &HeaderMap, is_tls: bool) -> bool {
         let session = credentials::session(headers, is_tls).filter(|_| credentials::authorization(headers).is_none());
         session.is_some_and(|session| self.by_session(session).is_some())
     }

@@ -23,7 +23,7 @@ fn without_port(host: &str) -> &str {
 
 /// Whether the request's host is an IP address, `localhost` or one of `hosts`. Any other name that resolves to this
 /// server may belong to an attacker's page.
-pub fn is_for_us(uri: &Uri, headers: &HeaderMap, hosts: &[String]) -> bool {
+pub(crate) fn is_for_us(uri: &Uri, headers: &HeaderMap, hosts: &[String]) -> bool {
     let Some(host) = host(uri, headers) else { return true };
     let name = without_port(host).trim_end_matches('.').to_ascii_lowercase();
     let is_known = |known: &String| known.trim_end_matches('.').eq_ignore_ascii_case(&name);
@@ -32,7 +32,7 @@ pub fn is_for_us(uri: &Uri, headers: &HeaderMap, hosts: &[String]) -> bool {
 
 /// Whether this is a cross-site request from a browser. Programs send none of the headers checked here, and so pass.
 /// Following a link from another site is allowed too, since that only opens a page.
-pub fn is_of_another_site(method: &Method, uri: &Uri, headers: &HeaderMap) -> bool {
+pub(crate) fn is_of_another_site(method: &Method, uri: &Uri, headers: &HeaderMap) -> bool {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     let only_reads = matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS);
     let is_query = *method == Method::POST && QUERY_PATHS.iter().any(|path| uri.path().starts_with(path));

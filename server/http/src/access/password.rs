@@ -80,7 +80,7 @@ pub(super) struct Passwords {
 
 impl Passwords {
     /// Starts with an empty cache.
-    pub fn new() -> Passwords {
+    pub(super) fn new() -> Passwords {
         Passwords {
             running: Semaphore::new(AT_ONCE),
             queue: Semaphore::new(WAITING_MAX),
@@ -102,7 +102,12 @@ impl Passwords {
     /// Verifies a password against the user's `hash`, which is `None` for an unknown user. An unknown user is checked
     /// against a dummy hash, so timing does not reveal who exists, provided that the configured hashes have the default
     /// cost. A user and password that were verified before succeed immediately.
-    pub async fn compare(self: &Arc<Passwords>, user: &str, hash: Option<&str>, password: &str) -> PasswordCheck {
+    pub(super) async fn compare(
+        self: &Arc<Passwords>,
+        user: &str,
+        hash: Option<&str>,
+        password: &str,
+    ) -> PasswordCheck {
         if password.len() > PASSWORD_BYTES_MAX {
             return PasswordCheck::Wrong;
         }

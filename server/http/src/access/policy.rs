@@ -17,28 +17,28 @@ pub(super) struct Policy {
 }
 
 impl Policy {
-    pub fn new(config: &AccessConfig, groups: &Groups, hostname: &str) -> Policy {
+    pub(super) fn new(config: &AccessConfig, groups: &Groups, hostname: &str) -> Policy {
         let own = (!hostname.is_empty()).then(|| hostname.to_owned());
         let hosts = config.hosts.iter().cloned().chain(own).collect();
         Policy { config: config.clone(), groups: groups.clone(), hosts }
     }
 
     /// True if clients must authenticate.
-    pub fn is_required(&self) -> bool {
+    pub(super) fn is_required(&self) -> bool {
         self.config.is_required() || !self.groups.is_empty()
     }
 
-    pub fn user(&self, name: &str) -> Option<&User> {
+    pub(super) fn user(&self, name: &str) -> Option<&User> {
         self.config.users.iter().find(|known| known.name == name)
     }
 
     /// The hash of a user's password.
-    pub fn password(&self, user: &str) -> Option<&str> {
+    pub(super) fn password(&self, user: &str) -> Option<&str> {
         self.user(user)?.password.as_deref()
     }
 
     /// Returns a token's permissions, or `None` if the token is unknown or has expired.
-    pub fn by_token(&self, token: &str) -> Option<Permissions> {
+    pub(super) fn by_token(&self, token: &str) -> Option<Permissions> {
         let hash = token::hash(token);
         // Compare with all tokens, so that the time taken does not reveal which one matches.
         let tokens = self.config.tokens.iter();
@@ -48,19 +48,19 @@ impl Policy {
     }
 
     /// Whether `peer` is a trusted proxy. An IPv4-mapped IPv6 address counts as IPv4.
-    pub fn is_trusted(&self, peer: IpAddr) -> bool {
+    pub(crate) fn is_trusted(&self, peer: IpAddr) -> bool {
         self.config.trusted_proxies.iter().any(|network| network.contains(&peer.to_canonical()))
     }
 
     /// The user named by a trusted proxy.
-    pub fn proxied<'h>(&self, headers: &'h HeaderMap, peer: IpAddr) -> Option<&'h str> {
+    pub(super) fn proxied<'h>(&self, headers: &'h HeaderMap, peer: IpAddr) -> Option<&'h str> {
         let name = headers.get(&self.config.user_header)?;
         self.is_trusted(peer).then(|| str::from_utf8(name.as_bytes()).unwrap_or_default())
     }
 
     /// Returns a configured user's own permissions. Any other user gets the permissions of the groups that the proxy
     /// names.
-    pub fn by_proxy(&self, user: &str, headers: &HeaderMap) -> Option<Permissions> {
+    pub(crate) fn by_proxy(&self, user: &str, headers: &HeaderMap) -> Option<Permissions> {
         match self.user(user) {
             Some(known) => Some(known.permissions.clone()),
             None if user.is_empty() => None,
@@ -74,7 +74,7 @@ impl Policy {
     /// that the proxy named in each request. A rule runs without a request, so the author's groups are unknown. The
     /// author therefore gets the permissions of all groups together. If no group may edit, such an author could not
     /// save the rule now, and the result is `None`.
-    pub fn of_author(&self, name: &str) -> Option<Permissions> {
+    pub(crate) fn of_author(&self, name: &str) -> Option<Permissions> {
         if self.groups.is_empty() || self.user(name).is_some() || self.token_named(name).is_some() {
             return self.config.permissions_of(name);
         }
@@ -89,7 +89,7 @@ impl Policy {
     /// end. A session records a name, but not which credential started it. So it ends if any credential with that name
     /// is gone. For example, if a user and a token are both named `ann`, removing the token also ends the user's
     /// sessions.
-    pub fn carry_over(&self, before: &Policy, session: &Permissions) -> Option<Permissions> {
+    pub(crate) fn carry_over(&self, before: &Policy, session: &Permissions) -> Option<Permissions> {
         let name = session.user()?;
         let token = before.token_named(name);
         if token.is_some_and(|token| Some(token) != self.token_named(name)) {

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 /// The most sessions at one time. A further session replaces the one that would expire first.
-pub const SESSIONS_MAX: usize = 10_000;
+pub(crate) const SESSIONS_MAX: usize = 10_000;
 
 struct Session {
     permissions: Permissions,
@@ -16,13 +16,13 @@ struct Session {
 
 /// All sessions, keyed by the hash of the cookie value, so that reading this memory reveals no cookie.
 #[derive(Default)]
-pub struct Sessions {
+pub(crate) struct Sessions {
     sessions: Mutex<HashMap<[u8; 32], Session>>,
 }
 
 impl Sessions {
     /// Starts a session and returns its cookie value.
-    pub fn start(&self, permissions: Permissions, now: Instant, time: Duration) -> String {
+    pub(super) fn start(&self, permissions: Permissions, now: Instant, time: Duration) -> String {
         let id = hex::encode(rand::random::<[u8; 32]>());
         let mut sessions = self.sessions.lock();
         sessions.retain(|_, session| session.until > now);
@@ -35,19 +35,19 @@ impl Sessions {
     }
 
     /// Returns the permissions of the session's user, or `None` if the session is unknown or has expired.
-    pub fn permissions(&self, id: &str, now: Instant) -> Option<Permissions> {
+    pub(super) fn permissions(&self, id: &str, now: Instant) -> Option<Permissions> {
         let sessions = self.sessions.lock();
         let session = sessions.get(&token::hash(id))?;
         (session.until > now).then(|| session.permissions.clone())
     }
 
     /// Ends the session.
-    pub fn end(&self, id: &str) {
+    pub(super) fn end(&self, id: &str) {
         self.sessions.lock().remove(&token::hash(id));
     }
 
     /// Replaces each session's permissions with the result of `next`, and ends the session if that result is `None`.
-    pub fn update(&self, next: impl Fn(&Permissions) -> Option<Permissions>) {
+    pub(super) fn update(&self, next: impl Fn(&Permissions) -> Option<Permissions>) {
         self.sessions
             .lock()
             .retain(|_, session| next(&session.permissions).map(|next| session.permissions = next).is_some());

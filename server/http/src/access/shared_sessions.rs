@@ -88,12 +88,12 @@ pub(super) struct SharedSessions {
 }
 
 impl SharedSessions {
-    pub fn new(store: Store) -> SharedSessions {
+    pub(super) fn new(store: Store) -> SharedSessions {
         SharedSessions { store, runtime: Handle::current(), known: Mutex::default() }
     }
 
     /// Starts a session and returns its cookie. Returns `None` if the session cannot be shared.
-    pub async fn start(&self, user: &str, policy: &Policy) -> Option<String> {
+    pub(super) async fn start(&self, user: &str, policy: &Policy) -> Option<String> {
         if self.forget_expired() >= SESSIONS_MAX {
             return None;
         }
@@ -114,7 +114,7 @@ impl SharedSessions {
     }
 
     /// Asks the store whether another server has started or ended this session.
-    pub async fn refresh(&self, cookie: &str, policy: &Policy) {
+    pub(super) async fn refresh(&self, cookie: &str, policy: &Policy) {
         let Some(session) = Session::from_cookie(cookie, policy) else { return };
         let has_failed = self.known.lock().store_failed_at.is_some_and(|at| at.elapsed() < RETRY_WAIT);
         if has_failed && self.status(&session).is_some() {
@@ -135,13 +135,13 @@ impl SharedSessions {
     }
 
     /// The permissions of the session's user, as of the last [`SharedSessions::refresh`].
-    pub fn permissions(&self, cookie: &str, policy: &Policy) -> Option<Permissions> {
+    pub(super) fn permissions(&self, cookie: &str, policy: &Policy) -> Option<Permissions> {
         let session = Session::from_cookie(cookie, policy).filter(|it| self.status(it) == Some(Status::Open))?;
         Some(policy.user(&session.user)?.permissions.clone())
     }
 
     /// Ends a session on this server at once, and on the other servers as soon as the store allows.
-    pub async fn end(&self, cookie: &str, policy: &Policy) {
+    pub(super) async fn end(&self, cookie: &str, policy: &Policy) {
         let Some(session) = Session::from_cookie(cookie, policy) else { return };
         let before = self.known.lock().sessions.insert(session.clone(), Status::Ended);
         if before != Some(Status::Ended) && timeout(STORE_WAIT, self.delete(&session)).await.is_err() {
@@ -150,7 +150,7 @@ impl SharedSessions {
     }
 
     /// Ends the sessions whose password has changed or was removed, so that undoing the change does not revive them.
-    pub fn end_revoked(&self, before: &Policy, next: &Policy) {
+    pub(crate) fn end_revoked(&self, before: &Policy, next: &Policy) {
         for (session, status) in &mut self.known.lock().sessions {
             if *status == Status::Open && before.password(&session.user) != next.password(&session.user) {
                 *status = Status::Ended;

@@ -87,7 +87,7 @@ impl Figures {
     }
 
     /// Returns the number of requests that took longer than `ms`.
-    pub fn slower_than(&self, ms: f64) -> f64 {
+    pub(crate) fn slower_than(&self, ms: f64) -> f64 {
         let mut count = 0.0;
         for bin in &self.bins {
             if bin.ms > ms {

@@ -62,7 +62,7 @@ pub fn is_built_in(name: &str) -> bool {
 }
 
 /// Checks the ends of a saved time range. Returns the key and the reason if an end is not a valid time.
-pub fn range_problem(from: Option<&str>, to: Option<&str>) -> Option<(&'static str, String)> {
+pub(crate) fn range_problem(from: Option<&str>, to: Option<&str>) -> Option<(&'static str, String)> {
     [("from", from), ("to", to)].into_iter().find_map(|(key, typed)| Some((key, moment(typed?, 0).err()?)))
 }
 

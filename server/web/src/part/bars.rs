@@ -5,7 +5,7 @@ use maud::{Html, html};
 
 /// One category of a bar chart.
 #[derive(Debug, Clone)]
-pub struct Bar {
+pub(crate) struct Bar {
     /// The category's name, which may be a link.
     pub label: Html,
     /// The number that sets the bar's length.
@@ -15,7 +15,7 @@ pub struct Bar {
 }
 
 /// Renders a table of bars. `heads` are the headings of the label column and the number column.
-pub fn bars(heads: [&str; 2], bars: &[Bar]) -> Html {
+pub(crate) fn bars(heads: [&str; 2], bars: &[Bar]) -> Html {
     let most = bars.iter().map(|bar| bar.value).fold(0.0, f64::max);
     let label = format!("{} by {}", visible_plain(heads[1]), visible_plain(heads[0]));
     let [name, number] = heads.map(visible);
@@ -38,7 +38,7 @@ fn share(value: f64, most: f64) -> f64 {
 }
 
 /// Renders a bar that fills the fraction `share` of the available width.
-pub fn track(share: f64) -> Html {
+pub(crate) fn track(share: f64) -> Html {
     html! {
         svg.track viewBox="0 0 100 8" preserveAspectRatio="none" aria-hidden="true" {
             rect.fill x="0" y="0" width=(format!("{:.2}", share * 100.0)) height="8" {}

@@ -13,7 +13,7 @@ use metlog_reports::number::with_unit;
 use serde_json::json;
 
 /// The most series that a chart draws. The rest are omitted, with a notice.
-pub const SERIES_MAX: usize = 20;
+pub(crate) const SERIES_MAX: usize = 20;
 
 /// The most rows in a chart's data table, which keeps the latest points.
 const TABLE_ROWS_MAX: usize = 200;

@@ -4,7 +4,7 @@ use metlog_reports::number::grouped;
 
 /// One stage of a pipeline.
 #[derive(Debug, Clone)]
-pub struct Stage {
+pub(crate) struct Stage {
     /// The stage's heading.
     pub name: &'static str,
     /// How many items reached the stage, or `None` if that cannot be known.
@@ -17,7 +17,7 @@ pub struct Stage {
 
 /// A count of the items that did not get past a stage, for one reason.
 #[derive(Debug, Clone)]
-pub struct Loss {
+pub(crate) struct Loss {
     /// A short label for the reason.
     pub name: &'static str,
     /// The number of items, in `unit`.
@@ -33,7 +33,7 @@ pub struct Loss {
 }
 
 /// Renders the stages in order.
-pub fn flow(stages: &[Stage]) -> Html {
+pub(crate) fn flow(stages: &[Stage]) -> Html {
     html! {
         ol.flow {
             @for stage in stages {

@@ -9,7 +9,7 @@ use metlog_reports::number::with_unit;
 const SHADES: f64 = 9.0;
 
 /// Renders a grid from column titles and rows, each with a title and one value per column.
-pub fn heat(caption: &str, columns: &[String], rows: &[(Html, Vec<Option<f64>>)]) -> Html {
+pub(crate) fn heat(caption: &str, columns: &[String], rows: &[(Html, Vec<Option<f64>>)]) -> Html {
     linked(caption, columns, rows, &|_, _| None)
 }
 

@@ -20,7 +20,7 @@ const DISTANCES_MAX: i64 = 5;
 
 /// What a time without a row means.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Missing {
+pub(crate) enum Missing {
     /// Nothing happened: a count of 0.
     Zero,
     /// Nothing is known: a gap.
@@ -29,7 +29,7 @@ pub enum Missing {
 
 /// How rows become series.
 #[derive(Debug, Clone)]
-pub struct Pivot<'p> {
+pub(crate) struct Pivot<'p> {
     /// The time column; each value is the start of a bucket.
     pub time: &'p str,
     /// The column whose values name the series. Without one, each value column is a series.
@@ -47,7 +47,7 @@ impl Pivot<'_> {
     ///
     /// # Errors
     /// If a named column is missing from the rows.
-    pub fn chart(&self, rows: &ResultSet, range: &Range) -> Result<Chart, ViewError> {
+    pub(crate) fn chart(&self, rows: &ResultSet, range: &Range) -> Result<Chart, ViewError> {
         self.chart_at(rows, range, None)
     }
 

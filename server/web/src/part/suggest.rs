@@ -39,12 +39,7 @@ impl Drawn {
     }
 }
 
-/// Renders the chart that suits a result, if any does.
-pub fn suggest(rows: &ResultSet, range: &Range) -> Option<Html> {
-    suggested(rows, range, None).map(|drawn| drawn.markup)
-}
-
-/// Like [`suggest`], with links to the rows behind the chart.
+/// Renders the chart that suits a result, if any does, with links to the rows behind it.
 pub(crate) fn suggest_for(rows: &ResultSet, origin: &Origin<'_>) -> Option<Drawn> {
     let range = &origin.request.range;
     let Some(step) = origin.step() else { return suggested(rows, range, Some(origin)) };
@@ -144,7 +139,7 @@ mod tests {
         let batch =
             RecordBatch::try_from_iter(columns.iter().map(|(name, column)| (*name, Arc::clone(column)))).unwrap();
         let rows = ResultSet { schema: batch.schema(), batches: vec![batch], partial: None };
-        suggest(&rows, &Range::usual(0)).map(Html::into_string).unwrap_or_default()
+        super::suggested(&rows, &Range::usual(0), None).map(|drawn| drawn.markup.into_string()).unwrap_or_default()
     }
 
     #[test]

@@ -31,11 +31,11 @@ const BATCH_BYTES_MAX: usize = 64 << 20;
 const BATCH_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Receives the outcome of each batch, and each stall.
-pub type Report<'r> = &'r (dyn Fn(Result<Receipt, SinkError>) + Send + Sync);
+pub(super) type Report<'r> = &'r (dyn Fn(Result<Receipt, SinkError>) + Send + Sync);
 
 /// Delivers what is queued, and never returns. The first connection is made at once, to learn whether the receiver
 /// confirms batches.
-pub async fn deliver(queue: &Queue, report: Report<'_>) {
+pub(super) async fn deliver(queue: &Queue, report: Report<'_>) {
     let delivery = Delivery { queue, report };
     let mut sender = queue.sender.clone();
     // The receiver closed after the last batch of the previous process, so wait longer for its first close.

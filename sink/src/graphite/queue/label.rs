@@ -13,18 +13,18 @@ const EXTENSION: &str = ".v1.zst";
 
 /// The time range of a set of points, in seconds since 1970 UTC. Both ends are included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Times {
+pub(super) struct Times {
     pub first: i64,
     pub last: i64,
 }
 
 impl Times {
     /// The range from the earliest to the latest of the given times; `None` if there are no times.
-    pub fn from_seconds(seconds: impl IntoIterator<Item = i64>) -> Option<Times> {
+    pub(crate) fn from_seconds(seconds: impl IntoIterator<Item = i64>) -> Option<Times> {
         seconds.into_iter().map(|at| Times { first: at, last: at }).reduce(Times::join)
     }
 
-    pub fn join(self, other: Times) -> Times {
+    pub(super) fn join(self, other: Times) -> Times {
         Times { first: self.first.min(other.first), last: self.last.max(other.last) }
     }
 }
@@ -36,13 +36,13 @@ impl fmt::Display for Times {
 }
 
 /// Formats seconds since 1970 UTC without a fraction.
-pub fn rfc3339_seconds(seconds: i64) -> String {
+pub(crate) fn rfc3339_seconds(seconds: i64) -> String {
     rfc3339(seconds.saturating_mul(SECOND)).replace(".000000", "")
 }
 
 /// The delivery status of a parcel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Stage {
+pub(super) enum Stage {
     /// The parcel is to be sent, for the first time or again.
     Waiting,
     /// The parcel is in the current batch.
@@ -57,14 +57,14 @@ pub enum Stage {
 
 impl Stage {
     /// Whether the parcel does not count as delivered yet.
-    pub fn is_waiting(self) -> bool {
+    pub(super) fn is_waiting(self) -> bool {
         matches!(self, Stage::Waiting | Stage::Sending)
     }
 }
 
 /// The description of a parcel that is kept in its file name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Label {
+pub(super) struct Label {
     /// The journal segment that the parcel came from.
     pub segment: u64,
     pub times: Times,
@@ -75,7 +75,7 @@ pub struct Label {
 }
 
 impl Label {
-    pub fn file_name(&self, id: u64, stage: Stage) -> String {
+    pub(super) fn file_name(&self, id: u64, stage: Stage) -> String {
         let Label { segment, times: Times { first, last }, bytes, values } = self;
         let state = match stage {
             Stage::Waiting => "waiting",
@@ -88,7 +88,7 @@ impl Label {
 
     /// Parses a file name into the label, the parcel's ID and its stage. Returns `None` for a file that is not a
     /// parcel.
-    pub fn from_file_name(name: &str) -> Option<(Label, u64, Stage)> {
+    pub(crate) fn from_file_name(name: &str) -> Option<(Label, u64, Stage)> {
         let fields: Vec<&str> = name.strip_suffix(EXTENSION)?.split('_').collect();
         let [state, id, segment, first, last, bytes, values] = fields[..] else { return None };
         let stage = match state {

@@ -16,7 +16,7 @@ const REPORTED_FOR_SECONDS: i64 = 24 * 3_600;
 
 /// What has happened to some windows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Note {
+pub(super) enum Note {
     /// The windows were dropped unsent.
     GivenUp,
     /// The windows were sent, but carbon may lack them or have other totals.
@@ -28,7 +28,7 @@ pub enum Note {
 }
 
 impl Note {
-    pub fn file_name(self) -> &'static str {
+    pub(super) fn file_name(self) -> &'static str {
         match self {
             Note::GivenUp => "given_up.json",
             Note::InDoubt => "in_doubt.json",
@@ -50,19 +50,19 @@ struct Entry {
 
 /// The notes of one queue. All methods block on the disk.
 #[derive(Debug, Default, Clone)]
-pub struct Notes {
+pub(super) struct Notes {
     directory: PathBuf,
     /// The notes that could not be written yet, for example on a full disk.
     unsaved: BTreeMap<Note, Entry>,
 }
 
 impl Notes {
-    pub fn new(directory: PathBuf) -> Notes {
+    pub(super) fn new(directory: PathBuf) -> Notes {
         Notes { directory, unsaved: BTreeMap::new() }
     }
 
     /// The range of a note; `None` if there is no such note, or if the note has expired.
-    pub fn get(&self, note: Note) -> Option<Times> {
+    pub(super) fn get(&self, note: Note) -> Option<Times> {
         let entry = match self.unsaved.get(&note) {
             Some(entry) => *entry,
             None => serde_json::from_slice(&fs::read(self.directory.join(note.file_name())).ok()?).ok()?,
@@ -72,7 +72,7 @@ impl Notes {
     }
 
     /// Widens a note's range to include `times`, if there are any.
-    pub fn add(&mut self, note: Note, times: Option<Times>) {
+    pub(super) fn add(&mut self, note: Note, times: Option<Times>) {
         let Some(added) = times else { return };
         let times = self.get(note).map_or(added, |earlier| earlier.join(added));
         self.unsaved.insert(note, Entry { times, noted_at: seconds_now() });
@@ -80,7 +80,7 @@ impl Notes {
     }
 
     /// Writes the notes that are only in memory. A note that cannot be written is kept for the next call.
-    pub fn save(&mut self) {
+    pub(super) fn save(&mut self) {
         self.unsaved.retain(|note, entry| {
             let content = serde_json::to_vec(entry);
             !content.is_ok_and(|content| write(&self.directory, note.file_name(), &content).is_ok())

@@ -63,7 +63,7 @@ struct Parcel {
 
 /// A snapshot of the spool's state, which the rest of the queue can read without waiting for the disk.
 #[derive(Debug, Default, Clone)]
-pub struct Summary {
+pub(super) struct Summary {
     /// Whether the receiver is known to confirm batches by closing the connection. Survives a restart.
     pub receiver_closes: bool,
     /// True from a failure or a stall until a batch succeeds.
@@ -81,7 +81,7 @@ pub struct Summary {
 
 /// The queue's files, and what is known about them.
 #[derive(Debug, Default)]
-pub struct Spool {
+pub(super) struct Spool {
     directory: PathBuf,
     bytes_max: u64,
     receiver: Receiver,
@@ -114,7 +114,7 @@ fn read_totals(path: &Path) -> io::Result<Totals> {
 
 impl Spool {
     /// Finds the parcels that an earlier process left. The directory need not exist.
-    pub fn open(directory: PathBuf, bytes_max: u64, receiver: Receiver) -> io::Result<Spool> {
+    pub(super) fn open(directory: PathBuf, bytes_max: u64, receiver: Receiver) -> io::Result<Spool> {
         let entries: Vec<_> = match fs::read_dir(&directory) {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
             entries => entries?.collect::<Result<_, _>>()?,
@@ -174,7 +174,7 @@ impl Spool {
     }
 
     /// Returns `state`, completed with the time ranges and the oldest segment of the current parcels.
-    pub fn summary(&self) -> Summary {
+    pub(super) fn summary(&self) -> Summary {
         let waiting = || self.parcels.values().filter(|parcel| parcel.stage.is_waiting());
         Summary {
             oldest: waiting().map(|parcel| (parcel.oldest_segment, parcel.queued_at)).min(),
@@ -195,7 +195,7 @@ impl Spool {
 
     /// Queues the points that `make_points` returns, and returns the size of their lines. `values` is the number of
     /// statsd values that the points were made from.
-    pub fn add(&mut self, segment: u64, values: u64, make_points: impl MakePoints) -> io::Result<usize> {
+    pub(super) fn add(&mut self, segment: u64, values: u64, make_points: impl MakePoints) -> io::Result<usize> {
         let now = SystemTime::now();
         let added = make_points(&mut self.totals);
         // Limit the number of totals that are remembered.
@@ -245,7 +245,7 @@ impl Spool {
     }
 
     /// Releases the held counts. `now` is in µs.
-    pub fn release(&mut self, now: i64) -> io::Result<()> {
+    pub(super) fn release(&mut self, now: i64) -> io::Result<()> {
         let Some((segment, _)) = self.state.held else { return Ok(()) };
         // The parcels and the totals cannot be written in one step, so first record which parcels a restart must
         // cancel.
@@ -267,7 +267,7 @@ impl Spool {
     }
 
     /// Removes parcels if the queue is too large, then writes the parcels and totals that are only in memory.
-    pub fn save(&mut self) -> io::Result<()> {
+    pub(super) fn save(&mut self) -> io::Result<()> {
         let excess = self.excess(self.free_bytes().unwrap_or(u64::MAX));
         self.remove(&excess, "the queue is full");
         self.state.notes.save();
@@ -306,7 +306,7 @@ impl Spool {
     /// The remaining parcels take at most `bytes_max`. On a small disk, they also take at most half of the available
     /// space, which leaves the other half to the journal. While carbon is working, that second limit does not apply to
     /// waiting parcels, because those are about to be sent.
-    pub fn excess(&self, free_bytes: u64) -> Vec<u64> {
+    pub(super) fn excess(&self, free_bytes: u64) -> Vec<u64> {
         let mut total: u64 = self.parcels.values().map(|parcel| parcel.disk_bytes).sum();
         let saved: u64 =
             self.parcels.values().filter(|parcel| parcel.unsaved.is_none()).map(|parcel| parcel.disk_bytes).sum();
@@ -329,7 +329,7 @@ impl Spool {
     /// Adds the oldest waiting parcel to the current batch, and returns the parcel's lines. Returns `None` if no parcel
     /// waits, or if the parcel comes from a segment after `last_segment`. Damaged parcels are given up, and so are
     /// points that are too old for the receiver at the time `now`, which is in µs.
-    pub fn next_lines(&mut self, last_segment: u64, now: i64) -> io::Result<Option<Vec<u8>>> {
+    pub(super) fn next_lines(&mut self, last_segment: u64, now: i64) -> io::Result<Option<Vec<u8>>> {
         let earliest = self.receiver.earliest_sent(now);
         self.remove(&self.ids(|parcel| parcel.stage == Stage::Waiting && parcel.label.times.last < earliest), TOO_OLD);
         while let Some((&id, parcel)) = self.parcels.iter().find(|(_, parcel)| parcel.stage == Stage::Waiting) {
@@ -369,7 +369,7 @@ impl Spool {
 
     /// Counts the batch as delivered, and returns the number of its statsd values; `None` if the batch is empty. `now`
     /// is the time of the close, in µs.
-    pub fn finish_batch(&mut self, close: Close, now: i64) -> Option<u64> {
+    pub(crate) fn finish_batch(&mut self, close: Close, now: i64) -> Option<u64> {
         let batch = self.ids(|parcel| parcel.stage == Stage::Sending);
         let values: Option<u64> =
             if batch.is_empty() { None } else { Some(batch.iter().map(|id| self.parcels[id].label.values).sum()) };
@@ -413,7 +413,7 @@ impl Spool {
     }
 
     /// Puts the parcels of a failed batch back into the queue, or leaves them in doubt if the receiver sums.
-    pub fn fail_batch(&mut self) {
+    pub(crate) fn fail_batch(&mut self) {
         let batch = self.ids(|parcel| parcel.stage == Stage::Sending);
         if self.receiver.sums { self.doubt(&batch) } else { self.repeat(&batch) }
     }

@@ -78,7 +78,7 @@ impl ProducerContext for Events {
 }
 
 /// A producer session. A session must not be used again after an error.
-pub struct Connection {
+pub(super) struct Connection {
     producer: BaseProducer<Events>,
     /// The group that records progress; `None` without transactions.
     group: Option<ConsumerGroupMetadata>,
@@ -89,7 +89,11 @@ pub struct Connection {
 
 impl Connection {
     /// Connects, fences earlier sessions of this listener, and updates `progress` with what they committed.
-    pub fn open(config: &Config, listener: &str, progress: &mut HashMap<String, Progress>) -> Result<Self, SinkError> {
+    pub(super) fn open(
+        config: &Config,
+        listener: &str,
+        progress: &mut HashMap<String, Progress>,
+    ) -> Result<Self, SinkError> {
         let id = format!("{}.{listener}", config.group);
         let producer = properties::producer(config, &id).create_with_context(Events::default());
         let producer = producer.map_err(|error| SinkError::retry(properties::describe(&error)))?;
@@ -108,7 +112,7 @@ impl Connection {
     }
 
     /// Checks the cluster by opening a session. Uses a name that no listener can have, so that no listener is fenced.
-    pub fn probe(config: &Config) -> Result<(), SinkError> {
+    pub(super) fn probe(config: &Config) -> Result<(), SinkError> {
         let config = Config { timeout: config.timeout.min(PROBE_TIMEOUT - CLOSE_TIME), ..config.clone() };
         Connection::open(&config, "start-up-check", &mut HashMap::new()).map(drop)
     }
@@ -150,7 +154,7 @@ impl Connection {
     }
 
     /// Starts a transaction and its deadline.
-    pub fn begin(&mut self) -> Result<(), SinkError> {
+    pub(super) fn begin(&mut self) -> Result<(), SinkError> {
         self.deadline = Instant::now() + self.timeout;
         if self.group.is_some() {
             self.explain("cannot begin a transaction", self.producer.begin_transaction())?;
@@ -159,7 +163,7 @@ impl Connection {
     }
 
     /// Queues a record, with `id` in the header `metlog-id`.
-    pub fn send(&self, topic: &str, id: &str, record: &Record) -> Result<(), SinkError> {
+    pub(super) fn send(&self, topic: &str, id: &str, record: &Record) -> Result<(), SinkError> {
         let headers = OwnedHeaders::new_with_capacity(1).insert(Header { key: "metlog-id", value: Some(id) });
         let mut next = BaseRecord::<str, [u8]>::to(topic).payload(&record.value).headers(headers);
         next.key = record.key.as_deref();
@@ -176,7 +180,7 @@ impl Connection {
     }
 
     /// Waits until all in-sync replicas have the records, then commits them together with `progress`.
-    pub fn commit(&self, topic: &str, progress: &Progress) -> Result<(), SinkError> {
+    pub(super) fn commit(&self, topic: &str, progress: &Progress) -> Result<(), SinkError> {
         let committed = self.flush_and_commit(topic, progress);
         self.explain(&format!("cannot write to topic {topic}"), committed)?;
         // Forget any error that this transaction overcame, so that it is not blamed for a later failure.
@@ -212,7 +216,7 @@ impl Connection {
     }
 
     /// Runs the callbacks of waiting events.
-    pub fn poll(&self) {
+    pub(super) fn poll(&self) {
         // The count of messages in flight includes waiting events, so poll until the count stops falling.
         let mut before = i32::MAX;
         while self.producer.in_flight_count() < before {

@@ -11,7 +11,7 @@ const SEGMENTS_MAX: usize = 32;
 
 /// How far one segment is delivered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Position {
+pub(super) struct Position {
     pub segment: u64,
     /// How many rows, from the start of the segment, are delivered or set aside.
     pub rows: usize,
@@ -24,7 +24,7 @@ pub struct Position {
 /// How far the latest segments are delivered, newest first. As text: `segment:rows:set_aside:total`, separated by
 /// spaces.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Progress(Vec<Position>);
+pub(super) struct Progress(Vec<Position>);
 
 impl Position {
     /// Parses `SEGMENT:ROWS:SET_ASIDE:TOTAL`.
@@ -41,19 +41,19 @@ impl Position {
 
 impl Progress {
     /// Parses the stored text. Unreadable entries are skipped, which at worst sends their rows again.
-    pub fn parse(text: &str) -> Progress {
+    pub(super) fn parse(text: &str) -> Progress {
         Progress(text.split(' ').filter_map(Position::parse).collect())
     }
 
     /// How far a segment with `total` rows is delivered. If damage to the journal has changed `total`, the rows have
     /// shifted, so the segment starts over rather than risk skipping any.
-    pub fn position_in(&self, segment: u64, total: usize) -> Position {
+    pub(crate) fn position_in(&self, segment: u64, total: usize) -> Position {
         let known = self.0.iter().find(|position| (position.segment, position.total) == (segment, total));
         known.copied().unwrap_or(Position { segment, rows: 0, set_aside: 0, total })
     }
 
     /// A copy in which `newest` comes first, and replaces any earlier position of its segment.
-    pub fn with(&self, newest: Position) -> Progress {
+    pub(super) fn with(&self, newest: Position) -> Progress {
         let others = self.0.iter().copied().filter(|position| position.segment != newest.segment);
         Progress(std::iter::once(newest).chain(others).take(SEGMENTS_MAX).collect())
     }

@@ -34,7 +34,7 @@ pub fn check_property(name: &str, value: &str) -> Result<(), String> {
 }
 
 /// Describes an error without the value of any property, which may be a password.
-pub fn describe(error: &KafkaError) -> String {
+pub(super) fn describe(error: &KafkaError) -> String {
     let text = match error {
         KafkaError::ClientConfig(_, description, ..) => redact(description),
         other => redact(&other.to_string()),
@@ -57,7 +57,7 @@ fn common_config(config: &Config) -> ClientConfig {
 }
 
 /// The producer's configuration, with `id` as its transactional ID.
-pub fn producer(config: &Config, id: &str) -> ClientConfig {
+pub(super) fn producer(config: &Config, id: &str) -> ClientConfig {
     let mut client = common_config(config);
     if client.get("compression.type").is_none() && client.get("compression.codec").is_none() {
         client.set("compression.type", "lz4");
@@ -77,7 +77,7 @@ pub fn producer(config: &Config, id: &str) -> ClientConfig {
 }
 
 /// The configuration of the consumer that reads the progress of the group `id`. The consumer never joins the group.
-pub fn consumer(config: &Config, id: &str) -> ClientConfig {
+pub(super) fn consumer(config: &Config, id: &str) -> ClientConfig {
     let mut client = common_config(config);
     // With `read_committed`, the broker withholds offsets until a pending transaction is resolved.
     client.set("group.id", id).set("enable.auto.commit", "false").set("isolation.level", "read_committed");

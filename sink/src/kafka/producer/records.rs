@@ -28,7 +28,7 @@ const FRAMING_BYTES: usize = 512;
 
 /// A Kafka record that holds one or more consecutive rows.
 #[derive(Debug)]
-pub struct Record {
+pub(super) struct Record {
     pub key: Option<String>,
     pub value: Vec<u8>,
     pub rows: usize,
@@ -37,7 +37,7 @@ pub struct Record {
 impl Record {
     /// Rebuilds the record of a row that was set aside because it was too large. Only the value was kept, so the key is
     /// derived from the value.
-    pub fn restore(topic: &Topic, listener: &str, value: Vec<u8>) -> Result<Record, ArrowError> {
+    pub(super) fn restore(topic: &Topic, listener: &str, value: Vec<u8>) -> Result<Record, ArrowError> {
         let key = match topic.format {
             Format::Arrow => Some(listener.to_owned()),
             Format::Json => {
@@ -57,13 +57,13 @@ impl Record {
     }
 
     /// An upper bound of the record's size at the broker.
-    pub fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         self.key.as_ref().map_or(0, String::len) + self.value.len() + FRAMING_BYTES
     }
 }
 
 /// An iterator over a batch's records for one topic, in row order.
-pub struct Records<'a> {
+pub(super) struct Records<'a> {
     topic: &'a Topic,
     listener: &'a str,
     record_bytes: usize,
@@ -75,7 +75,7 @@ pub struct Records<'a> {
 
 impl<'a> Records<'a> {
     /// Starts after `skip` rows. Only a record with a single row can exceed `record_bytes`.
-    pub fn new(topic: &'a Topic, batch: &'a Batch, skip: usize, record_bytes: usize) -> Records<'a> {
+    pub(super) fn new(topic: &'a Topic, batch: &'a Batch, skip: usize, record_bytes: usize) -> Records<'a> {
         let mut rows = batch.rows[topic.table].iter().filter(|rows| rows.num_rows() > 0).cloned().collect();
         take_front(&mut rows, skip);
         Records { topic, listener: &batch.listener, record_bytes, rows, encoded: Vec::new().into_iter() }

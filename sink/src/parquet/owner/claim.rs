@@ -59,7 +59,7 @@ impl From<PutError> for ClaimError {
 }
 
 /// A data directory's claim to a name.
-pub struct Claim<'a> {
+pub(crate) struct Claim<'a> {
     pub writer: &'a ObjectWriter,
     pub name: &'a str,
     /// The data directory's random ID.
@@ -68,13 +68,13 @@ pub struct Claim<'a> {
 
 impl Claim<'_> {
     /// Claims the name. Succeeds if this directory already owns the name, or if the name was free.
-    pub async fn acquire(&self, stored: Stored, timeout: Duration) -> Result<(), ClaimError> {
+    pub(crate) async fn acquire(&self, stored: Stored, timeout: Duration) -> Result<(), ClaimError> {
         let timed_out = |_| ClaimError::Unavailable(format!("the store did not respond within {timeout:?}"));
         metlog_store::timeout(timeout, self.compete(stored)).await.map_err(timed_out)?
     }
 
     /// Succeeds only if this directory already owns the name.
-    pub async fn verify(&self) -> Result<(), ClaimError> {
+    pub(crate) async fn verify(&self) -> Result<(), ClaimError> {
         match self.is_owner().await {
             Ok(true) => Ok(()),
             Ok(false) | Err(Error::NotFound { .. }) => Err(ClaimError::Taken),

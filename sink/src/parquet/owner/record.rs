@@ -10,16 +10,16 @@ use std::time::SystemTime;
 
 const FILE: &str = "owner.json";
 /// The number of hexadecimal digits in an ID.
-pub const ID_DIGITS: usize = 12;
+pub(super) const ID_DIGITS: usize = 12;
 
 /// Whether the text has the form of the IDs that [`Record::new`] generates.
-pub fn is_id(id: &str) -> bool {
+pub(crate) fn is_id(id: &str) -> bool {
     id.len() == ID_DIGITS && id.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 /// A data directory's ID, and its current and former names.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Record {
+pub(super) struct Record {
     pub id: String,
     /// The name in the directory's object keys; empty until the name is settled.
     pub name: String,
@@ -33,7 +33,7 @@ pub struct Record {
 
 /// A record as it was read from a data directory.
 #[derive(Debug)]
-pub struct FoundRecord {
+pub(super) struct FoundRecord {
     pub record: Record,
     /// Whether the file is a copy of the one that was written: both its inode and its creation time differ.
     pub is_copy: bool,
@@ -43,7 +43,7 @@ pub struct FoundRecord {
 
 /// A name that the data directory gave up, because a twin also used it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Former {
+pub(super) struct Former {
     pub name: String,
     /// The last segment that the twin may have too.
     pub last_segment: u64,
@@ -78,14 +78,14 @@ impl FileIdentity {
 
 impl Record {
     /// A record with a new ID.
-    pub fn new(name: String) -> Record {
+    pub(super) fn new(name: String) -> Record {
         // A hexadecimal digit has 4 bits, so the shift leaves exactly the bits of an ID.
         let id = format!("{:0ID_DIGITS$x}", rand::random::<u64>() >> (64 - 4 * ID_DIGITS));
         Record { id, name, warehouse: None, former: Vec::new() }
     }
 
     /// A record with a new ID and no name yet. Records that a twin may share the journal up to `last_segment`.
-    pub fn successor(&self, last_segment: Option<u64>) -> Record {
+    pub(super) fn successor(&self, last_segment: Option<u64>) -> Record {
         let mut former = self.former.clone();
         if let Some(last_segment) = last_segment
             && is_listener_name(&self.name)
@@ -96,7 +96,7 @@ impl Record {
     }
 
     /// Reads the directory's record. A damaged record counts as none.
-    pub fn read(data: &Path) -> io::Result<Option<FoundRecord>> {
+    pub(super) fn read(data: &Path) -> io::Result<Option<FoundRecord>> {
         let path = data.join(FILE);
         let bytes = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -113,12 +113,12 @@ impl Record {
 
     /// Updates the file's modification time. A restore that skips unchanged files then replaces this file, and so the
     /// directory is recognised as a copy.
-    pub fn touch(data: &Path) -> io::Result<()> {
+    pub(crate) fn touch(data: &Path) -> io::Result<()> {
         File::options().write(true).open(data.join(FILE))?.set_modified(SystemTime::now())
     }
 
     /// Replaces the directory's record, durably.
-    pub fn write(&self, data: &Path) -> io::Result<()> {
+    pub(super) fn write(&self, data: &Path) -> io::Result<()> {
         let unfinished = data.join(format!(".{FILE}.part"));
         atomic_file::replace_with(&data.join(FILE), &unfinished, Readers::Default, |file| {
             let saved = Saved { record: self.clone(), file: FileIdentity::new(&file.metadata()?) };

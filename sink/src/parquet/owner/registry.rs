@@ -11,7 +11,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// The longest that a remote store, or one gateway, can delay start-up.
-pub const REMOTE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const REMOTE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest that a remote store can delay start-up if the data directory already has its name, and only checks
 /// whether it was restored from a backup.
 const REMOTE_SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -20,7 +20,7 @@ const REMOTE_SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The authority that grants names to data directories.
-pub trait Registry: Sync {
+pub(crate) trait Registry: Sync {
     /// Identifies the warehouse. A name that a different warehouse granted must be claimed again.
     fn warehouse(&self) -> String;
     /// The warehouse's directory, if it is on this host.

@@ -16,7 +16,7 @@ const FILE: &str = "stored_keys";
 const BYTES_MAX: u64 = 512 << 10;
 
 /// Appends keys. The file is not synced, because a lost line only means that a missing object goes unreported.
-pub fn append(data: &Path, paths: &[ObjectPath]) -> io::Result<()> {
+pub(super) fn append(data: &Path, paths: &[ObjectPath]) -> io::Result<()> {
     let path = data.join(FILE);
     let mut file = File::options().create(true).append(true).open(&path)?;
     file.write_all(paths.iter().map(|path| path.key() + "\n").collect::<String>().as_bytes())?;
@@ -30,7 +30,7 @@ pub fn append(data: &Path, paths: &[ObjectPath]) -> io::Result<()> {
 
 /// Writes a marker for compactors about each listed object that the warehouse has never seen. Returns the number of
 /// such objects.
-pub async fn report_missing(data: &Path, writer: &ObjectWriter) -> Result<usize, SinkError> {
+pub(super) async fn report_missing(data: &Path, writer: &ObjectWriter) -> Result<usize, SinkError> {
     let path = data.join(FILE);
     let text = fs::read(&path).unwrap_or_default();
     let text = String::from_utf8_lossy(&text);

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 /// A kind of request. `Part`, `Complete` and `Abort` are the steps of a multipart upload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Request {
+pub(crate) enum Request {
     Put,
     Get,
     List,
@@ -30,7 +30,7 @@ pub enum Request {
 
 /// How a request fails: with a missing permission, with a temporary error, or by never getting a response.
 #[derive(Debug, Clone, Copy)]
-pub enum Fault {
+pub(crate) enum Fault {
     Denied,
     Unavailable,
     Stalled,
@@ -38,7 +38,7 @@ pub enum Fault {
 
 /// The store. Clones share their objects, faults and log.
 #[derive(Debug, Clone, Default)]
-pub struct Faulty {
+pub(crate) struct Faulty {
     /// The stored objects. Direct access bypasses the faults and the log.
     pub objects: Arc<InMemory>,
     faults: Arc<Mutex<HashMap<Request, Fault>>>,
@@ -55,39 +55,39 @@ pub struct Faulty {
 
 impl Faulty {
     /// A store whose requests take random times that depend on `seed`. Meant for tests with a paused clock.
-    pub fn with_latency(seed: u64) -> Faulty {
+    pub(crate) fn with_latency(seed: u64) -> Faulty {
         Faulty { latency_max: 50, random: Arc::new(Mutex::new(seed)), ..Faulty::default() }
     }
 
-    pub fn with_clock_ahead(hours: i64) -> Faulty {
+    pub(crate) fn with_clock_ahead(hours: i64) -> Faulty {
         Faulty { skew: chrono::TimeDelta::hours(hours), ..Faulty::default() }
     }
 
-    pub fn with_read_only(directory: &'static str) -> Faulty {
+    pub(crate) fn with_read_only(directory: &'static str) -> Faulty {
         Faulty { read_only: Some(directory), ..Faulty::default() }
     }
 
     /// A warehouse under the prefix `w` in this store.
-    pub fn store(&self) -> Store {
+    pub(crate) fn store(&self) -> Store {
         Store { objects: Arc::new(self.clone()), prefix: Path::from("w"), folder: None, address: None }
     }
 
     /// Makes every request of this kind fail, until [`Faulty::repair`] is called.
-    pub fn fail(&self, request: Request, fault: Fault) {
+    pub(crate) fn fail(&self, request: Request, fault: Fault) {
         self.faults.lock().insert(request, fault);
     }
 
-    pub fn repair(&self) {
+    pub(crate) fn repair(&self) {
         self.faults.lock().clear();
     }
 
     /// How many requests of a kind there were since the last call for that kind.
-    pub fn take_count(&self, request: Request) -> usize {
+    pub(crate) fn take_count(&self, request: Request) -> usize {
         self.log.lock().extract_if(.., |logged| *logged == request).count()
     }
 
     /// The keys below a directory of the warehouse.
-    pub async fn keys(&self, directory: &str) -> Vec<String> {
+    pub(crate) async fn keys(&self, directory: &str) -> Vec<String> {
         let listing = self.objects.list(Some(&self.store().path(directory)));
         listing.map_ok(|object| object.location.to_string()).try_collect().await.unwrap()
     }

@@ -19,7 +19,7 @@ const GUARANTEED: usize = 16;
 
 /// The client of an open connection. The connection counts as open until this value is dropped.
 #[derive(Debug)]
-pub struct Peer {
+pub(super) struct Peer {
     pub address: SocketAddr,
     activity: Mutex<Activity>,
     evicted: Notify,
@@ -35,16 +35,16 @@ struct Activity {
 
 /// A guard that marks a request as in progress until the guard is dropped.
 #[derive(Debug)]
-pub struct Busy(Arc<Peer>);
+pub(super) struct Busy(Arc<Peer>);
 
 impl Peer {
-    pub fn busy(self: &Arc<Peer>) -> Busy {
+    pub(super) fn busy(self: &Arc<Peer>) -> Busy {
         self.activity.lock().requests += 1;
         Busy(Arc::clone(self))
     }
 
     /// Completes when the connection must be closed to make way for another.
-    pub async fn evicted(&self) {
+    pub(super) async fn evicted(&self) {
         self.evicted.notified().await;
     }
 }
@@ -58,7 +58,7 @@ impl Drop for Busy {
 
 /// The decision about a new connection.
 #[derive(Debug)]
-pub enum Entry {
+pub(super) enum Entry {
     Admitted(Arc<Peer>),
     /// Admitted in place of a connection from this address.
     Replaced(Arc<Peer>, SocketAddr),
@@ -67,18 +67,18 @@ pub enum Entry {
 
 /// The open connections of one port. Decides whether a new connection is admitted, and which connection it replaces.
 #[derive(Debug)]
-pub struct Roster {
+pub(super) struct Roster {
     open: Vec<Weak<Peer>>,
     open_max: usize,
     budget: Budget,
 }
 
 impl Roster {
-    pub fn new(open_max: usize, budget: Budget) -> Roster {
+    pub(super) fn new(open_max: usize, budget: Budget) -> Roster {
         Roster { open: Vec::new(), open_max, budget }
     }
 
-    pub fn admit(&mut self, address: SocketAddr) -> Entry {
+    pub(super) fn admit(&mut self, address: SocketAddr) -> Entry {
         self.open.retain(|peer| peer.strong_count() > 0);
         if self.open.len() < GUARANTEED.min(self.open_max) {
             return Entry::Admitted(self.add(address, None));

@@ -19,7 +19,7 @@ pub struct Cover(BTreeMap<String, Vec<(u64, u64)>>);
 
 impl Cover {
     /// Builds a cover from pairs of a listener and a range of segments, which may be in any order.
-    pub fn from_ranges<'l>(ranges: impl IntoIterator<Item = (&'l str, RangeInclusive<u64>)>) -> Cover {
+    pub(crate) fn from_ranges<'l>(ranges: impl IntoIterator<Item = (&'l str, RangeInclusive<u64>)>) -> Cover {
         let mut unsorted = Cover::default();
         for (listener, range) in ranges {
             match unsorted.0.get_mut(listener) {

@@ -30,7 +30,7 @@ const TRANSIENT_CODES: [&str; 6] =
     ["code: InternalError", "code: SlowDown", "code: ServiceUnavailable", "code: 429", "code: 500", "code: 503"];
 
 /// Flattens the causes of an error into one text without credentials. The error keeps its kind.
-pub fn redacted(mut error: Error) -> Error {
+pub(crate) fn redacted(mut error: Error) -> Error {
     if let Error::Generic { source, .. }
     | Error::NotFound { source, .. }
     | Error::NotSupported { source }

@@ -31,7 +31,7 @@ const AZURE_DELETED: &str =
 
 /// The source of an S3 store's credentials. The source owns an HTTP client, which in turn holds this reference. So the
 /// reference is weak, or neither would ever be freed.
-pub type S3Signer = Weak<dyn CredentialProvider<Credential = AwsCredential>>;
+pub(crate) type S3Signer = Weak<dyn CredentialProvider<Credential = AwsCredential>>;
 
 #[derive(Debug, Clone, Copy)]
 enum Bulk {
@@ -40,7 +40,7 @@ enum Bulk {
 }
 
 #[derive(Debug)]
-pub struct Deletes {
+pub(super) struct Deletes {
     signer: Arc<OnceLock<S3Signer>>,
     /// True once single deletes have worked where a bulk request did not.
     lacks_bulk: AtomicBool,
@@ -65,13 +65,13 @@ fn target_and_body(bulk: &HttpRequest) -> (String, String) {
 }
 
 impl Deletes {
-    pub fn new(signer: Arc<OnceLock<S3Signer>>) -> Deletes {
+    pub(super) fn new(signer: Arc<OnceLock<S3Signer>>) -> Deletes {
         Deletes { signer, lacks_bulk: AtomicBool::new(false) }
     }
 
     /// Sends a request, and falls back to single deletes if the request is a bulk delete that the store does not
     /// support.
-    pub async fn execute(&self, client: &HttpClient, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+    pub(super) async fn execute(&self, client: &HttpClient, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let kind = match request.uri().query().filter(|_| request.method() == Method::POST) {
             Some("delete") => Bulk::S3,
             Some(query) if query.starts_with("restype=container&comp=batch") => Bulk::Azure,

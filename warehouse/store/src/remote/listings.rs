@@ -23,7 +23,7 @@ const PROBED_OBJECTS_MAX: usize = 1_000;
 /// A failed probe is repeated after this long, because a probe also fails if a key is deleted while it runs.
 const DISTRUST_TIME: Duration = Duration::from_secs(10 * 60);
 
-pub type Listing = BoxStream<'static, Result<ObjectMeta>>;
+pub(super) type Listing = BoxStream<'static, Result<ObjectMeta>>;
 
 #[derive(Debug, Clone, Copy)]
 enum Verdict {
@@ -33,11 +33,11 @@ enum Verdict {
 
 /// What the probes of one store have shown, by directory.
 #[derive(Debug, Default)]
-pub struct Offsets(Mutex<HashMap<Path, Verdict>>);
+pub(super) struct Offsets(Mutex<HashMap<Path, Verdict>>);
 
 impl Offsets {
     /// The objects below `directory` whose keys sort after `offset`.
-    pub fn list(self: Arc<Self>, client: Arc<dyn ObjectStore>, directory: Path, offset: Path) -> Listing {
+    pub(super) fn list(self: Arc<Self>, client: Arc<dyn ObjectStore>, directory: Path, offset: Path) -> Listing {
         let listing = stream::once(self.list_at_least(client, directory, offset.clone())).try_flatten();
         listing.try_filter(move |object| ready(object.location > offset)).boxed()
     }
@@ -128,7 +128,7 @@ fn walk(client: Arc<dyn ObjectStore>, directory: Path, offset: Path) -> Listing 
 }
 
 /// The objects and directories directly in `directory`, even on a store that ignores the delimiter.
-pub async fn list_level(client: &dyn ObjectStore, directory: Option<&Path>) -> Result<ListResult> {
+pub(crate) async fn list_level(client: &dyn ObjectStore, directory: Option<&Path>) -> Result<ListResult> {
     let listing = client.list_with_delimiter(directory).await?;
     let depth = directory.map_or(0, |directory| directory.parts().count());
     let mut directories = BTreeSet::from_iter(listing.common_prefixes);
@@ -145,7 +145,7 @@ pub async fn list_level(client: &dyn ObjectStore, directory: Option<&Path>) -> R
 
 /// Returns what is wrong with a page of an S3 listing, if the client would miss objects or never finish. `query` is the
 /// query string of the request.
-pub fn paging_fault(query: &str, page: &str) -> Option<&'static str> {
+pub(crate) fn paging_fault(query: &str, page: &str) -> Option<&'static str> {
     let next = element(page, "NextContinuationToken").filter(|token| !token.is_empty());
     let mut parameters = url::form_urlencoded::parse(query.as_bytes());
     match next {

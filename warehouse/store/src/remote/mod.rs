@@ -10,8 +10,10 @@ mod tests;
 mod transport;
 mod uploads;
 
-pub use client::{Remote, redacted};
-pub use deletes::S3Signer;
-pub use retry::{RETRY_TIME, REWRITE_PAUSE, timeout, watch_for_doubt};
-pub use transport::Connector;
+pub use client::Remote;
+pub(crate) use client::redacted;
+pub(crate) use deletes::S3Signer;
+pub(crate) use retry::{RETRY_TIME, watch_for_doubt};
+pub use retry::{REWRITE_PAUSE, timeout};
+pub(crate) use transport::Connector;
 pub use uploads::UNHURRIED_BYTES_MIN;

@@ -30,7 +30,7 @@ const GUESS_WAIT: Duration = Duration::from_secs(1);
 
 /// Lists all objects below `directory`, in no particular order. `list` makes one listing of that directory, from the
 /// start or from an offset.
-pub fn list(directory: Path, list: impl Fn(Option<&Path>) -> Listing + Send + 'static) -> Listing {
+pub(super) fn list(directory: Path, list: impl Fn(Option<&Path>) -> Listing + Send + 'static) -> Listing {
     let objects = async move {
         let mut rest = list(None).fuse();
         let page = rest.by_ref().ready_chunks(PAGE_KEYS).next().await.unwrap_or_default();

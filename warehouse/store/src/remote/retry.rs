@@ -10,7 +10,7 @@ use tokio::time::error::Elapsed;
 use tokio::time::{Instant, sleep_until};
 
 /// A request is repeated for this long after its first failure.
-pub const RETRY_TIME: Duration = Duration::from_secs(10);
+pub(crate) const RETRY_TIME: Duration = Duration::from_secs(10);
 /// Google Cloud Storage allows one write a second to an object, so a second write may have to wait this long.
 pub const REWRITE_PAUSE: Duration = Duration::from_millis(1_100);
 /// Retries end this long before a deadline, so that the caller gets the store's own error instead of a timeout.
@@ -38,31 +38,31 @@ fn current_deadline() -> Option<Instant> {
 }
 
 /// Runs a write. Also returns true if any attempt may have taken effect although it did not report success.
-pub async fn watch_for_doubt<T>(write: impl Future<Output = T>) -> (T, bool) {
+pub(crate) async fn watch_for_doubt<T>(write: impl Future<Output = T>) -> (T, bool) {
     IS_IN_DOUBT.scope(Cell::new(false), async { (write.await, IS_IN_DOUBT.with(Cell::get)) }).await
 }
 
 /// Records, for [`watch_for_doubt`], that an attempt has ended without a clear outcome.
-pub fn note_doubt() {
+pub(crate) fn note_doubt() {
     // Most requests have no watcher.
     let _ = IS_IN_DOUBT.try_with(|is_in_doubt| is_in_doubt.set(true));
 }
 
 /// The waits between the attempts at one request.
-pub struct Retries {
+pub(super) struct Retries {
     backoff: Backoff,
     /// When the retries end. The first failure sets it.
     end: Option<Instant>,
 }
 
 impl Retries {
-    pub fn new() -> Retries {
+    pub(super) fn new() -> Retries {
         Retries { backoff: BACKOFF, end: None }
     }
 
     /// Waits before the next attempt. The wait lasts `at_least` or longer, but never beyond the end of the retries.
     /// Returns false if that end has already come.
-    pub async fn wait(&mut self, at_least: Duration) -> bool {
+    pub(super) async fn wait(&mut self, at_least: Duration) -> bool {
         let now = Instant::now();
         let end = *self.end.get_or_insert(now + RETRY_TIME);
         let end = current_deadline().map_or(end, |deadline| deadline.min(end));

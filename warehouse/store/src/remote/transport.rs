@@ -26,7 +26,7 @@ const TRANSIENT_CODES: [&str; 3] = ["ConditionalRequestConflict", "OperationAbor
 
 /// Makes the clients for a store and for its source of credentials.
 #[derive(Debug, Clone, Default)]
-pub struct Connector {
+pub(crate) struct Connector {
     /// The source of credentials for signing the single deletes that replace an unsupported bulk delete (see
     /// `deletes`). Set once an S3 store is built.
     pub signer: Arc<OnceLock<S3Signer>>,

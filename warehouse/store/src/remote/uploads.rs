@@ -18,7 +18,7 @@ use tokio::sync::OnceCell;
 pub const UNHURRIED_BYTES_MIN: usize = 32 << 10;
 
 #[derive(Debug)]
-pub struct Uploads {
+pub(super) struct Uploads {
     options: ClientOptions,
     /// Built at the first upload, because building a client loads the system's certificates, and readers never upload.
     client: OnceCell<Client>,
@@ -80,13 +80,13 @@ async fn exchange(request: RequestBuilder) -> reqwest::Result<HttpResponse> {
 }
 
 impl Uploads {
-    pub fn new(options: &ClientOptions) -> Uploads {
+    pub(super) fn new(options: &ClientOptions) -> Uploads {
         let timeout = duration(options, ClientConfigKey::Timeout).unwrap_or(Duration::MAX);
         let patience = Patience::new(timeout).allowing_for_buffers();
         Uploads { options: options.clone(), client: OnceCell::new(), patience }
     }
 
-    pub async fn execute(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+    pub(super) async fn execute(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let client = self.client.get_or_try_init(async || build_client(&self.options)).await.map_err(http_error)?;
         let (mut head, body) = request.into_parts();
         let body = body.collect().await?.to_bytes();

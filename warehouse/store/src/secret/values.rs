@@ -28,7 +28,7 @@ const PUBLIC_HEADERS: &[&str] = &["accept", "content-type", "host", "user-agent"
 const PUNCTUATION: &str = r"(?:%(?:25)?[[:xdigit:]]{2}|&#?[[:alnum:]]+;|\\u[[:xdigit:]]{4}|\\[nrt]|[^[:alnum:]])+";
 
 /// A set of credentials, longest first, so that a credential which contains another is masked whole.
-pub struct Secrets(Vec<String>);
+pub(crate) struct Secrets(Vec<String>);
 
 fn ends_with_any(name: &str, endings: &[&str]) -> bool {
     let name = name.to_ascii_lowercase();
@@ -47,11 +47,11 @@ fn decoded(text: &str) -> String {
 }
 
 impl Secrets {
-    pub const fn new() -> Secrets {
+    pub(crate) const fn new() -> Secrets {
         Secrets(Vec::new())
     }
 
-    pub fn add(&mut self, value: &str) {
+    pub(crate) fn add(&mut self, value: &str) {
         for form in [value.trim().to_owned(), decoded(value.trim())] {
             if form.len() >= BYTES_MIN && !self.0.contains(&form) {
                 let place = self.0.partition_point(|known| known.len() >= form.len());
@@ -67,7 +67,7 @@ impl Secrets {
         }
     }
 
-    pub fn add_option(&mut self, name: &str, value: &str) {
+    pub(crate) fn add_option(&mut self, name: &str, value: &str) {
         if ends_with_any(name, SECRET_NAMES) {
             self.add(value);
             // A part of the value may be echoed alone, so add the parts too. Azure's shared access signature has the
@@ -88,7 +88,7 @@ impl Secrets {
         }
     }
 
-    pub fn add_header(&mut self, name: &str, value: &str) {
+    pub(crate) fn add_header(&mut self, name: &str, value: &str) {
         self.add_option(name, value);
         if !PUBLIC_HEADERS.contains(&name.to_ascii_lowercase().as_str()) {
             value.split([' ', ';', '=']).chain([value]).for_each(|part| self.add_unless_ordinary(part));
@@ -98,7 +98,7 @@ impl Secrets {
         }
     }
 
-    pub fn add_webhook(&mut self, url: &str) {
+    pub(crate) fn add_webhook(&mut self, url: &str) {
         let parts = UrlParts::parse(url);
         self.add_url(&parts);
         parts.location.split(['/', '{', '}']).skip(1).for_each(|segment| self.add_unless_ordinary(segment));
@@ -113,7 +113,7 @@ impl Secrets {
     }
 
     /// Adds the parameters of a query or form whose names say that they are secret.
-    pub fn add_named_parameters(&mut self, query: &str) {
+    pub(crate) fn add_named_parameters(&mut self, query: &str) {
         let parameters = query.split('&').filter_map(|parameter| parameter.split_once('='));
         parameters.filter(|(name, _)| ends_with_any(name, SECRET_NAMES)).for_each(|(_, value)| self.add(value));
     }
@@ -129,7 +129,7 @@ impl Secrets {
         }
     }
 
-    pub fn mask(&self, text: &str) -> String {
+    pub(crate) fn mask(&self, text: &str) -> String {
         self.0.iter().fold(text.to_owned(), |text, secret| match secret.len() < DISTINCT_BYTES {
             true => mask_word(&text, secret),
             false => mask_escaped(text.replace(secret, MASK), secret),

@@ -24,7 +24,7 @@ const RUN_ROWS_MIN: usize = 4;
 
 /// The page being filled.
 #[derive(Default)]
-pub struct DataPage {
+pub(super) struct DataPage {
     /// True if the page's strings are in `indices`, false if they are in `plain`.
     pub is_indexed: bool,
     pub rows: usize,
@@ -37,13 +37,13 @@ pub struct DataPage {
 }
 
 impl DataPage {
-    pub fn new(is_indexed: bool) -> DataPage {
+    pub(super) fn new(is_indexed: bool) -> DataPage {
         DataPage { is_indexed, ..DataPage::default() }
     }
 
     /// An upper bound on the encoded size of the page's values.
     #[inline(always)]
-    pub fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         self.plain.len() + size_of_val(self.indices.as_slice())
     }
 }
@@ -62,7 +62,7 @@ struct BloomFilter {
 }
 
 /// The finished pages of a column chunk, with the statistics and the Bloom filter that let readers skip pages.
-pub struct Chunk<'a, 'c> {
+pub(crate) struct Chunk<'a, 'c> {
     column: ColumnDescPtr,
     compression: Compression,
     compressor: &'c mut Compressor,
@@ -79,7 +79,7 @@ pub struct Chunk<'a, 'c> {
 }
 
 impl<'a, 'c> Chunk<'a, 'c> {
-    pub fn new(
+    pub(super) fn new(
         column: &ColumnDescPtr,
         properties: &WriterProperties,
         compressor: &'c mut Compressor,
@@ -105,19 +105,19 @@ impl<'a, 'c> Chunk<'a, 'c> {
     }
 
     /// See [`crate::Writer::with_details`].
-    pub fn with_details(self, is_detailed: bool) -> Self {
+    pub(super) fn with_details(self, is_detailed: bool) -> Self {
         Chunk { is_detailed, ..self }
     }
 
     /// The number of finished data pages.
-    pub fn pages(&self) -> usize {
+    pub(super) fn pages(&self) -> usize {
         self.pages.len()
     }
 
     /// Adds a string to the page's minimum and maximum, and to the Bloom filter. Must be called at least once for each
     /// distinct string of the page being filled.
     #[inline(always)]
-    pub fn observe(&mut self, value: &'a [u8]) {
+    pub(super) fn observe(&mut self, value: &'a [u8]) {
         if let Some(BloomFilter { filter, .. }) = &mut self.bloom_filter {
             filter.insert(value);
         }
@@ -130,7 +130,7 @@ impl<'a, 'c> Chunk<'a, 'c> {
     }
 
     /// Encodes and compresses a full page, and leaves `page` empty for reuse.
-    pub fn add(&mut self, page: &mut DataPage) -> Result<(), ParquetError> {
+    pub(super) fn add(&mut self, page: &mut DataPage) -> Result<(), ParquetError> {
         let mut encoded = std::mem::take(&mut self.encoded);
         encoded.clear();
         // A page of lists or maps begins with Parquet's levels. An item has the highest definition level. An empty list
@@ -174,7 +174,11 @@ impl<'a, 'c> Chunk<'a, 'c> {
 
     /// Returns the chunk's bytes and metadata. `dictionary` is the uncompressed dictionary page, with `distinct`
     /// values.
-    pub fn finish(mut self, dictionary: &[u8], distinct: usize) -> Result<(Bytes, ColumnCloseResult), ParquetError> {
+    pub(super) fn finish(
+        mut self,
+        dictionary: &[u8],
+        distinct: usize,
+    ) -> Result<(Bytes, ColumnCloseResult), ParquetError> {
         let has_dictionary =
             self.pages.first().is_some_and(|FinishedPage { page, .. }| page.encoding() == Encoding::RLE_DICTIONARY);
         if has_dictionary {

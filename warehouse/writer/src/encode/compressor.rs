@@ -2,7 +2,7 @@
 use parquet::basic::Compression;
 use parquet::errors::ParquetError;
 
-pub enum Compressor {
+pub(crate) enum Compressor {
     Zstd(zstd::bulk::Compressor<'static>),
     Snappy(Box<snap::raw::Encoder>),
     Lz4,
@@ -13,7 +13,7 @@ impl Compressor {
     ///
     /// # Errors
     /// For a codec that objects do not use.
-    pub fn new(compression: Compression) -> Result<Compressor, ParquetError> {
+    pub(crate) fn new(compression: Compression) -> Result<Compressor, ParquetError> {
         match compression {
             Compression::ZSTD(level) => Ok(Compressor::Zstd(zstd::bulk::Compressor::new(level.compression_level())?)),
             Compression::SNAPPY => Ok(Compressor::Snappy(Box::new(snap::raw::Encoder::new()))),
@@ -23,7 +23,7 @@ impl Compressor {
     }
 
     /// Compresses `bytes` into `compressed`, replacing the buffer's content.
-    pub fn compress(&mut self, bytes: &[u8], compressed: &mut Vec<u8>) -> Result<(), ParquetError> {
+    pub(crate) fn compress(&mut self, bytes: &[u8], compressed: &mut Vec<u8>) -> Result<(), ParquetError> {
         compressed.clear();
         match self {
             Compressor::Zstd(zstd) => {

@@ -20,7 +20,7 @@ const FEW_ROWS_NTH: usize = 4;
 
 /// The strings of one Parquet leaf in one batch.
 #[derive(Debug)]
-pub struct Leaf<'a> {
+pub(crate) struct Leaf<'a> {
     /// Where each row's strings start; `None` if every row has exactly one.
     entries: Option<&'a [i32]>,
     /// The index of each row's string or list, if rows share those.
@@ -42,7 +42,7 @@ pub(super) struct Cell<'a> {
 impl<'a> Leaf<'a> {
     /// Returns the `nth` leaf of a column; `None` if the column has nulls, or is of a kind that this module does not
     /// know.
-    pub fn new(column: &'a dyn Array, nth: usize) -> Option<Leaf<'a>> {
+    pub(crate) fn new(column: &'a dyn Array, nth: usize) -> Option<Leaf<'a>> {
         if let Some(shared) = column.as_dictionary_opt::<UInt32Type>().filter(|_| column.null_count() == 0) {
             let leaf = Leaf::from_values(shared.values(), nth)?;
             let constant = (shared.values().len() == 1).then(|| leaf.cell(0));
@@ -121,27 +121,27 @@ pub(super) fn constant<'a>(batches: &[Leaf<'a>]) -> Option<Cell<'a>> {
 
 impl<'a> Cell<'a> {
     /// A row without strings.
-    pub const NONE: Cell<'static> = Cell { offsets: &[0], bytes: &[] };
+    pub(super) const NONE: Cell<'static> = Cell { offsets: &[0], bytes: &[] };
 
     #[inline(always)]
-    pub fn len(self) -> usize {
+    pub(super) fn len(self) -> usize {
         self.offsets.len() - 1
     }
 
     #[inline(always)]
-    pub fn strings(self) -> impl Iterator<Item = &'a [u8]> {
+    pub(super) fn strings(self) -> impl Iterator<Item = &'a [u8]> {
         let base = self.offsets[0];
         self.offsets.windows(2).map(move |ends| &self.bytes[(ends[0] - base) as usize..(ends[1] - base) as usize])
     }
 
     /// True if both cells are the same place in memory, as for two rows that share a string.
     #[inline(always)]
-    pub fn is_same(self, other: Cell<'_>) -> bool {
+    pub(super) fn is_same(self, other: Cell<'_>) -> bool {
         std::ptr::eq(self.offsets, other.offsets) && std::ptr::eq(self.bytes, other.bytes)
     }
 
     #[inline(always)]
-    pub fn equals(self, other: Cell<'_>) -> bool {
+    pub(super) fn equals(self, other: Cell<'_>) -> bool {
         equal(self.bytes, other.bytes) && have_equal_steps(self.offsets, other.offsets)
     }
 }

@@ -20,7 +20,7 @@ const DICTIONARY_GAIN_MIN: usize = 4;
 const FREQUENT_COUNT: u32 = 16;
 
 /// Encodes the leaf of the keys and the leaf of the values. Neither may need a minimum, a maximum or a Bloom filter.
-pub fn maps(
+pub(crate) fn maps(
     [keys, values]: [&ColumnDescPtr; 2],
     maps: &Maps<'_>,
     properties: &WriterProperties,

@@ -12,9 +12,9 @@ mod maps;
 #[cfg(test)]
 mod tests;
 
-pub use compressor::Compressor;
-pub use leaf::Leaf;
-pub use maps::maps;
+pub(crate) use compressor::Compressor;
+pub(crate) use leaf::Leaf;
+pub(crate) use maps::maps;
 
 use crate::dictionary::{Dictionary, Lookup, push_plain};
 use crate::order::Run;
@@ -32,10 +32,10 @@ use parquet::schema::types::ColumnDescPtr;
 const LOCATED_ROWS: usize = 64;
 
 /// The pages of a column chunk, and their metadata.
-pub type Encoded = (Bytes, ColumnCloseResult);
+pub(crate) type Encoded = (Bytes, ColumnCloseResult);
 
 /// True if a leaf has neither bounds nor a Bloom filter.
-pub fn is_bare(column: &ColumnDescPtr, properties: &WriterProperties) -> bool {
+pub(crate) fn is_bare(column: &ColumnDescPtr, properties: &WriterProperties) -> bool {
     properties.statistics_enabled(column.path()) == EnabledStatistics::None
         && properties.bloom_filter_properties(column.path()).is_none()
 }
@@ -44,7 +44,7 @@ pub fn is_bare(column: &ColumnDescPtr, properties: &WriterProperties) -> bool {
 ///
 /// Three kinds of leaves are left to the `parquet` crate: a plain column that is nullable, a plain column whose bounds
 /// would need truncating, and a leaf with bounds inside a list or a map.
-pub fn is_supported(column: &ColumnDescPtr, batches: &[Leaf<'_>], properties: &WriterProperties) -> bool {
+pub(crate) fn is_supported(column: &ColumnDescPtr, batches: &[Leaf<'_>], properties: &WriterProperties) -> bool {
     let bound_bytes_max = properties.statistics_truncate_length().unwrap_or(usize::MAX);
     let has_bounds = properties.statistics_enabled(column.path()) != EnabledStatistics::None;
     match column.max_rep_level() {
@@ -60,7 +60,7 @@ pub fn is_supported(column: &ColumnDescPtr, batches: &[Leaf<'_>], properties: &W
 ///
 /// # Errors
 /// If the codec or Parquet refuses a page, which would be a bug.
-pub fn strings(
+pub(crate) fn strings(
     column: &ColumnDescPtr,
     batches: &[Leaf<'_>],
     runs: &[Run],
@@ -95,7 +95,7 @@ pub fn strings(
 ///
 /// # Errors
 /// If the codec or Parquet refuses a page, which would be a bug.
-pub fn constant(
+pub(crate) fn constant(
     column: &ColumnDescPtr,
     value: &[u8],
     rows: usize,

@@ -50,7 +50,7 @@ struct Chosen {
 
 /// Indexes the column of maps called `name`. `streams` says which rows share fields, such as a pod's labels. The rows
 /// of `maps` and `streams` must be in their final order.
-pub fn add(
+pub(super) fn add(
     name: &str,
     maps: &Maps<'_>,
     streams: &InferredStreams,

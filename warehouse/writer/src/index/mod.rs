@@ -26,7 +26,7 @@ use streams::InferredStreams;
 use texts::Texts;
 
 /// One column of a row group.
-pub struct Column<'a> {
+pub(crate) struct Column<'a> {
     pub field: &'a Field,
     /// The column's array in each batch.
     pub arrays: Vec<&'a dyn Array>,
@@ -44,7 +44,7 @@ enum Survey {
 }
 
 /// The index of a row group before the final order of rows is known. Rows are identified by their numbers in [`Rows`].
-pub struct Index {
+pub(crate) struct Index {
     /// One for each column; `None` for a column that is not indexed.
     surveys: Vec<Option<Survey>>,
     tally: Option<Tally>,
@@ -68,14 +68,14 @@ fn survey(column: &Column<'_>, rows: &Rows) -> Option<Survey> {
 
 impl Index {
     /// Surveys the columns, and counts the tally. A column with nulls, which metlog never writes, is not indexed.
-    pub fn new(columns: &[Column<'_>], rows: &Rows) -> Index {
+    pub(crate) fn new(columns: &[Column<'_>], rows: &Rows) -> Index {
         let surveys = columns.iter().map(|column| survey(column, rows)).collect();
         Index { surveys, tally: tally::count(columns, rows) }
     }
 
     /// Stably sorts messages by logger, shape and stream. Similar lines then compress together, and a search for a word
     /// or a label has to read few pages.
-    pub fn sort(&self, columns: &[Column<'_>], rows: &mut Rows) {
+    pub(crate) fn sort(&self, columns: &[Column<'_>], rows: &mut Rows) {
         // Each sort is stable, so sort by the least significant criterion first.
         for survey in self.surveys.iter().flatten() {
             if let Survey::Maps(streams) = survey {
@@ -94,7 +94,7 @@ impl Index {
     }
 
     /// Builds the row group's section of the index. The columns' maps must already be in the final order of the rows.
-    pub fn finish(self, columns: &[Column<'_>], rows: &Rows) -> Result<Vec<u8>> {
+    pub(crate) fn finish(self, columns: &[Column<'_>], rows: &Rows) -> Result<Vec<u8>> {
         let mut section = Builder::new(rows.len());
         let mut postings = Postings::default();
         let mut indexed = Vec::new();

@@ -19,7 +19,7 @@ const STREAM_FIELDS_MIN: usize = 3;
 
 /// The streams of a row group. Rows that are read back from an object no longer say which stream they arrived in, so
 /// the writer infers the streams from the fields.
-pub struct InferredStreams {
+pub(super) struct InferredStreams {
     /// Each row's stream.
     pub of_rows: Vec<u32>,
     /// For each stream, the fields that all its rows have.
@@ -100,7 +100,7 @@ impl Group {
 
 impl InferredStreams {
     /// Infers the streams of `maps`, which must have at least one row. Stream 0 has the rows that belong to no other.
-    pub fn infer(maps: &Maps<'_>) -> InferredStreams {
+    pub(crate) fn infer(maps: &Maps<'_>) -> InferredStreams {
         let mut all = Group { rows: (0..maps.rows.len() as u32).collect(), leading: 0, trailing: 0 };
         all.extend(maps);
         let fields_min = all.leading + all.trailing + STREAM_FIELDS_MIN;
@@ -119,7 +119,7 @@ impl InferredStreams {
     }
 
     /// Puts `of_rows` into the order in which the rows are written.
-    pub fn reordered(self, rows: &Rows) -> InferredStreams {
+    pub(crate) fn reordered(self, rows: &Rows) -> InferredStreams {
         InferredStreams { of_rows: rows.ordered(&self.of_rows), ..self }
     }
 }

@@ -210,7 +210,7 @@ impl<'a> Source<'a> {
 }
 
 /// Counts the rows of a row group. Returns `None` for a table without a tally, or if the rows span too many minutes.
-pub fn count(columns: &[Column<'_>], rows: &Rows) -> Option<Tally> {
+pub(super) fn count(columns: &[Column<'_>], rows: &Rows) -> Option<Tally> {
     let source = Source { columns, rows };
     let dimensions = OF_TABLES.into_iter().find(|all| all.iter().all(|it| source.column(it.column).is_some()))?;
     let time = source.values("timestamp", |array| array.as_primitive_opt::<TimestampMicrosecondType>())?;

@@ -19,7 +19,7 @@ const EXCESS_BYTES_MAX: usize = 1 << 20;
 
 /// Texts as a dictionary and a code for each row.
 #[derive(Default)]
-pub struct Coded {
+pub(super) struct Coded {
     pub dictionary: Dictionary,
     /// As in a column of the index: 0 for null, or one more than an index in the dictionary.
     pub codes: Vec<u32>,
@@ -31,7 +31,7 @@ fn without_nulls(array: &dyn Array) -> Option<&StringArray> {
 
 impl Coded {
     /// Encodes a column. Returns `None` unless the column has texts without nulls.
-    pub fn from_arrays(arrays: &[&dyn Array], rows: &Rows) -> Option<Coded> {
+    pub(crate) fn from_arrays(arrays: &[&dyn Array], rows: &Rows) -> Option<Coded> {
         let mut coded = Coded::default();
         for (batch, rows) in rows.by_batch() {
             let texts = without_nulls(arrays[batch])?;
@@ -41,13 +41,13 @@ impl Coded {
     }
 
     #[inline]
-    pub fn push(&mut self, text: &[u8]) {
+    pub(super) fn push(&mut self, text: &[u8]) {
         let repeated = self.codes.last().copied().filter(|code| *code > 0 && self.dictionary.has_at(code - 1, text));
         self.codes.push(repeated.unwrap_or_else(|| self.dictionary.index(text, 0).index + 1));
     }
 
     /// For each row, the rank of its text in the order of bytes.
-    pub fn ranks(&self) -> Vec<u32> {
+    pub(super) fn ranks(&self) -> Vec<u32> {
         let mut sorted: Vec<(&[u8], usize)> = self.dictionary.values().into_iter().zip(1..).collect();
         sorted.sort_unstable();
         let mut ranks = vec![0; sorted.len() + 1];
@@ -57,7 +57,7 @@ impl Coded {
 }
 
 /// The keys and shapes of the payloads, by row number.
-pub struct Texts {
+pub(super) struct Texts {
     keys: Lists<u64>,
     /// The shapes of the texts; `None` if they repeat too little to be worth storing.
     pub shapes: Option<Coded>,
@@ -65,7 +65,7 @@ pub struct Texts {
 
 impl Texts {
     /// Scans the payloads. Returns `None` unless the column has texts without nulls.
-    pub fn scan(arrays: &[&dyn Array], rows: &Rows) -> Option<Texts> {
+    pub(super) fn scan(arrays: &[&dyn Array], rows: &Rows) -> Option<Texts> {
         let mut of_text = Keys::of(TEXT);
         let mut keys = Lists::with_capacity(rows.len(), rows.len());
         let mut shapes = Some(Coded::default());
@@ -87,7 +87,7 @@ impl Texts {
     }
 
     /// Adds the keys to `postings`, and the column of shapes to `section`, in the order in which the rows are written.
-    pub fn add(self, rows: &Rows, section: &mut Builder, postings: &mut Postings) -> Result<()> {
+    pub(super) fn add(self, rows: &Rows, section: &mut Builder, postings: &mut Postings) -> Result<()> {
         for (block, numbers) in rows.order.chunks(BLOCK_ROWS).enumerate() {
             numbers.iter().flat_map(|number| self.keys.get(*number)).for_each(|key| postings.add(*key, block));
         }

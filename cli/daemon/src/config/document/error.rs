@@ -6,7 +6,7 @@ use metlog_store::StoreError;
 
 /// An invalid value of a type that only the configuration uses. `ValueError` covers the general types.
 #[derive(Debug, thiserror::Error)]
-pub enum InvalidSetting {
+pub(crate) enum InvalidSetting {
     #[error("is not a valid regular expression: {}", last_line(.0))]
     Regex(regex::Error),
     #[error("cannot be anchored: {}", last_line(.0))]

@@ -10,7 +10,7 @@ use toml::de::DeValue;
 
 /// Calls `visit` with each string or integer below `section`, valid or not, and with the path of keys that leads there,
 /// such as `["alert", "webhook"]`.
-pub fn for_each_text(section: &Section<'_>, visit: fn(&[&str], &str)) {
+pub(crate) fn for_each_text(section: &Section<'_>, visit: fn(&[&str], &str)) {
     for (key, value) in section.entries() {
         visit_texts(&mut vec![key], value, visit);
     }
@@ -34,7 +34,7 @@ fn visit_texts<'k>(path: &mut Vec<&'k str>, value: &'k DeValue<'_>, visit: fn(&[
 }
 
 /// Registers `text` for redaction if the key at `path` holds a credential.
-pub fn register_one(path: &[&str], text: &str) {
+pub(crate) fn register_one(path: &[&str], text: &str) {
     match secret_at(path) {
         Some(Secret::Whole) => register(text),
         Some(Secret::Url) => register_url(text),

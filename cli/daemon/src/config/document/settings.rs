@@ -47,7 +47,7 @@ impl Settings {
     }
 
     /// Returns the keys that only one of the two files sets, or that have different values.
-    pub fn differences(&self, other: &Settings) -> BTreeSet<String> {
+    pub(crate) fn differences(&self, other: &Settings) -> BTreeSet<String> {
         self.0.keys().chain(other.0.keys()).filter(|key| self.0.get(*key) != other.0.get(*key)).cloned().collect()
     }
 

@@ -8,7 +8,7 @@ use metlog_model::object_path::is_listener_name;
 use toml::de::DeValue;
 
 /// Reads `[listener.gateway]`, and returns the tokens that forwarding hosts authenticate with.
-pub fn gateway_tokens(listener: &mut Section<'_>) -> Vec<SubmitToken> {
+pub(crate) fn gateway_tokens(listener: &mut Section<'_>) -> Vec<SubmitToken> {
     let mut section = listener.section("gateway");
     let tokens = submit::tokens(&mut section, "hosts", "the `listener.name` of the host that has the token", hosts);
     section.finish();
@@ -28,7 +28,7 @@ fn hosts(value: &DeValue<'_>) -> Result<Vec<LoggerPattern>, ValueError> {
 
 /// Returns a warning if a gateway's HTTP address accepts messages from anyone. The gateway's tokens protect only
 /// forwarding, but an operator may assume that they protect every input.
-pub fn open_inputs(config: &Config) -> Option<String> {
+pub(crate) fn open_inputs(config: &Config) -> Option<String> {
     let addresses: Vec<_> = config.listener.http.iter().map(ToString::to_string).collect();
     (!config.intake.gateway_tokens.is_empty() && config.listener.submit.is_open_to_all()).then(|| {
         format!(
@@ -42,7 +42,7 @@ pub fn open_inputs(config: &Config) -> Option<String> {
 
 /// Checks the constraints between sections. On a forwarding host, also turns off all that needs the warehouse, such as
 /// the compactor, which merges stored files.
-pub fn apply(document: &Document<'_>, config: &mut Config) {
+pub(super) fn apply(document: &Document<'_>, config: &mut Config) {
     let is_gateway = !config.intake.gateway_tokens.is_empty();
     if is_gateway && config.listener.http.is_empty() {
         document.conflict(&["listener.gateway.tokens"], "a gateway needs an address in listener.http");

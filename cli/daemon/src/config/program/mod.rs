@@ -19,7 +19,7 @@ pub enum Program {
 
 /// Reports the settings that the program cannot honour as errors. Returns the keys of `OF_SERVERS` that the file sets
 /// and `metlog-agent` ignores.
-pub fn check(
+pub(super) fn check(
     document: &Document<'_>,
     context: &Context,
     sinks: &SinksConfig,
@@ -48,7 +48,7 @@ pub fn check(
 ///
 /// Only keys that the file sets are reported. `warehouse.compactor` asks for a compactor by default too, but that is no
 /// error.
-pub fn refuse_compacting(document: &Document<'_>, advice: &str) {
+pub(crate) fn refuse_compacting(document: &Document<'_>, advice: &str) {
     let message = format!(
         "needs a compactor, and {advice}, or set `warehouse.compactor = \"serve\"` and run `metlog serve` on some host"
     );

@@ -19,7 +19,7 @@ const ACTIONS: [&str; 10] =
 const FIELD_BYTES_MAX: usize = 255;
 
 /// Reads the constant fields from `[listener]`.
-pub fn constants(listener: &mut Section<'_>) -> Settings {
+pub(crate) fn constants(listener: &mut Section<'_>) -> Settings {
     let mut settings = Settings::default();
     settings.fields = fields(listener);
     let sockets = metlog_formats::sockets().into_iter().map(|socket| socket.key);
@@ -46,7 +46,7 @@ pub fn constants(listener: &mut Section<'_>) -> Settings {
 }
 
 /// Reads the constant fields in a section's `fields` table.
-pub fn fields(section: &mut Section<'_>) -> Fields {
+pub(super) fn fields(section: &mut Section<'_>) -> Fields {
     section.texts("fields", |key, value| match (key, value) {
         ("", _) | (_, "") => Err(ValueError::Constraint { rule: "needs a key and a value that are not empty" }),
         _ if key.starts_with("__") => {
@@ -58,7 +58,7 @@ pub fn fields(section: &mut Section<'_>) -> Fields {
 }
 
 /// Reads all `[[rules]]`.
-pub fn read(root: &mut Section<'_>) -> Vec<Rule> {
+pub(super) fn read(root: &mut Section<'_>) -> Vec<Rule> {
     root.sections("rules").into_iter().map(rule).collect()
 }
 
@@ -107,7 +107,7 @@ fn time_field(section: &mut Section<'_>) -> Option<TimeField> {
 }
 
 /// Returns warnings if a rule is valid, but probably does not do what was intended.
-pub fn warnings(rule: &Rule) -> Vec<String> {
+pub(super) fn warnings(rule: &Rule) -> Vec<String> {
     let mut warnings = Vec::new();
     let filter = rule.filter.to_string();
     let compares_severity = filter.split([' ', '(']).any(|word| word.starts_with("severity<"));

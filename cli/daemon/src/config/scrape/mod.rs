@@ -2,8 +2,8 @@
 mod target_files;
 mod targets;
 
-pub use target_files::TargetFiles;
-pub use targets::Job;
+pub(crate) use target_files::TargetFiles;
+pub(crate) use targets::Job;
 
 use super::document::{Section, ValueError};
 use super::{files, values};
@@ -20,7 +20,7 @@ const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const INTERVAL_MAX: Duration = Duration::from_secs(86_400);
 
 /// Reads all scrape jobs from `[listener]`. `name` is the listener's name.
-pub fn read(listener: &mut Section<'_>, name: &str) -> Vec<Job> {
+pub(crate) fn read(listener: &mut Section<'_>, name: &str) -> Vec<Job> {
     let mut known = Targets::default();
     listener.sections("scrape").into_iter().map(|section| job(section, name, &mut known)).collect()
 }
@@ -80,7 +80,7 @@ fn patterns(section: &mut Section<'_>, key: &'static str) -> Vec<Pattern> {
 }
 
 /// Returns an error message for each job whose token or certificate files cannot be used.
-pub fn file_problems(jobs: &[Job]) -> Vec<String> {
+pub(crate) fn file_problems(jobs: &[Job]) -> Vec<String> {
     let problem = |(at, job): (usize, &Job)| {
         Some(format!("listener.scrape[{at}]: {}", metlog_listener::check_scrape_files(&job.settings).err()?))
     };

@@ -14,7 +14,7 @@ type Contents = Result<BTreeMap<PathBuf, Result<String, String>>, String>;
 
 /// What is known of the target files of all jobs, by pattern.
 #[derive(Default)]
-pub struct TargetFiles(BTreeMap<PathBuf, Matched>);
+pub(crate) struct TargetFiles(BTreeMap<PathBuf, Matched>);
 
 /// The files that one pattern matches.
 #[derive(Default)]
@@ -41,7 +41,7 @@ fn has_extension(path: &Path, extension: &str) -> bool {
 
 impl TargetFiles {
     /// Reads those patterns of `jobs` that are new, and forgets those that are gone.
-    pub fn read_new(&mut self, jobs: &[Job]) {
+    pub(crate) fn read_new(&mut self, jobs: &[Job]) {
         let patterns = BTreeSet::from_iter(jobs.iter().flat_map(|job| &job.files));
         self.0.retain(|pattern, _| patterns.contains(pattern));
         for pattern in patterns {
@@ -52,7 +52,7 @@ impl TargetFiles {
     }
 
     /// Reads all files again. Returns true if [`TargetFiles::targets`] may have changed.
-    pub fn refresh(&mut self) -> bool {
+    pub(crate) fn refresh(&mut self) -> bool {
         let mut has_changed = false;
         for (pattern, matched) in &mut self.0 {
             has_changed |= matched.refresh(pattern);
@@ -61,7 +61,7 @@ impl TargetFiles {
     }
 
     /// Returns the targets of the configuration and of the files, and the problems of the files.
-    pub fn targets(&self, jobs: &[Job]) -> (Targets, Vec<String>) {
+    pub(crate) fn targets(&self, jobs: &[Job]) -> (Targets, Vec<String>) {
         let mut targets = Targets::default();
         // The configuration's own targets come first, so that no file displaces them. They are known to be valid.
         for job in jobs {

@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-pub type Labels = BTreeMap<String, String>;
+pub(crate) type Labels = BTreeMap<String, String>;
 
 /// The label with the listener's name, which keeps series apart when several listeners each scrape the same local
 /// address on their own host. `host` and `hostname` are unsuitable, because exporters use those labels themselves.
@@ -48,7 +48,7 @@ pub(super) struct Group {
 
 /// The targets of all jobs.
 #[derive(Default)]
-pub struct Targets {
+pub(crate) struct Targets {
     /// The targets, grouped by their settings.
     pub jobs: Vec<ScrapeJob>,
     urls: BTreeMap<Labels, Url>,
@@ -92,12 +92,12 @@ impl Targets {
     }
 
     /// Returns the number of targets.
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.urls.len()
     }
 
     /// Returns a warning if some target has an `instance` that would be the same on every host.
-    pub fn local_instance_warning(&self) -> Option<String> {
+    pub(crate) fn local_instance_warning(&self) -> Option<String> {
         let is_alike = |labels: &&Labels| url(&labels["instance"], &Labels::new()).is_some_and(|url| is_local(&url));
         let labels = self.urls.keys().filter(|labels| labels.contains_key(SCRAPED_BY)).find(is_alike)?;
         Some(format!(

@@ -4,7 +4,7 @@ use super::values;
 use metlog_read::service::Rules;
 
 /// Reads all `[[services]]` tables into one set of rules.
-pub fn read(root: &mut Section<'_>) -> Rules {
+pub(super) fn read(root: &mut Section<'_>) -> Rules {
     let mut rules = Rules::default();
     for mut section in root.sections("services") {
         let name = section.read("name", values::text).unwrap_or_default();

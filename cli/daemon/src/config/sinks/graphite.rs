@@ -64,7 +64,7 @@ impl Settings {
 
     /// Sets the arguments with which `metlog resend` finds this listener's rows from any directory. `file` is the
     /// configuration's absolute path. `data` is the data directory, and is given only if the warehouse is inside it.
-    pub fn set_resend_arguments(&mut self, hostname: &str, file: &Path, data: Option<&Path>) {
+    pub(crate) fn set_resend_arguments(&mut self, hostname: &str, file: &Path, data: Option<&Path>) {
         let path = |path: &Path| shell_word(&path.to_string_lossy());
         let data = data.map(|data| format!(" --data {}", path(data))).unwrap_or_default();
         // Behind an aggregator, each point is the sum of all hosts, which one host's rows cannot restore. So resend the
@@ -92,12 +92,12 @@ impl Settings {
 
     /// True if the settings show that somebody reads Graphite's paths. Every server has `/render`, so having that
     /// shows nothing.
-    pub fn is_in_use(&self) -> bool {
+    pub(crate) fn is_in_use(&self) -> bool {
         self.is_enabled() || self.naming() != Naming::default() || !self.omitted_tags.is_empty()
     }
 
     /// Returns a warning if constant fields become tags of Graphite's paths, and no setting says that this is wanted.
-    pub fn fields_warning(&self, constants: &metlog_rules::Settings) -> Option<String> {
+    pub(crate) fn fields_warning(&self, constants: &metlog_rules::Settings) -> Option<String> {
         let of_inputs = constants.input_fields.iter().filter(|(input, _)| may_have_metrics(input));
         let of_inputs = of_inputs.map(|(_, fields)| ("listener.input_fields", fields));
         let mut tables = BTreeSet::new();

@@ -12,7 +12,7 @@ use std::time::Duration;
 const SET_ASIDE: &str = "set_aside/http";
 
 /// The settings of the HTTP sink, or `None` if no URL is set.
-pub type Settings = Option<Config>;
+pub(super) type Settings = Option<Config>;
 
 impl OptionalSink for Settings {
     fn register_secret(path: &[&str], text: &str) {

@@ -125,7 +125,10 @@ fn broker_list(list: &str) -> Result<Vec<String>, ValueError> {
 ///
 /// # Errors
 /// The variable that is invalid, and why.
-pub fn of_agent(sink: &Config, variable: impl Fn(&str) -> Option<String>) -> Result<Option<Config>, VariableError> {
+pub(crate) fn of_agent(
+    sink: &Config,
+    variable: impl Fn(&str) -> Option<String>,
+) -> Result<Option<Config>, VariableError> {
     let names = ["KAFKA_BOOTSTRAP_SERVERS", "KAFKA_TOPIC", "KAFKA_PRODUCER_GROUP"];
     let [servers, name, group] = names.map(|name| variable(name).filter(|value| !value.is_empty()));
     if servers.is_none() && name.is_none() && group.is_none() {

@@ -7,7 +7,7 @@ use std::error::Error;
 use std::path::Path;
 
 /// An opened sink, or the reason why the sink refuses its configuration.
-pub type Opened = Result<AnySink, Box<dyn Error>>;
+pub(super) type Opened = Result<AnySink, Box<dyn Error>>;
 
 /// The settings of a sink other than the store. No method has a default, so that a new sink cannot overlook one.
 pub trait OptionalSink {
@@ -39,7 +39,7 @@ pub trait OptionalSink {
 }
 
 /// Reads `[sink.NAME]`. Secrets are registered first, so that not even the error about an invalid secret shows it.
-pub fn read<S: OptionalSink>(sinks: &mut Section<'_>, name: &'static str, data: &Path) -> S {
+pub(super) fn read<S: OptionalSink>(sinks: &mut Section<'_>, name: &'static str, data: &Path) -> S {
     let section = sinks.section(name);
     for_each_text(&section, S::register_secret);
     S::read(section, data)

@@ -26,7 +26,7 @@ pub fn certificate(reloader: &Reloader, table: &'static str, tls: Option<Tls>, f
 
 /// Makes reloads update the listener's certificate, rules, signing keys, followed files and tokens.
 /// `token` is set on a host that forwards its data to gateways instead of storing it, and authenticates the host there.
-pub fn follow_listener(reloader: &Reloader, listener: &Listener, token: Option<Token>) {
+pub(crate) fn follow_listener(reloader: &Reloader, listener: &Listener, token: Option<Token>) {
     certificate(reloader, "listener.tls", listener.tls(), |config| {
         config.listener.tls.clone().map(|tls| TlsFiles { certificate: tls.certificate, key: tls.key })
     });

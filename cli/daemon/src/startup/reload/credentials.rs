@@ -5,11 +5,11 @@ use metlog_store::{credential_files, is_credential, is_location};
 use std::collections::BTreeSet;
 
 /// The configuration table that holds the store's credentials.
-pub const TABLE: &str = "sink.parquet.options";
+pub(crate) const TABLE: &str = "sink.parquet.options";
 
 /// Everything that a store's client is built from, apart from the URL and the environment.
 #[derive(PartialEq, Eq)]
-pub struct Credentials {
+pub(super) struct Credentials {
     pub options: Vec<(String, String)>,
     /// A hash of each credential file, since a file's content can change while the configuration stays the same.
     files: Vec<[u8; 32]>,
@@ -17,7 +17,7 @@ pub struct Credentials {
 
 impl Credentials {
     /// Combines the credentials of `new` with the other options of `started`. Those other options need a restart.
-    pub fn new(started: &ParquetConfig, new: &ParquetConfig) -> Credentials {
+    pub(super) fn new(started: &ParquetConfig, new: &ParquetConfig) -> Credentials {
         let kept = started.options.iter().filter(|(name, _)| !is_credential(name));
         let options: Vec<_> = kept.chain(new.options.iter().filter(|(name, _)| is_credential(name))).cloned().collect();
         // An unreadable file can count as empty here, because opening the store reports the error.
@@ -27,12 +27,12 @@ impl Credentials {
 }
 
 /// Whether `key`, a full path such as `sink.parquet.options.session_token`, names a credential of the store.
-pub fn is_key(key: &str) -> bool {
+pub(crate) fn is_key(key: &str) -> bool {
     key.rsplit_once('.').is_some_and(|(table, option)| table == TABLE && is_credential(option))
 }
 
 /// Whether both configurations name the same warehouse at the same address.
-pub fn is_same_store(started: &ParquetConfig, new: &ParquetConfig) -> bool {
+pub(crate) fn is_same_store(started: &ParquetConfig, new: &ParquetConfig) -> bool {
     let location = |config: &ParquetConfig| -> BTreeSet<(String, String)> {
         config.options.iter().filter(|(name, _)| is_location(name)).cloned().collect()
     };

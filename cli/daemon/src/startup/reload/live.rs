@@ -10,13 +10,13 @@ fn is_within(key: &str, path: &str) -> bool {
     key.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
-pub fn has(keys: &BTreeSet<String>, path: &str) -> bool {
+pub(super) fn has(keys: &BTreeSet<String>, path: &str) -> bool {
     keys.iter().any(|key| is_within(key, path))
 }
 
 /// Whether `key` can be applied without a restart. `changed` has all changed keys, `started` is the configuration that
 /// the process started with, and `new` is the reloaded one.
-pub fn is_live(key: &str, changed: &BTreeSet<String>, started: &Config, new: &Config) -> bool {
+pub(crate) fn is_live(key: &str, changed: &BTreeSet<String>, started: &Config, new: &Config) -> bool {
     let is_in = |paths: &[&str]| paths.iter().any(|path| is_within(key, path));
     let keeps = |paths: &[&str]| !paths.iter().any(|path| has(changed, path));
     let both = |has: fn(&Config) -> bool| has(started) && has(new);
@@ -61,7 +61,7 @@ pub fn is_live(key: &str, changed: &BTreeSet<String>, started: &Config, new: &Co
 /// # Errors
 /// If the file also changes those addresses, for example to loopback. An address changes only with a restart, so the
 /// old one would be open to anyone until then.
-pub fn check_openings(
+pub(crate) fn check_openings(
     applied: &BTreeSet<String>,
     needs_restart: &BTreeSet<String>,
     new: &Config,
@@ -86,7 +86,7 @@ pub fn check_openings(
 /// # Errors
 /// If privacy rules are gone from the file, and a key that needs a restart is gone too. Such a file is probably
 /// incomplete, because it was read while it was being written.
-pub fn check_privacy(
+pub(crate) fn check_privacy(
     in_force: usize,
     needs_restart: &BTreeSet<String>,
     new: &Config,

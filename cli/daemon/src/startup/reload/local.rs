@@ -99,7 +99,7 @@ async fn respond(mut stream: UnixStream, asked_for: &Path, file: &Path, process:
 
 /// The responses of all processes on this host that run with one file.
 #[derive(Debug, Default)]
-pub struct Responses {
+pub(crate) struct Responses {
     /// The outcome from each process that accepted this user's request.
     pub outcomes: Vec<Result<Reloaded, NotReloaded>>,
     /// The number of processes that refused this user.
@@ -110,7 +110,7 @@ pub struct Responses {
 ///
 /// # Errors
 /// If one of the processes does not respond.
-pub fn reload_all(file: &Path) -> io::Result<Responses> {
+pub(crate) fn reload_all(file: &Path) -> io::Result<Responses> {
     let table = std::fs::read("/proc/net/unix")?;
     let table = String::from_utf8_lossy(&table);
     let written = std::path::absolute(file)?;

@@ -14,8 +14,9 @@ pub mod local;
 mod scrape;
 pub mod store;
 
-pub use components::{certificate, follow_listener};
-pub use scrape::follow_targets;
+pub use components::certificate;
+pub(crate) use components::follow_listener;
+pub(crate) use scrape::follow_targets;
 
 use crate::config::{Config, Settings, Source, keys};
 use crate::failure::Failure;
@@ -56,12 +57,12 @@ impl Change<'_> {
     }
 
     /// Whether the key `path`, or a key in the table `path`, has a new value that must wait for a restart.
-    pub fn defers(&self, path: &str) -> bool {
+    pub(crate) fn defers(&self, path: &str) -> bool {
         live::has(&self.needs_restart, path)
     }
 
     /// Whether the constant fields, or which of them are meant to be in Graphite's paths, are to change.
-    pub fn has_fields(&self) -> bool {
+    pub(crate) fn has_fields(&self) -> bool {
         keys::FIELDS.iter().any(|path| self.has(path)) || self.has(keys::KEEP_TAGS)
     }
 
@@ -265,7 +266,7 @@ impl Reload for Reloader {
 }
 
 /// Returns the message that lists the applied keys.
-pub fn applied_text(reloaded: &Reloaded) -> String {
+pub(crate) fn applied_text(reloaded: &Reloaded) -> String {
     match reloaded.applied.is_empty() {
         true => "reloaded: no setting was changed".to_owned(),
         false => format!("reloaded: {}", reloaded.applied.join(", ")),
@@ -273,7 +274,7 @@ pub fn applied_text(reloaded: &Reloaded) -> String {
 }
 
 /// Returns the message that lists the keys that need a restart, if there are any.
-pub fn restart_text(reloaded: &Reloaded) -> Option<String> {
+pub(crate) fn restart_text(reloaded: &Reloaded) -> Option<String> {
     let keys = reloaded.needs_restart.join(", ");
     (!keys.is_empty()).then(|| format!("changed, but not in force until a restart: {keys}"))
 }

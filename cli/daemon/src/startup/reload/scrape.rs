@@ -35,7 +35,7 @@ impl Scraping {
 ///
 /// # Errors
 /// If no thread can be started.
-pub fn follow_targets(reloader: &Reloader, listener: Listener, jobs: Vec<Job>) -> std::io::Result<()> {
+pub(crate) fn follow_targets(reloader: &Reloader, listener: Listener, jobs: Vec<Job>) -> std::io::Result<()> {
     let scraping = Arc::new(Mutex::new(Scraping { listener, jobs: Vec::new(), files: TargetFiles::default() }));
     scraping.lock().set_jobs(jobs);
     let watched = Arc::downgrade(&scraping);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 ///
 /// # Errors
 /// If the URL or an option is invalid, or a directory cannot be created.
-pub fn open_warehouse_if_any(config: &Config, reloader: &Reloader) -> Result<Store, Failure> {
+pub(crate) fn open_warehouse_if_any(config: &Config, reloader: &Reloader) -> Result<Store, Failure> {
     match config.sinks.forward {
         Some(_) => Ok(metlog_sink::forward::empty_store()),
         None => open_warehouse(&config.sinks.parquet, reloader),

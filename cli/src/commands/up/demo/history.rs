@@ -30,7 +30,7 @@ const BUCKET_RATIO: f64 = 1.1;
 
 /// Whether made-up history can be added without mixing with real data: the data directory was never used, the warehouse
 /// is an empty directory, and no sink copies rows to another system.
-pub fn is_wanted(config: &Config, warehouse: Option<&Path>) -> bool {
+pub(crate) fn is_wanted(config: &Config, warehouse: Option<&Path>) -> bool {
     let is_empty = |directory: &Path| directory.read_dir().is_ok_and(|mut entries| entries.next().is_none());
     let has_copies = config.sinks.optional().any(|(_, sink)| sink.copies_rows());
     let is_new =
@@ -42,7 +42,7 @@ pub fn is_wanted(config: &Config, warehouse: Option<&Path>) -> bool {
 ///
 /// # Errors
 /// If the listener does not accept the data.
-pub async fn submit(listener: &Listener) -> Result<(), Failure> {
+pub(crate) async fn submit(listener: &Listener) -> Result<(), Failure> {
     let (datagrams, metrics) = generate(super::now());
     let metrics = to_protobuf(Signal::Metrics.request(), metrics.to_string().as_bytes()).map_err(Failure::failed)?;
     let socket = sockets().into_iter().find(|socket| socket.key == "metlog");

@@ -6,7 +6,7 @@ use metlog_model::time::SECOND;
 use std::f64::consts::TAU;
 
 /// The time between scrapes, in µs.
-pub const INTERVAL: i64 = 15 * SECOND;
+pub(super) const INTERVAL: i64 = 15 * SECOND;
 const HOSTS: [&str; 3] = ["db-1:9100", "web-1:9100", "web-2:9100"];
 const MEMORY_BYTES: f64 = (16_u64 << 30) as f64;
 /// When the hosts' counters were 0, in seconds since 1970.
@@ -16,7 +16,7 @@ const BOOT: f64 = 1_767_225_600.0;
 ///
 /// # Errors
 /// If the listener cannot accept the samples at the moment.
-pub async fn submit(submit: &Submit, times: &[i64]) -> Result<(), Unavailable> {
+pub(super) async fn submit(submit: &Submit, times: &[i64]) -> Result<(), Unavailable> {
     let request = request(times);
     submit.submit_whole(CODE, None, submit.begin(request.len())?, |_| Ok(request)).await.map(drop)
 }

@@ -3,10 +3,10 @@
 //!
 //! Both send to the real sockets of this process's listener.
 mod datagrams;
-pub mod history;
+pub(super) mod history;
 mod hosts;
 mod mesh;
-pub mod saved;
+pub(super) mod saved;
 mod shop;
 
 use datagrams::Datagrams;
@@ -25,7 +25,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// The example queries that the start-up text suggests.
-pub const QUERIES: [&str; 3] = [
+pub(super) const QUERIES: [&str; 3] = [
     "select type, logger, count(*) as n from messages group by type, logger order by n desc",
     "select fields['path'] as path, percentile_cont(0.95) within group (order by cast(fields['ms'] as double)) as p95_ms from messages where type = 'page' group by path order by p95_ms desc",
     "select timestamp, name, count, min, max from metrics where name like 'shop.%' order by timestamp desc, name limit 10",
@@ -37,7 +37,7 @@ const LOOK: Duration = Duration::from_millis(100);
 
 /// Why the demo cannot start.
 #[derive(Debug, thiserror::Error)]
-pub enum DemoError {
+pub(super) enum DemoError {
     #[error("--demo: no listener.metlog to send to")]
     NoSocket,
     #[error("--demo: {address}: {cause}")]
@@ -48,7 +48,7 @@ pub enum DemoError {
 
 /// A running demo; stops on drop.
 #[derive(Debug, Default)]
-pub struct Demo {
+pub(super) struct Demo {
     end: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
 }
@@ -59,7 +59,7 @@ impl Demo {
     ///
     /// # Errors
     /// If there is nowhere to send to, or a thread cannot be started.
-    pub fn start(addresses: &[(String, String)], key: Option<&SigningKey>) -> Result<Demo, DemoError> {
+    pub(super) fn start(addresses: &[(String, String)], key: Option<&SigningKey>) -> Result<Demo, DemoError> {
         let outlet = |name: &str| {
             let found = addresses.iter().find(|(bound, _)| bound == name);
             found
@@ -84,7 +84,7 @@ impl Demo {
     ///
     /// They are handed to the listener within the process, because the HTTP port that would take them (`listener.http`)
     /// is off by default.
-    pub fn scraping(self, submit: Submit) -> Demo {
+    pub(super) fn scraping(self, submit: Submit) -> Demo {
         let end = Arc::clone(&self.end);
         tokio::spawn(async move {
             while !end.load(Ordering::Relaxed) {

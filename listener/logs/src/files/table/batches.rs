@@ -47,7 +47,7 @@ enum Progress {
 }
 
 /// The rows of a scan. The worker threads end when this is dropped.
-pub struct Batches {
+pub(super) struct Batches {
     files: Arc<Files>,
     selection: Arc<Selection>,
     block_bytes: usize,
@@ -79,7 +79,7 @@ pub struct Batches {
 }
 
 impl Batches {
-    pub fn new(files: Arc<Files>, selection: Arc<Selection>, block_bytes: usize) -> Batches {
+    pub(super) fn new(files: Arc<Files>, selection: Arc<Selection>, block_bytes: usize) -> Batches {
         Batches {
             selection,
             block_bytes,

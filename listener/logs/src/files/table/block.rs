@@ -14,20 +14,20 @@ use std::sync::Arc;
 
 /// All the state that earlier lines pass to later ones.
 #[derive(Clone, PartialEq)]
-pub struct State {
+pub(super) struct State {
     pub planner: Planner<Position>,
     pub previous: Previous,
 }
 
 /// The lines that one read returned.
-pub struct Piece {
+pub(super) struct Piece {
     pub content: Content,
     /// The time of reading of the piece's first line.
     pub now: i64,
 }
 
 /// The lines of a piece.
-pub enum Content {
+pub(super) enum Content {
     Run(Run),
     /// A line that is not part of a run, and the offset of its end.
     Line(Line, u64),
@@ -36,7 +36,7 @@ pub enum Content {
 }
 
 impl Piece {
-    pub fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         match &self.content {
             Content::Run(run) => run.text.len(),
             Content::Line(line, _) => line.text.len() + 1,
@@ -44,7 +44,7 @@ impl Piece {
         }
     }
 
-    pub fn parse(&self, state: &mut State, parser: &mut Parser, each: &mut dyn FnMut(Parsed<'_>)) {
+    pub(super) fn parse(&self, state: &mut State, parser: &mut Parser, each: &mut dyn FnMut(Parsed<'_>)) {
         let State { planner, previous } = state;
         let mut now = self.now;
         // A scan is never resumed, so it needs no real positions.
@@ -60,7 +60,7 @@ impl Piece {
 }
 
 /// Consecutive lines of one file.
-pub struct Block {
+pub(super) struct Block {
     /// The index of the follower's entry for the file.
     pub entry: usize,
     /// The last pieces of the previous block, which are parsed to guess this block's start state.
@@ -70,7 +70,7 @@ pub struct Block {
 }
 
 /// The result of parsing a block: the messages that it completes, their counts, and the state at its end.
-pub struct Outcome {
+pub(super) struct Outcome {
     pub rows: Result<RecordBatch, ArrowError>,
     /// The number of messages, including those without a row.
     pub messages: i64,
@@ -79,13 +79,13 @@ pub struct Outcome {
 }
 
 impl Block {
-    pub fn is_last(&self) -> bool {
+    pub(super) fn is_last(&self) -> bool {
         self.pieces.last().is_some_and(|piece| matches!(piece.content, Content::End))
     }
 
     /// Guesses the block's start state by parsing the lead-in. `earlier` is the state at any earlier point in the file,
     /// and supplies facts such as a table's header.
-    pub fn guess_start(&self, mut earlier: State, files: &Files) -> State {
+    pub(crate) fn guess_start(&self, mut earlier: State, files: &Files) -> State {
         let mut parser = files.parser(self.entry);
         for piece in &self.lead_in {
             piece.parse(&mut earlier, &mut parser, &mut |_| ());
@@ -94,7 +94,13 @@ impl Block {
     }
 
     /// Parses the block from `state`. `rows` only lends its buffers, and is empty before and after the call.
-    pub fn parse(&self, mut state: State, files: &Files, selection: &Selection, rows: &mut MessageRows) -> Outcome {
+    pub(super) fn parse(
+        &self,
+        mut state: State,
+        files: &Files,
+        selection: &Selection,
+        rows: &mut MessageRows,
+    ) -> Outcome {
         let mut parser = files.parser(self.entry);
         let mut collector = Collector::new(selection, rows);
         for piece in &self.pieces {

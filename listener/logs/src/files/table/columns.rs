@@ -24,7 +24,7 @@ const TEXTS: [(&str, Text); 5] = [
 ];
 
 /// The messages that a scan needs, and which parts of them.
-pub struct Selection {
+pub(super) struct Selection {
     /// The indexes of the columns that the scan returns, and the columns of text among them.
     columns: Vec<usize>,
     texts: Vec<Text>,
@@ -40,7 +40,7 @@ pub struct Selection {
 
 impl Selection {
     /// Selects the `columns` with these indexes. Of the column `fields`, only `keys` are needed; `None` means all keys.
-    pub fn new(columns: &[usize], keys: Option<&BTreeSet<String>>, own_hostname: &str) -> Selection {
+    pub(super) fn new(columns: &[usize], keys: Option<&BTreeSet<String>>, own_hostname: &str) -> Selection {
         let schema = Table::Messages.schema();
         let has = |name: &str| schema.index_of(name).is_ok_and(|at| columns.contains(&at));
         // Keep all fields if a name like `key#2` is wanted: a repeated key's number depends on the other fields.
@@ -62,7 +62,7 @@ impl Selection {
 }
 
 /// Collects the rows of consecutive messages. A row's `received_at` is the index of its message among them.
-pub struct Collector<'c> {
+pub(super) struct Collector<'c> {
     selection: &'c Selection,
     rows: &'c mut MessageRows,
     redact: Option<Redact<'c>>,
@@ -76,13 +76,13 @@ pub struct Collector<'c> {
 
 impl<'c> Collector<'c> {
     /// `rows` only lends its buffers, and must be empty.
-    pub fn new(selection: &'c Selection, rows: &'c mut MessageRows) -> Collector<'c> {
+    pub(super) fn new(selection: &'c Selection, rows: &'c mut MessageRows) -> Collector<'c> {
         let redact = selection.redaction.as_ref().map(|redaction| redaction.start(&selection.wanted));
         Collector { selection, rows, redact, messages: 0, rejected: 0, refused: BTreeMap::new() }
     }
 
     /// Adds the row of a message, if it is selected and a listener would store it.
-    pub fn push(&mut self, parsed: Parsed<'_>) {
+    pub(super) fn push(&mut self, parsed: Parsed<'_>) {
         if let Parsed::Text(record) | Parsed::Json(record, _) = parsed {
             self.push_record(record);
         }
@@ -149,14 +149,14 @@ impl<'c> Collector<'c> {
     }
 
     /// Takes the collected rows as a batch of the selected columns.
-    pub fn finish(&mut self) -> Result<RecordBatch, ArrowError> {
+    pub(super) fn finish(&mut self) -> Result<RecordBatch, ArrowError> {
         self.rows.finish()?.project(&self.selection.columns)
     }
 }
 
 /// Makes `received_at` count from `start`, the time of a collector's first message. Each message of a scan is thus 1 µs
 /// later than the one before, so that queries can sort lines as they were written.
-pub fn received_from(start: i64, rows: RecordBatch) -> Result<RecordBatch, ArrowError> {
+pub(crate) fn received_from(start: i64, rows: RecordBatch) -> Result<RecordBatch, ArrowError> {
     let schema = rows.schema();
     let Some((at, field)) = schema.column_with_name("received_at") else { return Ok(rows) };
     let indexes = rows.column(at).as_primitive::<TimestampMicrosecondType>();

@@ -12,14 +12,14 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// The largest size of a run, and the smallest size of a [`Block::lead_in`].
-pub const RUN_BYTES: usize = 8 << 10;
+pub(super) const RUN_BYTES: usize = 8 << 10;
 /// The line count at which a block is closed. Short lines take much more memory as rows than they take in the file.
 const BLOCK_LINES: u64 = 8_000;
 /// How much of a file's end is parsed to estimate the file's last time.
 const TAIL_BYTES: u64 = 8 * RUN_BYTES as u64;
 
 /// A file that is being read.
-pub struct Cutter {
+pub(super) struct Cutter {
     /// The index of the follower's entry for the file.
     pub entry: usize,
     reader: Reader,
@@ -34,7 +34,7 @@ pub struct Cutter {
 impl Cutter {
     /// Opens a file, and also returns the parser state before its first line. If the file cannot be read, records the
     /// failure and returns `None`.
-    pub fn open(files: &Files, entry: usize) -> Option<(Cutter, State)> {
+    pub(super) fn open(files: &Files, entry: usize) -> Option<(Cutter, State)> {
         let follower = &mut files.lock().follower;
         let is_final = true;
         // Let the follower open the file without an end offset, and then take over its reader and planner.
@@ -52,13 +52,13 @@ impl Cutter {
     }
 
     /// How many bytes have been read from disk.
-    pub fn fetched_bytes(&self) -> u64 {
+    pub(crate) fn fetched_bytes(&self) -> u64 {
         self.reader.fetched_bytes()
     }
 
     /// Cuts the next block, of about `bytes_min`. A read error is recorded, and ends the file. `now` advances by 1 µs
     /// for each line.
-    pub fn cut(&mut self, files: &Files, bytes_min: usize, now: &mut i64) -> Block {
+    pub(super) fn cut(&mut self, files: &Files, bytes_min: usize, now: &mut i64) -> Block {
         let lead_in = std::mem::take(&mut self.lead_in);
         let mut block = Block { entry: self.entry, lead_in, pieces: Vec::new(), lines: 0 };
         let run_bytes = RUN_BYTES.min(bytes_min);
@@ -144,7 +144,7 @@ fn takes_last_line(files: &Files, entry: usize) -> bool {
 
 /// Estimates a file's time range from its first and last lines. If the last lines cannot be read separately, the file's
 /// modification time is used as the end.
-pub fn estimated_times(files: &Files, entry: usize) -> Option<RangeInclusive<i64>> {
+pub(super) fn estimated_times(files: &Files, entry: usize) -> Option<RangeInclusive<i64>> {
     let (mut cutter, mut state) = Cutter::open(files, entry)?;
     let mut now = files.started_at;
     // Lines without a time are given the time of reading, which is still in the future.

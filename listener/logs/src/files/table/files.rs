@@ -16,7 +16,7 @@ const SHORT_LINE_BYTES: u64 = 16;
 const BACKDATING_MAX: i64 = 60 * SECOND;
 
 /// The files of a table.
-pub struct Files {
+pub(super) struct Files {
     /// The indexes of the follower's entries, in the order of reading.
     pub entries: Vec<usize>,
     /// The time of reading of the first line. Each further line is 1 µs later.
@@ -25,7 +25,7 @@ pub struct Files {
 }
 
 /// The part of [`Files`] that scans update.
-pub struct ScanState {
+pub(super) struct ScanState {
     /// The follower only opens the files and keeps their counts and plans. Its positions never move.
     pub follower: Follower,
     pub bytes_read: u64,
@@ -39,7 +39,7 @@ pub struct ScanState {
 
 /// The counts for a range of lines.
 #[derive(Default)]
-pub struct Counted {
+pub(super) struct Counted {
     pub lines: u64,
     /// How many lines were parsed in each way, or had each problem.
     pub tally: Tally,
@@ -52,7 +52,7 @@ pub struct Counted {
 }
 
 impl Counted {
-    pub fn add(&mut self, more: Counted) {
+    pub(super) fn add(&mut self, more: Counted) {
         self.lines += more.lines;
         self.rejected += more.rejected;
         for (reason, messages) in more.refused {
@@ -71,13 +71,13 @@ impl Counted {
 }
 
 /// The smallest range of times that includes both ranges.
-pub fn spanning(one: RangeInclusive<i64>, other: RangeInclusive<i64>) -> RangeInclusive<i64> {
+pub(crate) fn spanning(one: RangeInclusive<i64>, other: RangeInclusive<i64>) -> RangeInclusive<i64> {
     *one.start().min(other.start())..=*one.end().max(other.end())
 }
 
 impl Files {
     /// Takes the files that `follower` has queued.
-    pub fn new(follower: Follower, now: i64) -> Files {
+    pub(super) fn new(follower: Follower, now: i64) -> Files {
         let entries = Vec::from_iter(follower.queue.iter().map(|turn| turn.entry));
         // Start the clock in the past, because lines without a time would otherwise fail `timestamp < now()`.
         let bytes: u64 = entries.iter().map(|at| follower.tracked.files[*at].stamp.size).sum();
@@ -93,12 +93,12 @@ impl Files {
         files
     }
 
-    pub fn lock(&self) -> MutexGuard<'_, ScanState> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, ScanState> {
         self.state.lock()
     }
 
     /// The entries, sorted by modification time.
-    pub fn oldest_first(&self) -> Vec<usize> {
+    pub(crate) fn oldest_first(&self) -> Vec<usize> {
         let state = self.lock();
         let mut entries = self.entries.clone();
         entries.sort_by_key(|at| state.follower.tracked.files[*at].stamp.modified);
@@ -106,7 +106,7 @@ impl Files {
     }
 
     /// A new parser for a file that has been opened.
-    pub fn parser(&self, entry: usize) -> Parser {
+    pub(super) fn parser(&self, entry: usize) -> Parser {
         let follower = &self.lock().follower;
         let entry = &follower.tracked.files[entry];
         let mut parser = follower.parsers[entry.input.unwrap_or_default()].with_same_settings();
@@ -115,12 +115,12 @@ impl Files {
     }
 
     /// Whether the file starts with the plan at the end of another file.
-    pub fn has_predecessor(&self, entry: usize) -> bool {
+    pub(crate) fn has_predecessor(&self, entry: usize) -> bool {
         self.lock().follower.tracked.files[entry].predecessor.is_some()
     }
 
     /// Stores a scan's counts and plan for a file, unless another scan has already read further.
-    pub fn record(&self, at: usize, counted: &Counted, plan: &Plan, is_at_end: bool) {
+    pub(super) fn record(&self, at: usize, counted: &Counted, plan: &Plan, is_at_end: bool) {
         let ScanState { follower, refused, .. } = &mut *self.lock();
         let entry = &mut follower.tracked.files[at];
         if is_at_end || counted.lines > entry.lines {

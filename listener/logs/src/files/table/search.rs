@@ -47,7 +47,7 @@ const PARSED_FRACTION: u64 = 16;
 type Rows = Result<RecordBatch, ArrowError>;
 
 /// The rows of a search.
-pub struct Search {
+pub(super) struct Search {
     files: Arc<Files>,
     selection: Arc<Selection>,
     block_bytes: usize,
@@ -66,7 +66,7 @@ pub struct Search {
 
 impl Search {
     /// Creates a search. `texts` must be the same pattern as [`Selection::search`].
-    pub fn new(files: Arc<Files>, selection: Arc<Selection>, texts: Regex, block_bytes: usize) -> Search {
+    pub(super) fn new(files: Arc<Files>, selection: Arc<Selection>, texts: Regex, block_bytes: usize) -> Search {
         let skipper = Skipper {
             files: Arc::clone(&files),
             texts,

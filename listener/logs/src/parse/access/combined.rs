@@ -15,7 +15,7 @@ use std::net::{IpAddr, SocketAddr};
 
 /// Sets the record's payload to the request, and adds the other columns as fields. Returns the text of the timestamp,
 /// or `None` if the line is not in this format. `value` is scratch space.
-pub fn read<'l>(line: &'l str, value: &mut String, record: &mut Record) -> Option<&'l str> {
+pub(crate) fn read<'l>(line: &'l str, value: &mut String, record: &mut Record) -> Option<&'l str> {
     let mut add = |key: &str, value: &str| {
         if !matches!(value, "-" | "") {
             record.fields.push(key, value);

@@ -3,8 +3,8 @@
 //!
 //! `combined` reads the format of Apache and nginx, and `patterns` reads other text formats. This file handles
 //! structured access logs (JSON, logfmt and W3C), which it recognises by their keys.
-pub mod combined;
-pub mod patterns;
+pub(super) mod combined;
+pub(super) mod patterns;
 
 use crate::record::Fields;
 use metlog_model::wire::short;
@@ -52,13 +52,13 @@ const KEYED: [Keyed; 8] = [
 ];
 
 /// Whether some access log has the duration under this key. [`complete`] does nothing for a line without such a key.
-pub fn is_key_of_duration(key: &str) -> bool {
+pub(crate) fn is_key_of_duration(key: &str) -> bool {
     KEYED.iter().any(|log| log.duration == key)
 }
 
 /// Adds `status` and `duration_ms` to the fields of a structured line, if the line is from a known access log and does
 /// not have them yet.
-pub fn complete(fields: &mut Fields) {
+pub(super) fn complete(fields: &mut Fields) {
     let found = fields.iter().find_map(|(key, value)| status_and_duration(key, value, fields));
     let Some((status, duration)) = found else { return };
     if fields.get(STATUS).is_none() {
@@ -77,7 +77,7 @@ fn status_and_duration(key: &str, value: &str, fields: &Fields) -> Option<(u16, 
 }
 
 /// Adds `method`, `path` and `status` to the fields of a W3C log, and returns the request in `scratch`.
-pub fn complete_w3c<'s>(fields: &mut Fields, scratch: &'s mut String) -> Option<&'s str> {
+pub(crate) fn complete_w3c<'s>(fields: &mut Fields, scratch: &'s mut String) -> Option<&'s str> {
     for (own, usual) in [("cs-method", "method"), ("cs-uri-stem", "path"), ("sc-status", STATUS)] {
         if let Some(value) = fields.get(own)
             && fields.get(usual).is_none()

@@ -7,7 +7,7 @@ use regex::{CaptureLocations, Regex, RegexSet};
 use std::sync::{LazyLock, OnceLock};
 
 /// The layout of a log of requests.
-pub struct Pattern {
+pub(crate) struct Pattern {
     pub name: &'static str,
     /// Named groups become fields, except `time`, `utc`, `epoch` and `duration`. The group `utc` is a time in UTC that
     /// is written without a zone. The group `request` is split into method, path and protocol. `\q` matches one
@@ -19,7 +19,7 @@ pub struct Pattern {
 }
 
 /// The known layouts, each below an example of what it matches. The first pattern that matches a line is used.
-pub static PATTERNS: [Pattern; 8] = [
+pub(crate) static PATTERNS: [Pattern; 8] = [
     // http TIME app/shop 10.0.0.1:2817 10.0.0.2:80 0.001 0.25 0.001 200 200 34 512 "GET / HTTP/1.1"
     Pattern {
         name: "AWS load balancer",
@@ -130,7 +130,7 @@ impl Pattern {
 }
 
 /// The name of the pattern that matched a message, and the message's timestamps.
-pub struct Matched<'t> {
+pub(crate) struct Matched<'t> {
     pub name: &'static str,
     pub time: Option<&'t str>,
     /// Whether `time` is in UTC although it is written without a zone.
@@ -141,10 +141,10 @@ pub struct Matched<'t> {
 
 /// Reusable buffers for the capture groups of each pattern.
 #[derive(Debug, Default)]
-pub struct Groups([Option<CaptureLocations>; PATTERNS.len()]);
+pub(crate) struct Groups([Option<CaptureLocations>; PATTERNS.len()]);
 
 /// Adds the groups of the first matching pattern to `fields`. Returns `None`, and adds nothing, if no pattern matches.
-pub fn read<'t>(text: &'t str, groups: &mut Groups, fields: &mut Fields) -> Option<Matched<'t>> {
+pub(crate) fn read<'t>(text: &'t str, groups: &mut Groups, fields: &mut Fields) -> Option<Matched<'t>> {
     if !ANY.is_match(text) {
         return None;
     }

@@ -11,7 +11,7 @@ use std::borrow::Cow;
 const PLACEHOLDERS_MAX: usize = 100;
 
 /// Replaces the record's payload with its rendered template. Returns false if the record has no template.
-pub fn render(record: &mut Record) -> bool {
+pub(super) fn render(record: &mut Record) -> bool {
     let Record { fields, payload, .. } = record;
     // Serilog's compact format has the properties at the top level. Its other format has them under `Properties`.
     let (template, prefix) = if let Some(template) = fields.get("@mt") {

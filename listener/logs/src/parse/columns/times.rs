@@ -11,11 +11,11 @@ use std::ops::RangeInclusive;
 
 /// The plausible times of a line, relative to when a shipper or runtime passed the line on. A value outside the range
 /// is something else, such as the time of a booking or a duration. The day ahead allows for any time zone.
-pub const PLAUSIBLE: RangeInclusive<i64> = -20 * 365 * 24 * HOUR..=24 * HOUR;
+pub(crate) const PLAUSIBLE: RangeInclusive<i64> = -20 * 365 * 24 * HOUR..=24 * HOUR;
 
 /// Reads a time, together with a date or zone that the line has in other fields.
 #[inline]
-pub fn time_among(
+pub(crate) fn time_among(
     time: &str,
     fields: &Fields,
     read_time: &mut impl FnMut(&str) -> Option<Stamp>,
@@ -47,7 +47,7 @@ fn with_date<'v>(time: &'v str, fields: &Fields, scratch: &'v mut String) -> &'v
 
 /// The microseconds to add to the time under `key`: log4j2 writes seconds and nanoseconds under separate keys.
 #[inline]
-pub fn fraction_beside(key: &str, fields: &Fields) -> i64 {
+pub(crate) fn fraction_beside(key: &str, fields: &Fields) -> i64 {
     if key != "instant.epochSecond" {
         return 0;
     }

@@ -6,11 +6,11 @@ use crate::parse::severity;
 use metlog_model::wire::Severity;
 
 /// Level names that rarely mean anything else, unlike `ALERT` or `FAIL`.
-pub const COMMON: [&str; 13] = [
+pub(crate) const COMMON: [&str; 13] = [
     "TRACE", "DEBUG", "INFO", "NOTICE", "WARN", "WARNING", "ERROR", "SEVERE", "CRITICAL", "FATAL", "INF", "WRN", "ERR",
 ];
 /// Level names that are never the name of a logger.
-pub const USUAL: [&str; 5] = ["debug", "info", "warn", "warning", "error"];
+pub(crate) const USUAL: [&str; 5] = ["debug", "info", "warn", "warning", "error"];
 /// Level names that winston and .NET write in lower case before a colon.
 const LOWER_CASE: [&str; 13] = [
     "silly", "verbose", "debug", "info", "notice", "warn", "warning", "error", "fatal", "trce", "dbug", "fail", "crit",
@@ -18,7 +18,7 @@ const LOWER_CASE: [&str; 13] = [
 
 /// Handles a `column` that looks like a level but is a logger's name, as in `[alert] INFO`. Returns the real level,
 /// which follows in `rest`.
-pub fn level_after_namesake<'t>(column: &str, rest: &'t str) -> Option<(Severity, &'t str)> {
+pub(crate) fn level_after_namesake<'t>(column: &str, rest: &'t str) -> Option<(Severity, &'t str)> {
     let name = column.trim_matches(|c: char| !c.is_ascii_alphabetic());
     if !name.contains(|c: char| c.is_ascii_lowercase()) || USUAL.iter().any(|usual| usual.eq_ignore_ascii_case(name)) {
         return None;
@@ -30,7 +30,7 @@ pub fn level_after_namesake<'t>(column: &str, rest: &'t str) -> Option<(Severity
 }
 
 /// Reads a level that is preceded only by groups in square brackets, as in `[main] [cart] WARN`.
-pub fn level_after_brackets(mut text: &str) -> Option<(Severity, &str)> {
+pub(crate) fn level_after_brackets(mut text: &str) -> Option<(Severity, &str)> {
     loop {
         if let Some(found) = in_brackets(text) {
             return Some(found);
@@ -48,12 +48,12 @@ pub fn level_after_brackets(mut text: &str) -> Option<(Severity, &str)> {
 }
 
 /// Splits a text after its leading ASCII letters.
-pub fn split_letters(text: &str) -> (&str, &str) {
+pub(crate) fn split_letters(text: &str) -> (&str, &str) {
     text.split_at(text.bytes().take_while(u8::is_ascii_alphabetic).count())
 }
 
 /// Reads a level in capitals, such as `WARN`, but not the start of `WARN_LIMIT`, `WARN.md` or `WARN = 1`.
-pub fn in_capitals(text: &str) -> Option<(Severity, &str)> {
+pub(crate) fn in_capitals(text: &str) -> Option<(Severity, &str)> {
     let (name, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_uppercase).count());
     let is_whole = rest.bytes().next().is_none_or(|byte| is_separator(byte) || matches!(byte, b'[' | b'/' | b'\n'));
     let is_code = rest.starts_with(" = ") || rest.starts_with("[\"") || rest.starts_with("['");
@@ -61,14 +61,14 @@ pub fn in_capitals(text: &str) -> Option<(Severity, &str)> {
 }
 
 /// Reads one of the [`COMMON`] names, or `INFORMATION`, in any case.
-pub fn common_in_any_case(name: &str) -> Option<Severity> {
+pub(crate) fn common_in_any_case(name: &str) -> Option<Severity> {
     let mut all = COMMON.iter().chain(&["INFORMATION"]);
     if all.any(|common| common.eq_ignore_ascii_case(name)) { severity::read(name) } else { None }
 }
 
 /// Reads a level without brackets: `WARN`, `warn:`, `W!`, `level=warn`, or a name in any case that is followed by a
 /// tab, `|`, `]` or ` - `.
-pub fn bare_level(text: &str) -> Option<(Severity, &str)> {
+pub(crate) fn bare_level(text: &str) -> Option<(Severity, &str)> {
     in_capitals(text).or_else(|| marked_by_punctuation(text))
 }
 
@@ -86,7 +86,7 @@ fn marked_by_punctuation(text: &str) -> Option<(Severity, &str)> {
 }
 
 /// Reads a level in brackets: `[warn ]`, `<warn>`, `[core:warn]`, `[main/WARN]` or `[WARN main]`.
-pub fn in_brackets(text: &str) -> Option<(Severity, &str)> {
+pub(crate) fn in_brackets(text: &str) -> Option<(Severity, &str)> {
     let rest = after_brackets(text)?;
     let inside = text[1..text.len() - rest.len() - 1].trim_ascii();
     if let Some(severity) = level_at_end(inside) {
@@ -109,7 +109,7 @@ fn level_at_end(text: &str) -> Option<Severity> {
 
 /// Finds a PostgreSQL label such as `ERROR:  `, which ends with two spaces. Returns the text before the label, the
 /// label, and the text from the colon on.
-pub fn postgres_label(text: &str) -> Option<(&str, &str, &str)> {
+pub(crate) fn postgres_label(text: &str) -> Option<(&str, &str, &str)> {
     let start = &text.as_bytes()[..text.len().min(HEAD_BYTES)];
     let colon = memchr::memchr_iter(b':', start).find(|at| start[*at..].starts_with(b":  "))?;
     let prefix = text[..colon].trim_end_matches(|c: char| c.is_ascii_uppercase());
@@ -118,7 +118,7 @@ pub fn postgres_label(text: &str) -> Option<(&str, &str, &str)> {
 }
 
 /// Reads the severity from PostgreSQL's CSV log, where it is followed by a five-character SQLSTATE and the message.
-pub fn csv_level(text: &str) -> Option<Severity> {
+pub(crate) fn csv_level(text: &str) -> Option<Severity> {
     let columns = Vec::from_iter(text.strip_prefix(',')?.split(','));
     let is_state = |state: &str| state.len() == 5 && state.bytes().all(|byte| byte.is_ascii_alphanumeric());
     let is_label = |label: &str| label.starts_with(|c: char| c.is_ascii_uppercase());

@@ -16,17 +16,17 @@ mod levels;
 mod offsets;
 mod outline;
 mod pairs;
-pub mod places;
+pub(super) mod places;
 
-pub use outline::{Outline, may_have_blank_time};
-pub use places::Places;
+pub(crate) use outline::{Outline, may_have_blank_time};
+pub(crate) use places::Places;
 
 use super::layout::{Element, LAYOUTS, Layout, PLACED, SPARK_TIME};
 use super::severity;
 use super::time::{OFFSET_HOURS_MAX, Order, Span, TimeReader};
 use levels::{COMMON, USUAL, bare_level, common_in_any_case, csv_level, in_brackets, in_capitals};
 use levels::{level_after_brackets, level_after_namesake, postgres_label, split_letters};
-pub use metlog_model::colours::without_colours;
+pub(crate) use metlog_model::colours::without_colours;
 use metlog_model::wire::{Severity, short};
 use offsets::{OFFSET_BYTES, with_offset_in_hours};
 use serde::{Deserialize, Serialize};
@@ -60,7 +60,7 @@ const POSTGRES_DETAILS: [&str; 7] = ["DETAIL", "HINT", "QUERY", "CONTEXT", "LOCA
 
 /// The time and severity found at the start of a line.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Head {
+pub(super) struct Head {
     pub layout: &'static Layout,
     /// The position of the time, within the text that [`examined`] returns.
     pub time: Option<Span>,
@@ -80,7 +80,7 @@ pub struct Head {
 /// The layout that a file's earlier lines have shown. It decides how an ambiguous line is read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Shown {
+pub(super) enum Shown {
     /// No line has started with a time.
     #[default]
     Nothing,
@@ -98,7 +98,7 @@ impl Shown {
     /// Returns the head's severity if it is credible in this file, and records the line's layout. In
     /// `TIME shop ERROR failed`, `shop` may be a logger, but `got` in `TIME got ERROR from peer` is not: only the other
     /// lines can tell.
-    pub fn severity(&mut self, head: &Head) -> Option<Severity> {
+    pub(super) fn severity(&mut self, head: &Head) -> Option<Severity> {
         let severity = head.severity.filter(|severity| self.is_credible(*severity, head));
         match (severity, *self) {
             _ if !head.has_time() => (),
@@ -123,7 +123,7 @@ impl Shown {
 
 impl Head {
     /// Reads the head with the first layout that matches.
-    pub fn from_layouts(lines: &str, times: &TimeReader) -> Option<Head> {
+    pub(crate) fn from_layouts(lines: &str, times: &TimeReader) -> Option<Head> {
         if lines.starts_with('\t') || is_in_a_format(lines) {
             return None;
         }
@@ -159,7 +159,7 @@ impl Head {
     /// Reads the head with the known layouts, and then looks in the plan's `places` for a time or level that is missing
     /// or doubtful.
     #[inline]
-    pub fn with_places(lines: &str, times: &TimeReader, places: &Places) -> Option<Head> {
+    pub(crate) fn with_places(lines: &str, times: &TimeReader, places: &Places) -> Option<Head> {
         let known = Head::from_layouts(lines, times);
         if places.is_empty() || lines.starts_with("{\"") || is_usual_request(lines) {
             return known;
@@ -207,22 +207,22 @@ impl Head {
     }
 
     /// Whether the head was found through the file's plan, and not by a known layout.
-    pub fn is_placed(&self) -> bool {
+    pub(crate) fn is_placed(&self) -> bool {
         self.layout.parts.is_empty()
     }
 
     /// The order of day, month and year, if the layout implies one.
-    pub fn usual_order(&self) -> Option<Order> {
+    pub(crate) fn usual_order(&self) -> Option<Order> {
         matches!(self.layout.parts, [Element::TimeLike(SPARK_TIME), ..]).then_some(Order::Year)
     }
 
     /// How many columns precede the time. `lines` must be the text in which this head was found.
-    pub fn columns_before_time(&self, lines: &str) -> Option<usize> {
+    pub(crate) fn columns_before_time(&self, lines: &str) -> Option<usize> {
         Some(places::count_columns(examined(lines).get(..self.time?.start)?.trim_end_matches('[')))
     }
 
     /// The offset of the text after the time, if the line begins with its time and the time has no colour codes.
-    pub fn after_leading_time(&self, lines: &str) -> Option<usize> {
+    pub(crate) fn after_leading_time(&self, lines: &str) -> Option<usize> {
         let end = self.time.filter(|time| time.start <= 1)?.end;
         let (time, rest) = lines.split_at_checked(end)?;
         (!time.starts_with(' ') && !time.contains('\x1b')).then(|| lines.len() - skip(rest, is_separator).len())
@@ -233,24 +233,24 @@ impl Head {
     }
 
     /// Whether the head has a time, even a time of day without a date.
-    pub fn has_time(&self) -> bool {
+    pub(super) fn has_time(&self) -> bool {
         self.time.is_some()
     }
 
     /// Whether the head is only a severity. A line within the text of an exception can look like that too.
-    pub fn is_bare(&self) -> bool {
+    pub(crate) fn is_bare(&self) -> bool {
         matches!(self.layout.parts, [Element::Level])
     }
 
     /// Applies `read` to the text of the date and time. `lines` must be the text in which this head was found.
-    pub fn read_time<T>(&self, lines: &str, read: impl FnOnce(&str) -> T) -> Option<T> {
+    pub(crate) fn read_time<T>(&self, lines: &str, read: impl FnOnce(&str) -> T) -> Option<T> {
         let Span { start, end, .. } = self.time.filter(|time| time.has_date)?;
         examined(lines).get(start..end).map(read)
     }
 
     /// Applies `read` to the text of a time of day that has no date. A number before the time may be a date in an
     /// unknown format, so the result is then `None`.
-    pub fn read_clock<T>(&self, lines: &str, read: impl FnOnce(&str) -> T) -> Option<T> {
+    pub(crate) fn read_clock<T>(&self, lines: &str, read: impl FnOnce(&str) -> T) -> Option<T> {
         let Span { start, end, .. } = self.time.filter(|time| !time.has_date)?;
         let text = examined(lines);
         let word_before = text.get(..start)?.split_whitespace().next_back().unwrap_or_default();
@@ -262,7 +262,7 @@ impl Head {
 
     /// The time together with a following number that may be its offset, as in `05:06:07 +07 app started`. The number
     /// could also begin the message, as in `05:06:07 +07 degrees`.
-    pub fn time_with_doubtful_offset(&self, lines: &str) -> Option<String> {
+    pub(crate) fn time_with_doubtful_offset(&self, lines: &str) -> Option<String> {
         let Span { start, end, .. } = self.time?;
         let text = examined(lines);
         let rest = text.get(end..).filter(|rest| is_like(rest, " +99") || is_like(rest, " -99"))?;
@@ -415,7 +415,7 @@ fn is_in_a_format(line: &str) -> bool {
 
 /// True for a line that begins like `10.0.0.1 - ann [04/Mar/2025:05:06:07 +0000] "`.
 #[inline]
-pub fn is_usual_request(line: &str) -> bool {
+pub(crate) fn is_usual_request(line: &str) -> bool {
     fn after_word(bytes: &[u8]) -> Option<&[u8]> {
         short::find(bytes, |word| short::is_byte(word, b' ')).map(|space| &bytes[space + 1..])
     }
@@ -431,7 +431,7 @@ pub fn is_usual_request(line: &str) -> bool {
 }
 
 /// The start of a message, without padding and colours.
-pub fn examined(lines: &str) -> Cow<'_, str> {
+pub(super) fn examined(lines: &str) -> Cow<'_, str> {
     let start = &lines[..lines.floor_char_boundary(HEAD_BYTES)];
     match without_colours(start) {
         Cow::Borrowed(text) => text.trim_start_matches(' ').into(),
@@ -440,7 +440,7 @@ pub fn examined(lines: &str) -> Cow<'_, str> {
 }
 
 /// True if the start of a line has a time of day anywhere.
-pub fn has_clock(line: &str) -> bool {
+pub(crate) fn has_clock(line: &str) -> bool {
     let mut colons = memchr::memchr_iter(b':', &line.as_bytes()[..line.len().min(HEAD_BYTES / 2)]);
     colons.any(|at| line.get(at.saturating_sub(1)..).is_some_and(|rest| is_like(rest, "9:99:99")))
 }

@@ -11,10 +11,10 @@ use crate::parse::layout::LAYOUTS;
 use crate::parse::time::{OFFSET_HOURS_MAX, Span};
 
 /// The length of an offset with the space before it.
-pub const OFFSET_BYTES: usize = " -03".len();
+pub(crate) const OFFSET_BYTES: usize = " -03".len();
 
 /// Extends the span of a `time` in `text` over its offset in hours, if it has one.
-pub fn with_offset_in_hours(text: &str, time: Span) -> Span {
+pub(crate) fn with_offset_in_hours(text: &str, time: Span) -> Span {
     let offset = text[time.start..time.end].rsplit_once(' ').filter(|(_, zone)| zone.starts_with(['+', '-']));
     let clock_end = offset.map_or(time.end, |(clock, _)| time.start + clock.len());
     if has_offset_in_hours(&text[clock_end..]) { Span { end: clock_end + OFFSET_BYTES, ..time } } else { time }

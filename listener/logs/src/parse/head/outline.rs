@@ -17,7 +17,7 @@ const NAMES_MAX: u8 = 6;
 
 /// Where a line has its time and its level, once any colours are removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Outline {
+pub(crate) struct Outline {
     /// The offsets at which the time starts and ends.
     time: (u8, u8),
     /// The offset of the time of day, which may be blank while the date before it is kept.
@@ -46,7 +46,7 @@ impl LevelOutline {
 
 impl Outline {
     /// The outline of a line with this `head`, if the line has a time.
-    pub fn from_head(head: &Head, line: &str) -> Option<Outline> {
+    pub(crate) fn from_head(head: &Head, line: &str) -> Option<Outline> {
         let time = head.time?;
         let line = without_colours(start_of(line));
         // The head's offsets do not count the padding at the start of the line.
@@ -65,7 +65,7 @@ impl Outline {
     }
 
     /// The head of a line that is blank where this outline has its time, and has a level of its own.
-    pub fn head_of(&self, line: &str) -> Option<Head> {
+    pub(crate) fn head_of(&self, line: &str) -> Option<Head> {
         let line = without_colours(start_of(line));
         let time = Span { start: self.time.0.into(), end: self.time.1.into(), has_date: false };
         let kept = line.get(time.start..time.end)?.trim_end_matches(' ');
@@ -121,7 +121,7 @@ fn small(number: usize) -> Option<u8> {
 }
 
 /// Whether a line has enough spaces in a row for a blank time. This is a quick test, for lines such as stack frames.
-pub fn may_have_blank_time(line: &str) -> bool {
+pub(crate) fn may_have_blank_time(line: &str) -> bool {
     // The shortest time is like `05:06`, and a space sets it off.
     start_of(line).contains("      ")
 }

@@ -9,7 +9,7 @@ impl Head {
     /// Whether `line` continues the message that starts with `first`, although `line` has a head of its own. Examples
     /// are PostgreSQL's details, which repeat the prefix, and the stack traces of PHP's Xdebug. `is_continued` says
     /// that the message already has more than one line.
-    pub fn continues(&self, line: &str, first_head: &Head, first: &str, is_continued: bool) -> bool {
+    pub(crate) fn continues(&self, line: &str, first_head: &Head, first: &str, is_continued: bool) -> bool {
         // MySQL omits the `# Time:` line of a slow query whose time equals that of the previous query.
         if line.starts_with(SLOW_QUERY_USER) {
             return first.starts_with(SLOW_QUERY_TIME) && !is_continued;
@@ -30,7 +30,7 @@ impl Head {
 
     /// Whether `line` has its level directly below the level of `first`, aligned to the left or to the right. Such a
     /// line starts a message even if it is indented, as when Python's rich leaves out a time that repeats.
-    pub fn is_aligned_with(&self, line: &str, first_head: &Head, first: &str) -> bool {
+    pub(crate) fn is_aligned_with(&self, line: &str, first_head: &Head, first: &str) -> bool {
         let Some(own) = self.columns_of_level(line) else { return false };
         first_head.columns_of_level(first).is_some_and(|above| above.start == own.start || above.end == own.end)
     }

@@ -17,12 +17,12 @@ const PREFIX_BYTES_MAX: usize = 200;
 /// How many columns on each side of the time are searched for the level.
 const COLUMNS_MAX: u8 = 10;
 /// An empty span at the start of the line, used in place of the time for lines that have none.
-pub const NO_TIME: Span = Span { start: 0, end: 0, has_date: false };
+pub(crate) const NO_TIME: Span = Span { start: 0, end: 0, has_date: false };
 
 /// Where the lines of a log have their time and level, if no known layout finds them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "StoredPlaces")]
-pub struct Places {
+pub(crate) struct Places {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub times: Vec<TimePlace>,
     /// The places of the level in lines that have a time.
@@ -54,12 +54,12 @@ impl From<StoredPlaces> for Places {
 }
 
 impl Places {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.times.is_empty() && self.levels.is_empty() && self.undated_levels.is_empty()
     }
 
     /// The first place at which a line with this `time` has a level, and that level.
-    pub fn find_level(&self, text: &str, time: Option<Span>) -> Option<(LevelPlace, Severity)> {
+    pub(crate) fn find_level(&self, text: &str, time: Option<Span>) -> Option<(LevelPlace, Severity)> {
         let places = if time.is_some() { &self.levels } else { &self.undated_levels };
         places.iter().find_map(|place| Some((*place, place.read(text, time.unwrap_or(NO_TIME))?)))
     }
@@ -67,7 +67,7 @@ impl Places {
 
 /// The position of a time, described by the text that precedes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TimePlace {
+pub(crate) struct TimePlace {
     /// How many columns precede the time; 0 if the time has a key.
     pub columns: usize,
     /// The checksum of `key` if the time is written as `key=TIME`. Such a pair may follow any number of columns.
@@ -92,7 +92,7 @@ impl TimePlace {
 
 /// The position of a level, relative to the line's time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LevelPlace {
+pub(crate) struct LevelPlace {
     pub is_before_time: bool,
     /// The index of the column, counted from the start of the line if `is_before_time`, and otherwise from the time.
     pub column: u8,
@@ -102,7 +102,7 @@ pub struct LevelPlace {
 
 /// A column that could be a level.
 #[derive(Debug, Clone, Copy)]
-pub struct Level<'t> {
+pub(crate) struct Level<'t> {
     pub place: LevelPlace,
     pub severity: Severity,
     pub name: &'t str,
@@ -113,7 +113,7 @@ pub struct Level<'t> {
 }
 
 /// Each time with a date in the first line of a text, and its place.
-pub fn times<'t>(text: &'t str, reader: &'t TimeReader) -> impl Iterator<Item = (TimePlace, Span)> + 't {
+pub(crate) fn times<'t>(text: &'t str, reader: &'t TimeReader) -> impl Iterator<Item = (TimePlace, Span)> + 't {
     let bytes = text.as_bytes();
     let end = memchr::memchr(b'\n', bytes).unwrap_or(bytes.len()).min(PREFIX_BYTES_MAX);
     let mut previous_end = 0;
@@ -135,7 +135,7 @@ fn may_start_time(bytes: &[u8], start: usize) -> bool {
 }
 
 /// The key and the time of each `key=TIME` in the first line of a text. Unlike [`times`], searches the whole line.
-pub fn paired_times<'t>(text: &'t str, reader: &'t TimeReader) -> impl Iterator<Item = (&'t str, &'t str)> {
+pub(crate) fn paired_times<'t>(text: &'t str, reader: &'t TimeReader) -> impl Iterator<Item = (&'t str, &'t str)> {
     let line = text.lines().next().unwrap_or_default();
     // The offset after the previous `=`, before which the next key cannot begin.
     let mut from = 0;
@@ -149,7 +149,7 @@ pub fn paired_times<'t>(text: &'t str, reader: &'t TimeReader) -> impl Iterator<
 }
 
 /// The key of a text that ends with `key=` or `key="`.
-pub fn key_at_end(text: &str) -> Option<&str> {
+pub(crate) fn key_at_end(text: &str) -> Option<&str> {
     text.trim_end_matches('"')
         .strip_suffix('=')?
         .rsplit([' ', '\t', '|', ',', ';', '['])
@@ -169,13 +169,13 @@ fn whole_number(text: &str, start: usize) -> Option<Span> {
 }
 
 /// Each column around the time that could be a level.
-pub fn levels(text: &str, time: Span) -> impl Iterator<Item = Level<'_>> {
+pub(crate) fn levels(text: &str, time: Span) -> impl Iterator<Item = Level<'_>> {
     levels_among(text, time, |_| true)
 }
 
 /// Each column around the time that could be a level, except those that look like a word of a sentence, such as the
 /// `error` of `no error found`.
-pub fn marked_levels(text: &str, time: Span) -> impl Iterator<Item = Level<'_>> {
+pub(crate) fn marked_levels(text: &str, time: Span) -> impl Iterator<Item = Level<'_>> {
     levels_among(text, time, |column| {
         let is_plain_word = column.text.bytes().all(|byte| byte.is_ascii_lowercase());
         column.is_enclosed || column.is_label || !is_plain_word || matches!(column.text, "i" | "info")
@@ -226,7 +226,7 @@ fn level(found: Column<'_>, is_before_time: bool, column: u8) -> Option<Level<'_
     Some(Level { place, severity, name, is_enclosed: found.is_enclosed || has_key, is_label: found.is_label })
 }
 
-pub fn count_columns(text: &str) -> usize {
+pub(crate) fn count_columns(text: &str) -> usize {
     columns(text).count()
 }
 

@@ -32,7 +32,7 @@ const OVERTAKEN_BYTES_MAX: usize = 2 * LINE_BYTES_MAX;
 
 /// The file offsets up to which the joiner stops waiting for more lines.
 #[derive(Debug, Clone, Copy)]
-pub struct Settled {
+pub(crate) struct Settled {
     /// A record that ends at or before this offset is complete.
     pub records: u64,
     /// A partial line that ends at or before this offset is complete.
@@ -41,12 +41,12 @@ pub struct Settled {
 
 impl Settled {
     /// Settles everything, for when no more lines will follow.
-    pub const ALL: Settled = Settled { records: u64::MAX, partials: u64::MAX };
+    pub(crate) const ALL: Settled = Settled { records: u64::MAX, partials: u64::MAX };
 }
 
 /// Joins lines. `P` is the position of a line in its file.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Joiner<P> {
+pub(crate) struct Joiner<P> {
     pub source: Source,
     /// The channels of stdout and of stderr.
     channels: [Channel<P>; 2],
@@ -86,7 +86,7 @@ type Cut = (usize, Option<Envelope>);
 
 impl<P: Copy> Joiner<P> {
     /// Creates a joiner for the log at `path`.
-    pub fn new(path: &Path) -> Joiner<P> {
+    pub(crate) fn new(path: &Path) -> Joiner<P> {
         Joiner::from_source(Source::new(path))
     }
 
@@ -95,12 +95,12 @@ impl<P: Copy> Joiner<P> {
     }
 
     /// Makes each message carry this path.
-    pub fn add_path(&mut self, path: &Path) {
+    pub(crate) fn add_path(&mut self, path: &Path) {
         self.source.path = Some(path.to_string_lossy().into_owned());
     }
 
     /// The position before the first held line, or `None` if no line is held.
-    pub fn held_from(&self) -> Option<P> {
+    pub(crate) fn held_from(&self) -> Option<P> {
         self.first_held().map(|held| held.start)
     }
 
@@ -128,7 +128,7 @@ impl<P: Copy> Joiner<P> {
     }
 
     /// Takes a complete line of valid UTF-8, copies it into a reused buffer, and passes on the records it completes.
-    pub fn push_str(&mut self, line: &str, start: P, end: u64, output: &mut Output<'_>) {
+    pub(crate) fn push_str(&mut self, line: &str, start: P, end: u64, output: &mut Output<'_>) {
         let mut text = output.spare();
         text.push_str(line);
         // The largest files are JSON and access logs, whose lines need none of the decisions in `push`.
@@ -147,7 +147,7 @@ impl<P: Copy> Joiner<P> {
     }
 
     /// Whether each [`lone`] line (a JSON object or a request) from here on would be a message of its own.
-    pub fn takes_lone_lines(&self, parser: &Parser, previous: &Previous) -> bool {
+    pub(crate) fn takes_lone_lines(&self, parser: &Parser, previous: &Previous) -> bool {
         let is_request = |lines: &str| is_usual_request(lines) && !lines.contains('\n');
         self.is_in_plain_log(parser, previous)
             && parser.pattern.is_none()
@@ -172,7 +172,7 @@ impl<P: Copy> Joiner<P> {
     }
 
     /// Takes the line from `start` to `end`, and passes on the records that it completes.
-    pub fn push(&mut self, mut line: Line, start: P, end: u64, output: &mut Output<'_>) {
+    pub(crate) fn push(&mut self, mut line: Line, start: P, end: u64, output: &mut Output<'_>) {
         let parser = &mut *output.parser;
         let envelope = container::unwrap(&mut line, parser.format, &mut parser.scratch, &mut parser.record.fields);
         // `at` is the line's channel. After a restart, the lines up to the offset `passed` have been passed on already.
@@ -246,7 +246,7 @@ impl<P: Copy> Joiner<P> {
     }
 
     /// The start positions of all held lines, any of which [`Joiner::held_from`] may later return.
-    pub fn starts_mut(&mut self) -> impl Iterator<Item = &mut P> {
+    pub(crate) fn starts_mut(&mut self) -> impl Iterator<Item = &mut P> {
         let in_channels = self.channels.iter_mut().flat_map(|Channel { record, partial, .. }| {
             record.iter_mut().map(|(held, _)| held).chain(partial.iter_mut().map(|(held, _)| held))
         });
@@ -254,7 +254,7 @@ impl<P: Copy> Joiner<P> {
     }
 
     /// The channels whose last line is partial.
-    pub fn unfinished(&self) -> Vec<usize> {
+    pub(crate) fn unfinished(&self) -> Vec<usize> {
         (0..self.channels.len()).filter(|at| self.channels[*at].partial.is_some()).collect()
     }
 
@@ -263,7 +263,7 @@ impl<P: Copy> Joiner<P> {
     ///
     /// Returns the offset at which the line's last part ends in the next file. Returns `None` if the next file does not
     /// continue the line, or if the last part is not there yet; in the second case nothing is changed.
-    pub fn finish(
+    pub(crate) fn finish(
         &mut self,
         at: usize,
         mut next: impl FnMut() -> Option<(Line, u64)>,
@@ -293,7 +293,7 @@ impl<P: Copy> Joiner<P> {
     }
 
     /// Passes on the held lines that end within the `settled` offsets.
-    pub fn flush(&mut self, settled: Settled, output: &mut Output<'_>) {
+    pub(crate) fn flush(&mut self, settled: Settled, output: &mut Output<'_>) {
         if self.titles.last().is_some_and(|line| line.end <= settled.records) {
             self.release_titles(output);
         }

@@ -26,12 +26,12 @@ const SEPARATOR_HINT: &str = "sep=";
 
 impl<P: Copy> Joiner<P> {
     /// The header of the current table, if the file has one.
-    pub fn header(&self) -> Option<&str> {
+    pub(crate) fn header(&self) -> Option<&str> {
         self.source.table.as_ref().map(|table| table.header.as_str())
     }
 
     /// Resumes below a header that [`Joiner::header`] returned earlier.
-    pub fn set_header(&mut self, header: Option<&str>) {
+    pub(crate) fn set_header(&mut self, header: Option<&str>) {
         self.source.table = header.and_then(Table::from_header);
     }
 

@@ -27,7 +27,7 @@ const OPEN_SAMPLES_MAX: usize = 8;
 
 /// How far the planning of one file has come. By default, only the sample at the start of the file is open.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Progress {
+pub(crate) struct Progress {
     /// The offsets at which the open samples start, oldest first.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(in crate::parse) open: Vec<u64>,

@@ -27,7 +27,7 @@ const RUN_SHIFT: u32 = 24;
 
 /// What the parser has found in a message.
 #[derive(Debug, Clone, Copy)]
-pub struct Found {
+pub(crate) struct Found {
     pub head: Option<Head>,
     pub time: Option<Stamp>,
     /// Whether the message has no time, not even from a container's runtime.
@@ -114,7 +114,7 @@ impl Parser {
 /// Counts the `run` of consecutive messages with this clue, and mixes its length into the clue. The result changes at
 /// the 2nd, 4th, 8th and 16th message, so a new format gets a survey even if a few stray lines had the same clue
 /// earlier. Within a sample (`is_surveyed`), which has already seen the run, only the 2nd message changes the clue.
-pub fn with_run(clue: Option<u32>, run: &mut Option<(u32, u8)>, is_surveyed: bool) -> Option<u32> {
+pub(crate) fn with_run(clue: Option<u32>, run: &mut Option<(u32, u8)>, is_surveyed: bool) -> Option<u32> {
     let earlier = run.take();
     let clue = clue?;
     let length = match earlier {

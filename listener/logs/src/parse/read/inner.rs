@@ -19,14 +19,14 @@ use metlog_model::wire::Severity;
 
 /// Reads inner lines, reusing its buffers.
 #[derive(Debug, Default)]
-pub struct Inner {
+pub(crate) struct Inner {
     record: Record,
     scratch: String,
 }
 
 /// The time and severity found in an inner line.
 #[derive(Debug, Default)]
-pub struct Found {
+pub(crate) struct Found {
     pub time: Option<Stamp>,
     pub severity: Option<u8>,
     /// The level and its scale, if the level is a number.
@@ -35,7 +35,7 @@ pub struct Found {
 
 /// Where the outer line's payload has the inner line, and whether the outer line needs its time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Outer {
+pub(crate) enum Outer {
     /// The payload is the inner line, and the outer line already has a time.
     Dated,
     /// Like `Dated`, but the payload is kept whole.

@@ -6,7 +6,7 @@ use crate::record::Fields;
 
 /// How one message was parsed.
 #[derive(Debug, Default)]
-pub struct Observed {
+pub(crate) struct Observed {
     /// The start of the message's first line.
     pub line: String,
     pub head: Option<Head>,
@@ -27,7 +27,7 @@ pub struct Observed {
 
 /// The fields of a structured line, and the keys that supplied its columns.
 #[derive(Debug, Default)]
-pub struct Keyed {
+pub(crate) struct Keyed {
     /// All fields of the line, including the fields that became columns.
     pub fields: Fields,
     pub time_key: Option<String>,

@@ -11,7 +11,7 @@ use crate::record::Fields;
 
 /// The keys of the last structured line, and the column that each key supplies.
 #[derive(Debug, Default)]
-pub struct LastKeys {
+pub(crate) struct LastKeys {
     /// The keys in their order, with empty values.
     keys: Fields,
     /// Whether pino wrote the line, which changes the meaning of some keys.
@@ -28,12 +28,12 @@ pub struct LastKeys {
 
 impl LastKeys {
     /// The key whose value became the payload.
-    pub fn payload_key(&self) -> Option<&str> {
+    pub(crate) fn payload_key(&self) -> Option<&str> {
         self.keys.iter().nth(self.payload_index?).map(|(key, _)| key)
     }
 
     /// Caches this line's keys and their columns, unless the cached columns also hold for this line.
-    pub fn update(&mut self, line: Line, fields: &Fields) {
+    pub(crate) fn update(&mut self, line: Line, fields: &Fields) {
         if !self.depends_on_values && self.is_pino == line.is_pino && self.keys.has_same_keys(fields) {
             return;
         }
@@ -53,7 +53,7 @@ impl LastKeys {
 
 /// The last timestamp that was parsed.
 #[derive(Debug, Default)]
-pub struct LastTime {
+pub(crate) struct LastTime {
     text: String,
     /// The result for `text`. `None` if the text was invalid, or if the result depended on anything but the text.
     stamp: Option<Stamp>,
@@ -61,7 +61,7 @@ pub struct LastTime {
 
 impl LastTime {
     /// Like [`TimeReader::stamp`], but returns the cached result if the text is the same as last time.
-    pub fn read(&mut self, text: &str, times: &TimeReader, moment: Moment) -> Option<Stamp> {
+    pub(crate) fn read(&mut self, text: &str, times: &TimeReader, moment: Moment) -> Option<Stamp> {
         if self.stamp.is_some() && self.text == text {
             return self.stamp;
         }

@@ -37,7 +37,7 @@ impl Reading {
 
 /// Chooses the order of dates for a file that was last written at `written_at`. An order that earlier lines have proved
 /// is kept, unless these messages prove another order, or have a date that does not exist in the proved one.
-pub fn decide(plan: &mut Plan, messages: &[Observed], written_at: i64) {
+pub(super) fn decide(plan: &mut Plan, messages: &[Observed], written_at: i64) {
     let mut dates = Vec::from_iter(messages.iter().filter_map(|message| message.time?.unordered));
     let Some(&(last_date, _)) = dates.last() else { return };
     let earlier = plan.order.filter(|order| dates.iter().all(|(date, _)| date.read(order.value).is_some()));

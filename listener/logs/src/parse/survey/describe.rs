@@ -27,7 +27,7 @@ use std::cmp::Reverse;
 const PLACES_MAX: usize = 3;
 
 /// Says where the sample's `messages` have their time, level and text when they are parsed with the plan.
-pub fn columns(plan: &Plan, messages: &[Observed]) -> String {
+pub(super) fn columns(plan: &Plan, messages: &[Observed]) -> String {
     let time = most_frequent(messages.iter().filter_map(time_place));
     let level = most_frequent(messages.iter().filter_map(|message| level_place(plan, message)));
     let text = most_frequent(messages.iter().map(|message| text_place(plan, message)));
@@ -42,7 +42,7 @@ pub fn columns(plan: &Plan, messages: &[Observed]) -> String {
 }
 
 /// One line for each assumption that was needed to parse the sample's `messages`.
-pub fn assumptions(plan: &Plan, messages: &[Observed], times: &TimeReader, now: i64) -> Vec<String> {
+pub(crate) fn assumptions(plan: &Plan, messages: &[Observed], times: &TimeReader, now: i64) -> Vec<String> {
     let stamps = Vec::from_iter(messages.iter().filter_map(|message| message.time));
     let mut lines = Vec::new();
     if stamps.iter().any(|stamp| stamp.is_local) && times.zone == Zone::default() {

@@ -19,7 +19,7 @@ mod places;
 mod planner;
 mod scale;
 
-pub use planner::Planner;
+pub(crate) use planner::Planner;
 
 use super::join::{Joiner, Settled};
 use super::plan::{Choice, Plan};

@@ -30,7 +30,7 @@ const COMPOUND_ENDINGS: [&str; 4] = ["timestamp", "time", "level", "message"];
 
 /// How strongly a name suggests the time of the line itself. The strongest variant comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Fit {
+pub(crate) enum Fit {
     /// The line's own time, as in `log_timestamp`.
     Own,
     /// Probably the line's time, as in `created_at`.
@@ -78,7 +78,7 @@ fn names_only(words: &[String], among: &[&str]) -> bool {
 }
 
 /// Rates a name as the key of the line's time. Returns `None` for the name of another time, such as `expires_at`.
-pub fn fit_for_time(name: &str) -> Option<Fit> {
+pub(crate) fn fit_for_time(name: &str) -> Option<Fit> {
     let words = words(name);
     if has_any(&words, &OTHER_TIMES) || words.last().is_some_and(|last| last == "id") {
         return None;
@@ -97,13 +97,13 @@ pub fn fit_for_time(name: &str) -> Option<Fit> {
 }
 
 /// Whether a name such as `log_level` or `meta.sev` suggests the line's level.
-pub fn is_for_level(name: &str) -> bool {
+pub(crate) fn is_for_level(name: &str) -> bool {
     let last_part = name.rsplit('.').next().unwrap_or(name);
     names_only(&words(last_part), &LEVEL)
 }
 
 /// Whether a name such as `event_text` suggests the line's text. The text of a request is something else.
-pub fn is_for_text(name: &str) -> bool {
+pub(crate) fn is_for_text(name: &str) -> bool {
     let words = words(name);
     let ends_with_text = words.last().is_some_and(|last| TEXT.contains(&last.as_str()));
     ends_with_text && names_only(&words, &TEXT) && !has_any(&words, &["req", "request"])

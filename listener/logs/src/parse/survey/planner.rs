@@ -33,7 +33,7 @@ const BYTES_MAX: usize = 128 << 10;
 
 /// Plans and joins the lines of one file. `P` is the position of a line in the file.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Planner<P> {
+pub(crate) struct Planner<P> {
     pub joiner: Joiner<P>,
     pub progress: Progress,
     /// The lines since the first one that the joiner holds, or that belongs to an open sample.
@@ -60,13 +60,13 @@ struct Kept<P> {
 
 impl<P: Copy> Planner<P> {
     /// Creates a planner that only joins lines, until [`Planner::activate`] is called.
-    pub fn new(joiner: Joiner<P>) -> Planner<P> {
+    pub(crate) fn new(joiner: Joiner<P>) -> Planner<P> {
         Planner { joiner, progress: Progress::default(), lines: VecDeque::new(), fed: 0, offset: 0, is_active: false }
     }
 
     /// Starts planning the lines from `offset` on. The stored `plan` and `progress` are dropped if the parser's
     /// settings have changed since they were stored.
-    pub fn activate(&mut self, parser: &Parser, offset: u64, plan: &Plan, progress: &Progress) {
+    pub(crate) fn activate(&mut self, parser: &Parser, offset: u64, plan: &Plan, progress: &Progress) {
         if parser.is_verbatim() {
             return;
         }
@@ -81,18 +81,18 @@ impl<P: Copy> Planner<P> {
         self.is_active = true;
     }
 
-    pub fn plan(&self) -> &Plan {
+    pub(crate) fn plan(&self) -> &Plan {
         &self.joiner.source.plan
     }
 
     /// The offset from which [`Planner::resume`] needs the file's lines, if it needs any.
-    pub fn first_open_sample(&self) -> Option<u64> {
+    pub(crate) fn first_open_sample(&self) -> Option<u64> {
         if self.is_active { self.progress.open.first().copied() } else { None }
     }
 
     /// Brings the open samples up to date, before any line is pushed. `next` yields the file's lines from
     /// [`Planner::first_open_sample`] on, with their end offsets. `position` is that of the first line to be pushed.
-    pub fn resume(
+    pub(crate) fn resume(
         &mut self,
         mut next: impl FnMut() -> Option<(Line, u64)>,
         position: P,
@@ -116,18 +116,18 @@ impl<P: Copy> Planner<P> {
     }
 
     /// The position before the first line that has not been passed on, or `None` if there is no such line.
-    pub fn held_from(&self) -> Option<P> {
+    pub(crate) fn held_from(&self) -> Option<P> {
         self.joiner.held_from().or_else(|| Some(self.lines.get(self.fed)?.position))
     }
 
     /// All positions that [`Planner::held_from`] may later return.
-    pub fn starts_mut(&mut self) -> impl Iterator<Item = &mut P> {
+    pub(crate) fn starts_mut(&mut self) -> impl Iterator<Item = &mut P> {
         self.joiner.starts_mut().chain(self.lines.iter_mut().map(|kept| &mut kept.position))
     }
 
     /// Takes a complete line of valid UTF-8, from `position` to the offset `end`, and passes on the messages that are
     /// ready.
-    pub fn push_str(&mut self, line: &str, position: P, end: u64, output: &mut Output<'_>) {
+    pub(crate) fn push_str(&mut self, line: &str, position: P, end: u64, output: &mut Output<'_>) {
         if !self.is_active {
             return self.joiner.push_str(line, position, end, output);
         }
@@ -137,7 +137,7 @@ impl<P: Copy> Planner<P> {
     }
 
     /// Takes the line from `position` to `end`, and passes on the messages that are ready.
-    pub fn push(&mut self, line: Line, position: P, end: u64, output: &mut Output<'_>) {
+    pub(crate) fn push(&mut self, line: Line, position: P, end: u64, output: &mut Output<'_>) {
         if !self.is_active {
             return self.joiner.push(line, position, end, output);
         }
@@ -147,7 +147,7 @@ impl<P: Copy> Planner<P> {
     }
 
     /// Feeds all waiting lines to the joiner, because no more lines are available for now.
-    pub fn release(&mut self, output: &mut Output<'_>) {
+    pub(crate) fn release(&mut self, output: &mut Output<'_>) {
         if self.is_active {
             self.advance(false, output);
         }
@@ -155,7 +155,7 @@ impl<P: Copy> Planner<P> {
 
     /// Feeds all waiting lines to the joiner, and makes the joiner pass on the held lines that end within the `settled`
     /// offsets, where no more lines are expected.
-    pub fn flush(&mut self, settled: Settled, output: &mut Output<'_>) {
+    pub(crate) fn flush(&mut self, settled: Settled, output: &mut Output<'_>) {
         if !self.is_active {
             return self.joiner.flush(settled, output);
         }

@@ -6,7 +6,7 @@ use crate::parse::severity::Scale;
 
 /// Chooses the scale. The `earlier` choice is kept unless it cannot read these messages' levels, or the levels prove
 /// another scale.
-pub fn decide(earlier: Option<Choice<Scale>>, messages: &[Observed]) -> Option<Choice<Scale>> {
+pub(super) fn decide(earlier: Option<Choice<Scale>>, messages: &[Observed]) -> Option<Choice<Scale>> {
     let undecided = messages.iter().filter_map(|message| message.number).filter(|number| number.scale_is_undecided);
     let numbers = Vec::from_iter(undecided.map(|number| number.value));
     let Some(found) = infer(&numbers) else { return earlier };

@@ -10,7 +10,7 @@ use crate::parse::layout::LAYOUTS;
 use metlog_model::time::DAY;
 
 /// One message of the fixture, and what is expected of it.
-pub struct Sample {
+pub(crate) struct Sample {
     file: &'static str,
     pub text: String,
     severity: u8,
@@ -19,7 +19,7 @@ pub struct Sample {
 }
 
 /// Parses the fixture.
-pub fn messages() -> Vec<Sample> {
+pub(crate) fn messages() -> Vec<Sample> {
     let mut file = "";
     let mut samples = Vec::<Sample>::new();
     for line in include_str!("../../../fixtures/layouts.txt").lines() {

@@ -18,7 +18,7 @@ use crate::stream::Stream;
 /// 2025-03-04T05:06:07Z, the time that most test lines state.
 const TIME: i64 = 1_741_064_767_000_000;
 /// 2026-01-02T03:04:05Z, the time of reading. A message gets this time if the parser finds no other.
-pub const NOW: i64 = 1_767_323_045_000_000;
+pub(crate) const NOW: i64 = 1_767_323_045_000_000;
 
 // Severities, which are syslog's numbers. A message without a level gets `INFO`.
 const CRITICAL: u8 = 2;
@@ -29,7 +29,7 @@ const INFO: u8 = 6;
 const DEBUG: u8 = 7;
 
 /// Parses `bytes` as the content of a file at `path`. Also returns the parser, which has the counts.
-pub fn read(options: Options, path: &str, bytes: impl Into<Vec<u8>>) -> (Vec<Record>, Parser) {
+pub(crate) fn read(options: Options, path: &str, bytes: impl Into<Vec<u8>>) -> (Vec<Record>, Parser) {
     read_with(Parser::new(Options { r#type: "line".into(), ..options }), path, bytes)
 }
 
@@ -52,7 +52,7 @@ fn read_records(options: Options, path: &str, bytes: impl Into<Vec<u8>>) -> Vec<
 }
 
 /// Like [`read_records`], with each line's format detected.
-pub fn read_auto(path: &str, bytes: impl Into<Vec<u8>>) -> Vec<Record> {
+pub(crate) fn read_auto(path: &str, bytes: impl Into<Vec<u8>>) -> Vec<Record> {
     read_records(Options { format: Format::Auto, ..Options::default() }, path, bytes)
 }
 

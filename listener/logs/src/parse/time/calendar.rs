@@ -18,7 +18,7 @@ use std::sync::{Arc, LazyLock};
 
 /// A time of day without a date.
 #[derive(Debug, Clone, Copy)]
-pub struct Clock {
+pub(crate) struct Clock {
     /// µs since midnight.
     micros: i64,
     /// Seconds east of UTC, if the line states its zone.
@@ -27,7 +27,7 @@ pub struct Clock {
 
 /// The days of the messages in a part of a file. Offsets are those at which messages end.
 #[derive(Debug, Default)]
-pub struct Days {
+pub(crate) struct Days {
     /// For each change of day, the offset of the last message before the change, and the number of the new day. The
     /// first day has the number 0.
     changes: Vec<(u64, i64)>,
@@ -41,7 +41,7 @@ pub struct Days {
 
 impl Days {
     /// Adds the next message.
-    pub fn push(&mut self, offset: u64, clock: Clock) {
+    pub(crate) fn push(&mut self, offset: u64, clock: Clock) {
         self.next_time = None;
         let Some((previous_offset, previous)) = self.last.replace((offset, clock)) else { return };
         let step = clock.micros - previous.micros;
@@ -58,13 +58,13 @@ impl Days {
     }
 
     /// Adds the time of a message that has a date.
-    pub fn push_dated(&mut self, time: i64) {
+    pub(crate) fn push_dated(&mut self, time: i64) {
         self.next_time.get_or_insert(time);
     }
 
     /// Computes the first day's date. The last clock is placed just before the next message with a date or, if there is
     /// none, just before the file's last change.
-    pub fn finish(mut self, times: &TimeReader, now: i64) -> Days {
+    pub(crate) fn finish(mut self, times: &TimeReader, now: i64) -> Days {
         if let Some((_, clock)) = self.last {
             let written_by = times.last_written(now).min(self.next_time.unwrap_or(i64::MAX));
             self.first_date = times.latest_date(clock, written_by) - self.last_number();
@@ -86,15 +86,15 @@ impl Days {
 
 /// The [`Days`] of a file, which are found only if a line needs them.
 #[derive(Clone)]
-pub struct Calendar(Arc<LazyLock<Days, Box<dyn FnOnce() -> Days + Send>>>);
+pub(crate) struct Calendar(Arc<LazyLock<Days, Box<dyn FnOnce() -> Days + Send>>>);
 
 impl Calendar {
-    pub fn new(find_days: impl FnOnce() -> Days + Send + 'static) -> Calendar {
+    pub(crate) fn new(find_days: impl FnOnce() -> Days + Send + 'static) -> Calendar {
         Calendar(Arc::new(LazyLock::new(Box::new(find_days))))
     }
 
     /// The date of the message that ends at `offset`, in days since 1970. `None` if the message was appended later.
-    pub fn date_at(&self, offset: u64) -> Option<i64> {
+    pub(crate) fn date_at(&self, offset: u64) -> Option<i64> {
         let days: &Days = &self.0;
         let (last_offset, _) = days.last?;
         (offset <= last_offset).then(|| days.first_date + days.number_at(offset))

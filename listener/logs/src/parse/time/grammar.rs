@@ -25,13 +25,13 @@ const AREAS: [&str; 9] = ["Africa", "America", "Asia", "Atlantic", "Australia", 
 /// Zone abbreviations that are more often ordinary names, unless they directly follow a clock.
 const ZONES_LIKE_WORDS: [&str; 5] = ["WEST", "WET", "CAT", "EAT", "AST"];
 /// No time zone is further from UTC.
-pub const OFFSET_HOURS_MAX: u8 = 14;
+pub(crate) const OFFSET_HOURS_MAX: u8 = 14;
 /// The offset of every time zone is a multiple of a quarter of an hour.
 const ZONE_STEP_SECONDS: i32 = 900;
 
 /// The parts of a timestamp as they are written, before any missing part is supplied.
 #[derive(Debug, Clone, Copy)]
-pub struct Written<'t> {
+pub(super) struct Written<'t> {
     pub date: Option<Date>,
     /// µs since midnight; `None` for an invalid clock such as `25:00:00`.
     pub clock: Option<i64>,
@@ -42,13 +42,13 @@ pub struct Written<'t> {
 
 /// A date is `Unordered` if its text does not show which number is the day, as in `03/04/25`.
 #[derive(Debug, Clone, Copy)]
-pub enum Date {
+pub(super) enum Date {
     Ordered { year: Option<u32>, month: u32, day: u32 },
     Unordered(Unordered),
 }
 
 #[derive(Debug, Clone, Copy)]
-pub enum WrittenZone<'t> {
+pub(super) enum WrittenZone<'t> {
     /// Seconds east of UTC.
     Offset(i32),
     Name(&'t str),
@@ -70,7 +70,7 @@ enum Style {
 }
 
 /// Scans the timestamp at the start of a text.
-pub fn scan(text: &str) -> Option<Written<'_>> {
+pub(super) fn scan(text: &str) -> Option<Written<'_>> {
     let mut scanner = Scanner { text, at: 0 };
     scanner
         .attempt(Scanner::date_and_clock)
@@ -79,7 +79,7 @@ pub fn scan(text: &str) -> Option<Written<'_>> {
 }
 
 /// The length of a leading number of seconds since 1970. The number must have a fraction to count as a time.
-pub fn epoch_length(text: &str) -> Option<usize> {
+pub(crate) fn epoch_length(text: &str) -> Option<usize> {
     let mut scanner = Scanner { text, at: 0 };
     scanner.byte(b'1')?;
     let more_digits = scanner.take(u8::is_ascii_digit).len();
@@ -95,7 +95,7 @@ pub fn epoch_length(text: &str) -> Option<usize> {
 }
 
 /// Scans `20250304050607`. At the start of a line that could be any number, so [`scan`] does not accept it.
-pub fn fourteen_digits(text: &str) -> Option<Written<'_>> {
+pub(crate) fn fourteen_digits(text: &str) -> Option<Written<'_>> {
     let (date, clock) = text.split_at_checked(8)?;
     let (date, _) = Scanner { text: date, at: 0 }.number_first().filter(|(_, style)| *style == Style::Compact)?;
     let mut scanner = Scanner { text: clock, at: 0 };
@@ -104,7 +104,7 @@ pub fn fourteen_digits(text: &str) -> Option<Written<'_>> {
 }
 
 /// The seconds east of UTC, if the text is an offset and nothing else.
-pub fn whole_offset(text: &str) -> Option<i32> {
+pub(crate) fn whole_offset(text: &str) -> Option<i32> {
     let mut scanner = Scanner { text, at: 0 };
     scanner.skip_any(&["UTC", "GMT"]);
     let WrittenZone::Offset(east) = scanner.offset(1..=4)? else { return None };

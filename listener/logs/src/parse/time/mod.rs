@@ -17,9 +17,9 @@ mod scanner;
 #[cfg(test)]
 mod tests;
 
-pub use calendar::{Calendar, Clock, Days};
-pub use grammar::OFFSET_HOURS_MAX;
-pub use order::{Order, Unordered};
+pub(crate) use calendar::{Calendar, Clock, Days};
+pub(crate) use grammar::OFFSET_HOURS_MAX;
+pub(super) use order::{Order, Unordered};
 
 use chrono::format::{Fixed, Item, Numeric, Parsed, StrftimeItems, parse_and_remainder};
 use chrono::{
@@ -91,7 +91,7 @@ pub struct Time {
 
 /// A [`Time`], together with the assumptions that were made to read it.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Stamp {
+pub(crate) struct Stamp {
     pub micros: i64,
     pub is_local: bool,
     pub lacks_year: bool,
@@ -101,14 +101,14 @@ pub struct Stamp {
 }
 
 impl Stamp {
-    pub fn new(micros: i64) -> Stamp {
+    pub(crate) fn new(micros: i64) -> Stamp {
         Stamp { micros, ..Stamp::default() }
     }
 }
 
 /// The context that is needed to read an incomplete timestamp.
 #[derive(Debug, Clone, Copy)]
-pub struct Moment {
+pub(super) struct Moment {
     pub now: i64,
     /// The previous line's time, which disambiguates the hour that repeats when clocks are set back.
     pub previous: Option<i64>,
@@ -121,14 +121,14 @@ pub struct Moment {
 }
 
 impl Moment {
-    pub fn new(now: i64) -> Moment {
+    pub(super) fn new(now: i64) -> Moment {
         Moment { now, previous: None, better: None, order: None, is_utc: false }
     }
 }
 
 /// The byte range of a timestamp in a text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Span {
+pub(super) struct Span {
     pub start: usize,
     pub end: usize,
     /// False for a time of day without a date.
@@ -172,7 +172,7 @@ impl TimeReader {
 
     /// Parses a time, but returns the `better` time, if there is one, for a text without a zone. `now` supplies a
     /// missing year, and the `previous` line's time decides in the hour that repeats when clocks are set back.
-    pub fn read_or(&self, text: &str, now: i64, previous: Option<i64>, better: Option<i64>) -> Option<Time> {
+    pub(crate) fn read_or(&self, text: &str, now: i64, previous: Option<i64>, better: Option<i64>) -> Option<Time> {
         let Stamp { micros, is_local, .. } = self.stamp(text, Moment { previous, better, ..Moment::new(now) })?;
         Some(Time { micros, is_local })
     }
@@ -241,7 +241,7 @@ impl TimeReader {
 
     /// Resolves the time of a syslog line by the rules of [`TimeReader::read`]. The rules for a syslog socket differ:
     /// they assume that the line was just sent.
-    pub fn read_syslog(&self, time: syslog::Time, now: i64, previous: Option<i64>) -> Option<Time> {
+    pub(crate) fn read_syslog(&self, time: syslog::Time, now: i64, previous: Option<i64>) -> Option<Time> {
         // A time with its own zone has no local form, and needs none of the rules below.
         let Some(local) = time.local(self.latest(now)) else {
             return Some(Time { micros: time.resolve(&Utc, self.last_written(now))?, is_local: false });
@@ -260,7 +260,7 @@ impl TimeReader {
     }
 
     /// The length of a timestamp in the user's format at the start of the text. `None` if the reader has no format.
-    pub fn length_of_own(&self, text: &str) -> Option<usize> {
+    pub(crate) fn length_of_own(&self, text: &str) -> Option<usize> {
         let format = self.format.as_ref()?;
         let (.., rest) = fields(format, text)?;
         Some(text.len() - rest.len()).filter(|length| *length > 0)
@@ -310,7 +310,7 @@ impl TimeReader {
 /// Combines a date with a time of day in µs. A missing year becomes the last year that keeps the result at or before
 /// `latest`.
 #[inline]
-pub fn local_time((year, month, day): order::Reading, clock: i64, latest: i64) -> Option<NaiveDateTime> {
+pub(crate) fn local_time((year, month, day): order::Reading, clock: i64, latest: i64) -> Option<NaiveDateTime> {
     let in_year = |year: i32| {
         let midnight = NaiveDateTime::from(NaiveDate::from_ymd_opt(year, month, day)?);
         midnight.checked_add_signed(TimeDelta::microseconds(clock))

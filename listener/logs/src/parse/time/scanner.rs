@@ -3,14 +3,14 @@ use std::ops::RangeInclusive;
 
 /// A position in a text. A method that fails may still have advanced the position, unless it consumes a single byte or
 /// literal. Use [`Scanner::attempt`] to backtrack.
-pub struct Scanner<'t> {
+pub(crate) struct Scanner<'t> {
     pub text: &'t str,
     pub at: usize,
 }
 
 impl<'t> Scanner<'t> {
     /// Consumes one of `names`, in any case, whole or shortened to three letters or more. Returns its index, from 1.
-    pub fn name(&mut self, names: &[&str]) -> Option<u32> {
+    pub(super) fn name(&mut self, names: &[&str]) -> Option<u32> {
         let word = self.take(u8::is_ascii_alphabetic).as_bytes();
         let start = word.first_chunk::<3>()?.map(|letter| letter.to_ascii_lowercase());
         let (name, number) = names.iter().zip(1..).find(|(name, _)| name.as_bytes().first_chunk() == Some(&start))?;
@@ -19,7 +19,7 @@ impl<'t> Scanner<'t> {
 
     /// Consumes a run of digits. Returns its value if the number of digits is in the given range.
     #[inline]
-    pub fn number(&mut self, digits: RangeInclusive<usize>) -> Option<u32> {
+    pub(super) fn number(&mut self, digits: RangeInclusive<usize>) -> Option<u32> {
         let start = self.at;
         let mut number = 0_u32;
         while let Some(digit) = self.peek().filter(u8::is_ascii_digit) {
@@ -30,12 +30,12 @@ impl<'t> Scanner<'t> {
     }
 
     /// Consumes the second separator of a date. A space may be repeated, to pad the day.
-    pub fn repeated(&mut self, separator: u8) -> Option<()> {
+    pub(super) fn repeated(&mut self, separator: u8) -> Option<()> {
         if separator == b' ' { self.spaces() } else { self.byte(separator) }
     }
 
     /// Consumes one or more spaces.
-    pub fn spaces(&mut self) -> Option<()> {
+    pub(super) fn spaces(&mut self) -> Option<()> {
         self.byte(b' ')?;
         while self.peek() == Some(b' ') {
             self.at += 1;
@@ -44,13 +44,13 @@ impl<'t> Scanner<'t> {
     }
 
     /// Succeeds, and consumes nothing, if no letter, digit or `_` follows.
-    pub fn word_end(&self) -> Option<()> {
+    pub(crate) fn word_end(&self) -> Option<()> {
         self.peek().is_none_or(|byte| !byte.is_ascii_alphanumeric() && byte != b'_').then_some(())
     }
 
     /// Consumes the bytes for which `matches` is true. `matches` must accept only ASCII.
     #[inline]
-    pub fn take(&mut self, matches: impl Fn(&u8) -> bool) -> &'t str {
+    pub(super) fn take(&mut self, matches: impl Fn(&u8) -> bool) -> &'t str {
         let start = self.at;
         while self.peek().is_some_and(|byte| matches(&byte)) {
             self.at += 1;
@@ -60,7 +60,7 @@ impl<'t> Scanner<'t> {
 
     /// Consumes exactly this text.
     #[inline]
-    pub fn literal(&mut self, expected: &str) -> Option<()> {
+    pub(super) fn literal(&mut self, expected: &str) -> Option<()> {
         if !self.text.as_bytes()[self.at..].starts_with(expected.as_bytes()) {
             return None;
         }
@@ -70,7 +70,7 @@ impl<'t> Scanner<'t> {
 
     /// Consumes the first of these texts that comes next, if any does.
     #[inline]
-    pub fn skip_any(&mut self, texts: &[&str]) {
+    pub(crate) fn skip_any(&mut self, texts: &[&str]) {
         for text in texts {
             if self.literal(text).is_some() {
                 return;
@@ -80,7 +80,7 @@ impl<'t> Scanner<'t> {
 
     /// Consumes and returns the next byte, if it is one of `bytes`.
     #[inline]
-    pub fn one_of(&mut self, bytes: &[u8]) -> Option<u8> {
+    pub(crate) fn one_of(&mut self, bytes: &[u8]) -> Option<u8> {
         let next = self.peek()?;
         let found = bytes.iter().copied().find(|byte| *byte == next)?;
         self.at += 1;
@@ -88,7 +88,7 @@ impl<'t> Scanner<'t> {
     }
 
     #[inline]
-    pub fn byte(&mut self, expected: u8) -> Option<()> {
+    pub(super) fn byte(&mut self, expected: u8) -> Option<()> {
         if self.peek() != Some(expected) {
             return None;
         }
@@ -97,18 +97,18 @@ impl<'t> Scanner<'t> {
     }
 
     #[inline]
-    pub fn peek(&self) -> Option<u8> {
+    pub(super) fn peek(&self) -> Option<u8> {
         self.text.as_bytes().get(self.at).copied()
     }
 
     /// True if at least this many digits follow the next byte.
-    pub fn has_digits_after_next(&self, count: usize) -> bool {
+    pub(crate) fn has_digits_after_next(&self, count: usize) -> bool {
         self.text.as_bytes().get(self.at + 1..=self.at + count).is_some_and(|next| next.iter().all(u8::is_ascii_digit))
     }
 
     /// Runs `read`, and restores the position if `read` fails.
     #[inline]
-    pub fn attempt<T>(&mut self, read: impl FnOnce(&mut Self) -> Option<T>) -> Option<T> {
+    pub(super) fn attempt<T>(&mut self, read: impl FnOnce(&mut Self) -> Option<T>) -> Option<T> {
         let start = self.at;
         let found = read(self);
         if found.is_none() {

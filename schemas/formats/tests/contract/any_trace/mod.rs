@@ -36,7 +36,7 @@ fn fill_set(mut set: Set<'_>, attributes: &[KeyValue], dropped: u32, schema_url:
 }
 
 /// Writes traces into rows and returns the refusals.
-pub fn write(data: &TracesData, rows: &mut SpanRows) -> Vec<Refusal> {
+pub(crate) fn write(data: &TracesData, rows: &mut SpanRows) -> Vec<Refusal> {
     let mut refused = Vec::new();
     for resource_group in &data.resource_spans {
         let mut shared = rows.resource("otlp");
@@ -228,7 +228,7 @@ fn scope_spans() -> impl Strategy<Value = ScopeSpans> {
 }
 
 /// Traces of any shape that OTLP allows.
-pub fn traces() -> impl Strategy<Value = TracesData> {
+pub(crate) fn traces() -> impl Strategy<Value = TracesData> {
     let resource = (attributes(), count());
     let resource =
         resource.prop_map(|(attributes, dropped_attributes_count)| Resource { attributes, dropped_attributes_count });
@@ -240,7 +240,7 @@ pub fn traces() -> impl Strategy<Value = TracesData> {
 
 /// Encodes each span together with its resource and scope, and sorts the results. Traces with the same spans give the
 /// same list, however their spans are grouped and ordered.
-pub fn flat(data: &TracesData) -> Vec<Vec<u8>> {
+pub(crate) fn flat(data: &TracesData) -> Vec<Vec<u8>> {
     let mut spans = Vec::new();
     for resource_group in &data.resource_spans {
         for scope_group in &resource_group.scope_spans {

@@ -17,7 +17,7 @@ use proptest::sample::Index;
 use std::sync::Arc;
 
 /// Primitive types that a table may have.
-pub fn plain_type() -> impl Strategy<Value = DataType> {
+pub(super) fn plain_type() -> impl Strategy<Value = DataType> {
     prop::sample::select(vec![
         DataType::Boolean,
         DataType::Int32,
@@ -31,7 +31,7 @@ pub fn plain_type() -> impl Strategy<Value = DataType> {
 }
 
 /// `plain`, or nested lists, maps and structs of it.
-pub fn nested_type(plain: impl Strategy<Value = DataType> + 'static) -> impl Strategy<Value = DataType> {
+pub(super) fn nested_type(plain: impl Strategy<Value = DataType> + 'static) -> impl Strategy<Value = DataType> {
     plain.prop_recursive(3, 8, 3, |inner| {
         let field = |name: &'static str| move |(data_type, is_nullable)| Field::new(name, data_type, is_nullable);
         let list = (inner.clone(), any::<bool>()).prop_map(field("element"));
@@ -48,7 +48,7 @@ pub fn nested_type(plain: impl Strategy<Value = DataType> + 'static) -> impl Str
 }
 
 /// A type's primitive leaves, depth first.
-pub fn leaf_types(data_type: &DataType) -> Vec<DataType> {
+pub(super) fn leaf_types(data_type: &DataType) -> Vec<DataType> {
     match data_type {
         DataType::List(item) | DataType::Map(item, _) => leaf_types(item.data_type()),
         DataType::Struct(parts) => parts.iter().flat_map(|part| leaf_types(part.data_type())).collect(),
@@ -57,7 +57,7 @@ pub fn leaf_types(data_type: &DataType) -> Vec<DataType> {
 }
 
 /// The possible encodings for a leaf type. Floats get no Bloom filter: 0.0 and -0.0 are equal, but their bytes differ.
-pub fn encodings_for(leaf: &DataType) -> &'static [ColumnEncoding] {
+pub(super) fn encodings_for(leaf: &DataType) -> &'static [ColumnEncoding] {
     match leaf {
         DataType::Boolean | DataType::Float64 => &[ColumnEncoding::Word, ColumnEncoding::Text, ColumnEncoding::Number],
         DataType::Utf8 | DataType::Binary => &[
@@ -138,7 +138,7 @@ fn sorted_definition(columns: Vec<Column>, keys: &[Index], is_time_explicit: boo
 
 /// Definitions with one or two timestamps among up to five other columns. Up to four plain columns are picked as sort
 /// keys, and the partition's timestamp may precede them.
-pub fn definition() -> impl Strategy<Value = &'static Definition> {
+pub(super) fn definition() -> impl Strategy<Value = &'static Definition> {
     let picks = || prop::collection::vec(any::<Index>(), 1..8);
     let times = prop::collection::vec((Just(timestamp_type()), any::<bool>(), picks()), 1..3);
     let others = prop::collection::vec((nested_type(plain_type()), any::<bool>(), picks()), 0..6);
@@ -153,11 +153,11 @@ pub fn definition() -> impl Strategy<Value = &'static Definition> {
 
 /// A generator of random numbers (SplitMix64). The field is the seed, and the same seed gives the same numbers.
 #[derive(Debug, Clone)]
-pub struct Random(pub u64);
+pub(super) struct Random(pub u64);
 
 impl Random {
     /// Any number.
-    pub fn next(&mut self) -> u64 {
+    pub(super) fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -165,7 +165,7 @@ impl Random {
     }
 
     /// A number below `end`.
-    pub fn below(&mut self, end: u64) -> u64 {
+    pub(super) fn below(&mut self, end: u64) -> u64 {
         self.next() % end
     }
 
@@ -273,7 +273,7 @@ fn partition_times(count: usize, hours: u64, random: &mut Random) -> ArrayRef {
 }
 
 /// `count` rows for a table, spread over up to `hours` partitions. All columns but the partition's time are arbitrary.
-pub fn rows(definition: &Definition, count: usize, hours: u64, random: &mut Random) -> RecordBatch {
+pub(super) fn rows(definition: &Definition, count: usize, hours: u64, random: &mut Random) -> RecordBatch {
     let mut columns = Vec::new();
     for field in definition.schema().fields().iter() {
         if field.name() == definition.time {
@@ -287,7 +287,7 @@ pub fn rows(definition: &Definition, count: usize, hours: u64, random: &mut Rand
 
 /// A value, ordered as in files: numbers by value, strings by bytes, nulls last.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Cell {
+pub(super) enum Cell {
     /// A number, timestamp, date or boolean.
     Number(i64),
     /// Text or bytes.
@@ -299,7 +299,7 @@ pub enum Cell {
 }
 
 /// The value of a column in a row.
-pub fn cell(column: &ArrayRef, row: usize) -> Cell {
+pub(super) fn cell(column: &ArrayRef, row: usize) -> Cell {
     let parts = |items: ArrayRef| Cell::Parts((0..items.len()).map(|item| cell(&items, item)).collect());
     if column.is_null(row) {
         return Cell::Null;

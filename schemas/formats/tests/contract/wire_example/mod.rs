@@ -9,7 +9,7 @@ const PREAMBLE_BYTES: usize = 7;
 const LENGTH_BYTES: usize = 2;
 
 /// Copies an unsigned datagram that has one frame, applies `edit` to the frame's body, and corrects the frame's length.
-pub fn edit_frame(datagram: &[u8], edit: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+pub(crate) fn edit_frame(datagram: &[u8], edit: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let header_bytes = u16::from_le_bytes([datagram[PREAMBLE_BYTES - 2], datagram[PREAMBLE_BYTES - 1]]);
     let frame_start = PREAMBLE_BYTES + usize::from(header_bytes);
     let mut body = datagram[frame_start + LENGTH_BYTES..].to_vec();
@@ -19,12 +19,12 @@ pub fn edit_frame(datagram: &[u8], edit: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
 }
 
 /// The offset of the first occurrence of `text` in a frame.
-pub fn offset_of(text: &str, frame: &[u8]) -> usize {
+pub(crate) fn offset_of(text: &str, frame: &[u8]) -> usize {
     frame.windows(text.len()).position(|window| window == text.as_bytes()).unwrap()
 }
 
 /// The text of a `.hex` file, with sixteen bytes per line.
-pub fn hex(bytes: &[u8]) -> String {
+pub(crate) fn hex(bytes: &[u8]) -> String {
     let line = |line: &[u8]| line.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(" ");
     bytes.chunks(16).map(line).collect::<Vec<_>>().join("\n") + "\n"
 }
@@ -42,7 +42,7 @@ fn describe_frame(frame: Frame<'_>, describe_other: impl Fn(Frame<'_>) -> Value)
 }
 
 /// The text of a datagram's `.json` file. `describe_other` describes the frames that are not messages.
-pub fn described(bytes: &[u8], describe_other: impl Fn(Frame<'_>) -> Value) -> String {
+pub(crate) fn described(bytes: &[u8], describe_other: impl Fn(Frame<'_>) -> Value) -> String {
     let datagram = Datagram::decode(bytes).unwrap();
     let header = datagram.header;
     let frames: Vec<Value> = datagram.frames().map(|frame| describe_frame(frame.unwrap(), &describe_other)).collect();
@@ -59,7 +59,7 @@ pub fn described(bytes: &[u8], describe_other: impl Fn(Frame<'_>) -> Value) -> S
 
 /// Asserts that a file in `examples` has this content. If `METLOG_WRITE_EXAMPLES` is set, writes the file first.
 #[track_caller]
-pub fn is_written(name: &str, content: &str) {
+pub(crate) fn is_written(name: &str, content: &str) {
     let path = std::path::Path::new("../examples").join(name);
     if std::env::var_os("METLOG_WRITE_EXAMPLES").is_some() {
         std::fs::write(&path, content).unwrap();

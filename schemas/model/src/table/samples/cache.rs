@@ -35,12 +35,12 @@ struct Texts {
 
 impl SeriesCache {
     #[inline]
-    pub fn find(&mut self, key: &[u8]) -> Option<u32> {
+    pub(super) fn find(&mut self, key: &[u8]) -> Option<u32> {
         self.numbers.find(key)
     }
 
     /// Adds a series that [`SeriesCache::find`] did not find, and returns its number.
-    pub fn add(&mut self, key: &[u8], texts: [&str; 4]) -> u32 {
+    pub(super) fn add(&mut self, key: &[u8], texts: [&str; 4]) -> u32 {
         for (column, text) in self.columns.iter_mut().zip(texts) {
             column.recent.push(text);
         }
@@ -52,18 +52,18 @@ impl SeriesCache {
 
     /// The bytes of a series' texts.
     #[inline]
-    pub fn text_bytes(&self, series: u32) -> usize {
+    pub(super) fn text_bytes(&self, series: u32) -> usize {
         self.text_bytes[series as usize] as usize
     }
 
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         let texts: usize = self.columns.iter().map(Texts::memory_bytes).sum();
         texts + self.numbers.memory_bytes() + self.text_bytes.capacity() * size_of::<u32>()
     }
 
     /// The text columns of rows with these series: either all are dictionaries, or none is. `text_bytes` is the sum of
     /// [`SeriesCache::text_bytes`] for the rows.
-    pub fn columns(&mut self, series: Vec<u32>, text_bytes: usize) -> Result<Vec<ArrayRef>, ArrowError> {
+    pub(super) fn columns(&mut self, series: Vec<u32>, text_bytes: usize) -> Result<Vec<ArrayRef>, ArrowError> {
         let shared = self.columns[0].shared_len();
         let are_all_shared = series.iter().max().is_some_and(|highest| (*highest as usize) < shared);
         if !are_all_shared {

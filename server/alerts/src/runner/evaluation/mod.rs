@@ -22,7 +22,6 @@ use futures::future::join_all;
 use metlog_engine::{Error, Permissions};
 use metlog_model::time::{MINUTE, SECOND, rfc3339};
 use metlog_reports::range::Micros;
-use metlog_runtime::boxed;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -49,8 +48,8 @@ impl Drop for Running<'_> {
 
 impl Alerts {
     /// Reads the rules, evaluates the ones that are due, and writes the state file if the state changed.
-    #[boxed]
-    pub async fn evaluate_due(&self, now: Micros) {
+    #[cfg(test)]
+    pub(crate) async fn evaluate_due(&self, now: Micros) {
         let jobs = self.due_jobs(now).await;
         self.evaluate(jobs, now, None).await;
     }

@@ -35,7 +35,7 @@ const PRODUCT: &str =
 ///
 /// # Errors
 /// If the warehouse cannot be written to.
-pub async fn create(library: &Library, has_alert: bool) -> Result<(), Error> {
+pub(crate) async fn create(library: &Library, has_alert: bool) -> Result<(), Error> {
     let by = Permissions::everything();
     let mut shop = panels(&SHOP_PANELS);
     if has_alert && let Some(text) = shop[0].text.take() {

@@ -68,7 +68,7 @@ fn searches() -> Vec<String> {
 async fn compare_typed(store: &Arc<FakeStore>, rows: &RecordBatch, searches: &[String], stage: &str) {
     let engine = store.engine(Config::default(), None);
     for typed in searches {
-        let selected = filter(Table::Messages, typed).select(rows).unwrap();
+        let selected = filter(Table::Messages, typed).select(rows, crate::service::rules()).unwrap();
         assert!((1..ROWS).contains(&selected.true_count()), "{typed}");
         let expected = Value::from_iter(selected.values().set_indices().map(|pid| json!({ "pid": pid })));
         assert!(ask(&engine, &select(typed)).await.unwrap() == expected, "{stage}: {typed}");
