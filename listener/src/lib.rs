@@ -229,6 +229,16 @@ impl Listener {
         self.inner.pipeline.hot()
     }
 
+    /// Performs a [flush](metlog_store::flush), which takes as long as a sink is unavailable. Cancel safe.
+    pub async fn flush(&self, includes_window: bool) {
+        self.inner.pipeline.flush(includes_window).await;
+    }
+
+    /// The length of a window of metrics.
+    pub fn window_length(&self) -> Duration {
+        self.inner.pipeline.config.statsd_windows.flush_interval
+    }
+
     /// Subscribes to rows as they arrive.
     pub fn subscribe(&self) -> Live {
         self.inner.pipeline.active.subscribe()

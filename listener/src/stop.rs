@@ -12,13 +12,11 @@
 //! [`Listener::stop`] is the simpler way, in one call, which closes all inputs before it waits for the sinks.
 //!
 //! - The intake here is every input except datagram sockets.
-use crate::journal::ordered::Ordered;
-use crate::{Inner, Listener, TICK};
+use crate::pipeline::wait_until;
+use crate::{Inner, Listener};
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-/// Wait before sealing is retried.
-const SEAL_RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The longest wait for input that has already been sent. Under steady traffic, a socket may never be empty.
 const INPUT_WAIT: Duration = Duration::from_secs(2);
 /// The longest that [`Listener::deliver_rest`] takes.
@@ -33,12 +31,6 @@ pub struct Stopped {
     pub waiting: Vec<String>,
 }
 
-async fn wait_until(condition: impl Fn() -> bool) {
-    while !condition() {
-        sleep(TICK).await;
-    }
-}
-
 impl Listener {
     /// Begins a stop: waits until every sink has all input that has arrived so far, and keeps receiving meanwhile.
     /// Returns false if delivery is impossible because the data directory is gone. Cancel safe.
@@ -46,18 +38,10 @@ impl Listener {
         let pipeline = &self.inner.pipeline;
         // The barrier is passed once every socket's reader has read the input that was sent before now.
         self.inner.barrier.raise();
-        let window_with_data =
-            |ordered: &Ordered| ordered.aggregator.has_open_data().then(|| ordered.aggregator.window_serial());
-        let current_window = || pipeline.active.with_ordered(|ordered| ordered.aggregator.window_serial());
         let delivered = async {
             let _ = timeout(INPUT_WAIT, wait_until(|| self.inner.barrier.is_passed())).await;
-            if let Some(window) = pipeline.active.with_ordered(window_with_data) {
-                // Seal now: the process may be killed before the window ends, and the other rows need not wait for the
-                // window.
-                self.seal_content().await;
-                wait_until(|| current_window() != window).await;
-            }
-            self.seal().await;
+            pipeline.wait_for_window().await;
+            pipeline.seal().await;
             let last_sealed = pipeline.outbox.active_segment() - 1;
             // Wait until no sink lacks the last sealed segment, and then until the queues have sent that segment's
             // windows. The windows of later segments are held back.
@@ -84,7 +68,7 @@ impl Listener {
         };
         let delivered = async {
             let _ = timeout(INPUT_WAIT, ended).await;
-            self.seal_content().await;
+            self.inner.pipeline.seal_content().await;
             let last_sealed = outbox.active_segment() - 1;
             wait_until(|| outbox.lacking(last_sealed).iter().all(is_failing)).await;
         };
@@ -111,7 +95,7 @@ impl Listener {
             pipeline.outbox.end_queues_with(u64::MAX);
             self.inner.submit.finished().await;
             wait_until(|| !pipeline.active.has_open_data()).await;
-            self.seal().await;
+            pipeline.seal().await;
             wait_until(|| pipeline.outbox.is_drained()).await;
         };
         tokio::select! {
@@ -171,20 +155,5 @@ impl Listener {
         self.inner.inputs.stop_accepting();
         self.inner.scrapers.stop();
         self.inner.intake.end();
-    }
-
-    /// Seals the active segment, and retries until that succeeds.
-    async fn seal(&self) {
-        while let Err(error) = self.inner.pipeline.sealer.seal() {
-            let is_briefly_blocked = error.kind() == std::io::ErrorKind::WouldBlock;
-            sleep(if is_briefly_blocked { TICK } else { SEAL_RETRY_PAUSE }).await;
-        }
-    }
-
-    /// Seals the active segment if it has anything to store.
-    async fn seal_content(&self) {
-        if self.inner.pipeline.active.has_content() {
-            self.seal().await;
-        }
     }
 }

@@ -121,7 +121,7 @@ pub(crate) enum Command {
     /// Merge the warehouse's small objects now, and apply the configured retention.
     #[command(after_help = warehouse::COMPACT_HELP)]
     Compact(CompactOptions),
-    /// Erase the stored rows that match a condition. Shows their number and asks first.
+    /// Erase the rows that match a condition. Shows their number and asks first.
     #[command(after_help = warehouse::DELETE_HELP)]
     Delete(DeleteOptions),
     /// Read the warehouse, and name each damaged, missing or doubled object. Exits with 1 if there is one.

@@ -58,13 +58,16 @@ pub(crate) struct DeleteOptions {
     /// The rows to erase, as an SQL condition.
     #[arg(long = "where", value_name = "SQL", allow_hyphen_values = true, required_unless_present = "containing")]
     pub condition: Option<String>,
-    /// Only the rows that have this text anywhere, such as in a field or in a span's event. Case matters.
+    /// Only the rows that have this whole word or ID anywhere, such as in a field or in a span's event. Case matters.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true, value_parser = NonEmptyStringValueParser::new())]
     pub containing: Option<String>,
+    /// Let --containing also match inside a longer word or ID, as `u-17` does in `u-170`.
+    #[arg(long, requires = "containing")]
+    pub substring: bool,
     /// Erase without asking.
     #[arg(short, long)]
     pub yes: bool,
-    /// Only count the rows, and show a few.
+    /// Only count the rows, and show a few. Listeners still store theirs first.
     #[arg(long, conflicts_with = "yes")]
     pub dry_run: bool,
 }

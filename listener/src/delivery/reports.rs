@@ -1,15 +1,17 @@
 //! Sends the status of a host that forwards its data through gateways. Other listeners cannot connect to such a host,
-//! so the host periodically sends its ledger to a gateway, which publishes it.
+//! so the host periodically sends its ledger to a gateway, which publishes it. The response has any request for a
+//! [flush](metlog_store::flush).
 use crate::losses::Losses;
 use crate::pipeline::Pipeline;
 use metlog_model::fleet::Report;
 use metlog_runtime::outage::Outage;
 use metlog_sink::forward::{NAME, Reporter};
+use metlog_store::flush::{FlushRequest, FlushStatus};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
 /// The longest wait after a report has failed.
@@ -47,31 +49,52 @@ impl Reports {
     }
 }
 
-/// Sends one report, and notes the result in `outage`. `is_final` says that the listener has stopped.
-async fn send(reporter: &Reporter, host: &Host, is_final: bool, outage: &mut Outage) {
+/// Sends one report, notes the result in `outage`, and returns the warehouse's request for a flush. `is_final` says that
+/// the listener has stopped.
+async fn send(
+    reporter: &Reporter,
+    host: &Host,
+    flush: &FlushStatus,
+    is_final: bool,
+    outage: &mut Outage,
+) -> Option<FlushRequest> {
     let host = host.clone();
-    let Ok(report) = tokio::task::spawn_blocking(move || report(&host)).await else { return };
-    match reporter.send(report, is_final).await {
+    let report = tokio::task::spawn_blocking(move || report(&host)).await.ok()?;
+    let sent = reporter.send(report, flush.clone(), is_final).await;
+    match &sent {
         Ok(_) => outage.end("this listener is announced to the fleet again"),
         Err(refused) => outage.fail(format_args!("cannot announce this listener to the fleet: {refused}")),
     }
+    sent.ok().flatten()
 }
 
 async fn report_until_stopped(reporter: Reporter, host: Host, mut stopped: oneshot::Receiver<()>) {
     let mut outage = Outage::default();
+    let mut flush = FlushStatus::new(reporter.interval, host.pipeline.config.statsd_windows.flush_interval);
+    // A flush has a task of its own, so that reports go on while a sink is unavailable.
+    let mut flushing = JoinSet::new();
     loop {
         let is_final = false;
         // A stop never interrupts this send, or the report could arrive late and overwrite the final one.
-        send(&reporter, &host, is_final, &mut outage).await;
+        let request = send(&reporter, &host, &flush, is_final, &mut outage).await;
+        if let Some(request) = request.filter(|request| flush.lacks(request) && flushing.is_empty()) {
+            let pipeline = Arc::clone(&host.pipeline);
+            flushing.spawn(async move {
+                pipeline.flush(request.includes_window).await;
+                request.id
+            });
+        }
+
         let wait = if outage.is_ongoing() { reporter.interval.min(RETRY_AFTER) } else { reporter.interval };
         tokio::select! {
             () = sleep(wait) => (),
+            Some(Ok(id)) = flushing.join_next() => flush.completed = Some(id),
             stopped = &mut stopped => {
                 // An error means that the handle was dropped without a stop, and then no final report is sent.
                 if stopped.is_ok() {
                     let is_final = true;
                     // No later attempt follows, so a failure is logged even during an outage.
-                    send(&reporter, &host, is_final, &mut Outage::default()).await;
+                    send(&reporter, &host, &flush, is_final, &mut Outage::default()).await;
                 }
                 return;
             }

@@ -7,7 +7,7 @@
 //! checkpoint   save how far the host has read its log files
 //! checkpoints  return the latest checkpoints of the hosts with this name
 //! claim        reserve the name for this data directory
-//! report       store the host's status as its announcement, which servers read
+//! report       store the host's status as its announcement, which servers read, and return any request for a flush
 //! withdraw     delete the announcement of a name that the host no longer has
 //! ```
 use super::Gateway;
@@ -110,6 +110,7 @@ async fn perform(
             let presence: Presence = read_json(body).await?;
             gateway.admit(&host, &presence.listener).await?;
             gateway.relay.announce(&host, &presence).await?;
+            return Ok(Done { flush: gateway.relay.flush_request().await, ..Done::default() });
         }
         "withdraw" => match read_json(body).await? {
             Withdraw { listener } if is_listener_name(&listener) => gateway.relay.withdraw(&host, &listener).await?,

@@ -25,6 +25,7 @@ mod admission;
 mod background;
 mod counters;
 mod failure;
+mod flush;
 mod ingest;
 mod items;
 mod lock;
@@ -39,6 +40,7 @@ mod windows;
 mod writer;
 
 pub(crate) use admission::{Inlet, Trust};
+pub(crate) use flush::wait_until;
 pub(crate) use ingest::IngestOutcome;
 pub(crate) use ingest::{Contents, Ingest};
 pub(crate) use memory::CacheAccount;

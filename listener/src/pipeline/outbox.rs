@@ -133,6 +133,11 @@ impl Outbox {
         self.segments.lock().active().map_or(0, |segment| segment.number)
     }
 
+    /// The number of the oldest segment that is still in the journal.
+    pub(super) fn oldest_segment(&self) -> u64 {
+        self.segments.lock().list.front().map_or(0, |segment| segment.number)
+    }
+
     /// Asks for the active segment to be sealed and stored soon, because a request's response waits for that. Returns
     /// the segment's number.
     pub(crate) fn await_active(&self) -> u64 {

@@ -16,7 +16,7 @@
 //! - `evaluation` runs the rules according to the `schedule`, and `listing` shows them in Prometheus's API.
 //! - `notify` sends each receiver the alerts that are due, unless a `silence` holds them back.
 //! - `recording` stores the results of recording rules, and the metric `ALERTS`.
-//! - `erasure` clears the history after rows were erased.
+//! - `erasure` clears the alerts after rows were erased, and `stored_silences` the silences.
 //!
 //! # Invariants
 //!
@@ -54,6 +54,7 @@ pub use runner::notify::TestError;
 pub use runner::recording::StoreSamples;
 pub use runner::shared::NotificationLog;
 pub use runner::silence::{AUTHOR_MAX, REASON_MAX, SavedSilence, Silence, SilenceError};
+pub use runner::stored_silences::StoredSilences;
 pub use runner::{Alerts, Config, Seen};
 pub use saved::SavedRules;
 pub use state::{Alert, OUTAGE, Phase, RuleState, Tracked};

@@ -13,6 +13,7 @@
 //! success.
 //!
 //! A rule with several receivers keeps a separate copy of each alert for every receiver.
+mod erasure;
 mod findings;
 mod incidents;
 mod inherited;
@@ -295,6 +296,9 @@ pub struct RuleState {
     pub notes: Vec<String>,
     /// How far the rule has read, which is where the next evaluation continues.
     pub examined: Option<Examined>,
+    /// When the latest erasure was complete, once this process has learnt of it.
+    #[serde(skip)]
+    pub(crate) erased_at: Option<Micros>,
 }
 
 /// How far a rule has read.

@@ -8,6 +8,7 @@ use metlog_model::object_path::is_listener_name;
 use metlog_model::time::HOUR;
 use metlog_store::Store;
 use metlog_store::checksum::{JsonError, decode_json, encode_json};
+use metlog_store::flush::FlushStatus;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStoreExt};
 use serde::{Deserialize, Serialize};
@@ -40,6 +41,9 @@ pub(crate) struct Announcement {
     /// Graphite.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) profile: Option<Profile>,
+    /// `None` if the listener cannot flush, or its gateway cannot pass the request on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) flush: Option<FlushStatus>,
     /// How many messages the listener has received and stored, and how far behind it is with storing.
     #[serde(flatten)]
     pub(crate) report: Report,

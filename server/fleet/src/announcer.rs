@@ -5,7 +5,8 @@
 //!
 //! The announcement is rewritten:
 //!
-//! - within a second if the listener's name or profile changes, or a row arrives that is older than the announced time;
+//! - within a second if the listener's name or profile changes, it has completed a [flush](metlog_store::flush), or a
+//!   row arrives that is older than the announced time;
 //! - after the announce interval if the listener's report has changed;
 //! - otherwise after a third of `gone_after`, as a heartbeat. `gone_after` is the silence after which the others
 //!   consider a listener gone.
@@ -20,13 +21,14 @@ use metlog_model::fleet::{ANNOUNCEMENTS, LATENESS_MICROS};
 use metlog_model::time::TIMESTAMP_MIN;
 use metlog_read::HotRows;
 use metlog_runtime::outage::Outage;
+use metlog_store::flush::{FlushRequest, FlushStatus};
 use metlog_store::{REWRITE_PAUSE, Store};
 use object_store::ObjectStoreExt;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
+use tokio::sync::{oneshot, watch};
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
 /// How often the listener is checked for rows that are older than its announcement says.
@@ -56,6 +58,9 @@ impl Announcer {
         let usual = if store.folder.is_some() { INTERVALS.0 } else { INTERVALS.1 };
         let interval = config.announce_interval.unwrap_or(usual).min(heartbeat);
         let sweep = delete_expired(store.clone());
+        let poll_interval = usual.min(interval);
+        let (completions, flush) = watch::channel(FlushStatus::new(poll_interval, member.local.window_length()));
+        let flushes = flush_on_request(Arc::clone(&member), store.clone(), poll_interval, completions);
         let name = member.name();
         let mut writer = Writer {
             member,
@@ -63,6 +68,7 @@ impl Announcer {
             store,
             interval,
             heartbeat,
+            flush,
             last: None,
             oldest: i64::MAX,
             outage: Outage::default(),
@@ -73,6 +79,9 @@ impl Announcer {
             let mut wait = writer.step(false).await;
             let _ = started.send(());
             tokio::spawn(sweep);
+            // The set ends its task when it is dropped.
+            let mut flushing = JoinSet::new();
+            flushing.spawn(flushes);
             loop {
                 tokio::select! {
                     () = sleep(wait) => wait = writer.step(false).await,
@@ -105,6 +114,7 @@ struct Writer {
     store: Store,
     interval: Duration,
     heartbeat: Duration,
+    flush: watch::Receiver<FlushStatus>,
     last: Option<(Instant, Announcement)>,
     /// The time of the oldest unstored row seen since the last announcement. The next announcement includes it, so that
     /// queries for earlier times can skip this listener. The time is kept even if that row is stored by now: late rows
@@ -160,9 +170,10 @@ impl Writer {
         }
         self.oldest = self.oldest.min(oldest);
         let profile = self.member.profile();
+        let flush = Some(self.flush.borrow().clone());
         let is_due = self.last.as_ref().is_none_or(|(at, last)| {
             let wait = if last.report == report { self.heartbeat } else { self.interval };
-            stopped || oldest < last.oldest || last.profile != profile || at.elapsed() >= wait
+            stopped || oldest < last.oldest || last.profile != profile || last.flush != flush || at.elapsed() >= wait
         });
         if !is_due {
             return Ok(());
@@ -177,6 +188,7 @@ impl Writer {
             verifies_signatures: true,
             overdue_seconds: None,
             profile,
+            flush,
             report,
         };
         // A write that fails may still have reached the store, so the store's content would then be unknown. Forget the
@@ -187,6 +199,19 @@ impl Writer {
         self.last = Some((started, announcement));
         self.oldest = oldest;
         Ok(())
+    }
+}
+
+/// Looks for a request for a flush at every `interval` and when woken, and records in `status` each that it completes.
+async fn flush_on_request(member: Arc<Member>, store: Store, interval: Duration, status: watch::Sender<FlushStatus>) {
+    loop {
+        // A failure needs no report here, since the erasure that waits names this listener.
+        let request = FlushRequest::read(&store).await.ok().flatten();
+        if let Some(request) = request.filter(|request| status.borrow().lacks(request)) {
+            member.local.flush(request.includes_window).await;
+            status.send_modify(|status| status.completed = Some(request.id));
+        }
+        let _ = timeout(interval, member.wake.notified()).await;
     }
 }
 

@@ -121,7 +121,7 @@ impl Client {
     /// Makes a call with a reader's `permissions`, and returns the response stream. The caller must apply a timeout.
     pub(crate) async fn call(&self, call: Call, permissions: &Permissions) -> Result<Streaming<FlightData>, Status> {
         let (channel, bytes_max) = match call {
-            Call::Status | Call::Snapshot => (&self.queries, CONTROL_BYTES_MAX),
+            Call::Status | Call::Wake | Call::Snapshot => (&self.queries, CONTROL_BYTES_MAX),
             Call::Rows { .. } => (&self.queries, MESSAGE_BYTES_MAX),
             Call::Tail(_) => (&self.tails, MESSAGE_BYTES_MAX),
         };

@@ -44,7 +44,7 @@ const READS_BETWEEN_CHECKS: usize = 1_024;
 const READS_AT_ONCE: usize = 64;
 
 pub(crate) struct Directory {
-    store: Store,
+    pub(crate) store: Store,
     /// The listener of this process, which is not a peer.
     own: Option<Arc<Member>>,
     pub(crate) dialer: Dialer,
@@ -142,6 +142,12 @@ impl Directory {
         known.listed = Some(started);
         known.error = error;
         known.running = None;
+    }
+
+    /// Returns the peers from a new listing, however long that takes.
+    pub(crate) async fn list_now(&self) -> std::io::Result<Vec<Arc<Peer>>> {
+        self.update().await?;
+        Ok(self.known.lock().peers.values().cloned().collect())
     }
 
     async fn update(&self) -> std::io::Result<()> {

@@ -3,13 +3,15 @@
 use crate::profile::Profile;
 use arrow::error::ArrowError;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use metlog_model::fleet::Report;
 use metlog_read::{Hot, HotRows, Permissions};
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
-use tokio::sync::watch;
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
 
 /// What the fleet needs from the running listener of this process.
 pub trait Local: Hot {
@@ -18,6 +20,10 @@ pub trait Local: Hot {
     /// The messages that the listener receives from now on, as the lines of `/api/tail`; `None` if the parameters are
     /// invalid.
     fn tail(&self, parameters: Value, permissions: Permissions) -> Option<BoxStream<'static, Bytes>>;
+    /// Performs a [flush](metlog_store::flush).
+    fn flush(&self, includes_window: bool) -> BoxFuture<'_, ()>;
+    /// The length of a window of metrics.
+    fn window_length(&self) -> Duration;
 }
 
 /// This process's listener, with the identity under which it is announced.
@@ -27,6 +33,8 @@ pub struct Member {
     pub(crate) instance: String,
     pub(crate) address: SocketAddr,
     pub(crate) local: Arc<dyn Local>,
+    /// Makes the announcer look for a request for a flush before its next poll.
+    pub(crate) wake: Notify,
 }
 
 impl Member {
@@ -39,6 +47,7 @@ impl Member {
             instance: format!("{:032x}", rand::random::<u128>()),
             address,
             local,
+            wake: Notify::new(),
         })
     }
 

@@ -20,12 +20,13 @@ use crate::trust::Trust;
 use arrow_flight::FlightData;
 use metlog_model::fleet::{ListenerRow, Report, State};
 use metlog_read::Permissions;
+use metlog_store::flush::FlushStatus;
 use object_store::ObjectMeta;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
-use tonic::{Status, Streaming};
+use tonic::{Code, Status, Streaming};
 
 /// If a peer is silent, or its last call timed out, it is unlikely to respond. The wait for it is then the timeout
 /// divided by this number. After the shorter wait, the call continues in the background.
@@ -50,7 +51,7 @@ pub(crate) struct Peer {
 #[derive(Clone)]
 enum Route {
     Call(Arc<Link>),
-    /// The peer's address is the loopback address of another host.
+    /// The peer has no port, or its address is the loopback address of another host.
     Isolated,
     /// The peer stopped after storing everything.
     Stopped,
@@ -78,6 +79,8 @@ struct Failure {
     is_timeout: bool,
     /// Whether the listener refuses all peers, because it lacks `fleet.token`, the secret that authenticates calls.
     is_closed: bool,
+    /// Whether the listener has responded, but does not accept this caller's credentials.
+    is_unauthenticated: bool,
 }
 
 /// A response: the summary from the first message, and the stream of the remaining messages.
@@ -101,6 +104,7 @@ impl Peer {
         let route = match previous.filter(|previous| previous.announcement.as_ref().is_some_and(is_same)) {
             _ if announcement.stopped && announcement.report.ledger.held == 0 => Route::Stopped,
             _ if announcement.stopped => Route::Blocked("it stopped before it had stored everything".to_owned()),
+            _ if announcement.address.port() == 0 => Route::Isolated,
             Some(Peer { route: route @ Route::Call(_), .. }) => route.clone(),
             _ => match dialer.client(&announcement) {
                 Ok(client) => Route::Call(Arc::new(Link { client, history: Mutex::default() })),
@@ -163,6 +167,23 @@ impl Peer {
 
     pub(crate) fn profile(&self) -> Option<&Profile> {
         self.announcement.as_ref()?.profile.as_ref()
+    }
+
+    pub(crate) fn flush_status(&self) -> Option<&FlushStatus> {
+        self.announcement.as_ref()?.flush.as_ref()
+    }
+
+    /// Why the peer appears not to be working. That this caller may not call it is no such reason.
+    pub(crate) fn outage(&self, config: &Config) -> Option<String> {
+        let is_out = match &self.route {
+            Route::Call(link) => link.history.lock().failure.as_ref().is_some_and(|it| !it.is_unauthenticated),
+            Route::Blocked(_) => self.announcement.as_ref().is_none_or(|announcement| announcement.stopped),
+            Route::Isolated | Route::Stopped => true,
+        };
+        match self.row(false, config) {
+            ListenerRow { state: State::Gone, .. } => Some("it is gone".to_owned()),
+            ListenerRow { problem, .. } => problem.filter(|_| is_out),
+        }
     }
 
     pub(crate) fn client(&self) -> Option<&Client> {
@@ -254,18 +275,21 @@ impl Peer {
 impl Link {
     async fn attempt(self: Arc<Self>, call: Call, permissions: Permissions, limit: Duration) -> Option<Reply> {
         let started = Instant::now();
-        let (why, is_closed) = match timeout(limit, self.start(call, &permissions)).await {
+        let (why, is_closed, is_unauthenticated) = match timeout(limit, self.start(call, &permissions)).await {
             Ok(Ok(reply)) => {
                 *self.history.lock() = History { response: Some((now(), reply.summary.report.clone())), failure: None };
                 return Some(reply);
             }
             // Every refusal has the same status code, so the message's text is part of the protocol.
-            Ok(Err(status)) => (describe(&status), status.message() == crate::service::CLOSED),
-            Err(_) => (no_response(limit), false),
+            Ok(Err(status)) => {
+                (describe(&status), status.message() == crate::service::CLOSED, status.code() == Code::Unauthenticated)
+            }
+            Err(_) => (no_response(limit), false, false),
         };
         // Judge by the elapsed time, because a timeout while connecting arrives as an ordinary error.
         let is_timeout = started.elapsed() > limit / 2;
-        self.history.lock().failure = Some(Failure { at: Instant::now(), why, is_timeout, is_closed });
+        self.history.lock().failure =
+            Some(Failure { at: Instant::now(), why, is_timeout, is_closed, is_unauthenticated });
         None
     }
 

@@ -46,6 +46,8 @@ impl Request {
 pub(crate) enum Call {
     /// Asks only for the summary.
     Status,
+    /// Asks the listener to look for a request for a flush now.
+    Wake,
     /// Asks the listener to keep its current rows for as long as the response stays open.
     Snapshot,
     /// Asks for rows of a snapshot. The response is a schema followed by rows, or is empty.

@@ -141,6 +141,10 @@ impl Service {
             }
             Call::Snapshot => (stream::pending().boxed(), true),
             Call::Status => (stream::empty().boxed(), false),
+            Call::Wake => {
+                self.member.wake.notify_one();
+                (stream::empty().boxed(), false)
+            }
         };
         let (rows, report) = self.member.observe().await.map_err(internal)?;
         // A listener renames itself when it finds that another one stores under the same name. Refuse if that has just

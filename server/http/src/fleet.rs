@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use futures::FutureExt;
-use futures::future::pending;
+use futures::future::{BoxFuture, pending};
 use futures::stream::BoxStream;
 use metlog_fleet::{Announcer, Config, Fleet, Local, Member, Profile};
 use metlog_listener::Listener;
@@ -22,8 +22,9 @@ use metlog_runtime::budget::Budget;
 use metlog_runtime::openapi::Description;
 use metlog_store::Store;
 use serde_json::Value;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tower::ServiceExt;
@@ -127,6 +128,13 @@ impl PeerPort {
     }
 }
 
+/// Announces a listener that serves no peers in `store`, only so that it can be asked for a flush.
+pub async fn announce_unlisted(listener: &Listener, name: String, store: Store) -> Announcer {
+    let member = Member::new(name, (Ipv4Addr::LOCALHOST, 0).into(), Arc::new(HotListener(listener.clone())));
+    // Nobody reads its counts, so heartbeats are enough.
+    Announcer::start(member, store, &Config { announce_interval: Some(Duration::MAX), ..Config::default() }).await
+}
+
 /// Serves the `open` routes while `is_protected` is false, and the `protected` routes otherwise. When it turns true,
 /// any response of the `open` routes that is still in progress is cut off.
 fn open_until(is_protected: watch::Receiver<bool>, open: Router, protected: Router) -> Router {
@@ -157,6 +165,14 @@ impl Local for HotListener {
 
     fn tail(&self, parameters: Value, permissions: Permissions) -> Option<BoxStream<'static, Bytes>> {
         crate::tail::for_peer(&self.0, parameters, permissions)
+    }
+
+    fn flush(&self, includes_window: bool) -> BoxFuture<'_, ()> {
+        self.0.flush(includes_window).boxed()
+    }
+
+    fn window_length(&self) -> Duration {
+        self.0.window_length()
     }
 }
 

@@ -24,7 +24,7 @@ pub mod tail;
 mod warehouse;
 
 pub use bind_error::BindError;
-pub use fleet::PeerPort;
+pub use fleet::{PeerPort, announce_unlisted};
 pub use gate::Gate;
 pub use hot::hot_rows;
 pub use monitoring::{Process, Warnings};

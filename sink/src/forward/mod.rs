@@ -22,6 +22,7 @@ use futures::future::BoxFuture;
 use gateways::Gateways;
 use metlog_model::fleet::Report;
 use metlog_runtime::boxed;
+use metlog_store::flush::{FlushRequest, FlushStatus};
 use protocol::{Checkpoint, Kind};
 use serde_json::Value;
 use std::path::Path;
@@ -241,16 +242,29 @@ pub struct Reporter {
 
 impl Reporter {
     /// Sends one report, or nothing if the name is not settled yet. `stopped` says that the host has shut down.
+    /// Returns the warehouse's request for a flush, if there is one.
     ///
     /// # Errors
     /// If no gateway has written it.
     #[boxed]
-    pub async fn send(&self, report: Report, stopped: bool) -> Result<(), Refused> {
-        let Some(owner) = self.owner.borrow().clone() else { return Ok(()) };
+    pub async fn send(
+        &self,
+        report: Report,
+        flush: FlushStatus,
+        stopped: bool,
+    ) -> Result<Option<FlushRequest>, Refused> {
+        let Some(owner) = self.owner.borrow().clone() else { return Ok(None) };
         let overdue_seconds = (self.interval * REPORTS_MISSED_MAX).as_secs() as u32 + LISTING_SECONDS;
         let profile = self.profile.as_ref().map(|profile| profile.borrow().clone());
-        let presence = Presence { listener: owner.name().to_owned(), overdue_seconds, stopped, report, profile };
-        self.gateways.post(owner.id(), "report", presence, REPORT_TIMEOUT).await.map(drop)
+        let presence = Presence {
+            listener: owner.name().to_owned(),
+            overdue_seconds,
+            stopped,
+            report,
+            profile,
+            flush: Some(flush),
+        };
+        self.gateways.post(owner.id(), "report", presence, REPORT_TIMEOUT).await.map(|done| done.flush)
     }
 }
 

@@ -4,6 +4,7 @@
 //! A request goes to `<PATH>/<name>/<id>/<action>`, with the host's configured name and its data directory's ID. The
 //! response to each is a [`Done`], or `{"error": {"kind": …, "message": …}}`.
 use crate::parquet::Stored;
+use metlog_store::flush::FlushRequest;
 use serde::{Deserialize, Serialize};
 
 /// The start of every path.
@@ -48,6 +49,9 @@ pub struct Done {
     /// In the response to `checkpoints`: the latest checkpoints of the hosts with this name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub checkpoints: Vec<String>,
+    /// In the response to `report`: the warehouse's request for a flush.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flush: Option<FlushRequest>,
 }
 
 /// Why a gateway refuses a request.

@@ -19,6 +19,7 @@ use metlog_model::time::TIMESTAMP_MIN;
 use metlog_runtime::boxed;
 use metlog_store::Store;
 use metlog_store::checksum::encode_json;
+use metlog_store::flush::{FlushRequest, FlushStatus};
 use metlog_store::parquet::Config;
 use object_store::{ObjectStore, ObjectStoreExt};
 use serde::{Deserialize, Serialize};
@@ -80,6 +81,9 @@ pub struct Presence {
     /// Where the host's metrics end up, in the format of the `fleet` crate. A gateway only passes it on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub profile: Option<Value>,
+    /// `None` if the host cannot flush.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flush: Option<FlushStatus>,
 }
 
 /// The announcement of a forwarding host, in the format that the `fleet` crate reads for listeners.
@@ -97,6 +101,8 @@ struct Announcement<'a> {
     overdue_seconds: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     profile: &'a Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    flush: &'a Option<FlushStatus>,
     #[serde(flatten)]
     report: &'a Report,
 }
@@ -211,7 +217,7 @@ impl Relay {
     /// If the store refuses.
     #[boxed]
     pub async fn announce(&self, host: &Host, presence: &Presence) -> Result<(), SinkError> {
-        let Presence { listener, overdue_seconds, stopped, report, profile } = presence;
+        let Presence { listener, overdue_seconds, stopped, report, profile, flush } = presence;
         // A row that reaches the host from now on is expected to be at most `LATENESS_MICROS` old.
         let recent = chrono::Utc::now().timestamp_micros() - LATENESS_MICROS;
         let announcement = encode_json(&Announcement {
@@ -224,10 +230,17 @@ impl Relay {
             stopped: *stopped,
             overdue_seconds: *overdue_seconds,
             profile,
+            flush,
             report,
         });
         let path = self.store.path(&announcement_key(listener));
         self.store.objects.put(&path, announcement.into()).await.map(drop).map_err(SinkError::retry)
+    }
+
+    /// The warehouse's request for a flush. `None` also if the store fails, and the host's next report then tries again.
+    #[boxed]
+    pub async fn flush_request(&self) -> Option<FlushRequest> {
+        FlushRequest::read(&self.store).await.ok().flatten()
     }
 
     /// Deletes the announcement under a former name, if this host wrote that announcement.

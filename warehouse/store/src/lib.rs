@@ -6,6 +6,7 @@
 //! | `open` | opens the store of a URL |
 //! | `files` | writes durably to a local directory |
 //! | `late`, `stored` | name the *markers* that announce late objects, and the *notes* about stored objects |
+//! | `flush` | asks the listeners to store what they have received |
 //! | `clock` | detects leaps of the clock for a local directory |
 //! | `parquet` | has the settings that objects are written with |
 //! | `checksum` | adds and checks the checksums of objects |
@@ -35,6 +36,7 @@ pub mod clock;
 mod create;
 mod error;
 pub mod files;
+pub mod flush;
 pub mod late;
 mod open;
 pub mod parquet;

@@ -24,7 +24,7 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("logs", "model runtime formats"),
     ("shippers", "model formats logs"),
     ("rules", "model formats filter logs"),
-    ("listener", "model runtime formats sink logs shippers rules net"),
+    ("listener", "model runtime formats store sink logs shippers rules net"),
     ("filter", "model search"),
     ("read", "model runtime catalog filter"),
     ("engine", "model runtime store catalog read"),

@@ -112,6 +112,7 @@ pub fn run<Bound>(
     let is_delivered = runtime.block_on(async {
         let signals = Signals::new().map_err(Failure::failed)?;
         let (member, announcer) = fleet::join(peer_port, &config, &listener, &warehouse, reloader).await.unzip();
+        let announcer = announcer.or(fleet::announce_unlisted(&config, &listener).await);
         // A `?` leaves only this inner block. So `announcer.stop()` below runs after a failed start too, and withdraws
         // the listener's announcement.
         let serving = async {

@@ -1,4 +1,7 @@
 //! Connects this process to the fleet, unless the fleet is turned off.
+//!
+//! A listener whose fleet is turned off is *unlisted*. It announces itself only in its data directory, where
+//! `metlog delete` finds it.
 use super::reload::{self, Reloader};
 use crate::config::Config;
 use crate::failure::Failure;
@@ -7,6 +10,7 @@ use metlog_http::PeerPort;
 use metlog_listener::Listener;
 use metlog_runtime::boxed;
 use metlog_store::Store;
+use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -55,6 +59,32 @@ pub async fn join(
     let name = config.listener.name.clone();
     let budget = config.listener.budget.clone();
     Some(port.join_following(listener, name, warehouse.clone(), is_protected, budget).await)
+}
+
+/// The directory in which an unlisted listener is announced.
+pub fn unlisted_directory(config: &Config) -> PathBuf {
+    config.listener.data.join("unlisted")
+}
+
+/// Opens [`unlisted_directory`] as a store.
+///
+/// # Errors
+/// If the directory cannot be created.
+pub fn open_unlisted(config: &Config) -> Result<Store, Failure> {
+    let directory = std::path::absolute(unlisted_directory(config)).map_err(Failure::failed)?;
+    let url = reqwest::Url::from_file_path(&directory);
+    let url = url.map_err(|()| Failure::failed(format!("{} has no URL", directory.display())))?;
+    metlog_store::open_store(url.as_str(), &[], []).map_err(Failure::failed)
+}
+
+/// Announces the listener if it is unlisted. A host that forwards to gateways is not, since they announce it.
+#[boxed(?Send)]
+pub async fn announce_unlisted(config: &Config, listener: &Listener) -> Option<Announcer> {
+    if config.fleet.is_some() || config.sinks.forward.is_some() {
+        return None;
+    }
+    let store = open_unlisted(config).inspect_err(|error| tracing::warn!("erasures cannot reach the journal: {error}"));
+    Some(metlog_http::announce_unlisted(listener, config.listener.name.clone(), store.ok()?).await)
 }
 
 /// Opens this process's view of all listeners. `own` is this process's listener, if any. Needs a Tokio runtime.

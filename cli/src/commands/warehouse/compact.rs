@@ -70,11 +70,11 @@ fn compact(options: &CompactOptions, mut steps: File, crashes: &[Step]) -> Resul
     // This is the child process. Make it die with its parent, so that killing the command stops the work.
     set_pdeathsig(Signal::SIGKILL).map_err(Failure::failed)?;
     let runtime = runtime()?;
-    let Opened { compactor, store, memory_bytes, bar, emptiness } = open(&options.target, !options.dry_run, &runtime)?;
+    let Opened { compactor, store, config, bar, emptiness } = open(&options.target, !options.dry_run, &runtime)?;
     let compactor = if options.trust_clock { compactor.trusting_clock() } else { compactor };
     let mut compactor =
         compactor.supervised(crashes, move |step| drop(steps.write_all(Event::Step(step).line().as_bytes())));
-    limit_memory(memory_bytes)?;
+    limit_memory(config.warehouse.memory_bytes)?;
     match emptiness {
         // An empty warehouse from the configuration is fine, since cron may run this command before anything is stored.
         // An empty warehouse named on the command line is more likely a typo.

@@ -2,7 +2,6 @@
 //!
 //! They all work through the compactor. This file opens the warehouse for them, and reports the failures of a pass.
 pub(crate) mod compact;
-mod containing;
 pub(crate) mod delete;
 pub(crate) mod verify;
 pub(crate) mod worker;
@@ -42,8 +41,7 @@ fn runtime() -> Result<Runtime, Failure> {
 struct Opened {
     compactor: Compactor,
     store: Store,
-    /// The value of `warehouse.memory`.
-    memory_bytes: u64,
+    config: config::Config,
     /// Shows the compactor's progress.
     bar: ProgressBar,
     /// If the warehouse is empty, the error to return from a command that needs data.
@@ -89,7 +87,7 @@ fn open(options: &WarehouseOptions, writes: bool, runtime: &Runtime) -> Result<O
         shown.set_position(days_done as u64);
     };
     let compactor = config.warehouse.compactor_for(store.clone(), url).with_progress(show);
-    Ok(Opened { compactor, store, memory_bytes: config.warehouse.memory_bytes, bar, emptiness })
+    Ok(Opened { compactor, store, config, bar, emptiness })
 }
 
 fn failed(error: metlog_compactor::Error) -> Failure {

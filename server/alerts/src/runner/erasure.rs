@@ -1,10 +1,9 @@
-//! Removes from the alerts' history what may have come from erased rows.
+//! Tells the servers of an erasure, so that they clear their alerts.
 //!
 //! `metlog delete` runs apart from the servers, some of which may be down. So it leaves its time in the warehouse, and
-//! each server clears the labels and summaries of the alerts that began before. Clearing only the erased values is not
-//! possible: a query may have changed them, and a list of them would itself be a copy.
+//! each server applies that to its state (see `state::erasure`). Clearing only the erased values is not possible: a
+//! query may have changed them, and a list of them would itself be a copy.
 use crate::runner::Alerts;
-use crate::state::State;
 use metlog_reports::range::Micros;
 use metlog_store::Store;
 use metlog_store::checksum::{decode_json, encode_json};
@@ -39,31 +38,25 @@ async fn latest(store: &Store) -> Option<Erasure> {
 }
 
 impl Alerts {
-    /// Keeps the history clear of the rows that are erased from this warehouse. Needs a Tokio runtime.
+    /// Keeps the alerts clear of the rows that are erased from this warehouse. Needs a Tokio runtime.
     pub fn follow_erasures(self: &Arc<Alerts>, store: Store) {
         let alerts = Arc::downgrade(self);
         tokio::spawn(async move {
             while let Some(alerts) = alerts.upgrade() {
-                let has_history = alerts.state.lock().rules.values().any(|rule| !rule.history.is_empty());
-                if has_history && let Some(Erasure { complete_at }) = latest(&store).await {
-                    alerts.state.lock().clear_history_before(complete_at);
+                let is_blank = alerts.state.lock().is_blank();
+                let mut pause = POLL_INTERVAL;
+                if !is_blank && let Some(Erasure { complete_at }) = latest(&store).await {
+                    let now = chrono::Utc::now().timestamp_micros();
+                    let outdated = alerts.state.lock().apply_erasure(complete_at, now);
+                    outdated.iter().for_each(|rule| alerts.schedule.request(rule));
                     alerts.save();
+                    if let Ok(remaining) = u64::try_from(complete_at.saturating_sub(now)) {
+                        pause = pause.min(Duration::from_micros(remaining));
+                    }
                 }
                 drop(alerts);
-                tokio::time::sleep(POLL_INTERVAL).await;
+                tokio::time::sleep(pause).await;
             }
         });
-    }
-}
-
-impl State {
-    /// Leaves only the time and the phase in the history of the alerts that began before `time`.
-    pub(crate) fn clear_history_before(&mut self, time: Micros) {
-        for rule in self.rules.values_mut() {
-            for transition in rule.history.iter_mut().filter(|it| it.since.unwrap_or(it.at) < time) {
-                transition.labels.clear();
-                transition.summary = format!("{} (details removed by an erasure)", rule.title);
-            }
-        }
     }
 }

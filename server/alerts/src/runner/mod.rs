@@ -10,6 +10,7 @@ pub(crate) mod recording;
 pub(crate) mod schedule;
 pub(crate) mod shared;
 pub(crate) mod silence;
+pub(crate) mod stored_silences;
 
 use crate::pacing::Pacing;
 use crate::receiver::{ReceiverConfig, Receivers, UnusableReceiver};

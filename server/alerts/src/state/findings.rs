@@ -65,7 +65,7 @@ pub(crate) struct Finding {
 impl Finding {
     /// Returns true if the alert with these labels may stem from a sender whose data is missing. It may unless one of
     /// its labels says otherwise.
-    fn lacks_data(&self, labels: &Labels) -> bool {
+    pub(super) fn lacks_data(&self, labels: &Labels) -> bool {
         self.lacking.iter().any(|sender| sender.iter().all(|(name, it)| labels.get(name).is_none_or(|own| own == it)))
     }
 }
@@ -93,14 +93,16 @@ impl RuleState {
         let assigned = self.assign_alerts(rule, &breaches, &finding);
         self.start_or_continue(rule, &assigned, &finding, now);
 
+        let found = BTreeSet::from_iter(assigned.into_iter().map(|breach| breach.key));
         // The keys of the alerts that stay open.
-        let mut kept = BTreeSet::from_iter(assigned.into_iter().map(|breach| breach.key));
+        let mut kept = found.clone();
         self.keep_while_data_is_missing(&mut kept, &finding);
         self.await_calm(&mut kept, rule, &finding);
         self.keep_outlasting(&mut kept, &finding, now);
         if rule.details.keep_firing_for > 0 {
             self.keep_firing(&mut kept, rule.details.keep_firing_for, finding.end);
         }
+        self.end_unconfirmed(&mut kept, &found, &finding, now);
         self.keep_predecessors(&mut kept);
 
         self.resolve_all_but(&kept, now);
@@ -234,7 +236,7 @@ impl RuleState {
 }
 
 /// Returns true for the alert which says that the rule itself cannot be evaluated.
-fn is_of_failure(key: &str, tracked: &Tracked) -> bool {
+pub(super) fn is_of_failure(key: &str, tracked: &Tracked) -> bool {
     key.starts_with(BROKEN) && tracked.alert.value.is_none()
 }
 

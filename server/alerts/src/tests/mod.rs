@@ -113,7 +113,7 @@ fn an_erasure_clears_the_history_of_the_alerts_that_began_before_it() {
     state.evaluated(&of, found(&of, &rows(&[("erased", 9.0)])), SECOND);
     // The first alert resolves only after the erasure, at the same time as another one begins.
     state.evaluated(&of, found(&of, &rows(&[("later", 9.0)])), 3 * SECOND);
-    state.clear_history_before(2 * SECOND);
+    state.apply_erasure(2 * SECOND, 3 * SECOND);
     let history = &state.rules["errors"].history;
     let labels = Vec::from_iter(history.iter().flat_map(|transition| transition.labels.values()));
     assert_eq!((history.len(), labels), (3, vec![&"later".to_owned()]));

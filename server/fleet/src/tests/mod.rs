@@ -188,6 +188,14 @@ impl Local for Fake {
         Report { ledger: Ledger { received: stored + held, stored, held, ..Ledger::default() }, ..Report::default() }
     }
 
+    fn flush(&self, _: bool) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::pending())
+    }
+
+    fn window_length(&self) -> Duration {
+        Duration::ZERO
+    }
+
     fn tail(&self, _: Value, _: Permissions) -> Option<BoxStream<'static, Bytes>> {
         Some(stream::iter([Bytes::from(self.name.clone())]).chain(stream::pending()).boxed())
     }

@@ -10,6 +10,7 @@
 //! - An alert's history never reaches someone who may not read the data. The history is kept under the report's name,
 //!   and is shown to those who may read the report's loggers. So a new report never reuses a name, or it would inherit
 //!   another report's history. `metlog-alerts` clears the history when a report loses a logger.
+mod erasure;
 mod item;
 mod owner;
 #[cfg(test)]

@@ -78,6 +78,10 @@ impl Versions {
         self.prefix.clone().join("saved").join(kind.plural())
     }
 
+    fn path(&self, kind: Kind, name: &str, version: u64) -> Path {
+        self.root(kind).join(format!("{name}.{version}.toml"))
+    }
+
     /// Lists the versions of all items of a kind. Other files in the directory are ignored.
     async fn list(&self, kind: Kind) -> Result<Listing, Error> {
         let root = self.root(kind);
@@ -103,6 +107,28 @@ impl Versions {
         let items = stream::iter(latest).map(|(name, (version, object))| self.read(kind, name, version, object));
         let items = items.buffered(CONCURRENT_READS).filter_map(std::future::ready).collect();
         read_in_time(async { Ok(items.await) }).await
+    }
+
+    /// Returns all kept versions that are no deletions. Fails if one cannot be read.
+    pub(super) async fn all(&self, kind: Kind) -> Result<Vec<Item>, Error> {
+        let mut items = Vec::new();
+        for (name, versions) in self.list(kind).await? {
+            for (version, object) in versions {
+                match read_in_time(async { Ok(self.read(kind, name.clone(), version, object).await) }).await? {
+                    Some(Item { text: Err(Damage::Unreadable(why)), .. }) => return Err(Error::Read(why)),
+                    item => items.extend(item),
+                }
+            }
+        }
+        Ok(items)
+    }
+
+    /// Deletes the object of one version.
+    pub(super) async fn remove(&self, kind: Kind, name: &str, version: u64) -> Result<(), Error> {
+        match in_time(self.store.delete(&self.path(kind, name, version))).await {
+            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+            Err(error) => Err(Error::Write(with_causes(&error))),
+        }
     }
 
     /// Returns the highest version of each name, with its time, or with `None` for a deletion. Only the listing is
@@ -160,7 +186,7 @@ impl Versions {
         version: u64,
         file: Option<String>,
     ) -> Result<bool, Error> {
-        let path = self.root(kind).join(format!("{name}.{version}.toml"));
+        let path = self.path(kind, name, version);
         let file = file.unwrap_or_else(|| DELETED.to_owned());
         if !in_time(self.put_new(path, file)).await.map_err(|error| Error::Write(with_causes(&error)))? {
             return Ok(false);

@@ -1,0 +1,127 @@
+//! `metlog delete`: erases the rows that match a condition, and what alerts and silences have of them.
+mod journals;
+mod matching;
+mod search;
+
+use super::{Opened, check, failed, open, runtime};
+use crate::arguments::DeleteOptions;
+use crate::commands::print;
+use crate::failure::Failure;
+use crate::output::logs;
+use crate::output::plural::counted;
+use matching::{Matching, Notes, Survey};
+use metlog_alerts::{StoredSilences, announce_erasure};
+use metlog_engine::Condition;
+use metlog_runtime::error::with_causes;
+use metlog_store::LISTING_REUSE_TIME;
+
+const OUT_OF_REACH: &str = "Not erased:
+  - `graphite` and `set_aside` in the listeners' data directories
+  - what Graphite, HTTP and Kafka sinks have delivered, and sent notifications
+  - backups, and the queries' cache on disk
+  - what a bucket keeps by versioning or soft delete, which Google Cloud Storage has on for seven days by default
+";
+
+/// Has the listeners store their rows, counts the matching rows, shows a few, asks for confirmation, and erases them.
+///
+/// # Errors
+/// Exit code 2 if the condition is invalid. Exit code 1 if the location is not a warehouse, the user declines, or some
+/// matching rows may be left.
+pub(crate) fn run(options: &DeleteOptions) -> Result<(), Failure> {
+    let table = options.table;
+    let matching = Matching::from_options(options)?;
+    let runtime = runtime()?;
+    // Even a dry run writes, since it asks the listeners to store their rows.
+    let Opened { mut compactor, store, config, bar, emptiness } = open(&options.target, true, &runtime)?;
+    emptiness.map_or(Ok(()), Err)?;
+
+    // What is within reach is erased despite these problems, which fail the command at its end.
+    let mut problems = runtime.block_on(journals::flush(&config, &store, table));
+    let silences = runtime.block_on(StoredSilences::read(&store));
+    let silences = silences.map_err(|error| problems.push(format!("the silences: {error}"))).ok();
+
+    let survey = Survey::new(&matching, silences.as_ref().map(StoredSilences::terms).unwrap_or_default())?;
+    let result = runtime.block_on(compactor.count(table, &survey));
+    bar.finish_and_clear();
+    let count = result.map_err(failed)?;
+    let notes = survey.into_notes();
+    let is_erased = |term: &str| notes.disappears(term) || (options.condition.is_none() && matching.has_text(term));
+    let silence_count = silences.as_ref().map_or(0, |silences| silences.count(&is_erased));
+    print(&describe_findings(options, count.erased_rows, &notes, silence_count))?;
+    if options.dry_run {
+        return check_reach(&problems).and(check(&count));
+    }
+
+    let has_matches = count.erased_rows > 0 || silence_count > 0;
+    if has_matches && !options.yes && !is_confirmed()? {
+        return Err(Failure::failed("nothing was erased; answer `yes`, or pass --yes"));
+    }
+    // Silences come first, since only the rows tell which of them to change.
+    if let Some(silences) = &silences {
+        let erased = runtime.block_on(silences.erase(&is_erased));
+        erased
+            .map_err(|error| Failure::failed(format!("no row was erased, as a silence cannot be changed: {error}")))?;
+    }
+
+    // If nothing matched, the user was not asked, so no row may be erased, not even one that was stored since the
+    // count. The erasure still runs, with a condition that matches nothing, to remove any copies or index entries that
+    // an interrupted run has left.
+    let is_approved = options.yes || has_matches;
+    let nothing = Matching::from(Condition::new(table, "false").map_err(Failure::failed)?);
+    bar.reset();
+    let result = runtime.block_on(compactor.erase(table, if is_approved { &matching } else { &nothing }));
+    bar.finish_and_clear();
+
+    // Alerts are cleared even if no row was found, since they outlast the rows' retention.
+    let complete_at = (chrono::Utc::now() + LISTING_REUSE_TIME).timestamp_micros();
+    if is_approved && let Err(error) = runtime.block_on(announce_erasure(&store, complete_at)) {
+        problems.push(format!("the alerts: {}", with_causes(&error)));
+    }
+    // Servers cache their lists of stored objects for a short time. Wait for that to pass, because until then a query
+    // could still return the erased rows.
+    if count.erased_rows > 0 || !result.as_ref().is_ok_and(|report| report.erased_rows == 0) {
+        std::thread::sleep(LISTING_REUSE_TIME);
+    }
+
+    let report = result.map_err(failed)?;
+    print(&format!("erased {}\n{OUT_OF_REACH}", counted(report.erased_rows, "row")))?;
+    check_reach(&problems).and(check(&report))?;
+    // If the count found nothing but could not read some object, that object may have matching rows, and they were not
+    // erased. So report the count's errors.
+    if is_approved { Ok(()) } else { check(&count) }
+}
+
+fn describe_findings(options: &DeleteOptions, rows: u64, notes: &Notes<'_>, silences: u64) -> String {
+    let mut text = format!("found {} in {}\n", counted(rows, "matching row"), options.table.name());
+    // With `--yes`, the output probably goes to a log, which must not keep a copy of the erased data.
+    if !options.yes {
+        text += &notes.examples.concat();
+    }
+    if notes.partial_matches > 0 {
+        let rows = counted(notes.partial_matches, "row");
+        text += &format!("left out {rows} with the text inside a longer word or ID, which --substring includes\n");
+    }
+    if silences > 0 {
+        text += &format!("found {} with a value to erase\n", counted(silences, "silence"));
+    }
+    text
+}
+
+/// Prints the places that the erasure could not reach, and fails if there are any.
+fn check_reach(problems: &[String]) -> Result<(), Failure> {
+    if problems.is_empty() {
+        return Ok(());
+    }
+    problems.iter().for_each(|problem| logs::say_failure(problem));
+    Err(Failure::failed("matching rows may be left; mend the above, then run this again"))
+}
+
+fn is_confirmed() -> Result<bool, Failure> {
+    print(
+        "Erase them? That also clears the labels and summaries in the earlier history of all alerts, of every rule.\n\
+         This cannot be undone. [y/N] ",
+    )?;
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer).map_err(Failure::failed)?;
+    Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
+}

@@ -1,0 +1,163 @@
+//! Asks all listeners for a [flush](metlog_store::flush), and waits until each has completed it or cannot.
+//!
+//! A listener that can be called is also *woken*, so that it looks for the request at once. The others find it at their
+//! next poll.
+use crate::fleet::Fleet;
+use crate::peer::Peer;
+use crate::protocol::Call;
+use futures::future::{BoxFuture, join_all};
+use metlog_read::Permissions;
+use metlog_store::Store;
+use metlog_store::flush::FlushRequest;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How long a listener may take to empty its journal and announce that, once it has found the request.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
+/// The wait for a listener that appears to be down. It may be restarting.
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause between listings of the announcements in a directory.
+const LOCAL_PAUSE: Duration = Duration::from_millis(100);
+/// The same for a remote store.
+const REMOTE_PAUSE: Duration = Duration::from_secs(1);
+const CANNOT_FLUSH: &str = "it or its gateway is of a release that cannot be asked to store its rows: upgrade it, or \
+                            stop it meanwhile";
+
+/// For each listener that may still have rows in its journal, the reason. The texts come from the warehouse.
+pub type Unflushed = BTreeMap<String, String>;
+
+/// What is known of one listener's flush.
+enum Outcome {
+    Complete,
+    Pending,
+    Failed(String),
+}
+
+/// One wait for all listeners.
+struct Flush<'f> {
+    fleet: &'f Fleet,
+    store: &'f Store,
+    includes_window: bool,
+    started: Instant,
+    /// The request that this process wrote last.
+    own: Option<FlushRequest>,
+    /// The IDs of the requests that were written since the start. Another erasure's request is as good as the own one.
+    accepted: BTreeSet<String>,
+    /// The names of the listeners that were woken since the request last changed.
+    woken: Mutex<BTreeSet<String>>,
+}
+
+impl Fleet {
+    /// Has every listener flush what it has received so far, and returns those that did not. `on_wait` gets the names
+    /// of the listeners that are still awaited. Nothing is written if all listeners have stopped.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub fn flush<'f>(
+        &'f self,
+        includes_window: bool,
+        on_wait: &'f (dyn Fn(&[&str]) + Sync),
+    ) -> BoxFuture<'f, io::Result<Unflushed>> {
+        Box::pin(async move {
+            let mut flush = Flush {
+                fleet: self,
+                store: &self.directory.store,
+                includes_window,
+                started: Instant::now(),
+                own: None,
+                accepted: BTreeSet::new(),
+                woken: Mutex::default(),
+            };
+            let unflushed = flush.wait(on_wait).await;
+
+            // A request that stays only makes each listener flush once more when it starts.
+            if let Some(request) = &flush.own {
+                let _ = request.withdraw(flush.store).await;
+            }
+            unflushed
+        })
+    }
+}
+
+impl Flush<'_> {
+    async fn wait(&mut self, on_wait: &(dyn Fn(&[&str]) + Sync)) -> io::Result<Unflushed> {
+        let mut complete = BTreeSet::new();
+        let mut unflushed = Unflushed::new();
+        loop {
+            // Each round takes all listeners, since one may have taken a new name.
+            let mut peers = self.fleet.directory.list_now().await?;
+            peers.retain(|it| !it.has_stopped() && !complete.contains(&it.name) && !unflushed.contains_key(&it.name));
+            if peers.is_empty() {
+                return Ok(unflushed);
+            }
+            self.keep_requesting().await?;
+
+            let checks = Vec::from_iter(peers.iter().map(|peer| self.check(peer)));
+            let mut pending = Vec::new();
+            for (peer, outcome) in peers.iter().zip(join_all(checks).await) {
+                match outcome {
+                    Outcome::Complete => drop(complete.insert(peer.name.clone())),
+                    Outcome::Failed(reason) => drop(unflushed.insert(peer.name.clone(), reason)),
+                    Outcome::Pending => pending.push(peer.name.as_str()),
+                }
+            }
+            if pending.is_empty() {
+                return Ok(unflushed);
+            }
+
+            on_wait(&pending);
+            sleep(if self.store.folder.is_some() { LOCAL_PAUSE } else { REMOTE_PAUSE }).await;
+        }
+    }
+
+    /// Makes sure that the warehouse has a request that is recent enough and asks for enough. Another erasure may have
+    /// replaced or withdrawn the own one.
+    async fn keep_requesting(&mut self) -> io::Result<()> {
+        let found = if self.own.is_some() { FlushRequest::read(self.store).await? } else { None };
+        let id = match found.filter(|request| request.includes_window || !self.includes_window) {
+            Some(request) => request.id,
+            None => self.own.insert(FlushRequest::write(self.store, self.includes_window).await?).id.clone(),
+        };
+        if self.accepted.insert(id) {
+            self.woken.lock().clear();
+        }
+        Ok(())
+    }
+
+    async fn check(&self, peer: &Peer) -> Outcome {
+        let Some(status) = peer.flush_status() else { return self.check_without_flush(peer).await };
+        if status.completed.as_ref().is_some_and(|id| self.accepted.contains(id)) {
+            return Outcome::Complete;
+        }
+
+        let config = self.fleet.config();
+        let was_woken = self.woken.lock().contains(&peer.name);
+        if !was_woken && peer.call(&Call::Wake, &Permissions::everything(), config).await.is_some() {
+            self.woken.lock().insert(peer.name.clone());
+        }
+
+        let window_seconds = if self.includes_window { status.window_seconds } else { 0 };
+        let delay = Duration::from_secs(status.poll_seconds.saturating_add(window_seconds));
+        let limit = delay.saturating_add(FLUSH_TIMEOUT);
+        match peer.outage(config) {
+            Some(reason) if self.started.elapsed() > UNREACHABLE_TIMEOUT => Outcome::Failed(reason),
+            _ if self.started.elapsed() > limit => Outcome::Failed(format!(
+                "it has not emptied its journal within {} s; `metlog status` there shows whether a sink is behind",
+                limit.as_secs()
+            )),
+            _ => Outcome::Pending,
+        }
+    }
+
+    /// Checks a listener that does not announce flushes. It needs none if it says that it has no unstored rows.
+    async fn check_without_flush(&self, peer: &Peer) -> Outcome {
+        let config = self.fleet.config();
+        match peer.call(&Call::Status, &Permissions::everything(), config).await {
+            Some(reply) if reply.summary.report.ledger.held == 0 => Outcome::Complete,
+            _ => Outcome::Failed(peer.outage(config).unwrap_or_else(|| CANNOT_FLUSH.to_owned())),
+        }
+    }
+}
