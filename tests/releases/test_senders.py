@@ -20,6 +20,7 @@ from release_archives import (
     recording,
     response_object,
 )
+from reloading import command
 
 pytestmark = pytest.mark.parametrize("archive", ARCHIVES, ids=lambda path: path.name)
 
@@ -117,3 +118,7 @@ def test_agent_as_a_peer(recorded, server, tmp_path):
         with server(FLEET) as metlog:
             assert [values(metlog, query) for query in AGENT_QUERIES] == [AGENT_LINES, [(3,)], [("cart", "get")]]
             assert values(metlog, "select state, received from listeners where name = 'web'") == [("up", 4)]
+
+            # This agent holds rows, and cannot be asked to store them.
+            done = command(metlog, "delete", "--config", metlog.config, "--table", "spans", "--where", "true", "--yes")
+            assert done.returncode == 1 and "listener web: it or its gateway is of a release" in done.stderr
