@@ -54,8 +54,7 @@ pub(crate) fn pool(
 ) -> Result<Arc<Pool>, Failure> {
     // Alert rules need to know the replica label too.
     promql_settings(config).install();
-    let mut options = StoreOptions::default();
-    options.spill = Some(spill(config));
+    let mut options = StoreOptions { spill: Some(spill(config)), ..StoreOptions::default() };
     options.cluster = relay.map(|relay| Arc::new(relay.clone()) as _);
     if let Some(fleet) = fleet {
         tokio::spawn(fleet.refresh());

@@ -16,8 +16,7 @@ use std::os::unix::net::UnixDatagram;
 
 /// Starts a listener that reads syslog timestamps without a time zone as times in `zone`.
 fn start_in_zone(config: Config, zone: &str, store: &Store) -> Listener {
-    let mut options = Options::default();
-    options.syslog_time_zone = Some(zone.to_owned());
+    let options = Options { syslog_time_zone: Some(zone.to_owned()), ..Options::default() };
     Listener::start(config, options, vec![AnySink::other(store.clone())], &tokio::runtime::Handle::current()).unwrap()
 }
 

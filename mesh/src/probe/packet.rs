@@ -149,11 +149,14 @@ pub(crate) fn read_heard(head: Head, bytes: &[u8]) -> Option<Heard> {
     let rest = bytes.get(HEADER_BYTES..)?;
     let (received, rest) = rest.split_first_chunk::<8>()?;
     let stays = if head.kind == PacketKind::Report { usize::from(head.count) } else { 1 };
-    let stay = |part: &[u8]| {
-        let nanos = part.first_chunk().map(|nanos| u32::from_le_bytes(*nanos)).filter(|nanos| *nanos != UNKNOWN)?;
-        Some(Duration::from_nanos(nanos.into()))
+    let stay = |bytes: &[u8; 4]| {
+        let nanos = u32::from_le_bytes(*bytes);
+        (nanos != UNKNOWN).then(|| Duration::from_nanos(nanos.into()))
     };
-    Some(Heard { received: u64::from_le_bytes(*received), stays: rest.chunks_exact(4).take(stays).map(stay).collect() })
+    Some(Heard {
+        received: u64::from_le_bytes(*received),
+        stays: rest.as_chunks::<4>().0.iter().take(stays).map(stay).collect(),
+    })
 }
 
 #[cfg(test)]

@@ -132,8 +132,8 @@ fn tokens(section: &mut Section<'_>) -> Vec<Token> {
 }
 
 fn groups(section: &mut Section<'_>) -> Groups {
-    let mut groups = Groups::default();
-    groups.header = section.read("group_header", header).unwrap_or_else(|| "x-forwarded-groups".to_owned());
+    let header = section.read("group_header", header).unwrap_or_else(|| "x-forwarded-groups".to_owned());
+    let mut groups = Groups { header, ..Groups::default() };
     for mut group in section.sections("groups") {
         let name = group.read("name", group_name);
         group.require("name");

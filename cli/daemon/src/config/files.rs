@@ -53,8 +53,7 @@ fn input(section: &mut Section<'_>) -> Input {
 pub(crate) fn journald(listener: &mut Section<'_>) -> Option<JournaldConfig> {
     let is_on = listener.has("journald");
     let mut section = listener.section("journald");
-    let mut config = JournaldConfig::default();
-    config.directory = section.read("directory", values::path);
+    let mut config = JournaldConfig { directory: section.read("directory", values::path), ..JournaldConfig::default() };
     config.selection.units = section.read("units", patterns).unwrap_or_default();
     config.selection.exclude_units = section.read("exclude_units", patterns).unwrap_or_default();
     config.selection.priority = section.read("priority", values::severity);

@@ -9,8 +9,8 @@ use toml::de::DeValue;
 /// Reads the options for the sources from the `[listener]` section, along with the constant fields, a gateway's tokens,
 /// and when requests are acknowledged.
 pub(super) fn read(listener: &mut Section<'_>) -> Options {
-    let mut options = Options::default();
-    options.cors_origins = listener.read("cors_origins", submit::origins).unwrap_or_default();
+    let cors_origins = listener.read("cors_origins", submit::origins).unwrap_or_default();
+    let mut options = Options { cors_origins, ..Options::default() };
     super::files::read(listener, &mut options);
     options.rules = super::rules::constants(listener);
     options.journald = super::files::journald(listener);

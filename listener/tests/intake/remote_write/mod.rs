@@ -136,8 +136,7 @@ async fn acknowledged_samples_are_stored_once_after_retries_and_a_kill() {
 async fn valid_samples_are_kept_and_the_response_names_the_rest() {
     let folder = tempfile::tempdir().unwrap();
     let store = Store::default();
-    let mut options = Options::default();
-    options.remote_write_series_max = Some(2);
+    let options = Options { remote_write_series_max: Some(2), ..Options::default() };
     let config = with_http(&folder.path().join("data"));
     let runtime = tokio::runtime::Handle::current();
     let listener = Listener::start(config, options, vec![AnySink::other(store.clone())], &runtime).unwrap();

@@ -221,7 +221,7 @@ impl Engine {
 
     /// Caches the byte ranges that the engine fetches from a remote store, and the rows in which it finds a word.
     pub(crate) fn with_cache(mut self, cache: Arc<dyn RangeCache>) -> Engine {
-        self.store.ranges = Some(Arc::clone(&cache)).filter(|_| !self.store.is_local());
+        self.store.ranges = (!self.store.is_local()).then(|| Arc::clone(&cache));
         self.store.matches = Some(cache);
         self
     }

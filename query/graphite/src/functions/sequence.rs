@@ -82,8 +82,8 @@ fn interpolate(mut series: Series, limit: f64) -> Series {
         if let Some((left, from)) = previous.replace((right, to))
             && (right - left - 1) as f64 <= limit
         {
-            for at in left + 1..right {
-                series.values[at] = Some(from + (at - left) as f64 * (to - from) / (right - left) as f64);
+            for (steps, value) in series.values[left..right].iter_mut().enumerate().skip(1) {
+                *value = Some(from + steps as f64 * (to - from) / (right - left) as f64);
             }
         }
     }

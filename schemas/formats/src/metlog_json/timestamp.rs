@@ -23,7 +23,7 @@ fn parse_unchecked(text: &[u8]) -> Option<i64> {
     // 0    5  8  11 14 17
     let (fixed, rest) = text.split_first_chunk::<19>()?;
     let marks = [fixed[4], fixed[7], fixed[13], fixed[16]];
-    if marks != [b'-', b'-', b':', b':'] || !matches!(fixed[10], b'T' | b't' | b' ') {
+    if marks != *b"--::" || !matches!(fixed[10], b'T' | b't' | b' ') {
         return None;
     }
     let year = two_digits(fixed, 0)? * 100 + two_digits(fixed, 2)?;

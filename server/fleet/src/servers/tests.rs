@@ -47,9 +47,7 @@ impl Lender for Echo {
     }
 
     fn work(&self) -> ServerWork {
-        let mut work = ServerWork::default();
-        work.assisted = self.0.lock().len() as u64;
-        work
+        ServerWork { assisted: self.0.lock().len() as u64, ..ServerWork::default() }
     }
 }
 

@@ -67,7 +67,7 @@ async fn respond(
         biased;
         () = &mut revoked => None,
         // Check again afterwards, because the handler may have started a session just after access changed.
-        response = next.run(request) => Some(response).filter(|_| (&mut revoked).now_or_never().is_none()),
+        response = next.run(request) => (&mut revoked).now_or_never().is_none().then_some(response),
     };
     let changed = || rejection(StatusCode::UNAUTHORIZED, "forbidden", "access has changed during the request");
     Ok(cut_off::when(revoked, response.ok_or_else(changed)?))

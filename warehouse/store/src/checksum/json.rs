@@ -37,7 +37,7 @@ pub fn decode_json<T: DeserializeOwned>(stored: &[u8]) -> Result<T, JsonError> {
 fn line(document: &[u8]) -> impl Iterator<Item = u8> + use<> {
     let checksum = crc32c::crc32c(document);
     let bits = (0..u32::BITS).rev().map(move |bit| if checksum >> bit & 1 == 1 { b'\t' } else { b' ' });
-    [b'\n'].into_iter().chain(bits).chain([b'\n'])
+    std::iter::once(b'\n').chain(bits).chain(std::iter::once(b'\n'))
 }
 
 /// Appends a checksum to a document, in place of any trailing white space.

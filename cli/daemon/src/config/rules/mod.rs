@@ -20,8 +20,7 @@ const FIELD_BYTES_MAX: usize = 255;
 
 /// Reads the constant fields from `[listener]`.
 pub(crate) fn constants(listener: &mut Section<'_>) -> Settings {
-    let mut settings = Settings::default();
-    settings.fields = fields(listener);
+    let mut settings = Settings { fields: fields(listener), ..Settings::default() };
     let sockets = metlog_formats::sockets().into_iter().map(|socket| socket.key);
     let known = Vec::from_iter(sockets.chain(SERVERS.iter().map(|server| server.key)).chain(["http", "journald"]));
     for mut section in listener.sections("input_fields") {

@@ -134,8 +134,7 @@ impl Job {
             shared.retain(|(name, _)| !own.contains_key(name.as_str()));
             url.query_pairs_mut().clear().extend_pairs(shared).extend_pairs(own);
         }
-        let mut target = Target::default();
-        target.honors_labels = self.honors_labels;
+        let mut target = Target { honors_labels: self.honors_labels, ..Target::default() };
         target.labels.extend(labels.clone().into_iter().filter(|(name, _)| !name.starts_with("__")));
         if !labels.contains_key("instance") {
             let is_as_written = self.exporter.is_some() || (is_from_file && !address.contains(['/', '?']));
