@@ -5,7 +5,7 @@ import json
 import pytest
 from metlog_process import Receiver, until
 from release_archives import ARCHIVES
-from release_teams import get, save, server
+from release_teams import ACCESS, get, save, server
 from web_pages import PostedForm, text
 
 from . import chart_results
@@ -70,6 +70,16 @@ def test_a_team_sees_only_its_own_alerts(teams, metlog):
     assert seen("mail") == set()
 
 
+def test_alerts_stay_with_their_team_after_their_creator_has_moved(binary, teams, receiver, tmp_path, clock):
+    clock.set(teams["at"] + LATER)
+    moved = ACCESS.replace('loggers = ["shop"]', 'loggers = ["mail"]', 1)
+    with server(binary, tmp_path / "teams", clock, receiver.url.split("submit")[0], moved) as metlog:
+        assert get(metlog, "ann", "/api/user").json()["loggers"] == ["mail"]
+        assert chart_results.alerts(metlog, list(teams["alerts"]), teams["at"] + LATER) == teams["alerts"]
+        for user, titles in [("bob", set(OF_SHOP)), ("ann", set())]:
+            assert {rule["title"] for rule in get(metlog, user, "/api/alerts").json()["rules"]} == titles
+
+
 def test_an_editor_can_still_save_her_alert(teams, metlog):
     form = f"{teams['paths']['of-user']}/edit"
     fields = dict(PostedForm(get(metlog, "ann", form).text).fields)
@@ -77,9 +87,20 @@ def test_an_editor_can_still_save_her_alert(teams, metlog):
     assert values(chart_results.alerts(metlog, ["renamed"], teams["at"] + LATER)["renamed"]) == {"shop": 12}
 
 
-def test_both_dashboards_show_their_shared_panel_to_each_reader(teams, metlog):
+def test_dashboards_stay_in_their_teams_until_they_are_made_visible_to_everyone(teams, metlog):
+    paths = teams["paths"]
+    assert [number(metlog, user, paths["first"]) for user in ["admin", "ann"]] == [[25], [5]]
+    assert number(metlog, "admin", paths["second"]) == [25]
+    for user, title in [("mail", "first"), ("mail", "timeouts"), ("ann", "second")]:
+        assert get(metlog, user, paths[title]).status_code == 404
+
+    for title in ["first", "second", "timeouts"]:
+        form = f"{paths[title]}/edit"
+        save(
+            metlog, "admin", form, dict(PostedForm(get(metlog, "admin", form).text).fields) | {"visibility": "everyone"}
+        )
     for dashboard in ["first", "second"]:
-        found = {user: number(metlog, user, teams["paths"][dashboard]) for user in ["admin", "ann", "mail"]}
+        found = {user: number(metlog, user, paths[dashboard]) for user in ["admin", "ann", "mail"]}
         assert found == {"admin": [25], "ann": [5], "mail": [20]}, dashboard
 
 

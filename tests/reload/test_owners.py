@@ -1,4 +1,4 @@
-"""A saved item has an owner, and its alert reads that owner's present loggers."""
+"""A saved item has an owner, and its alert reads that group's present loggers."""
 
 import json
 import re
@@ -98,7 +98,9 @@ def test_an_item_without_an_owner_keeps_its_loggers_and_says_which_it_lacks(serv
     fires(server, RED, old=["zebra"])
     for user in [RED, ROOT]:
         assert "It lacks lemur until" in text(server.get(user, "/reports/old").text)
-    assert not re.search("zebra|lemur", server.get(BLUE, "/reports/old").text)
+    assert server.edit(ROOT, "/reports/old", visibility="everyone") == 303
+    shared = server.get(BLUE, "/reports/old")
+    assert shared.ok and not re.search("zebra|lemur", shared.text)
 
     assert server.edit(RED, "/reports/old", owner="group:red") == 303
     fires(server, RED, old=["zebra", "lemur"])

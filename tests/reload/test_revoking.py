@@ -158,17 +158,3 @@ def test_the_last_token_is_kept_if_its_address_moves(start_metlog):
     assert "the present query.listen would be open" in reload(metlog, ADMIN, "", code=2)
     assert requests.get(f"http://127.0.0.1:{metlog.http}/api/ledger", timeout=60).status_code == 401
     assert "query.listen now serves anyone" in reload(metlog, ':1"', f':{metlog.http}"')
-
-
-def test_the_alert_of_a_removed_author_stops(start_metlog):
-    ann = token("access", "ann", 'role = "editor"')
-    metlog = start_metlog(extra=ADMIN + ann, token="root")
-    rule = {"action": "save", "title": "N", "sql": "select 1 as n", "alert.threshold": "5", "alert.every": "1s"}
-    requests.post(f"http://127.0.0.1:{metlog.http}/alerts/new", rule, headers=bearer("ann"), timeout=60)
-
-    def errors():
-        return [rule["error"] for rule in json.loads(metlog.get("/api/alerts"))["rules"]]
-
-    until("it is evaluated", lambda: errors() == [None], 60)
-    reload(metlog, ann, "")
-    until("it reports its author", lambda: "no longer has access" in (errors()[0] or ""), 60)

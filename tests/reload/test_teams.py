@@ -85,7 +85,7 @@ class History:
         self.groups = {"red": {"zebra"}, "green": {"otter", "lemur"}, "blue": {"heron"}}
         self.tokens = {"ann": {"zebra", "otter"}}
         self.members = {"sam": {"red"}, "kim": {"green"}, "lee": {"red", "blue"}}
-        # The owner and the query of each rule, by its title.
+        # The owner and the query of each rule, by its title. A token's rule keeps the loggers of `ann:LOGGER,…`.
         self.rules = {}
         # The title and the logger of each silence. Without a logger, it covers the whole rule.
         self.silences = set()
@@ -117,13 +117,27 @@ class History:
 
     def loggers(self, owner):
         kind, _, names = owner.partition(":")
+        if kind == "ann":
+            return frozenset(names.split(","))
         if kind == "user":
             return frozenset(self.tokens.get(names, LOGGERS))
         return frozenset().union(*(self.groups[name] for name in names.split(",")))
 
+    def as_stored(self, owner):
+        return "ann:" + ",".join(self.tokens["ann"]) if owner == "user:ann" else owner
+
     def sees(self, reader, title):
         owner, _ = self.rules[title]
         return reader == "user:root" or (owner != "user:root" and self.loggers(owner) <= self.loggers(reader))
+
+    def after_saving(self, owner, reader):
+        """A rule without a group goes to an editor who has just its loggers, or those of a single team."""
+        if owner.startswith("group:") or reader == "user:root":
+            return owner
+        own = self.loggers(reader)
+        teams = [*self.groups.values(), *self.tokens.values()]
+        is_one_team = "," not in reader and all(own <= team or own.isdisjoint(team) for team in teams)
+        return self.as_stored(reader) if own == self.loggers(owner) or is_one_team else owner
 
     def alerts(self, title):
         owner, query = self.rules[title]
@@ -156,7 +170,7 @@ class History:
         if owner.startswith("group:") and self.chance.random() < 0.5:
             owner = chosen["owner"] = "group:" + self.chance.choice(owner.removeprefix("group:").split(","))
         assert self.server.create(user, title, sql=query, **chosen).status_code == 303
-        self.rules[title] = owner, query
+        self.rules[title] = self.as_stored(owner), query
 
     def edit(self):
         user, reader = self.chance.choice(self.readers())
@@ -164,14 +178,14 @@ class History:
         status = self.server.edit(user, f"/reports/{self.server.name(title)}", sql=query)
         assert status == (303 if self.sees(reader, title) else 403)
         if status == 303:
-            self.rules[title] = self.rules[title][0], query
+            self.rules[title] = self.after_saving(self.rules[title][0], reader), query
 
     def give_away(self):
         title = self.chance.choice(list(self.rules))
         owners = [*(f"group:{name}" for name in GROUPS), "user:ann", "user:root"]
         owner = self.chance.choice([other for other in owners if other != self.rules[title][0]])
         assert self.server.edit(ROOT, f"/reports/{self.server.name(title)}", owner=owner) == 303
-        self.rules[title] = owner, self.rules[title][1]
+        self.rules[title] = self.as_stored(owner), self.rules[title][1]
 
     def silence(self):
         user, reader = self.chance.choice(self.readers())
@@ -197,8 +211,12 @@ class History:
         in_effect = {(title, it) for title, it in self.silences if title in expected and it in [None, *expected[title]]}
         assert in_effect <= shown <= self.silences, reader
         for title, (owner, _) in self.rules.items():
-            page = self.server.get(user, f"/reports/{self.server.name(title)}").text
+            response = self.server.get(user, f"/reports/{self.server.name(title)}")
+            page = response.text
             assert named(page) <= self.loggers(reader), (reader, title)
+            assert response.status_code == (200 if self.sees(reader, title) else 404)
+            if not response.ok:
+                continue
             # The administrator may still see an alert of a former logger, above the result and in the history below.
             page = page.partition('id="history"')[0]
             result = page.rpartition("<table")[2].partition("</table>")[0] if "<table" in page else ""

@@ -142,8 +142,8 @@ pub(crate) fn serve(
     // a listener evaluates alerts then, so that nobody is notified twice.
     let evaluates = listener.is_some() || config.fleet.is_some();
     let access = Arc::clone(server.ports().access());
-    let library = library.with_owners(access.clone());
-    let saved = SavedRules::new(library.clone(), move |author| access.permissions_of(author));
+    let library = library.with_owners(access);
+    let saved = SavedRules::new(library.clone());
     let store = listener.map(|listener| Box::new(listener.derived_samples()) as StoreSamples);
     let alerts =
         pool.clone().filter(|_| evaluates).and_then(|pool| start_alerts(config, pool, saved, store, state, reloader));

@@ -33,7 +33,7 @@ pub enum Role {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Permissions {
     user: Option<String>,
-    /// The configured groups that a proxy named, if the permissions come from those.
+    /// The groups that give the user's role, if the permissions come from groups.
     #[serde(skip)]
     groups: BTreeSet<String>,
     role: Role,
@@ -43,6 +43,10 @@ pub struct Permissions {
     /// [read-only](Permissions::read_only) too.
     #[serde(default)]
     can_edit: bool,
+    /// The loggers for which `can_edit` holds; `None` means all that the user may read. It is not sent to workers and
+    /// peers, which only read.
+    #[serde(skip)]
+    editable: Option<BTreeSet<String>>,
     /// The rules for services of the server that the user is asking, if that is not this process.
     #[serde(skip)]
     services: Option<Arc<Rules>>,
@@ -57,6 +61,7 @@ impl Permissions {
             role: Role::Admin,
             loggers: None,
             can_edit: true,
+            editable: None,
             services: None,
         }
     }
@@ -75,6 +80,7 @@ impl Permissions {
             role: Role::Reader,
             loggers,
             can_edit: false,
+            editable: None,
             services: None,
         }
     }
@@ -84,15 +90,27 @@ impl Permissions {
         Permissions { can_edit: true, ..Permissions::reader(user, loggers) }
     }
 
-    /// The same user as a member of these groups.
+    /// The same user, with a role that comes from these groups.
     #[must_use]
     pub fn in_groups(self, groups: BTreeSet<String>) -> Permissions {
         Permissions { groups, ..self }
     }
 
-    /// The groups that the permissions come from.
+    /// The groups that give the user's role. For an editor, those in which the user only reads are left out.
     pub fn groups(&self) -> &BTreeSet<String> {
         &self.groups
+    }
+
+    /// The same user, who may edit only what belongs to these loggers; `None` means all that the user may read.
+    #[must_use]
+    pub fn editing_only(self, loggers: Option<Vec<String>>) -> Permissions {
+        Permissions { editable: loggers.map(BTreeSet::from_iter), ..self }
+    }
+
+    /// The same user without the loggers that they may only read.
+    #[must_use]
+    pub fn for_editing(&self) -> Permissions {
+        self.clone().within(self.editable.as_ref())
     }
 
     /// The same user without the permission to save.
@@ -125,7 +143,7 @@ impl Permissions {
         self.loggers.as_ref().is_none_or(|own| loggers.is_some_and(|loggers| loggers.is_subset(own)))
     }
 
-    /// True if the user may save reports and dashboards.
+    /// True if the user may save anything. [`Permissions::for_editing`] says for which loggers.
     pub fn can_edit(&self) -> bool {
         self.can_edit
     }
@@ -247,4 +265,19 @@ fn column<'b>(batch: &'b RecordBatch, name: &str) -> Result<&'b ArrayRef, ArrowE
 fn text(batch: &RecordBatch, name: &str) -> Result<StringArray, ArrowError> {
     // The cast also expands dictionaries.
     Ok(cast(column(batch, name)?, &DataType::Utf8)?.as_string::<i32>().clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn peers_get_the_form_that_release_0_1_1_reads() {
+        let loggers = |names: &[&str]| Some(Vec::from_iter(names.iter().map(ToString::to_string)));
+        let member = Permissions::editor("sam", loggers(&["mail", "shop"]))
+            .editing_only(loggers(&["shop"]))
+            .in_groups(["shop".to_owned()].into());
+        let released = r#"{"user":"sam","role":"reader","loggers":["mail","shop"],"can_edit":true}"#;
+        assert_eq!(serde_json::to_string(&member).unwrap(), released);
+    }
 }

@@ -1,6 +1,6 @@
 //! Loads the rules among saved reports, and decides whose permissions each rule runs with and who may see its alerts.
 //!
-//! A saved report is one that a user stored in the warehouse's [`Library`]. Its rule reads what its owner may read now.
+//! A saved report is one that a user stored in the warehouse's [`Library`]. Its rule reads the report's loggers.
 use crate::rule::{Rule, RuleError};
 use crate::rules::{RULES_MAX, Rules};
 use crate::state::{PresentScope, Scope};
@@ -19,13 +19,9 @@ pub(crate) const REMOTE_INTERVAL: Duration = Duration::from_secs(30);
 /// the server that saves the first rule evaluates that rule at once.
 const REMOTE_INTERVAL_WITHOUT_RULES: Duration = Duration::from_secs(5 * 60);
 
-/// A function that returns a user's current permissions, or `None` if the user no longer has access.
-type Users = Box<dyn Fn(&str) -> Option<Permissions> + Send + Sync>;
-
 /// The rules of a [`Library`].
 pub struct SavedRules {
     pub(crate) library: Library,
-    users: Users,
     has_incident_rule: AtomicBool,
     loaded: Mutex<Loaded>,
 }
@@ -67,20 +63,14 @@ impl std::fmt::Debug for SavedRules {
 /// The default has no rules.
 impl Default for SavedRules {
     fn default() -> SavedRules {
-        SavedRules::new(Library::default(), |_| None)
+        SavedRules::new(Library::default())
     }
 }
 
 impl SavedRules {
-    /// Creates the rules of `library`. `users` returns a user's current permissions, or `None` if the user no longer
-    /// has access. It limits the rules that have no owner.
-    pub fn new(library: Library, users: impl Fn(&str) -> Option<Permissions> + Send + Sync + 'static) -> SavedRules {
-        SavedRules {
-            library,
-            users: Box::new(users),
-            has_incident_rule: AtomicBool::new(false),
-            loaded: Mutex::default(),
-        }
+    /// Creates the rules of `library`.
+    pub fn new(library: Library) -> SavedRules {
+        SavedRules { library, has_incident_rule: AtomicBool::new(false), loaded: Mutex::default() }
     }
 
     /// Turns the built-in rule for incidents on or off.
@@ -160,7 +150,7 @@ impl SavedRules {
         if count >= RULES_MAX {
             return Err(error(format!("there are more than {RULES_MAX} rules")));
         }
-        let permissions = self.library.permissions_of_rule(&item.origin, &self.users).map_err(error)?;
+        let permissions = self.library.permissions_of_rule(&item.origin).map_err(error)?;
         Ok(Some((rule, permissions)))
     }
 
@@ -224,7 +214,7 @@ mod tests {
         let store = Arc::new(InMemory::new());
         let library = || Library::new(store.clone(), "warehouse".into(), None);
         let ann = Permissions::editor("ann", None);
-        let saved = SavedRules::new(library(), |_| Some(Permissions::everything()));
+        let saved = SavedRules::new(library());
         let other_server = library();
         assert_eq!(count_after(&saved, Duration::ZERO).await, 0);
 

@@ -19,9 +19,9 @@ pub(crate) const ON_LOOPBACK: &str = "query.listen: only on loopback, because re
 pub(super) fn read(root: &mut Section<'_>, is_insecure_by_default: bool) -> (AccessConfig, Groups) {
     let mut section = root.section("access");
     let trusted_proxies = section.read("trusted_proxies", networks).unwrap_or_default();
-    let users = users(&mut section, !trusted_proxies.is_empty());
-    let tokens = tokens(&mut section);
     let groups = groups(&mut section);
+    let users = users(&mut section, &groups, !trusted_proxies.is_empty());
+    let tokens = tokens(&mut section, &groups);
     let day = Duration::from_secs(86_400);
     let config = AccessConfig {
         users,
@@ -39,8 +39,12 @@ pub(super) fn read(root: &mut Section<'_>, is_insecure_by_default: bool) -> (Acc
         let message = "requires [[access.users]] or [[access.groups]]: other users have no permissions";
         section.problem("trusted_proxies", message);
     }
-    if !groups.is_empty() && (config.trusted_proxies.is_empty() || groups.header == config.user_header) {
-        section.problem("groups", "requires `trusted_proxies`, and a `group_header` other than `user_header`");
+    if !groups.is_empty() && config.trusted_proxies.is_empty() && !config.is_required() {
+        section
+            .problem("groups", "requires `trusted_proxies`, [[access.users]] or [[access.tokens]]: nobody can log in");
+    }
+    if !groups.is_empty() && groups.header == config.user_header {
+        section.problem("groups", "requires a `group_header` other than `user_header`");
     }
     section.finish();
     (config, groups)
@@ -72,7 +76,7 @@ pub(super) fn check(document: &Document<'_>, access: &AccessConfig, groups: &Gro
 pub(crate) fn logger_pattern_problem(access: &AccessConfig, groups: &Groups) -> Option<String> {
     let of_users = access.users.iter().map(|user| &user.permissions);
     let of_tokens = access.tokens.iter().map(|token| &token.permissions);
-    of_users.chain(of_tokens).chain(groups.permissions.values()).find_map(|permissions| {
+    groups.permissions.values().chain(of_users).chain(of_tokens).find_map(|permissions| {
         let pattern = permissions.loggers()?.iter().find(|logger| logger.contains('*'))?;
         let name = permissions.user()?;
         Some(format!(
@@ -98,7 +102,7 @@ pub(super) fn tls<T>(section: &mut Section<'_>, more: impl FnOnce(&mut Section<'
     (Some(TlsFiles { certificate, key }), more)
 }
 
-fn users(section: &mut Section<'_>, may_lack_passwords: bool) -> Vec<User> {
+fn users(section: &mut Section<'_>, groups: &Groups, may_lack_passwords: bool) -> Vec<User> {
     let mut users = Vec::new();
     let mut names = BTreeSet::new();
     for mut user in section.sections("users") {
@@ -107,14 +111,14 @@ fn users(section: &mut Section<'_>, may_lack_passwords: bool) -> Vec<User> {
         if !user.has("password") && !may_lack_passwords {
             user.problem("password", "is required: generate it with `metlog password`");
         }
-        let permissions = permissions(&mut user, name.as_deref());
+        let permissions = member_permissions(&mut user, name.as_deref(), groups);
         user.finish();
         users.extend(name.zip(permissions).map(|(name, permissions)| User { name, password, permissions }));
     }
     users
 }
 
-fn tokens(section: &mut Section<'_>) -> Vec<Token> {
+fn tokens(section: &mut Section<'_>, groups: &Groups) -> Vec<Token> {
     let mut tokens = Vec::new();
     let mut names = BTreeSet::new();
     for mut token in section.sections("tokens") {
@@ -124,7 +128,7 @@ fn tokens(section: &mut Section<'_>) -> Vec<Token> {
             token.problem("sha256", "is required: generate it with `metlog token`");
         }
         let expires = token.read("expires", time);
-        let permissions = permissions(&mut token, name.as_deref());
+        let permissions = member_permissions(&mut token, name.as_deref(), groups);
         token.finish();
         tokens.extend(sha256.zip(permissions).map(|(sha256, permissions)| Token { sha256, expires, permissions }));
     }
@@ -171,6 +175,31 @@ enum Role {
     Reader,
     Editor,
     Admin,
+}
+
+/// Reads the permissions of a user or token: either those of its `groups`, or its own.
+fn member_permissions(section: &mut Section<'_>, name: Option<&str>, groups: &Groups) -> Option<Permissions> {
+    let own = permissions(section, name);
+    let names = section.read("groups", |value| known_groups(value, groups));
+    if !section.has("groups") {
+        return own;
+    }
+
+    for key in ["role", "loggers"].into_iter().filter(|key| section.has(key)) {
+        section.problem(key, "comes from `groups`: remove one of the two keys");
+    }
+    groups.together(name?, names?.iter().map(String::as_str))
+}
+
+fn known_groups(value: &DeValue<'_>, groups: &Groups) -> Result<Vec<String>, ValueError> {
+    let names = values::texts(value)?;
+    if names.is_empty() {
+        return Err(ValueError::Constraint { rule: "must name at least one of [[access.groups]]" });
+    }
+    match names.iter().find(|name| !groups.permissions.contains_key(*name)) {
+        Some(unknown) => Err(ValueError::item(unknown, "is not in [[access.groups]]")),
+        None => Ok(names),
+    }
 }
 
 fn permissions(section: &mut Section<'_>, name: Option<&str>) -> Option<Permissions> {
@@ -256,6 +285,9 @@ mod tests {
             ("groups = [{ name = 'cn=a,ou=b' }]", "must not contain commas"),
             ("groups = [{ role = 'admin' }]", "name: is required"),
             ("groups = [{ name = 'a' }, { name = 'a' }]", "must be unique"),
+            ("users = [{ name = 'ann', groups = ['a'] }]", "is not in [[access.groups]]"),
+            ("tokens = [{ name = 'ci', groups = [] }]", "must name at least one"),
+            ("groups = [{ name = 'a' }]\nusers = [{ name = 'ann', groups = ['a'], role = 'admin' }]", "comes from"),
         ] {
             let found = crate::config::tests::problems(&format!("[access]\n{text}"));
             assert!(found.contains(expected), "{found}");

@@ -47,7 +47,7 @@ fn open_server_saves_only_for_its_own_pages_on_loopback() {
 }
 
 #[test]
-fn saved_reports_and_alerts_follow_current_permissions() {
+fn saved_reports_and_alerts_stay_with_their_loggers() {
     let others = [("root", "admin", None), ("jo", "reader", Some("sync")), ("bob", "editor", Some("push"))];
     let config = |more: &[(&str, &str, Option<&str>)]| tokens(&others) + &tokens(more);
     let mut metlog = Running::restartable();
@@ -76,6 +76,8 @@ fn saved_reports_and_alerts_follow_current_permissions() {
     let plain = ann.save(NEW, &rule("Plain")[..3]);
     assert_shows(&root.get(&plain), 200, &["fine", SECRET]);
     assert!(root.get(&of_ann).body.contains("fine") && !root.get(&of_ann).body.contains(SECRET));
+    assert_eq!([jo.get(&of_eve).status, bob.get(&plain).status], [404, 404]);
+    eve.save(&format!("{of_eve}/edit"), &[&rule("Eve")[..], &[("visibility", "everyone")]].concat());
     assert!(jo.get(&of_eve).body.contains("fine") && !jo.get(&of_eve).body.contains(SECRET));
 
     // Returns, for each rule, the payloads that the rule fires for and the rule's error.
@@ -101,9 +103,7 @@ fn saved_reports_and_alerts_follow_current_permissions() {
 
     // Eve loses a logger, and Ann her account.
     metlog.kill_and_start(&config(&[("eve", "editor", Some("sync"))]));
-    let removed = "fine its owner (user ann) no longer has access; save it again to take it over";
-    until("the rules follow", || firing(&metlog) == [removed, "fine"]);
-    assert!(!User(&metlog, "eve").get("/alerts").body.contains(SECRET), "the rule's history has what she read before");
-    User(&metlog, "root").save(&format!("{of_ann}/edit"), &rule("Ann"));
-    until("the rule works again, within its loggers", || firing(&metlog) == ["fine", "fine"]);
+    metlog.send("metlog", r#"{"type":"t","logger":"sync","payload":"later"}"#);
+    until("the rules go on with their loggers", || firing(&metlog) == ["fine later", "fine hunter2 later"]);
+    assert!(!User(&metlog, "eve").get("/alerts").body.contains(SECRET), "the rule has loggers that she has lost");
 }

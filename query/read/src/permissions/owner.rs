@@ -3,14 +3,14 @@ use super::Permissions;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Whose a saved item is. The item's alert reads what its owner may read at the time.
+/// The team that a saved item belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Owner {
-    /// A configured user or token.
+    /// The loggers that a user or token outside any group had when the item got this owner. The item keeps them,
+    /// whatever becomes of that user.
     User(String),
-    /// One group, or several together. A proxy's user cannot be an owner, because only the proxy knows that user's
-    /// present groups.
+    /// One group, or several together. The item has their present loggers.
     Groups(BTreeSet<String>),
 }
 
@@ -40,7 +40,7 @@ impl Owner {
 impl std::fmt::Display for Owner {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Owner::User(name) => write!(f, "user {name}"),
+            Owner::User(name) => write!(f, "the loggers of {name}"),
             Owner::Groups(names) if names.len() == 1 => write!(f, "group {}", joined(names, "")),
             Owner::Groups(names) => write!(f, "groups {}", joined(names, " and ")),
         }
@@ -56,12 +56,9 @@ pub trait Owners: Send + Sync {
     /// True if the server has any.
     fn has_any(&self) -> bool;
 
-    /// Returns each group, user and token that has access.
+    /// Returns each group, and each user and valid token that is in no group.
     fn all(&self) -> Vec<Owner>;
 
-    /// Returns what an owner may read, or `None` if the owner no longer has access.
+    /// Returns what the groups or the user may read now, or `None` if they no longer have access.
     fn of_owner(&self, owner: &Owner) -> Option<Permissions>;
-
-    /// Returns the most that the author of an item without an owner may read, or `None` if that is nothing.
-    fn of_author(&self, name: &str) -> Option<Permissions>;
 }

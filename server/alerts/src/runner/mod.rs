@@ -253,9 +253,16 @@ impl Alerts {
         self.snapshot().into_iter().filter_map(visible).collect()
     }
 
-    /// Returns the owner of a saved rule in words, such as `group shop`.
+    /// Returns the group that owns a saved rule, in words, such as `group shop`.
     pub fn owner_of(&self, rule: &str) -> Option<String> {
-        Some(self.saved_rules.origin(rule)?.owner?.to_string())
+        Some(self.saved_rules.origin(rule)?.group()?.to_string())
+    }
+
+    /// Returns true if the user is an editor of all of a rule's loggers, and so may silence it. A rule that is not a saved
+    /// one has all loggers.
+    pub fn can_be_changed_by(&self, rule: &str, user: &Permissions) -> bool {
+        let loggers = self.saved_rules.scope(rule).and_then(|present| present.scope.loggers);
+        user.can_edit() && user.for_editing().covers(loggers.as_ref())
     }
 
     /// Returns true for a rule that was saved in the web UI, and so can be edited there.

@@ -236,6 +236,9 @@ impl Alerts {
         }
         let rule = self.snapshot_for(by).into_iter().find(|(name, ..)| *name == silence.rule);
         let (_, state, _) = rule.ok_or(SilenceError::NotFound)?;
+        if !self.can_be_changed_by(&silence.rule, by) {
+            return Err(saved::Error::OtherLoggers.into());
+        }
 
         if let Some(user) = by.user() {
             silence.author = user.chars().take(AUTHOR_MAX).collect();
@@ -284,7 +287,8 @@ impl Alerts {
         let record = Record { silence, copy, scope };
         let text = toml::to_string(&record).map_err(|error| SilenceError::Invalid(error.to_string()))?;
 
-        let origin = Origin { author: by.user().map(str::to_owned), owner: None, loggers: by.loggers().cloned() };
+        let loggers = by.for_editing().loggers().cloned();
+        let origin = Origin { author: by.user().map(str::to_owned), loggers, ..Origin::default() };
         if let Err(error) = library.create(Kind::Silence, "silence", &text, Some(&origin), by).await {
             self.end_copy(record.copy.as_ref()).await;
             return Err(error.into());
@@ -292,7 +296,8 @@ impl Alerts {
         Ok(warning)
     }
 
-    /// Ends a silence early, which every editor who sees it may do. Returns a warning if the copy in an Alertmanager could not be ended.
+    /// Ends a silence early, which every editor of its rule may do. Returns a warning if the copy in an Alertmanager
+    /// could not be ended.
     ///
     /// # Errors
     /// If the silence does not exist, the user may not end it, or the warehouse fails.
@@ -302,7 +307,10 @@ impl Alerts {
             return Err(saved::Error::NotAnEditor.into());
         }
         let found = self.silences_for(by, now).await.0.into_iter().find(|it| it.item.name == name);
-        let SavedSilence { item, copy, .. } = found.ok_or(SilenceError::NotFound)?;
+        let SavedSilence { silence, item, copy, .. } = found.ok_or(SilenceError::NotFound)?;
+        if !self.can_be_changed_by(&silence.rule, by) {
+            return Err(saved::Error::OtherLoggers.into());
+        }
         self.library().change(Kind::Silence, name, item.version, None, None, &Permissions::everything()).await?;
         Ok(self.end_copy(copy.as_ref()).await)
     }

@@ -45,7 +45,7 @@ impl Server {
             default.as_default(),
             ReceiverConfig { name: "team".into(), kind: Some(kind), url, ..ReceiverConfig::default() },
         ];
-        let saved = SavedRules::new(library.clone(), |name| Some(editor(name, "sync")));
+        let saved = SavedRules::new(library.clone());
         Server {
             alerts: Alerts::resume(config, run_query, saved, &receivers).unwrap(),
             directory,

@@ -19,8 +19,7 @@ fn start(folder: &std::path::Path, receiver: &Receiver, library: &Library) -> Al
     });
     let config =
         Config { rules: folder.join("reports"), url: "https://logs.example".into(), state: folder.join("alerts.json") };
-    Alerts::resume(config, run_query, SavedRules::new(library.clone(), |_| Some(ann())), &[receiver.as_default()])
-        .unwrap()
+    Alerts::resume(config, run_query, SavedRules::new(library.clone()), &[receiver.as_default()]).unwrap()
 }
 
 /// Evaluates and notifies. Returns what the webhook got.

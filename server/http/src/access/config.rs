@@ -84,11 +84,8 @@ impl AccessConfig {
     }
 
     /// Returns the permissions of the user or unexpired token with this name. If both exist, the result allows only the
-    /// loggers that both may see. Without authentication, everyone sees everything.
-    pub fn permissions_of(&self, name: &str) -> Option<Permissions> {
-        if !self.is_required() {
-            return Some(Permissions::everything());
-        }
+    /// loggers that both may see.
+    pub(super) fn permissions_of(&self, name: &str) -> Option<Permissions> {
         let tokens = self.tokens.iter().filter(|token| token.is_valid()).map(|token| &token.permissions);
         let all = self.users.iter().map(|user| &user.permissions).chain(tokens);
         all.filter(|known| known.user() == Some(name)).cloned().reduce(|one, other| one.within(other.loggers()))

@@ -1,4 +1,4 @@
-//! Derives a user's permissions from the groups that a trusted proxy names in a request header.
+//! Derives a user's permissions from the user's groups, which the configuration or a trusted proxy names.
 use axum::http::HeaderMap;
 use metlog_read::Permissions;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,24 +25,26 @@ impl Groups {
         self.together(user, names.filter_map(|name| str::from_utf8(name.trim_ascii()).ok()))
     }
 
-    /// Returns the combined permissions of all groups, which is the most that a user can get through groups.
-    pub(super) fn of_all(&self, user: &str) -> Option<Permissions> {
-        self.together(user, self.permissions.keys().map(String::as_str))
-    }
+    /// Combines the permissions of groups. The user reads the loggers of all, and edits those of the groups that may
+    /// edit. Returns `None` if none of the groups is configured.
+    pub fn together<'n>(&self, user: &str, names: impl Iterator<Item = &'n str>) -> Option<Permissions> {
+        let groups = Vec::from_iter(names.filter_map(|name| self.permissions.get_key_value(name)));
+        let editing = Vec::from_iter(groups.iter().copied().filter(|(_, group)| group.can_edit()));
 
-    /// Combines the permissions of groups into the highest role and the union of the loggers. Returns `None` if none of
-    /// the groups is configured.
-    pub(super) fn together<'n>(&self, user: &str, names: impl Iterator<Item = &'n str>) -> Option<Permissions> {
-        let (names, groups): (Vec<&String>, Vec<&Permissions>) =
-            names.filter_map(|name| self.permissions.get_key_value(name)).unzip();
-        let loggers: Option<Vec<&BTreeSet<String>>> = groups.iter().map(|group| group.loggers()).collect();
-        let loggers = loggers.map(|loggers| loggers.into_iter().flatten().cloned().collect());
         let permissions = match groups[..] {
             [] => return None,
-            _ if groups.iter().any(|group| group.is_admin()) => Permissions::admin(user),
-            _ if groups.iter().any(|group| group.can_edit()) => Permissions::editor(user, loggers),
-            _ => Permissions::reader(user, loggers),
+            _ if groups.iter().any(|(_, group)| group.is_admin()) => Permissions::admin(user),
+            _ if editing.is_empty() => Permissions::reader(user, loggers_of(&groups)),
+            _ => Permissions::editor(user, loggers_of(&groups)).editing_only(loggers_of(&editing)),
         };
-        Some(permissions.in_groups(names.into_iter().cloned().collect()))
+
+        let giving_role = if editing.is_empty() { groups } else { editing };
+        Some(permissions.in_groups(giving_role.into_iter().map(|(name, _)| name.clone()).collect()))
     }
+}
+
+/// Returns the union of the groups' loggers. `None` means all.
+fn loggers_of(groups: &[(&String, &Permissions)]) -> Option<Vec<String>> {
+    let loggers: Option<Vec<&BTreeSet<String>>> = groups.iter().map(|(_, group)| group.loggers()).collect();
+    Some(loggers?.into_iter().flatten().cloned().collect())
 }

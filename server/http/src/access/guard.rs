@@ -3,7 +3,7 @@
 //! 1. checks the `Host` and the origin, to keep other sites' pages out;
 //! 2. authenticates the sender, and attaches the sender's permissions;
 //! 3. ends the response early if a reload of the configuration changes those permissions.
-use super::{Access, AuthError, Caller, credentials, cut_off, login, origin};
+use super::{Access, AuthError, Caller, browser, credentials, cut_off, login, origin};
 use axum::Router;
 use axum::extract::{ConnectInfo, Request};
 use axum::http::{HeaderValue, Method, StatusCode, header};
@@ -83,10 +83,16 @@ async fn admit(
     let policy = access.policy();
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|peer| peer.0.ip());
     let peer = peer.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+    let is_trusted = policy.is_trusted(peer);
+    let scheme = request.headers().get("x-forwarded-proto");
+    let is_tls = endpoint.is_tls || (is_trusted && scheme.is_some_and(|scheme| scheme == "https"));
+    if browser::has_remembered_password(request.headers(), is_tls) {
+        request.headers_mut().remove(header::AUTHORIZATION);
+    }
+
     let method = request.method();
     let uri = request.uri();
     let headers = request.headers();
-    let is_trusted = policy.is_trusted(peer);
     // A trusted proxy forwards requests from other hosts, under any name, so its requests do not count as local.
     let is_local = endpoint.is_loopback && !is_trusted;
     if is_local && !origin::is_for_us(uri, headers, &policy.hosts) {
@@ -100,8 +106,6 @@ async fn admit(
     if !has_only_token && origin::is_of_another_site(method, uri, headers) {
         return Err(rejection(StatusCode::FORBIDDEN, "forbidden", "cross-site requests are not allowed"));
     }
-    let is_tls =
-        endpoint.is_tls || (is_trusted && headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https"));
     let is_open = OPEN_PATHS.contains(&uri.path()) || uri.path().starts_with(OPEN_FOLDER);
     let caller = Caller { headers: headers.clone(), peer, is_tls };
     let authenticated = access.authenticate(&policy, &caller).await;
@@ -119,7 +123,7 @@ async fn admit(
         // The server has no authentication, and the client is not local. Such a client may read, but not save.
         Ok(permissions) => Some(permissions.read_only()),
         Err(_) if is_open => None,
-        Err(error) => return Err(unauthenticated(&request, error)),
+        Err(error) => return Err(unauthenticated(&request, is_tls, error)),
     };
     let has_session = permissions.is_some() && access.has_session(headers, is_tls);
     request.extensions_mut().insert(login::Connection { is_tls });
@@ -163,16 +167,19 @@ fn rejection(status: StatusCode, kind: &str, message: &str) -> Box<Response> {
     Box::new(crate::error::response(status, kind, message))
 }
 
-/// Redirects a browser to the login page, and tells a program what is missing. Requests from the web UI's scripts get
-/// no Basic challenge, which would make the browser open its own password dialog.
-fn unauthenticated(request: &Request, error: AuthError) -> Box<Response> {
+/// Redirects a browser to the login page, and tells a program what is missing.
+fn unauthenticated(request: &Request, is_tls: bool, error: AuthError) -> Box<Response> {
     let headers = request.headers();
-    let wants_page = headers.get(header::ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(b"text/html"));
-    if error == AuthError::Missing && request.method() == Method::GET && wants_page {
+    if error == AuthError::Missing && request.method() == Method::GET && browser::accepts_page(headers) {
         let here = request.uri().path_and_query().map_or("/", |here| here.as_str());
         let here = utf8_percent_encode(here, NON_ALPHANUMERIC);
         return Box::new(Redirect::to(&format!("/login?next={here}")).into_response());
     }
+    // The address to which a form is posted may have no page to return to.
+    if error == AuthError::Missing && browser::is_navigation(headers) {
+        return Box::new(Redirect::to("/login").into_response());
+    }
+
     let status = match error {
         AuthError::Missing | AuthError::Wrong => StatusCode::UNAUTHORIZED,
         AuthError::Unknown => StatusCode::FORBIDDEN,
@@ -180,8 +187,7 @@ fn unauthenticated(request: &Request, error: AuthError) -> Box<Response> {
     };
     let mut response = rejection(status, "forbidden", error.message());
     if status == StatusCode::UNAUTHORIZED {
-        let is_script = headers.get("sec-fetch-mode").is_some_and(|mode| mode != "navigate");
-        let challenges: &[&str] = if is_script {
+        let challenges: &[&str] = if browser::may_be_browser(headers, is_tls) {
             &["Bearer realm=\"metlog\""]
         } else {
             &["Basic realm=\"metlog\", charset=\"UTF-8\"", "Bearer realm=\"metlog\""]

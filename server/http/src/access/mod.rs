@@ -1,11 +1,12 @@
 //! Authenticates every request to the addresses that expose data, before anything is served.
 //!
 //! A request must carry a token, a name and password, or a session cookie, or come from a proxy that identifies the
-//! user. Only the health checks, the login and logout, and the web UI's assets need none of these. A proxy can also
-//! name the user's groups, which the configuration maps to permissions.
+//! user. Only the health checks, the login and logout, and the web UI's assets need none of these. A user or token can be
+//! in groups, which the configuration maps to permissions. A proxy can name a user's groups too.
 //!
 //! If no users, tokens or groups are configured, anyone who can reach the address can read everything, and the address
 //! must be on loopback unless `insecure` is set. Reports and dashboards can then be saved only on loopback.
+mod browser;
 mod config;
 mod credentials;
 pub(crate) mod cut_off;
@@ -123,12 +124,6 @@ impl Access {
     pub fn may_be_exposed(&self) -> bool {
         let policy = self.policy();
         policy.is_required() || policy.config.insecure
-    }
-
-    /// Returns what the author of a saved alert rule is allowed to see now, or `None` if the author no longer has
-    /// access.
-    pub fn permissions_of(&self, author: &str) -> Option<Permissions> {
-        self.policy().of_author(author)
     }
 
     pub(crate) fn is_required(&self) -> bool {

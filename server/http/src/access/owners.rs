@@ -12,8 +12,9 @@ impl Owners for Access {
     fn all(&self) -> Vec<Owner> {
         let policy = self.policy();
         let tokens = policy.config.tokens.iter().filter(|token| token.is_valid());
-        let mut names = BTreeSet::from_iter(tokens.filter_map(|token| token.permissions.user()));
-        names.extend(policy.config.users.iter().map(|user| user.name.as_str()));
+        let of_users = policy.config.users.iter().map(|user| &user.permissions);
+        let everyone = of_users.chain(tokens.map(|token| &token.permissions));
+        let names = BTreeSet::from_iter(everyone.filter(|it| it.groups().is_empty()).filter_map(Permissions::user));
         let groups = policy.groups.permissions.keys().map(|name| Owner::from_group(name));
         groups.chain(names.into_iter().map(|name| Owner::User(name.to_owned()))).collect()
     }
@@ -21,16 +22,10 @@ impl Owners for Access {
     fn of_owner(&self, owner: &Owner) -> Option<Permissions> {
         let policy = self.policy();
         match owner {
-            // Without users and tokens, `permissions_of` would give everything to any name.
-            Owner::User(_) if !policy.config.is_required() => None,
             Owner::User(name) => policy.config.permissions_of(name),
             // With only the remaining groups' loggers, the rule would resolve the others' alerts as if all were well.
             Owner::Groups(names) if !names.iter().all(|name| policy.groups.permissions.contains_key(name)) => None,
             Owner::Groups(names) => policy.groups.together(&owner.to_string(), names.iter().map(String::as_str)),
         }
-    }
-
-    fn of_author(&self, name: &str) -> Option<Permissions> {
-        self.permissions_of(name)
     }
 }

@@ -68,19 +68,6 @@ impl Policy {
         }
     }
 
-    /// Returns what the author of a saved rule without an owner is allowed to see, which limits the rule's query.
-    ///
-    /// An author who is not a configured user or token was identified by a proxy, and got permissions from the groups
-    /// that the proxy named in each request. A rule runs without a request, so the author's groups are unknown. The
-    /// author therefore gets the permissions of all groups together. If no group may edit, such an author could not
-    /// save the rule now, and the result is `None`.
-    pub(crate) fn of_author(&self, name: &str) -> Option<Permissions> {
-        if self.groups.is_empty() || self.user(name).is_some() || self.token_named(name).is_some() {
-            return self.config.permissions_of(name);
-        }
-        self.groups.of_all(name).filter(Permissions::can_edit)
-    }
-
     fn token_named(&self, name: &str) -> Option<&Token> {
         self.config.tokens.iter().find(|token| token.permissions.user() == Some(name))
     }

@@ -86,7 +86,7 @@ fn name_of(service: &str, exception: &str) -> String {
 
 /// True if the user may resolve and ignore this service's exceptions.
 pub fn may_decide(user: &Permissions, service: &str) -> bool {
-    user.can_edit() && user.sees_logger(service)
+    user.can_edit() && user.for_editing().sees_logger(service)
 }
 
 /// Loads the mark of each exception in `all`. Also copies a few marks in the older forms to the exceptions' IDs.

@@ -52,8 +52,12 @@ pub struct Origin {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<Owner>,
     /// The item's loggers; `None` means all. The file has those of the time of saving. In an [`Item`] from the library,
-    /// they are the owner's present ones, if an owner has access.
+    /// they are the present ones of its groups, if those still exist.
     pub loggers: Option<BTreeSet<String>>,
+    /// True if every user may open the item. The checksum leaves it out, because a server of 0.1.1 would otherwise take
+    /// the file for damaged.
+    #[serde(default, rename = "shared", skip_serializing_if = "std::ops::Not::not")]
+    pub is_shared: bool,
 }
 
 /// The JSON of the first line.
@@ -66,6 +70,11 @@ struct Header {
 }
 
 impl Origin {
+    /// Returns the owner if it is a group, or several.
+    pub fn group(&self) -> Option<&Owner> {
+        self.owner.as_ref().filter(|owner| matches!(owner, Owner::Groups(_)))
+    }
+
     fn checksum(&self, text: &str) -> String {
         let content = match &self.owner {
             Some(owner) => serde_json::json!([self.author, self.loggers, text, owner]),
@@ -125,16 +134,21 @@ pub struct Item {
     /// When this version was stored.
     pub saved_at: Micros,
     /// The item's owner. If the file is damaged, its loggers are unknown and are taken to be all loggers. Only users
-    /// who may read everything can then change the item or see its alert.
+    /// who may read everything can then see or change the item.
     pub origin: Origin,
     /// The TOML without the header, or the reason why the text cannot be used.
     pub text: Result<String, Damage>,
 }
 
 impl Item {
-    /// Returns true if the user is an editor with access to all of the item's loggers.
+    /// Returns true if the user may read all of the item's loggers, or the item is shared.
+    pub fn can_be_seen_by(&self, user: &Permissions) -> bool {
+        self.origin.is_shared || user.covers(self.origin.loggers.as_ref())
+    }
+
+    /// Returns true if the user is an editor of all of the item's loggers.
     pub fn can_be_changed_by(&self, user: &Permissions) -> bool {
-        user.can_edit() && user.covers(self.origin.loggers.as_ref())
+        user.can_edit() && user.for_editing().covers(self.origin.loggers.as_ref())
     }
 }
 
@@ -144,7 +158,8 @@ mod tests {
 
     #[test]
     fn a_flipped_bit_changes_neither_the_text_nor_the_origin() {
-        let released = Origin { author: Some("ann".into()), owner: None, loggers: Some(["shop".to_owned()].into()) };
+        let loggers = Some(["shop".to_owned()].into());
+        let released = Origin { author: Some("ann".into()), loggers, ..Origin::default() };
         let origin = Origin { owner: Some(Owner::from_group("shop")), ..released.clone() };
         let item = (origin.clone(), "above = 10\n".to_owned());
         let mut file = origin.file(&item.1).unwrap().into_bytes();

@@ -1,7 +1,8 @@
 //! The reports, dashboards and other items that users save. They are kept in the warehouse.
 //!
 //! `item` defines the file format, `owner` decides whose an item is and which loggers it has, and `versions` manages the
-//! objects in the store. To change an item, a user must be an editor who may read all of its loggers.
+//! objects in the store. A user sees an item if they may read all of its loggers, or if it is shared. To change it, they
+//! must be an editor of all of its loggers.
 //!
 //! # Invariants
 //!
@@ -18,6 +19,7 @@ mod tests;
 mod versions;
 
 pub use item::{Item, Kind, Origin};
+pub use owner::Choice;
 pub use versions::damage_of;
 
 use crate::range::Micros;
@@ -55,11 +57,13 @@ pub enum Error {
     /// The user may not save anything.
     #[error("Saving requires the role `editor` or `admin`, or a server without users that listens on loopback.")]
     NotAnEditor,
-    /// The item covers loggers that the user may not read.
-    #[error("Only editors with access to all of its owner's loggers can change it. You can save a copy.")]
+    /// The item has loggers that the user may not edit.
+    #[error("Only editors of all of its loggers can change it.")]
     OtherLoggers,
     /// The user may not choose this owner, or there is no such owner.
-    #[error("The owner must be you or one of your groups. An administrator can choose any that has access.")]
+    #[error(
+        "The owner must be one of the groups in which you are an editor. An administrator can choose any that has access."
+    )]
     OtherOwner,
     /// Someone else changed the item in the meantime. Holds the current version.
     #[error("Someone else changed it while you were editing.")]
@@ -83,12 +87,14 @@ pub enum Error {
 
 /// The saved items of a warehouse. Clones share a cache.
 ///
-/// The web UI's handlers find the library among a request's extensions. If there is none, they get an empty library
-/// that cannot save.
+/// The web UI's handlers find the library among a request's extensions. What they get has only the items that the
+/// request's user may see. If there is none, they get an empty library that cannot save.
 #[derive(Clone, Default)]
 pub struct Library {
     versions: Option<Arc<Versions>>,
     owners: Option<Arc<dyn Owners>>,
+    /// The user for whom items are read. `None` for the server's own use, which sees all.
+    reader: Option<Permissions>,
 }
 
 impl std::fmt::Debug for Library {
@@ -101,14 +107,18 @@ impl<S: Sync> FromRequestParts<S> for Library {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Library, Infallible> {
-        Ok(parts.extensions.get().cloned().unwrap_or_default())
+        let Some((library, reader)) = parts.extensions.get::<Library>().zip(parts.extensions.get::<Permissions>())
+        else {
+            return Ok(Library::default());
+        };
+        Ok(Library { reader: Some(reader.clone()), ..library.clone() })
     }
 }
 
 impl Library {
     /// Opens the library of the warehouse at `prefix`. If the store is a local directory, `directory` is its root.
     pub fn new(store: Arc<dyn ObjectStore>, prefix: Path, directory: Option<PathBuf>) -> Library {
-        Library { versions: Some(Arc::new(Versions::new(store, prefix, directory))), owners: None }
+        Library { versions: Some(Arc::new(Versions::new(store, prefix, directory))), ..Library::default() }
     }
 
     /// Returns true if listing the library sends requests to another host.
@@ -121,19 +131,27 @@ impl Library {
         self.versions.as_ref().map_or(0, |versions| versions.changes())
     }
 
-    /// Returns all items of a kind, sorted by name.
-    #[boxed]
-    pub async fn list(&self, kind: Kind) -> Result<Vec<Item>, Error> {
-        self.current(kind, None).await
+    fn is_visible(&self, item: &Item) -> bool {
+        self.reader.as_ref().is_none_or(|reader| item.can_be_seen_by(reader))
     }
 
-    /// Returns the current version of an item, or `None` if the item does not exist or was deleted.
+    /// Returns the visible items of a kind, sorted by name.
+    #[boxed]
+    pub async fn list(&self, kind: Kind) -> Result<Vec<Item>, Error> {
+        Ok(self.current(kind, None).await?.into_iter().filter(|item| self.is_visible(item)).collect())
+    }
+
+    /// Returns the current version of an item, or `None` if the item does not exist, was deleted or is not visible.
     #[boxed]
     pub async fn get(&self, kind: Kind, name: &str) -> Result<Option<Item>, Error> {
+        Ok(self.current_one(kind, name).await?.filter(|item| self.is_visible(item)))
+    }
+
+    async fn current_one(&self, kind: Kind, name: &str) -> Result<Option<Item>, Error> {
         Ok(self.current(kind, Some(&BTreeSet::from([name.to_owned()]))).await?.pop())
     }
 
-    /// Returns the current versions of the items that are not deleted. With `names`, no other item is read.
+    /// Returns the current versions of the items that are not deleted, visible or not. With `names`, no other item is read.
     pub(crate) async fn current(&self, kind: Kind, names: Option<&BTreeSet<String>>) -> Result<Vec<Item>, Error> {
         let Some(versions) = &self.versions else { return Ok(Vec::new()) };
         let items = versions.current(kind, names).await?;
@@ -151,8 +169,8 @@ impl Library {
         by: &Permissions,
     ) -> Result<(), Error> {
         let versions = self.writable(by)?;
-        let origin =
-            Origin { author: by.user().map(str::to_owned), owner: None, loggers: Some([logger.to_owned()].into()) };
+        let loggers = Some([logger.to_owned()].into());
+        let origin = Origin { author: by.user().map(str::to_owned), loggers, ..Origin::default() };
         let file = origin.file(text)?;
         for _ in 0..ATTEMPTS {
             let latest = versions.latest(kind).await?;
@@ -179,17 +197,19 @@ impl Library {
         versions.history(kind, name).await
     }
 
-    /// Returns one version of an item, or `None` if that version is no longer kept.
+    /// Returns one version of an item, or `None` if that version is no longer kept or is not visible. It may have had
+    /// another owner than the current one.
     #[boxed]
     pub async fn version(&self, kind: Kind, name: &str, version: u64) -> Result<Option<Item>, Error> {
         let Some(versions) = &self.versions else { return Ok(None) };
-        Ok(versions.get(kind, name, version).await?.map(|item| self.with_present_loggers(item)))
+        let item = versions.get(kind, name, version).await?.map(|item| self.with_present_loggers(item));
+        Ok(item.filter(|item| self.is_visible(item)))
     }
 
     /// Returns the last version of a deleted item, for as long as that version is kept.
     #[boxed]
     pub async fn deleted(&self, kind: Kind, name: &str) -> Result<Option<Item>, Error> {
-        match (self.history(kind, name).await?.pop(), self.get(kind, name).await?) {
+        match (self.history(kind, name).await?.pop(), self.current_one(kind, name).await?) {
             (Some((last, _)), None) => self.version(kind, name, last).await,
             _ => Ok(None),
         }
@@ -204,7 +224,7 @@ impl Library {
         if !item.can_be_changed_by(by) {
             return Err(Error::OtherLoggers);
         }
-        if self.list(kind).await?.len() >= ITEMS_MAX {
+        if self.current(kind, None).await?.len() >= ITEMS_MAX {
             return Err(Error::TooMany);
         }
         let origin = self.next_origin(Some(&item.origin), None, by)?;
@@ -225,7 +245,7 @@ impl Library {
     ) -> Result<String, Error> {
         let origin = origin.cloned().map_or_else(|| self.next_origin(None, None, by), Ok)?;
         let versions = self.writable(by)?;
-        if self.list(kind).await?.len() >= ITEMS_MAX {
+        if self.current(kind, None).await?.len() >= ITEMS_MAX {
             return Err(Error::TooMany);
         }
         let name = format!("{}-{:08x}", slug(title), rand::random::<u32>());
@@ -236,7 +256,7 @@ impl Library {
     }
 
     /// Replaces the text of version `base`, or deletes the item if `text` is `None`. Fails if `base` is no longer
-    /// current. `owner` is the ID of the item's next owner, if the user has chosen one.
+    /// current. `chosen` is what the user has chosen about the owner and sharing.
     #[boxed]
     pub async fn change(
         &self,
@@ -244,11 +264,11 @@ impl Library {
         name: &str,
         base: u64,
         text: Option<&str>,
-        owner: Option<&str>,
+        chosen: Option<&Choice>,
         by: &Permissions,
     ) -> Result<(), Error> {
         let versions = self.writable(by)?;
-        let mut current = self.get(kind, name).await?;
+        let mut current = self.current_one(kind, name).await?;
         // The item's loggers are unknown while the file cannot be read, and a new version would lose them.
         if let Some(Item { text: Err(item::Damage::Unreadable(why)), .. }) = &current {
             return Err(Error::Read(why.clone()));
@@ -257,20 +277,21 @@ impl Library {
             return Err(Error::OtherLoggers);
         }
         if let Some(item) = current.as_ref().filter(|item| item.version == base) {
-            let origin = self.next_origin(Some(&item.origin), owner, by)?;
+            let origin = self.next_origin(Some(&item.origin), chosen, by)?;
             let file = text.map(|text| origin.file(text)).transpose()?;
             if versions.create(kind, name, base.saturating_add(1), file).await? {
                 return Ok(());
             }
-            current = self.get(kind, name).await?;
+            current = self.current_one(kind, name).await?;
         }
-        let has_owner = |item: &Item| owner.is_none_or(|id| item.origin.owner.as_ref().is_some_and(|it| it.id() == id));
+        let is_as_chosen = |item: &Item| chosen.is_none_or(|chosen| chosen.holds_for(&item.origin));
         match (current, text) {
             // The item already is as requested, which counts as success. The form was submitted twice, or the store's
             // client repeated a request that had succeeded.
             (None, None) => Ok(()),
-            (Some(item), Some(text)) if item.text.as_deref() == Ok(text) && has_owner(&item) => Ok(()),
+            (Some(item), Some(text)) if item.text.as_deref() == Ok(text) && is_as_chosen(&item) => Ok(()),
             (None, Some(_)) => Err(Error::Deleted),
+            (Some(item), _) if !item.can_be_changed_by(by) => Err(Error::OtherLoggers),
             (Some(item), _) => Err(Error::Changed(Box::new(item))),
         }
     }

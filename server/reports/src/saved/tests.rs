@@ -125,7 +125,8 @@ async fn editors_change_only_items_within_their_loggers() {
             assert_eq!(library.change(Kind::Report, name, version, None, None, &by).await, expected, "{by:?}");
         }
     }
-    let expected = Origin { author: Some("root".to_owned()), owner: None, loggers: Some(["sync".to_owned()].into()) };
+    let loggers = Some(["sync".to_owned()].into());
+    let expected = Origin { author: Some("root".to_owned()), loggers, ..Origin::default() };
     assert_eq!(current(&library, &of_sync).await.origin, expected);
 }
 

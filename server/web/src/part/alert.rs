@@ -177,13 +177,18 @@ pub(crate) fn history(request: &RequestContext, rows: &[Row]) -> Html {
 }
 
 /// Renders a link to the silence form. Without labels, the silence covers the whole rule. Renders nothing for users who
-/// cannot save.
+/// may not silence the rule.
 pub(crate) fn silence_link(request: &RequestContext, rule: &str, labels: &Labels) -> Html {
     // Prefix each value with `=`, because a label's value can be empty and links omit empty parameters.
     let narrowed: Vec<_> = labels.iter().map(|(name, value)| (format!("{LABEL}{name}"), format!("={value}"))).collect();
     let mut fields = vec![("rule", rule)];
     fields.extend(narrowed.iter().map(|(name, value)| (name.as_str(), value.as_str())));
-    html! { @if request.rights.can_edit() { a.button.save href=(request.link(NEW_SILENCE, &fields)) { "Silence" } } }
+    html! { @if may_change(request, rule) { a.button.save href=(request.link(NEW_SILENCE, &fields)) { "Silence" } } }
+}
+
+/// True if the user may edit and silence a rule.
+pub(crate) fn may_change(request: &RequestContext, rule: &str) -> bool {
+    request.site.alerts.as_ref().is_some_and(|alerts| alerts.can_be_changed_by(rule, &request.rights))
 }
 
 /// Renders the card of silences, or nothing if there are no silences and no error.
@@ -209,11 +214,11 @@ pub(crate) fn silences(
                 td.t { (to_the_second(silence.until)) }
                 td.t { (visible(&silence.author)) }
                 td.wide { (visible(&silence.reason)) }
-                @if request.rights.can_edit() { td.t.action {
+                @if request.rights.can_edit() { td.t.action { @if may_change(request, &silence.rule) {
                     form method="post" action=(request.link(END_SILENCE, &[])) {
                         button.button.save type="submit" name="name" value=(item.name) { "End now" }
                     }
-                } }
+                } } }
             } } }))
         }
     } }

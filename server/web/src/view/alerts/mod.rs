@@ -116,7 +116,7 @@ fn rules(request: &RequestContext, alerts: &Alerts, rows: &[Row], silenced: &[Sa
             td.t { @if let Some(at) = state.evaluated { (to_the_second(at)) } }
             td.t { (receivers::of_rule(&state.route, has_default)) }
             @if request.rights.can_edit() { td.t.action {
-                @if alerts.is_saved(name) {
+                @if alerts.is_saved(name) && alert::may_change(request, name) {
                     a.button.save href=(request.link(&format!("{}/edit", draft::path(Kind::Report, name)), &[])) { "Edit" } " "
                 }
                 (alert::silence_link(request, name, &Labels::new()))

@@ -1,6 +1,6 @@
 //! The form for a new silence, and the handler that ends a silence early.
 use super::notice;
-use crate::part::alert::{LABEL, labels, report_link};
+use crate::part::alert::{LABEL, labels, may_change, report_link};
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::reports::draft::{Fields, status};
@@ -92,6 +92,10 @@ fn form(request: &RequestContext, fields: &Fields, error: Option<&SilenceError>)
     let Some((name, state, _)) = rules.find(|(name, ..)| Some(name.as_str()) == request.get("rule")) else {
         return finish(request, Err(SilenceError::NotFound));
     };
+    if !may_change(request, &name) {
+        return finish(request, Err(Error::OtherLoggers.into()));
+    }
+
     let narrowed = labels_of(request);
     let mut page = request.page("New silence");
     page.status(error.map_or(StatusCode::OK, status_of));

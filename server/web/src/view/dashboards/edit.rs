@@ -34,7 +34,10 @@ pub(super) async fn open(name: Option<Path<String>>, library: Library, request: 
         (None, Some(original)) => match library.get(Kind::Dashboard, original).await {
             Ok(item) => match item.and_then(|item| Dashboard::from_item(&item).ok()) {
                 Some(it) => {
-                    let panels = it.panels.iter().map(|panel| panel.independent(&shared, is_rule)).collect();
+                    // A panel has the name of its report, which may be one that the user may not see.
+                    let is_visible = |panel: &&Panel| !request.rights.is_restricted() || panel.shown(&shared).is_some();
+                    let panels =
+                        it.panels.iter().filter(is_visible).map(|panel| panel.independent(&shared, is_rule)).collect();
                     let copy = Dashboard { title: format!("{} (copy)", it.title), panels, ..it };
                     Draft::new(Kind::Dashboard, None, fields_of(&copy))
                 }

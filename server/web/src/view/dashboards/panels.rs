@@ -123,6 +123,11 @@ impl Panels<'_> {
         };
         let (title, body) = match last_version {
             Ok(Some(item)) => (saved_title(&item), Ok(deleted(self.request, Kind::Report, &item))),
+            // The name of a report is made from its title, so it is hidden too.
+            Ok(None) if self.request.rights.is_restricted() => {
+                let why = "The report was deleted, is invalid, or is visible only to another team.";
+                (Some("Missing report".to_owned()), Err(ViewError::new(why)))
+            }
             Ok(None) => (None, Err(ViewError::new("The report was deleted, or is invalid."))),
             Err(error) => (None, Err(ViewError::new(error.to_string()))),
         };

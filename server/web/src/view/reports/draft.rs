@@ -3,7 +3,7 @@
 //!
 //! Saved items have numbered versions. A form remembers the version that it was opened with, so saving fails if someone
 //! else has saved in the meantime. The user then sees the other version, and may replace it.
-use super::owner::{self, OWNER};
+use super::owner;
 use crate::cell::to_the_second;
 use crate::part::block;
 use crate::request::{RequestContext, pairs, segment};
@@ -46,11 +46,6 @@ impl Fields {
     /// Returns a field's trimmed value, or `None` if the field is blank.
     pub(in crate::view) fn text(&self, name: &str) -> Option<String> {
         Some(self.get(name).trim().to_owned()).filter(|text| !text.is_empty())
-    }
-
-    /// Returns the ID of the chosen owner.
-    pub(super) fn owner(&self) -> Option<&str> {
-        self.find(OWNER).filter(|id| !id.is_empty())
     }
 
     pub(in crate::view) fn set(&mut self, name: &str, value: impl Into<String>) {
@@ -118,7 +113,7 @@ pub(in crate::view) struct Draft {
     failure: Option<Failure>,
     /// The version number and time of each earlier version.
     history: Vec<(u64, Micros)>,
-    /// The menu of owners.
+    /// The menus for the owner and for sharing.
     owners: Html,
     /// A warning to show beside the delete button.
     pub(super) before_deleting: Html,
@@ -162,7 +157,9 @@ impl Draft {
             None => item.text,
             Some(version) => {
                 let earlier = library.version(kind, &name, version).await.map_err(refused)?;
-                earlier.ok_or_else(|| missing(html! { p { "This version is no longer kept." } }))?.text
+                earlier
+                    .ok_or_else(|| missing(html! { p { "This version is no longer kept, or was another team's." } }))?
+                    .text
             }
         };
         let mut draft = Draft::new(kind, Some(name), Fields::default());
@@ -177,10 +174,10 @@ impl Draft {
     /// Loads the possible owners and the list of earlier versions. Errors are ignored, because the form works without
     /// them.
     pub(in crate::view) async fn read_choices(&mut self, request: &RequestContext, library: &Library) {
-        if let Ok(before) = self.saved_origin(library).await {
-            self.owners = owner::menu(request, library, before.as_ref(), &self.fields);
-        }
-        let Some((name, current)) = self.base() else { return };
+        let Ok(before) = self.saved_origin(library).await else { return };
+        self.owners = owner::menus(request, library, before.as_ref(), &self.fields);
+
+        let Some((name, current)) = self.base().filter(|_| before.is_some()) else { return };
         let all = library.history(self.kind, name).await.unwrap_or_default();
         self.history = all.into_iter().rev().filter(|(version, _)| *version < current).collect();
     }
@@ -194,7 +191,7 @@ impl Draft {
     /// Returns the origin that the item would have if the draft were saved.
     pub(super) async fn next_origin(&self, request: &RequestContext, library: &Library) -> Result<Origin, Error> {
         let before = self.saved_origin(library).await?;
-        library.next_origin(before.as_ref(), self.fields.owner(), &request.rights)
+        library.next_origin(before.as_ref(), Some(&owner::chosen(&self.fields)), &request.rights)
     }
 
     /// Returns the name and version of the saved item that the draft replaces.
@@ -226,8 +223,8 @@ impl Draft {
         let title = self.fields.get("title").trim();
         let saved = match self.base() {
             Some((name, base)) => {
-                let owner = self.fields.owner();
-                let changed = library.change(self.kind, name, base, Some(&text), owner, &request.rights).await;
+                let chosen = owner::chosen(&self.fields);
+                let changed = library.change(self.kind, name, base, Some(&text), Some(&chosen), &request.rights).await;
                 changed.map(|()| name.to_owned())
             }
             None => match self.next_origin(request, library).await {
@@ -337,6 +334,7 @@ impl Failure {
                     p { "Your text is in the form below. Their version: " (saved_by(current)) }
                     pre tabindex="0" { (visible_lines(current.text.as_deref().unwrap_or_default())) }
                 }
+                Failure::Library(Error::OtherLoggers) => { p { "Save again to make a copy." } }
                 Failure::Library(_) => {}
             }
         }
@@ -406,6 +404,7 @@ pub(in crate::view) fn saved_by(item: &Item) -> Html {
     html! {
         "Saved " @if let Some(author) = &item.origin.author { "by " (visible_plain(author)) ", " }
         (to_the_second(item.saved_at))
-        @if let Some(owner) = &item.origin.owner { " · Owner: " (visible_plain(&owner.to_string())) }
+        @if let Some(group) = item.origin.group() { " · Owner: " (visible_plain(&group.to_string())) }
+        @if item.origin.is_shared { " · Visible to everyone" }
     }
 }

@@ -31,7 +31,8 @@ pub(in crate::view) async fn submit(library: Library, request: RequestContext, b
 async fn save_rules(request: &RequestContext, library: &Library, fields: &Fields) -> Result<Page, String> {
     let file = read(request, fields)?;
     let items = library.list(Kind::Report).await.map_err(|error| error.to_string())?;
-    let origin = library.next_origin(None, fields.owner(), &request.rights).map_err(|error| error.to_string())?;
+    let chosen = owner::chosen(fields);
+    let origin = library.next_origin(None, Some(&chosen), &request.rights).map_err(|error| error.to_string())?;
     // The same rule over other loggers is a different alert, so look for duplicates only among those with the owner's.
     let own = items.iter().filter(|item| item.origin.loggers == origin.loggers);
     let earlier = own.filter_map(|item| Report::read(&item.name, item.text.as_ref().ok()?).ok()).collect();
@@ -147,7 +148,7 @@ fn form(request: &RequestContext, library: &Library, fields: &Fields, problem: O
         label { "Rule files of Prometheus" input #rule-files type="file" accept=".yml,.yaml,.rules" multiple; }
         div.code { (fields.area("Or paste their text", "rules", 16)) }
         @if !choices.is_empty() { div.row { (fields.select("Notify", "receiver", &choices)) } }
-        (owner::menu(request, library, None, fields))
+        (owner::menus(request, library, None, fields))
         div.actions {
             button.primary type="submit" { "Import" }
             a.button href=(request.link("/alerts", &[])) { "Cancel" }
