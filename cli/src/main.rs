@@ -12,6 +12,7 @@ use arguments::{Arguments, Command};
 use failure::Failure;
 use metlog_daemon::commands::{check, health, man, recover, reload, status};
 use metlog_daemon::config::Program;
+use metlog_daemon::startup::private;
 use metlog_daemon::{config, failure, output};
 use output::logs;
 use startup::{footprint, heaps};
@@ -24,6 +25,10 @@ const C_FREE_BYTES: i32 = 8 << 20;
 
 fn main() -> ExitCode {
     let arguments = Arguments::of_this_process();
+    // Manual pages are for every account.
+    if !matches!(arguments.command, Command::Man(_)) {
+        private::restrict_umask();
+    }
     if let Command::Up(_) | Command::Listen(_) | Command::Serve(_) = arguments.command {
         metlog_net::inherited::inherit_sockets();
     }

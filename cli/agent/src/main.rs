@@ -11,7 +11,7 @@ use metlog_daemon::commands::{check, health, man, print, recover, reload, status
 use metlog_daemon::config::Program;
 use metlog_daemon::failure::Failure;
 use metlog_daemon::output::logs;
-use metlog_daemon::startup::footprint;
+use metlog_daemon::startup::{footprint, private};
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
@@ -20,6 +20,10 @@ fn main() -> ExitCode {
 
 fn run() -> Result<(), Failure> {
     let (log_options, command) = arguments::parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
+    // Manual pages are for every account.
+    if !matches!(command, Command::Man(_)) {
+        private::restrict_umask();
+    }
     if let Command::Listen(_) = command {
         metlog_net::inherited::inherit_sockets();
         footprint::allow_huge_pages(false);

@@ -6,6 +6,7 @@ use crate::failure::Failure;
 use crate::output::logs;
 use crate::startup::signals::Signals;
 use crate::startup::{cluster, fleet, server};
+use metlog_daemon::startup::private;
 use metlog_daemon::startup::reload::{Reloader, store};
 use tokio::runtime::Runtime;
 
@@ -27,6 +28,7 @@ pub(crate) fn run(options: &ServeOptions) -> Result<(), Failure> {
     }
     // Report a warehouse that cannot be opened before serving anything.
     let warehouse = store::open_warehouse(&config.sinks.parquet, &reloader)?;
+    private::close_directories(&config);
     runtime.block_on(async {
         let fleet = fleet::open(&config, &warehouse, None)?;
         let server = server::bind(&config).await?.with_fleet(fleet.clone());

@@ -11,7 +11,7 @@ use crate::startup::mesh::Mesh;
 use crate::startup::port_owner::{Protocol, not_bound};
 use crate::startup::reload::{self, Reloader};
 use crate::startup::signals::Signals;
-use crate::startup::{allocator, fleet, ready, sinks};
+use crate::startup::{allocator, fleet, private, ready, sinks};
 use metlog_fleet::Fleet;
 use metlog_formats::Transport;
 use metlog_http::Gate;
@@ -95,7 +95,9 @@ pub fn run<Bound>(
     let runtime = allocator::start(budget).and_then(|()| runtime(budget));
     let runtime = runtime.map_err(|error| Failure::failed(format!("cannot start a thread: {error}")))?;
     let reloader = &runtime.block_on(async { Reloader::new(&config) })?;
+    private::keep_sockets_reachable(&mut config);
     let warehouse = reload::store::open_warehouse_if_any(&config, reloader)?;
+    private::close_directories(&config);
     let bound = runtime.block_on(bind(&config, &warehouse))?;
     let sinks = runtime.block_on(sinks::open_for_writing(&mut config, warehouse.clone()))?;
     // A host may forward its journal to gateways. This is the host's token for them, which a reload can replace.

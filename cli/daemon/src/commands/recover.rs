@@ -5,7 +5,7 @@ use crate::arguments::{AddressOptions, ConfigOptions};
 use crate::config::{self, Program};
 use crate::failure::Failure;
 use crate::output::plural::{counted, verb};
-use crate::startup::sinks;
+use crate::startup::{private, sinks};
 use metlog_listener::{Redelivered, redeliver};
 use tokio::runtime::Runtime;
 
@@ -26,6 +26,8 @@ pub fn run(program: Program, options: &ConfigOptions) -> Result<(), Failure> {
         tracing::warn!("the data directory {data} does not exist; `--data` names another");
         return print(NOTHING);
     }
+    private::refuse_root(&config.listener.data, "data directory")?;
+
     let runtime = Runtime::new().map_err(Failure::failed)?;
     let warehouse = sinks::open_warehouse_if_any(&config)?;
     let configured_name = config.listener.name.clone();

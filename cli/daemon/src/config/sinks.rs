@@ -85,6 +85,12 @@ pub struct ParquetConfig {
 pub struct NoWarehouse;
 
 impl ParquetConfig {
+    /// The warehouse's directory, or `None` if the warehouse is not local.
+    pub(crate) fn directory(&self) -> Option<std::path::PathBuf> {
+        let url = reqwest::Url::parse(self.url.as_ref()?).ok()?;
+        url.to_file_path().ok().filter(|_| url.scheme() == "file")
+    }
+
     /// The URL, for a command that needs the warehouse.
     ///
     /// # Errors

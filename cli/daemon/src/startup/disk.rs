@@ -46,8 +46,7 @@ impl Disk {
 /// Returns the latest measurement, which stays `None` for a remote store. A task repeats the measurement, so that a
 /// network file system that hangs does not hold up `/health`. Needs a Tokio runtime.
 pub(super) fn follow(warehouse: &ParquetConfig) -> watch::Receiver<Option<Disk>> {
-    let url = warehouse.url.as_ref().and_then(|url| reqwest::Url::parse(url).ok());
-    let directory = url.filter(|url| url.scheme() == "file").and_then(|url| url.to_file_path().ok());
+    let directory = warehouse.directory();
     let (sender, receiver) = watch::channel(directory.clone().and_then(Disk::measure));
     tokio::spawn(async move {
         while let Some(directory) = directory.clone() {

@@ -9,6 +9,7 @@ pub mod mesh;
 mod mesh_kafka;
 pub mod port_owner;
 pub mod ports;
+pub mod private;
 pub mod ready;
 pub mod reload;
 pub mod signals;

@@ -14,10 +14,10 @@ use crate::output::plural::counted;
 use crate::startup::sinks;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use metlog_compactor::{Compactor, Place, Progress, Report};
+use metlog_daemon::startup::private;
 use metlog_runtime::error::with_causes;
 use metlog_store::Store;
 use nix::sys::resource::{Resource, setrlimit};
-use std::os::unix::fs::MetadataExt;
 use tokio::runtime::{Builder, Runtime};
 
 /// The most lost objects that are listed at the end of a pass.
@@ -56,14 +56,9 @@ fn open(options: &WarehouseOptions, writes: bool, runtime: &Runtime) -> Result<O
         config::load(options.config.config.as_deref(), options.config.data.as_deref(), &AddressOptions::default())?;
     let url = options.warehouse.as_deref().map_or_else(|| config.sinks.parquet.require_url(), Ok)?;
     if let Some(directory) = reqwest::Url::parse(url).ok().and_then(|url| url.to_file_path().ok()) {
-        let failed = |why: &dyn std::fmt::Display| Failure::failed(format!("{}: {why}", directory.display()));
-        let owner = directory.metadata().map_err(|error| failed(&error))?.uid();
-        // Refuse root, because the servers that store rows run as the owner, and could not write into directories that
-        // root creates.
-        if writes && owner != 0 && std::fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0) {
-            return Err(failed(&format!(
-                "run this as the warehouse's owner, not as root: sudo -u '#{owner}' metlog …"
-            )));
+        directory.metadata().map_err(|error| Failure::failed(format!("{}: {error}", directory.display())))?;
+        if writes {
+            private::refuse_root(&directory, "warehouse")?;
         }
     }
     let store = sinks::open_url(url, &config.sinks.parquet.options)?;
