@@ -143,7 +143,7 @@ impl Files {
         let open_max = metlog_net::descriptor_limit() / DESCRIPTOR_FRACTION;
         let mut follower = Follower::new(Options { inputs: Vec::new(), excluded, follow: true, open_max }, tracked);
         if let Some(pods) = pods {
-            follower.set_containers(move |name| pods.describe(name, Instant::now()));
+            follower.set_containers(move |name| Some(pods.describe(name, Instant::now())));
         }
         let bulk = Bulk::with_streams(&pipeline.config.hostname);
         let logged = BTreeSet::new();

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 import requests
 from metlog_process import free_port, until
+from reloading import command
 
 CHART = Path(__file__).parents[2] / "docker/helm/metlog"
 OWNER = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "cart-5d9c7", "uid": "1", "controller": True}
@@ -39,10 +40,14 @@ def fields_of(metlog, payload):
     return {key: value for key, value in row["fields"].items() if key in CART_FIELDS}
 
 
+def stored_so_far(metlog):
+    return sorted(row["payload"] for row in metlog.sql("select payload from messages"))
+
+
 def payloads(metlog):
     """All of them, once the files have been read."""
     until("all is read", lambda: not any(file["lag_bytes"] for file in json.loads(metlog.get("/api/files"))["files"]))
-    return sorted(row["payload"] for row in metlog.sql("select payload from messages"))
+    return stored_so_far(metlog)
 
 
 def problems(metlog):
@@ -51,13 +56,18 @@ def problems(metlog):
 
 @contextlib.contextmanager
 def mock_api(port, pods, on_request=lambda path: None):
-    """Lists these pods, and sends what is put into the queue to a watch. `None` ends that."""
+    """Lists these pods, and sends what is put into the queue to a watch. `None` ends that.
+
+    If `on_request` returns a status, the request is refused with it.
+    """
     events = queue.Queue()
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             assert "fieldSelector=spec.nodeName%3Dnode-1" in self.path and "Authorization" not in self.headers
-            on_request(self.path)
+            if status := on_request(self.path):
+                self.send_error(status)
+                return
             self.send_response(200)
             self.end_headers()
             if "watch=true" not in self.path:
@@ -76,7 +86,7 @@ def mock_api(port, pods, on_request=lambda path: None):
             events.put(None)
 
 
-def test_pods_describe_their_logs_and_lines_flow_without_the_api(start_metlog, tmp_path):
+def test_pods_describe_their_logs_and_known_ones_are_read_without_the_api(start_metlog, tmp_path):
     cart, quiet, plain = (pod | {"namespace": "default", "uid": pod["name"]} for pod in [CART, QUIET, PLAIN])
     successor = cart | {"uid": "2", "labels": {"app": "next"}, "annotations": {"metlog/format": "xml"}}
     for pod, text, container in [
@@ -93,7 +103,7 @@ def test_pods_describe_their_logs_and_lines_flow_without_the_api(start_metlog, t
         events.put(("DELETED", cart))
         events.put(("ADDED", successor))
         until("the annotation is reported", lambda: "metlog/format is not auto" in problems(metlog))
-    until("the outage is reported", lambda: "get no labels" in str(metlog.health()["problems"]))
+    until("the outage is reported", lambda: "wait until their annotations" in str(metlog.health()["problems"]))
     log(tmp_path, cart, "d")
     log(tmp_path, successor, "e")
     assert (fields_of(metlog, "d"), fields_of(metlog, "e")["label.app"]) == (CART_FIELDS, "next")
@@ -105,7 +115,7 @@ def test_pods_describe_their_logs_and_lines_flow_without_the_api(start_metlog, t
         metlog.start()
         assert fields_of(metlog, "f") == {}
         assert payloads(metlog) == ["a", "b", "d", "e", "f", '{"msg":"c"}']
-    until("the outage is reported", lambda: "get no labels" in problems(metlog))
+    until("the outage is reported", lambda: "wait until their annotations" in problems(metlog))
     with mock_api(port, [cart]):
         until("the API is back", lambda: not problems(metlog))
         log(tmp_path, cart, "g")
@@ -150,10 +160,37 @@ def test_excluded_pod_is_not_stored_however_late_the_api_describes_it(start_metl
         assert sum("resourceVersion=0" in path for path in paths) == 1
 
         log(tmp_path, named(CART, "deleted"), "c")
-        assert fields_of(metlog, "c") == {}
-        until("the pod is mentioned", lambda: "default/deleted" in str(metlog.health()["warnings"]))
+        until("the pod is mentioned", lambda: "default/deleted are not read" in str(metlog.health().get("warnings")))
         assert metlog.health()["problems"] == []
-        assert payloads(metlog) == ["a", "b", "c", "no pod's last words"]
+        assert stored_so_far(metlog) == ["a", "b", "no pod's last words"]
+
+
+@pytest.mark.parametrize("status", [403, 503])
+def test_new_pods_wait_out_an_outage_while_other_inputs_go_on(start_metlog, tmp_path, status):
+    pods = [named(CART, "cart"), named(QUIET, "vault")]
+    log(tmp_path, pods[0], "paid")
+    log(tmp_path, pods[1], "excluded")
+    (tmp_path / "plain.log").write_text("plain\n")
+    port, refused, is_back = free_port(), [], threading.Event()
+
+    def refusal(path):
+        if not is_back.is_set():
+            refused.append(path)
+            return status
+
+    with mock_api(port, pods, refusal):
+        settings = f'url = "http://127.0.0.1:{port}"\n[[listener.files]]\npaths = ["{tmp_path}/plain.log"]\n'
+        metlog = following(start_metlog, tmp_path, settings)
+        # Attempts are a second apart, so this is more than the logs of a pod with saved annotations would wait.
+        until("the outage has lasted", lambda: len(refused) >= 9, 60)
+        assert stored_so_far(metlog) == ["plain"]
+        done = command(metlog, "status", "--server", f"127.0.0.1:{metlog.http}")
+        assert done.returncode == 1 and "wait until their annotations are known" in done.stdout + done.stderr
+        assert str(status) in str(metlog.health()["problems"])
+
+        is_back.set()
+        assert fields_of(metlog, "paid") == CART_FIELDS
+        assert payloads(metlog) == ["paid", "plain"]
 
 
 def test_node_without_the_pods_of_the_logs_is_a_problem(start_metlog, tmp_path):
@@ -163,7 +200,7 @@ def test_node_without_the_pods_of_the_logs_is_a_problem(start_metlog, tmp_path):
         metlog = following(start_metlog, tmp_path, f'url = "http://127.0.0.1:{port}"\n')
         [problem] = until("it is reported", lambda: metlog.health()["problems"], 60)
         assert "default/cart" in problem and "no such pod on the node `node-1`" in problem
-        assert fields_of(metlog, "a") == {}
+        assert stored_so_far(metlog) == []
 
 
 @pytest.fixture
@@ -229,7 +266,6 @@ def test_real_api_server_with_the_role_of_the_chart(start_metlog, cluster, conda
     metlog = following(start_metlog, tmp_path, settings, environment=environment)
     until("the missing role is reported", lambda: "403 Forbidden: the account must be allowed" in problems(metlog))
     log(tmp_path, cart, "early")
-    assert fields_of(metlog, "early") == {}
 
     install()
     assert call(account).json()["automountServiceAccountToken"]
@@ -241,5 +277,6 @@ def test_real_api_server_with_the_role_of_the_chart(start_metlog, cluster, conda
     )
     for pod, text in [(quiet, "excluded"), (plain, "a"), (elsewhere, "b"), (cart, "c")]:
         log(tmp_path, pod, text)
-    assert (fields_of(metlog, "b"), fields_of(metlog, "c")) == ({}, CART_FIELDS)
-    assert payloads(metlog) == ["b", "c", "early", '{"msg":"a"}']
+    assert (fields_of(metlog, "early"), fields_of(metlog, "c")) == (CART_FIELDS, CART_FIELDS)
+    until("the other node's pod is mentioned", lambda: "default/elsewhere are not read" in problems(metlog), 60)
+    assert stored_so_far(metlog) == ["c", "early", '{"msg":"a"}']

@@ -1,10 +1,10 @@
 //! The known pods, and what their labels, owners and annotations mean for their logs.
 //!
-//! A pod can have logs before the Kubernetes API has described the pod. The pod is then *awaited*: its logs stay unread
-//! for a limited time, because an annotation may exclude them. The module `api` reports pods in three ways: a full list
+//! A pod can have logs before the Kubernetes API has described the pod. The pod is then *awaited*: its logs stay
+//! unread, because an annotation may exclude them. The module `api` reports pods in three ways: a full list
 //! (`replace`), an event of its watch (`update`), and an extra list for awaited pods that the watch has missed
 //! (`complete`).
-use super::unknown::Unknown;
+use super::unknown::{Next, Unknown};
 use crate::problems::{Level, Problems, Subject};
 use metlog_logs::files::{Container, ContainerName};
 use metlog_logs::parse::{Format, Keys};
@@ -166,8 +166,8 @@ impl Pods {
     }
 
     /// Describes a container for its log. If the pod is awaited, the result has `is_pending` set, and the log must not
-    /// be read yet. Returns `None` if the pod is unknown, and no longer awaited.
-    pub(crate) fn describe(&self, name: ContainerName<'_>, now: Instant) -> Option<Container> {
+    /// be read yet.
+    pub(crate) fn describe(&self, name: ContainerName<'_>, now: Instant) -> Container {
         let full_name = format!("{}/{}", name.namespace, name.pod);
         let known = self.known.lock();
         let pod =
@@ -180,24 +180,28 @@ impl Pods {
                 container.fields = fields.clone();
             }
             // Wait for the API even if annotations were saved: they may be out of date, and come without labels.
-            None => container.is_pending = unknown.is_awaited(&full_name, name.uid, now),
+            None => match unknown.next(&full_name, name.uid, pod.is_some(), now) {
+                Next::Wait => container.is_pending = true,
+                Next::Skip => container.is_excluded = true,
+                Next::Read => (),
+            },
         }
-        let Some(pod) = pod else {
-            return if container.is_pending { Some(container) } else { None };
-        };
+        let Some(pod) = pod else { return container };
+
         container.is_excluded = pod.annotation(EXCLUDE, name.container).and_then(parse_exclusion) == Some(true);
         container.format = pod.annotation(FORMAT, name.container).and_then(parse_format);
         let keys =
             Keys::from_settings(|key| pod.annotation(&format!("metlog/{key}"), name.container).map(str::to_owned));
         container.keys = if keys == Keys::default() { None } else { Some(keys) };
-        Some(container)
+        container
     }
 
     /// Records why the API cannot be used, or with `None` that it works.
     pub(super) fn set_failure(&self, failure: Option<String>) {
         self.unknown.lock().set_failing(failure.is_some(), Instant::now());
-        let problem =
-            |reason| format!("listener.kubernetes: the logs of new pods get no labels or annotations: {reason}");
+        let problem = |reason| {
+            format!("listener.kubernetes: the logs of new pods wait until their annotations are known: {reason}")
+        };
         self.problems.set(API, failure.map(problem));
     }
 
@@ -235,10 +239,10 @@ impl Pods {
         self.unknown.lock().listed_at = Some(asked_at);
     }
 
-    /// Reports the pods whose logs were read without metadata, because a working API did not know the pods.
+    /// Reports the pods whose logs are not read, because a working API does not know the pods.
     pub(super) fn report_unknown(&self, node: &str) {
         let mut unknown = self.unknown.lock();
-        let names = unknown.given_up(Instant::now());
+        let names = unknown.missing(Instant::now());
         // The logs of a deleted pod stay for a while, so unknown pods are normal. But if no log has ever belonged to a
         // known pod, the node's name is probably wrong.
         let is_wrong_node = !unknown.has_known_a_log;
@@ -247,8 +251,8 @@ impl Pods {
             let others = if names.len() > 1 { format!(" and {} more", names.len() - 1) } else { String::new() };
             let advice = if is_wrong_node { ": is `node` what `kubectl get nodes` calls this node?" } else { "" };
             format!(
-                "listener.kubernetes: the logs of {first}{others} were read without labels, and without current \
-                 annotations, because the API has no such pod on the node `{node}`{advice}"
+                "listener.kubernetes: the logs of {first}{others} are not read, because an annotation may \
+                 exclude them, and the API has no such pod on the node `{node}`{advice}"
             )
         });
         let (of_node, of_pods) = if is_wrong_node { (problem, None) } else { (None, problem) };
@@ -278,9 +282,10 @@ impl Pods {
             pods.retain(|pod| pod.gone_since.is_none_or(|since| since.elapsed() < KEEP_GONE));
             !pods.is_empty()
         });
-        let annotated: Vec<&Pod> = known.values().flatten().filter(|pod| !pod.annotations.is_empty()).collect();
-        let problem = annotated.iter().filter(|pod| pod.gone_since.is_none()).find_map(|pod| pod.problem());
-        let bytes = serde_json::to_vec(&annotated).unwrap_or_default();
+        // Pods without annotations are saved too: the next process must know that nothing excludes them.
+        let pods = Vec::from_iter(known.values().flatten());
+        let problem = pods.iter().filter(|pod| pod.gone_since.is_none()).find_map(|pod| pod.problem());
+        let bytes = serde_json::to_vec(&pods).unwrap_or_default();
         drop(known);
         self.problems.set(ANNOTATION, problem);
         if bytes != *saved {
