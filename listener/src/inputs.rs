@@ -105,6 +105,9 @@ impl Listener {
     /// Replaces the signing keys, the privacy rules, the rules and the constant fields at once, for all later input.
     pub fn replace_rules(&self, config: &Config, options: &Options) {
         self.inner.pipeline.ingest.admission.replace(config, &options.rules);
+        if let Some(gateway) = &self.inner.gateway {
+            gateway.replace_rules(&config.privacy, options.hosts_have_rules);
+        }
     }
 
     /// Follows the log files of `options` from the next scan on. A file that was followed before keeps its position.

@@ -49,7 +49,9 @@ impl Listener {
         // starts without tokens; `replace_tokens` sets them below.
         let gateway = match store {
             AnySink::Parquet(store) if !config.http.is_empty() => {
-                Some(Gateway::new(store.relay(), Vec::new(), &config.budget))
+                let gateway = Gateway::new(store.relay(), Vec::new(), &config.budget);
+                gateway.replace_rules(&config.privacy, options.hosts_have_rules);
+                Some(gateway)
             }
             _ => None,
         };

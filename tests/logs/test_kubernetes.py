@@ -174,9 +174,8 @@ def test_new_pods_wait_out_an_outage_while_other_inputs_go_on(start_metlog, tmp_
     port, refused, is_back = free_port(), [], threading.Event()
 
     def refusal(path):
-        if not is_back.is_set():
-            refused.append(path)
-            return status
+        refused.append(path)
+        return None if is_back.is_set() else status
 
     with mock_api(port, pods, refusal):
         settings = f'url = "http://127.0.0.1:{port}"\n[[listener.files]]\npaths = ["{tmp_path}/plain.log"]\n'

@@ -1,12 +1,13 @@
-"""How far retention, erasure and a gateway's privacy rules reach, and the warnings where they stop."""
+"""How far retention and erasure reach."""
 
 import datetime
 import json
 
 import clock
+import pytest
 import requests
 from metlog_process import all_stored, free_port, until
-from reloading import command, reload, token
+from reloading import command, edit, reload
 
 ADDRESS = 'ann"o@example.org'
 
@@ -30,46 +31,72 @@ def run(metlog, *arguments):
     return done.stdout + done.stderr
 
 
-def warnings(metlog):
-    """What `check`, the log and `status` say."""
-    status = command(metlog, "status", "--server", f"127.0.0.1:{metlog.http}")
-    assert status.returncode == 0, status.stdout
-    return [run(metlog, "check"), (metlog.folder / "metlog.log").read_text(), status.stdout + status.stderr]
+def message(logger, service, days):
+    time = (clock.utc() - datetime.timedelta(days=days)).isoformat()
+    return {"type": f"{days}d", "logger": logger, "timestamp": time, "fields": {"service.name": service}}
 
 
-def test_a_longer_retention_covers_the_service_and_a_shorter_one_warns(start_metlog):
-    extra = '[warehouse]\ninterval = "200ms"\nretention = { messages = "30d" }\n'
-    extra += '[warehouse.logger_retention]\nshop = "365d"\ndebug = "2d"\n'
-    metlog, post = start(start_metlog, extra + '[[services]]\nname = "shop"\nloggers = ["werkzeug"]\n')
-    owners = [("shop.views", "shop"), ("werkzeug", ""), ("blog", ""), ("debug", "shop"), ("debug.sql", "debug")]
+def spans_of(service, days):
+    start = str(clock.now_ns() - days * 86_400 * 10**9)
+    span = {"traceId": f"{days + 1:032}", "spanId": "1" * 16, "name": f"{days}d", "startTimeUnixNano": start}
+    resource = {"attributes": [{"key": "service.name", "value": {"stringValue": service}}]}
+    return {"resource": resource, "scopeSpans": [{"spans": [span | {"endTimeUnixNano": start}]}]}
 
-    def message(logger, service, days):
-        time = (clock.utc() - datetime.timedelta(days=days)).isoformat()
-        return {"type": f"{days}d", "logger": logger, "timestamp": time, "fields": {"service.name": service}}
 
-    def left():
-        return {row["it"] for row in metlog.sql("select logger || ' ' || type as it from messages")}
+def left(metlog):
+    query = "select logger || ' ' || type as it from messages union all select service || ' span ' || name from spans"
+    return {row["it"] for row in metlog.sql(query)}
 
-    post("/api/messages", [message(*owner, days) for owner in owners for days in (10, 40)])
-    kept = {"shop.views 10d", "shop.views 40d", "werkzeug 10d", "werkzeug 40d", "blog 10d"}
-    assert all("service_message_retention" in text for text in warnings(metlog))
+
+def compact(metlog):
     metlog.stop()
     run(metlog, "compact")
     metlog.start()
-    assert left() == kept | {"debug.sql 10d"}
-    # The server's own compactor, which is another process, also knows of `[[services]]`.
-    reload(metlog, new='[warehouse.service_message_retention]\ndebug = "2d"\n')
-    assert metlog.health().get("warnings", []) == []
-    until("the service's messages expire", lambda: "debug.sql 10d" not in left(), 90)
-    assert left() == kept
 
 
-def test_a_gateway_says_that_its_rules_do_not_cover_its_hosts(start_metlog):
-    rule = '[[privacy.rules]]\nfields = "email"\naction = "mask"\n'
-    metlog, _ = start(start_metlog, token("listener.gateway", "web", 'hosts = ["web"]') + rule)
-    assert all("do not cover the rows that its hosts forward" in text for text in warnings(metlog))
-    reload(metlog, rule, "[privacy]\nhosts_have_rules = true\n" + rule)
-    assert metlog.health().get("warnings", []) == []
+@pytest.mark.parametrize("replace_after", ["", 'replace_after = "1h"\n'], ids=["default", "replace_after"])
+def test_a_logger_s_retention_covers_the_service(start_metlog, replace_after):
+    extra = f'[warehouse]\n{replace_after}retention = {{ messages = "30d" }}\n'
+    extra += '[warehouse.logger_retention]\nshop = "365d"\ndebug = "2d"\n'
+    metlog, post = start(start_metlog, extra + '[[services]]\nname = "shop"\nloggers = ["werkzeug"]\n')
+    owners = [("shop.views", "shop"), ("werkzeug", ""), ("blog", ""), ("debug", "shop"), ("debug.sql", "debug")]
+    post("/api/messages", [message(*owner, days) for owner in owners for days in (10, 40)])
+    post("/v1/traces", {"resourceSpans": [spans_of("debug", 10), spans_of("blog", 10)]})
+    # The originals of the newest segment wait for the next one.
+    post("/v1/traces", {"resourceSpans": [spans_of("debug", 0)]})
+    post("/api/messages", message("debug.sql", "debug", 0))
+
+    assert metlog.health().get("warnings", []) == [] and "logger_retention" not in run(metlog, "check")
+    compact(metlog)
+    longer = {"shop.views 10d", "shop.views 40d", "werkzeug 10d", "werkzeug 40d"}
+    assert left(metlog) == longer | {"blog 10d", "blog span 10d", "debug.sql 0d", "debug span 0d"}
+
+
+def test_an_upgrade_spares_a_service_s_older_rows_until_the_lines_of_check_are_added(start_metlog):
+    metlog, post = start(start_metlog, '[warehouse]\ninterval = "200ms"\n')
+    post("/api/messages", [message(logger, "debug", days) for logger in ("debug", "debug.sql") for days in (4, 10)])
+    post("/v1/traces", {"resourceSpans": [spans_of("debug", 4), spans_of("debug", 10)]})
+    post("/v1/traces", {"resourceSpans": [spans_of("blog", 0)]})
+    post("/api/messages", message("blog", "", 0))
+    # Earlier releases wrote no such object.
+    since = metlog.folder / "warehouse/_owners/.services-covered-since"
+    since.unlink()
+
+    edit(metlog, "", '[warehouse.logger_retention]\ndebug = "2d"\n')
+    compact(metlog)
+    others, older = {"blog 0d", "blog span 0d"}, {"debug.sql 10d", "debug span 10d"}
+    assert left(metlog) == others | older | {"debug.sql 4d", "debug span 4d"}
+    assert abs(datetime.datetime.fromisoformat(since.read_text()) - clock.utc()) < datetime.timedelta(hours=1)
+
+    # As if the upgrade had been a week ago.
+    since.write_text((clock.utc() - datetime.timedelta(days=7)).isoformat())
+    compact(metlog)
+    assert left(metlog) == others | older
+
+    advice = run(metlog, "check").split("To expire those too, add:\n")[1].split("Not checked")[0]
+    reload(metlog, new=advice)
+    until("the older rows expire", lambda: left(metlog) == others, 90)
+    assert "To expire" not in run(metlog, "check")
 
 
 def test_a_text_is_found_and_erased_anywhere_in_a_span(start_metlog):

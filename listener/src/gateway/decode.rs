@@ -1,18 +1,22 @@
 //! Decodes a forwarded segment into rows, within the request's memory reservation. The segment carries its own decoding
-//! settings, so the gateway's configuration does not affect the result.
+//! settings, so nothing in the gateway's configuration affects the result but its privacy rules.
 //!
 //! A host sends an envelope with three things: a segment, the segment's start state, and a label with the host's name,
 //! the segment's number, and the sizes and count of messages. Decoding is a *replay*: the segment's records are applied
 //! to the start state, and a `Collector` receives the rows.
 use super::memory::Room;
+use super::privacy::{Privacy, SeriesKey};
 use super::refusal::Refusal;
 use crate::journal::envelope::{Label, Opened};
+use crate::journal::record::{Builder, Record};
 use crate::journal::replay::{self, Collector, Replayed};
 use crate::journal::state_file;
 use arrow::array::RecordBatch;
-use metlog_model::streams::Meter;
+use arrow::error::ArrowError;
+use metlog_model::streams::{Meter, pieces};
 use metlog_model::table::{Table, TableMap};
 use metlog_model::window::Window;
+use metlog_rules::Buffers;
 use metlog_sink::Batch;
 use metlog_sink::parquet::Origin;
 use std::cell::Cell;
@@ -34,6 +38,8 @@ pub(super) struct Decoded {
     /// Identifies the segment, so that the store can recognise a retry.
     pub origin: Origin,
     pub messages: u64,
+    /// How many of the messages the privacy rules have left out of `batch`.
+    pub filtered: u64,
 }
 
 /// Decodes an envelope, growing the reservation `room` as needed. `allow` checks the label, which names the listener
@@ -41,6 +47,7 @@ pub(super) struct Decoded {
 pub(super) fn decode(
     envelope: Vec<u8>,
     room: &mut Room,
+    privacy: Option<(&Privacy, &SeriesKey)>,
     allow: impl FnOnce(&Label) -> Result<(), Refusal>,
 ) -> Result<Decoded, Refusal> {
     let opened = Opened::new(&envelope).map_err(Refusal::damaged)?;
@@ -55,9 +62,6 @@ pub(super) fn decode(
     let content = opened.content().map_err(Refusal::damaged)?;
     drop(envelope);
     let (state, segment) = content.split_at(label.state_bytes as usize);
-    // Version 0.1 kept the start state in the segment's first record, and later versions in a file of its own.
-    let state = replay::state_in(segment).or_else(|| state_file::decode(state));
-    let state = state.ok_or_else(|| Refusal::Unreadable("its start state is invalid".to_owned()))?;
     let is_full = Cell::new(false);
     let mut rows = Rows {
         rows: TableMap::default(),
@@ -67,16 +71,12 @@ pub(super) fn decode(
         series: 0,
         refusal: None,
         is_full: &is_full,
+        pass: privacy.map_or(Pass::All, |(privacy, key)| Pass::Metrics(privacy, key)),
+        filtered: 0,
     };
-    let reader = AbortableReader { source: Cursor::new(segment), is_full: &is_full };
-    let record_bytes_max = usize::try_from(rows.room.bytes_max).unwrap_or(usize::MAX);
-    let replayed = replay::replay(reader, state, label.sealed, Some(record_bytes_max), &mut rows);
-    if let Some(refusal) = rows.refusal {
-        return Err(refusal);
-    }
-    let unreadable = |error: io::Error| Refusal::Unreadable(error.to_string());
+
     // The replay's facts are the messages that it accepted.
-    let Replayed { facts: messages, left_out, .. } = replayed.map_err(unreadable)?;
+    let Replayed { facts: messages, left_out, .. } = rows.replay(state, segment, &label)?;
     if messages != label.messages {
         // A record that was left out is a reason to refuse the segment, unless the host has left it out too.
         if left_out > 0 {
@@ -84,10 +84,30 @@ pub(super) fn decode(
         }
         return Err(Refusal::Miscounted { read: messages, counted: label.messages });
     }
+    if let Some((privacy, _)) = privacy {
+        rows.pass = Pass::Others(privacy, Buffers::default());
+        rows.replay(state, segment, &label)?;
+    }
+
+    // The origin does not depend on the rules, so a retry is recognised even if they have changed.
     let origin = label.origin(segment).map_err(unreadable)?;
+    let filtered = rows.filtered;
     // The store needs no windows: their rows are in `metrics`.
     let batch = Batch { listener: label.listener.into(), segment: label.segment, rows: rows.rows, windows: vec![] };
-    Ok(Decoded { batch, origin, messages })
+    Ok(Decoded { batch, origin, messages, filtered })
+}
+
+fn unreadable(error: impl ToString) -> Refusal {
+    Refusal::Unreadable(error.to_string())
+}
+
+/// Which rows a replay keeps. With privacy rules, a segment is replayed twice, for the reason given in `privacy`.
+enum Pass<'r> {
+    All,
+    /// Keeps only the table `metrics`, and covers its tags.
+    Metrics(&'r Privacy, &'r SeriesKey),
+    /// Rewrites the datagrams, and keeps the other tables.
+    Others(&'r Privacy, Buffers),
 }
 
 /// Collects rows for as long as the memory reservation can grow with them.
@@ -100,14 +120,39 @@ struct Rows<'r> {
     meter: Meter,
     /// The largest number of series in any window so far.
     series: u64,
-    /// Why the reservation could not grow.
+    /// Why the replay has ended early, as when the reservation could not grow.
     refusal: Option<Refusal>,
     /// Set together with `refusal`, and shared with the [`AbortableReader`].
     is_full: &'r Cell<bool>,
+    pass: Pass<'r>,
+    /// The messages that the first pass has left to the second, less those that the second has kept.
+    filtered: u64,
 }
 
-impl Collector for Rows<'_> {
-    fn rows(&mut self, table: Table, batch: RecordBatch) {
+impl Rows<'_> {
+    /// Replays a segment, given the file of its start state, and keeps the rows of the current pass.
+    fn replay(&mut self, state: &[u8], segment: &[u8], label: &Label) -> Result<Replayed, Refusal> {
+        // Version 0.1 kept the start state in the segment's first record, and later versions in a file of its own.
+        let state = replay::state_in(segment).or_else(|| state_file::decode(state));
+        let state = state.ok_or_else(|| unreadable("its start state is invalid"))?;
+
+        let reader = AbortableReader { source: Cursor::new(segment), is_full: self.is_full };
+        let record_bytes_max = usize::try_from(self.room.bytes_max).unwrap_or(usize::MAX);
+        let replayed = replay::replay(reader, state, label.sealed, Some(record_bytes_max), self);
+        self.refusal.take().map_or_else(|| replayed.map_err(unreadable), Err)
+    }
+
+    /// Covers the tags of a batch of `metrics`, and keeps it. Rows that share their tags get copies, piece by piece.
+    fn keep_covered(&mut self, batch: &RecordBatch, privacy: &Privacy, key: &SeriesKey) -> Result<(), ArrowError> {
+        for piece in pieces(batch)? {
+            if !self.is_full.get() {
+                self.keep(Table::Metrics, privacy.cover_series(&piece, key)?);
+            }
+        }
+        Ok(())
+    }
+
+    fn keep(&mut self, table: Table, batch: RecordBatch) {
         if self.is_full.get() {
             return;
         }
@@ -117,6 +162,33 @@ impl Collector for Rows<'_> {
         }
         self.refusal = self.room.grow_to(self.bytes + self.series * SERIES_BYTES).err();
         self.is_full.set(self.refusal.is_some());
+    }
+}
+
+impl Collector for Rows<'_> {
+    fn rows(&mut self, table: Table, batch: RecordBatch) {
+        let messages = table.definition().counted(batch.num_rows() as u64);
+        let is_metrics = table == Table::Metrics;
+        match self.pass {
+            Pass::All => self.keep(table, batch),
+            Pass::Metrics(privacy, key) if is_metrics => {
+                if let Err(error) = self.keep_covered(&batch, privacy, key) {
+                    self.refusal = Some(unreadable(error));
+                    self.is_full.set(true);
+                }
+            }
+            Pass::Metrics(..) => self.filtered += messages,
+            Pass::Others(..) if is_metrics => (),
+            Pass::Others(..) => {
+                self.filtered = self.filtered.saturating_sub(messages);
+                self.keep(table, batch);
+            }
+        }
+    }
+
+    fn rewrite(&mut self, record: &Record<'_>) -> Option<Vec<Builder>> {
+        let Pass::Others(privacy, buffers) = &mut self.pass else { return None };
+        Some(privacy.rewrite(record, buffers))
     }
 
     fn window(&mut self, window: Arc<Window>, rows: RecordBatch) {

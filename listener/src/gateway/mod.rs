@@ -9,6 +9,7 @@
 //! warehouse, or a name that ends in the host's ID, which needs no claim.
 mod decode;
 mod memory;
+mod privacy;
 mod refusal;
 mod routes;
 
@@ -19,11 +20,13 @@ use crate::config::submit::{SubmitConfig, SubmitToken};
 use crate::journal::envelope::Label;
 use decode::Decoded;
 use memory::{Memory, Room};
+use metlog_rules::privacy::Rule;
 use metlog_runtime::budget::Budget;
 use metlog_runtime::exposition::Exposition;
 use metlog_sink::forward::protocol::Kind;
 use metlog_sink::parquet::{History, Host, Relay};
 use parking_lot::Mutex;
+use privacy::{Privacy, SeriesKey};
 use refusal::{KINDS, Refusal};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,6 +45,8 @@ pub(crate) struct Gateway {
     relay: Relay,
     /// The hosts' tokens. Their `loggers` patterns match the names of hosts.
     tokens: Mutex<SubmitConfig>,
+    /// `None` if no privacy rule applies to the hosts' rows.
+    privacy: Mutex<Option<Arc<Privacy>>>,
     /// The memory for requests, of which each request reserves a `Room`.
     memory: Memory,
     /// One permit for each segment that may be in progress.
@@ -54,6 +59,8 @@ pub(crate) struct Gateway {
 struct Counts {
     segments: u64,
     messages: u64,
+    /// The messages among these that privacy rules have dropped, or could not inspect.
+    filtered: u64,
     /// For each kind of refusal, the count and when one was last logged.
     refused: BTreeMap<Kind, (u64, Option<Instant>)>,
 }
@@ -65,6 +72,7 @@ impl Gateway {
         Arc::new(Gateway {
             relay,
             tokens,
+            privacy: Mutex::default(),
             memory: Memory::new(budget),
             segment_permits: segment_permits.into(),
             counts: Mutex::default(),
@@ -73,6 +81,12 @@ impl Gateway {
 
     pub(crate) fn replace_tokens(&self, tokens: Vec<SubmitToken>) {
         self.tokens.lock().tokens = tokens;
+    }
+
+    /// Replaces the privacy rules for the segments that are decoded from now on.
+    pub(crate) fn replace_rules(&self, rules: &[Rule], hosts_have_rules: bool) {
+        let privacy = Privacy::new(rules, hosts_have_rules).map(Arc::new);
+        *self.privacy.lock() = privacy;
     }
 
     /// True if any token is configured; otherwise the gateway is not served.
@@ -86,11 +100,17 @@ impl Gateway {
     }
 
     /// Stores the segment in an envelope (a host's request body), and returns the segment's number of messages.
-    pub(crate) async fn store(self: Arc<Self>, host: Host, envelope: Vec<u8>, room: Room) -> Result<u64, Refusal> {
+    pub(crate) async fn store(
+        self: Arc<Self>,
+        host: Host,
+        key: SeriesKey,
+        envelope: Vec<u8>,
+        room: Room,
+    ) -> Result<u64, Refusal> {
         let permit = self.segment_permits.clone().acquire_owned().await.map_err(|_| Refusal::Busy)?;
         let work = async move {
             let _permit = permit;
-            self.decode_and_store(&host, envelope, room).await
+            self.decode_and_store(&host, key, envelope, room).await
         };
         // Use a separate task: the blocking threads keep running if the host disconnects, so their memory must stay
         // reserved.
@@ -98,18 +118,26 @@ impl Gateway {
     }
 
     /// The work of [`Gateway::store`], once the request has its turn.
-    async fn decode_and_store(&self, host: &Host, envelope: Vec<u8>, mut room: Room) -> Result<u64, Refusal> {
+    async fn decode_and_store(
+        &self,
+        host: &Host,
+        key: SeriesKey,
+        envelope: Vec<u8>,
+        mut room: Room,
+    ) -> Result<u64, Refusal> {
         let sender = host.clone();
+        let privacy = self.privacy.lock().clone();
         let decoding = tokio::task::spawn_blocking(move || {
             // Refuse a name that the host may never use, before the work of decoding. `admit` checks the claim.
             let check_name = |label: &Label| needs_claim(&sender, &label.listener).map(drop);
-            let decoded = decode::decode(envelope, &mut room, check_name);
+            let privacy = privacy.as_deref().map(|privacy| (privacy, &key));
+            let decoded = decode::decode(envelope, &mut room, privacy, check_name);
             (decoded, room)
         });
         // `_room` keeps the rows' memory reserved until they are stored.
         let (decoded, _room) = decoding.await.map_err(|error| Refusal::Unreadable(error.to_string()))?;
         // `batch` has the rows, and `origin` identifies the segment, so that the store can recognise a retry.
-        let Decoded { batch, mut origin, messages } = decoded?;
+        let Decoded { batch, mut origin, messages, filtered } = decoded?;
         // An *inherited* segment began while the host had another name. Storing it adds an entry to that former
         // name's list of used segment numbers. A host must not be able to do that for another host's name.
         if let History::Inherited(former) = &mut origin.history
@@ -122,6 +150,7 @@ impl Gateway {
         let mut counts = self.counts.lock();
         counts.segments += 1;
         counts.messages += messages;
+        counts.filtered += filtered;
         Ok(messages)
     }
 
@@ -154,6 +183,7 @@ impl Gateway {
         let mut page = Exposition::default();
         page.value("metlog_gateway_segments_total", counts.segments);
         page.value("metlog_gateway_messages_total", counts.messages);
+        page.value("metlog_gateway_filtered_total", counts.filtered);
         let refused = |kind| counts.refused.get(&kind).map_or(0, |(count, _)| *count);
         page.metric(
             "metlog_gateway_refused_total",

@@ -17,7 +17,8 @@ use crate::config::submit::Denied;
 use crate::intake::body::collect;
 use axum::body::{Body, HttpBody};
 use axum::extract::{Path, Request, State};
-use axum::http::HeaderMap;
+use axum::http::header::AUTHORIZATION;
+use axum::http::{HeaderMap, HeaderValue};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use metlog_model::object_path::is_listener_name;
@@ -27,6 +28,7 @@ use metlog_runtime::openapi::Description;
 use metlog_sink::forward::protocol::{Checkpoint, Claim, Done, Withdraw};
 use metlog_sink::parquet::{Host, Presence};
 use serde::de::DeserializeOwned;
+use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -95,7 +97,8 @@ async fn perform(
             let envelope = read_envelope(body, &mut room).await?;
             // An upload may take any time, and the token may have been removed meanwhile.
             authorize(gateway, name, &head.headers)?;
-            let stored = Arc::clone(gateway).store(host, envelope, room).await?;
+            let key = Sha256::digest(head.headers.get(AUTHORIZATION).map_or(&[][..], HeaderValue::as_bytes)).into();
+            let stored = Arc::clone(gateway).store(host, key, envelope, room).await?;
             return Ok(Done { stored, ..Done::default() });
         }
         "checkpoint" => {

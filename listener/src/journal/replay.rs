@@ -21,7 +21,7 @@ use crate::aggregate::{Aggregator, Closer, Closing};
 use crate::journal::begin::Begin;
 use crate::journal::ordered::{self, Ordered};
 use crate::journal::reader::{Entry, Reader};
-use crate::journal::record::{Opened, Record, code, digest, input, is_fatal};
+use crate::journal::record::{Builder, Framing, Opened, Record, code, digest, fields, input, is_fatal};
 use crate::journal::state_file::{self, StateAt};
 use crate::journal::{self, v01};
 use crate::ledger::Totals;
@@ -75,6 +75,10 @@ pub(crate) trait Collector {
     fn window(&mut self, window: Arc<Window>, rows: RecordBatch);
     /// Learns the offset of the record that is decoded next, and then `None` once that is done.
     fn decodes(&mut self, _offset: Option<u64>) {}
+    /// Returns the records to decode in place of a record of datagrams, or `None` to decode that record.
+    fn rewrite(&mut self, _record: &Record<'_>) -> Option<Vec<Builder>> {
+        None
+    }
 }
 
 /// A collector that keeps everything in memory. Its batches may be [compact](metlog_model::streams).
@@ -394,7 +398,7 @@ impl<'k> Reading<'k> {
             _ => {
                 self.collector.decodes(Some(range.start));
                 if !self.leave_out_if_too_large(record, is_fatal(bytes)) {
-                    self.datagrams(record, bytes)?;
+                    self.datagrams_or_replacements(record, bytes)?;
                 }
                 self.collector.decodes(None);
             }
@@ -432,6 +436,17 @@ impl<'k> Reading<'k> {
         }
         let closing = self.replayed.ordered.aggregator.close_into(end, serial);
         self.replayed.emit_window(closing, self.collector)
+    }
+
+    /// Applies a record of datagrams, or the records that the collector makes of it.
+    fn datagrams_or_replacements(&mut self, record: &Record<'_>, bytes: &[u8]) -> io::Result<()> {
+        let Some(replacements) = self.collector.rewrite(record) else { return self.datagrams(record, bytes) };
+        for mut replacement in replacements {
+            // These bytes reach no file, so any framing will do.
+            let bytes = replacement.finish(Framing::V1, record.received_at);
+            self.datagrams(&fields(bytes).ok_or(io::ErrorKind::InvalidData)?, bytes)?;
+        }
+        Ok(())
     }
 
     /// Applies a record of datagrams in three phases: `enter` updates the state that depends on journal order, `decode`

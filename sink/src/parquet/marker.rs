@@ -5,10 +5,11 @@ use crate::SinkError;
 use bytes::Bytes;
 use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
-use metlog_store::ONE_COPY_KEY;
+use metlog_model::time::rfc3339;
 use metlog_store::checksum::encode_json;
 use metlog_store::clock::{self, Record, Uptime};
 use metlog_store::late::{COMPACTOR_KEY, key};
+use metlog_store::{ONE_COPY_KEY, SERVICES_COVERED_SINCE_KEY};
 use object_store::ObjectStoreExt;
 use std::sync::Once;
 use std::time::Duration;
@@ -16,12 +17,18 @@ use std::time::Duration;
 /// How long a write waits for the listing that shows whether the warehouse is new.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Marks the warehouse as new if it has no table yet. In a new warehouse, compactors by default delete the objects that
-/// they have merged. A failure is only logged, and does not stop rows from being stored.
-pub(super) async fn try_to_mark_if_new(writer: &ObjectWriter) {
+/// What a sink tells compactors about a warehouse that it finds to be new.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct NewWarehouse {
+    /// Whether compactors by default delete the objects that they have merged.
+    pub keeps_one_copy: bool,
+}
+
+/// Marks the warehouse as new if it has no table yet. A failure is only logged, and does not stop rows from being stored.
+pub(super) async fn try_to_mark_if_new(writer: &ObjectWriter, new: NewWarehouse) {
     // Warn only once: while the store is down, every attempt to store the first segment fails here.
     static WARNING: Once = Once::new();
-    if let Err(error) = mark_if_new(writer).await {
+    if let Err(error) = mark_if_new(writer, new).await {
         WARNING.call_once(|| {
             tracing::warn!(
                 "parquet: cannot check yet whether the warehouse is new, or mark it; a new one keeps its originals if \
@@ -31,7 +38,7 @@ pub(super) async fn try_to_mark_if_new(writer: &ObjectWriter) {
     }
 }
 
-async fn mark_if_new(writer: &ObjectWriter) -> Result<(), SinkError> {
+async fn mark_if_new(writer: &ObjectWriter, new: NewWarehouse) -> Result<(), SinkError> {
     let store = writer.store();
     let listing = metlog_store::timeout(LISTING_TIMEOUT, store.objects.list_with_delimiter(Some(&store.prefix))).await;
     let top_level = listing.map_err(SinkError::retry)?.map_err(SinkError::retry)?;
@@ -39,6 +46,16 @@ async fn mark_if_new(writer: &ObjectWriter) -> Result<(), SinkError> {
     if has_tables {
         return Ok(());
     }
+
+    match writer.try_put(SERVICES_COVERED_SINCE_KEY, rfc3339(0).into()).await {
+        // The start-up check reports credentials that may not use this directory.
+        Err(failed) if !failed.is_denied => return Err(failed.error),
+        _ => (),
+    }
+    if !new.keeps_one_copy {
+        return Ok(());
+    }
+
     writer.put(ONE_COPY_KEY, Bytes::new()).await?;
     // A local warehouse also gets a record that trusts this host's clock; see `metlog_store::clock`.
     if store.folder.is_some() {

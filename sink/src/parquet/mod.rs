@@ -42,6 +42,7 @@ use crate::{Batch, Receipt, Role, Sink, SinkError, in_background};
 use admit::Admitted;
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use marker::NewWarehouse;
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
 use metlog_runtime::boxed;
@@ -66,7 +67,7 @@ pub struct Parquet {
     /// Whether this process has tried to write the empty objects that show each table's columns.
     has_written_schemas: bool,
     /// See [`Parquet::marking_new_warehouse`].
-    marks_new_warehouse: bool,
+    marks_new_warehouse: Option<NewWarehouse>,
     /// Whether [`Parquet::report_missing`] has succeeded in this process.
     has_reported_missing: bool,
 }
@@ -86,7 +87,7 @@ impl Parquet {
             probe: Probe::new(&format!("{:016x}", rand::random::<u64>())),
             index: traces::Merger::default(),
             has_written_schemas: false,
-            marks_new_warehouse: false,
+            marks_new_warehouse: None,
             has_reported_missing: false,
         }
     }
@@ -98,11 +99,11 @@ impl Parquet {
         Parquet { probe: Probe::new(owner.name()), owner: Some(owner), ..self }
     }
 
-    /// Makes the sink mark a warehouse that has no table yet, so that its compactors keep one copy of each row by
-    /// default.
+    /// Makes the sink mark a warehouse that has no table yet, so that its compactors know that no earlier release has
+    /// stored rows there. With `keeps_one_copy`, they keep one copy of each row by default.
     #[must_use]
-    pub fn marking_new_warehouse(self) -> Parquet {
-        Parquet { marks_new_warehouse: true, ..self }
+    pub fn marking_new_warehouse(self, keeps_one_copy: bool) -> Parquet {
+        Parquet { marks_new_warehouse: Some(NewWarehouse { keeps_one_copy }), ..self }
     }
 
     /// Limits merges of the trace index to inputs of this total size. A merge takes twice that much memory.
@@ -226,8 +227,11 @@ impl Parquet {
         checkpoint: Option<&str>,
     ) -> Result<Vec<ObjectPath>, SinkError> {
         // Only until the first batch has been stored, which sets `has_written_schemas`.
-        if has_rows(batch) && self.marks_new_warehouse && !self.has_written_schemas {
-            marker::try_to_mark_if_new(&self.writer).await;
+        if has_rows(batch)
+            && !self.has_written_schemas
+            && let Some(new) = self.marks_new_warehouse
+        {
+            marker::try_to_mark_if_new(&self.writer, new).await;
         }
         let shared_batch = Arc::new(batch.clone());
         // Sort each table's rows, and split them into objects.

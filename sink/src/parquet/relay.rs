@@ -7,6 +7,7 @@
 //! A host stores under its configured name if it holds the claim to that name, which only one data directory can.
 //! Otherwise the host appends its data directory's random ID, as in `web.3f9a0c51b7e2`. Either name may have a suffix
 //! for segments that were recovered after damage.
+use super::marker::NewWarehouse;
 use super::owner::{Claim, ClaimError, Stored, is_id, unique_name, visible_to_hive};
 use super::put::ObjectWriter;
 use super::{Origin, Parquet, Unstored, checkpoint};
@@ -113,13 +114,13 @@ pub struct Relay {
     config: Config,
     store: Store,
     /// Whether to mark a warehouse that has no table yet as new, for its compactors.
-    marks_new_warehouse: bool,
+    marks_new_warehouse: Option<NewWarehouse>,
     /// Whether a batch has caused the empty objects that show each table's columns to be written, which is tried once.
     has_written_schemas: AtomicBool,
 }
 
 impl Relay {
-    pub(super) fn new(config: Config, store: Store, marks_new_warehouse: bool) -> Relay {
+    pub(super) fn new(config: Config, store: Store, marks_new_warehouse: Option<NewWarehouse>) -> Relay {
         Relay { config, store, marks_new_warehouse, has_written_schemas: AtomicBool::new(false) }
     }
 

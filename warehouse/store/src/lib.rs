@@ -73,6 +73,13 @@ pub const ONE_COPY_KEY: &str = "_created-to-keep-one-copy";
 /// Where earlier releases wrote [`ONE_COPY_KEY`]. A compactor moves the object to the current key.
 pub const EARLIER_ONE_COPY_KEY: &str = "catalog/created-to-keep-one-copy";
 
+/// The key of an object that says from when on a logger's shorter retention also covers the service of that name. It
+/// holds a time in RFC 3339. Releases up to 0.1.1 kept the service's other rows, and an upgrade must not expire them.
+///
+/// The first listener of a new warehouse writes the start of 1970. In any other warehouse, the first compactor that has
+/// such a retention writes the current time.
+pub const SERVICES_COVERED_SINCE_KEY: &str = "_owners/.services-covered-since";
+
 /// An object's name normally begins with that of its listener. This name is used instead for rows that a compactor has
 /// moved to their hours. Such rows were first stored in the unknown partition.
 pub const MOVED: &str = "metlog.moved";

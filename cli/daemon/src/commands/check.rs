@@ -10,9 +10,11 @@ use metlog_formats::Socket;
 use metlog_http::certificate::Validity;
 use metlog_listener::SERVERS;
 use metlog_listener::config::At;
+use metlog_model::table::Table;
+use metlog_model::time::rfc3339;
 use metlog_net::Tls;
 use metlog_sink::AnySink;
-use metlog_store::Store;
+use metlog_store::{SERVICES_COVERED_SINCE_KEY, Store};
 
 /// Tells the user what can only be checked when the server starts.
 const NOT_CHECKED: &str = "Not checked: whether the addresses are free, and whether the data directory is writable";
@@ -42,6 +44,7 @@ pub fn run(
     let (targets, problems) = files.targets(&config.scrape);
     print(&format!("{}: fine\n{}{rules}", options.config.display(), summary(&config, targets.count())))?;
     problems.into_iter().chain(targets.local_instance_warning()).for_each(|warning| tracing::warn!("{warning}"));
+    print(&older_rows_note(&config).unwrap_or_default())?;
     config.warn_of_unused();
     // Nothing shows whether `/render` is in use. A start and `status` then stay quiet about its paths, but a check is
     // asked for.
@@ -70,6 +73,35 @@ pub fn run(
     print(&format!(
         "{NOT_CHECKED}; nor whether the store and the other sinks are reachable and accept data (use --online).\n"
     ))
+}
+
+/// Says how to extend the shorter times of loggers to the rows of their services from before an upgrade. `None` if
+/// there are no such times, or the warehouse is a directory without such rows. A bucket is not asked.
+fn older_rows_note(config: &Config) -> Option<String> {
+    let mut lines = String::new();
+    for (table, key) in [(Table::Messages, "service_message_retention"), (Table::Spans, "service_retention")] {
+        let Some(times) = config.warehouse.settings.shorter_by_service.get(table.name()) else { continue };
+        lines += &format!("  [warehouse.{key}]\n");
+        for (service, keep) in times {
+            let units = [("d", 86_400), ("h", 3_600), ("m", 60)];
+            let (unit, length) = units.into_iter().find(|(_, length)| keep.as_secs() % length == 0).unwrap_or(("s", 1));
+            lines += &format!("  {} = \"{}{unit}\"\n", serde_json::json!(service), keep.as_secs() / length);
+        }
+    }
+
+    let is_new = config.sinks.parquet.directory().is_some_and(|directory| {
+        match std::fs::read_to_string(directory.join(SERVICES_COVERED_SINCE_KEY)) {
+            Ok(since) => since == rfc3339(0),
+            Err(_) => directory.join(Table::Messages.name()).try_exists().is_ok_and(|exists| !exists),
+        }
+    });
+    (!lines.is_empty() && !is_new).then(|| {
+        format!(
+            "warehouse.logger_retention also covers the services with these names. If metlog 0.1.1 or earlier created \
+             the warehouse, it spares their rows from before the first pass of a later release with this setting. To \
+             expire those too, add:\n{lines}"
+        )
+    })
 }
 
 /// Returns the validity of the configured certificates. Those that cannot be loaded on this host are skipped.

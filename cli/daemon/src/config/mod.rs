@@ -88,7 +88,7 @@ pub struct Config {
     unused: Vec<&'static str>,
     /// Warnings about the defaults that environment variables have given.
     pub default_warnings: Vec<String>,
-    /// Warnings about the rows that a rule or a retention does not reach, although its author may expect it to.
+    /// Warnings about the rows that a rule does not reach, although its author may expect it to.
     pub reach_warnings: Vec<String>,
     /// The file, if there is one.
     pub source: Option<Source>,
@@ -345,10 +345,10 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
         listener.statsd_windows.flush_interval = Duration::from_secs(1);
     }
     intake.rules.rules = rules::read(&mut root);
-    let (privacy, mut reach_warnings) = privacy::read(&mut root, !intake.gateway_tokens.is_empty());
+    let (privacy, reach_warnings) = privacy::read(&mut root, &mut intake);
     listener.privacy = privacy;
     let services = services::read(&mut root);
-    let warehouse = warehouse::read(&mut root, sinks.parquet.merged_compression_level, &services, &mut reach_warnings);
+    let warehouse = warehouse::read(&mut root, sinks.parquet.merged_compression_level, &services);
     let (mut access, groups) = access::read(&mut root, defaults.insecure);
     // `METLOG_BIND` sets the IP address of the default ports, for example to 0.0.0.0 in a container. The query port
     // gives out the stored data, so it follows that variable only if readers must authenticate or `access.insecure` is

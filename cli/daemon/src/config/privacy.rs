@@ -1,6 +1,7 @@
 //! The `[privacy]` section: its rules, and the warnings about rows that they do not reach.
 use super::document::{Section, ValueError};
 use super::values;
+use metlog_listener::config::Options;
 use metlog_model::wire::v1::secret;
 use metlog_rules::privacy::{Action, Rule, Target};
 
@@ -12,20 +13,13 @@ enum Verb {
     Mask,
 }
 
-/// Returns the rules, and the warnings about them. `is_gateway` is true if other hosts forward their rows to this one.
-pub(super) fn read(root: &mut Section<'_>, is_gateway: bool) -> (Vec<Rule>, Vec<String>) {
+/// Returns the rules, and the warnings about them. Sets the `intake` of a gateway.
+pub(super) fn read(root: &mut Section<'_>, intake: &mut Options) -> (Vec<Rule>, Vec<String>) {
     let mut section = root.section("privacy");
-    let hosts_have_rules = section.read("hosts_have_rules", values::boolean).unwrap_or(false);
+    intake.hosts_have_rules = section.read("hosts_have_rules", values::boolean).unwrap_or(false);
     let rules = Vec::from_iter(section.sections("rules").into_iter().filter_map(rule));
     section.finish();
-    let mut warnings = Vec::from_iter(rules.iter().enumerate().filter_map(|(index, rule)| drop_warning(index, rule)));
-    if is_gateway && !rules.is_empty() && !hosts_have_rules {
-        warnings.push(
-            "privacy.rules: a gateway's rules do not cover the rows that its hosts forward: give each host these \
-             rules, and then set privacy.hosts_have_rules = true here"
-                .to_owned(),
-        );
-    }
+    let warnings = Vec::from_iter(rules.iter().enumerate().filter_map(|(index, rule)| drop_warning(index, rule)));
     (rules, warnings)
 }
 

@@ -71,12 +71,7 @@ impl WarehouseConfig {
 }
 
 /// Reads `[warehouse]`. `compression_level` applies to merged objects.
-pub(super) fn read(
-    root: &mut Section<'_>,
-    compression_level: i32,
-    services: &service::Rules,
-    warnings: &mut Vec<String>,
-) -> WarehouseConfig {
+pub(super) fn read(root: &mut Section<'_>, compression_level: i32, services: &service::Rules) -> WarehouseConfig {
     const HOSTS: &[(&str, Option<CompactorHost>)] =
         &[("listener", Some(CompactorHost::Listener)), ("serve", Some(CompactorHost::Serve)), ("none", None)];
     let mut section = root.section("warehouse");
@@ -91,7 +86,7 @@ pub(super) fn read(
         compression_level,
         replace_after: replace_after.flatten(),
         max_bytes,
-        ..read_retention(&mut section, warnings)
+        ..read_retention(&mut section)
     };
     let memory_bytes = section.read("memory", values::size(512 * MIB..=1 << 40)).unwrap_or(512 * MIB);
     let workers = section.read("workers", values::integer(1..=256));
@@ -109,9 +104,10 @@ pub(super) fn read(
     config
 }
 
-/// Reads the tables of retention times. A name in `logger_retention` or `service_retention` also holds for all rows of
-/// the service with that name, but only where it keeps them longer than their table would.
-fn read_retention(section: &mut Section<'_>, warnings: &mut Vec<String>) -> Settings {
+/// Reads the tables of retention times. A name in `logger_retention` also holds for the messages and spans of the
+/// service with that name, unless the service has its own time for them. A name in `service_retention` also holds for
+/// the service's messages, but only where it keeps them longer than their table would.
+fn read_retention(section: &mut Section<'_>) -> Settings {
     let tables = section.texts("retention", |name, text| match Table::from_name(name) {
         Some(_) => retention(name, text),
         None => Err(ValueError::refused(InvalidSetting::UnknownTable)),
@@ -125,20 +121,22 @@ fn read_retention(section: &mut Section<'_>, warnings: &mut Vec<String>) -> Sett
         let longer = owners.iter().filter(|(_, keep)| usual.is_some_and(|usual| *keep > usual));
         Vec::from_iter(longer.map(|(name, keep)| (name.clone(), *keep)))
     };
-    let usual = tables.get(Table::Messages.name());
-    let shorter = loggers.iter().filter(|(_, keep)| usual.is_none_or(|usual| *keep < usual)).map(|(name, _)| name);
-    let shorter = Vec::from_iter(shorter.filter(|name| !message_services.contains_key(*name)));
-    if !shorter.is_empty() {
-        warnings.push(format!(
-            "warehouse.logger_retention: the shorter times of {shorter:?} hold only for these loggers, and not for \
-             other rows of services with these names: name a service in warehouse.service_message_retention for its \
-             messages, and in warehouse.service_retention for its spans"
-        ));
-    }
     // Of several times for one name, the last holds.
     let of_messages = [longer(&span_services, Table::Messages), longer(&loggers, Table::Messages)].concat();
-    let of_messages = BTreeMap::from_iter(of_messages.into_iter().chain(message_services));
-    let of_spans = BTreeMap::from_iter(longer(&loggers, Table::Spans).into_iter().chain(span_services));
+    let of_messages = BTreeMap::from_iter(of_messages.into_iter().chain(message_services.clone()));
+    let of_spans = BTreeMap::from_iter(longer(&loggers, Table::Spans).into_iter().chain(span_services.clone()));
+
+    let mut shorter_by_service = BTreeMap::<String, BTreeMap<String, Duration>>::new();
+    for (table, own, times) in
+        [(Table::Messages, &message_services, &of_messages), (Table::Spans, &span_services, &of_spans)]
+    {
+        for (name, keep) in loggers.iter().filter(|(name, _)| !own.contains_key(*name)) {
+            if times.get(name).or(tables.get(table.name())).is_none_or(|otherwise| keep < otherwise) {
+                shorter_by_service.entry(table.name().to_owned()).or_default().insert(name.clone(), *keep);
+            }
+        }
+    }
+
     let mut all = BTreeMap::<String, Retention>::new();
     for (table, keep) in tables {
         all.entry(table).or_default().default = Some(keep);
@@ -148,7 +146,7 @@ fn read_retention(section: &mut Section<'_>, warnings: &mut Vec<String>) -> Sett
             all.entry(key.to_owned()).or_default().owners = owners;
         }
     }
-    Settings { retention: all, messages_by_service: of_messages, ..Settings::default() }
+    Settings { retention: all, messages_by_service: of_messages, shorter_by_service, ..Settings::default() }
 }
 
 fn retention(name: &str, text: &str) -> Result<(String, Duration), ValueError> {
@@ -176,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_holds_for_its_service_only_where_it_keeps_rows_longer() {
+    fn a_logger_s_time_holds_for_its_service_unless_that_has_its_own() {
         let text = "[warehouse]\nretention = { messages = '9h', spans = '5h' }\n\
                     logger_retention = { shop = '20h', debug = '7h', cart = '1h' }\n\
                     service_retention = { pay = '30h', probe = '1h' }\nservice_message_retention = { cart = '2h' }";
@@ -187,8 +185,9 @@ mod tests {
         let settings = &config.warehouse.settings;
         assert_eq!(hours(&settings.messages_by_service), ["cart 2", "pay 30", "shop 20"]);
         assert_eq!(hours(&settings.retention["spans"].owners), ["debug 7", "pay 30", "probe 1", "shop 20"]);
-        assert_eq!(config.warnings().len(), 1);
-        assert!(config.warnings()[0].contains(r#"times of ["debug"] hold"#));
+        assert_eq!(hours(&settings.shorter_by_service["messages"]), ["debug 7"]);
+        assert_eq!(hours(&settings.shorter_by_service["spans"]), ["cart 1"]);
+        assert_eq!(config.warnings(), [""; 0]);
     }
 
     #[test]

@@ -78,9 +78,7 @@ pub async fn open_for_writing(config: &mut Config, warehouse: Store) -> Result<V
     }
     // Unless `warehouse.replace_after` is set, a new warehouse gets a mark that allows small objects to be deleted once
     // they have been merged into large ones.
-    if config.warehouse.follows_default {
-        store = store.marking_new_warehouse();
-    }
+    let store = store.marking_new_warehouse(config.warehouse.follows_default);
     Ok(with_others(AnySink::Parquet(Box::new(store)), others))
 }
 

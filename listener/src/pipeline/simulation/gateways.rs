@@ -58,7 +58,7 @@ impl Gateways {
     fn post(&self, at: usize, envelope: Vec<u8>) -> bool {
         let gateway = self.all[at].clone();
         let room = gateway.room();
-        self.runtime.block_on(gateway.store(self.host.clone(), envelope, room)).is_ok()
+        self.runtime.block_on(gateway.store(self.host.clone(), [0; 32], envelope, room)).is_ok()
     }
 
     /// The keys of all objects in the warehouse.

@@ -74,7 +74,7 @@ async fn only_a_warehouse_without_rows_is_marked_to_keep_one_copy() {
             let segment = 1;
             put_unclaimed(&store, hours_ago, segment).await;
         }
-        let mut sink = Parquet::new(Config::default(), store.store()).marking_new_warehouse();
+        let mut sink = Parquet::new(Config::default(), store.store()).marking_new_warehouse(true);
         sink.write(&sample_batch().unwrap()).await.unwrap();
         assert_eq!(store.objects.head(&store.store().path(metlog_store::ONE_COPY_KEY)).await.is_ok(), is_new);
     }

@@ -4,10 +4,11 @@
 //! A context remembers nothing about the warehouse's contents, except which objects the store refuses to deliver. This
 //! module also has the reads and checks that several components need.
 use super::clock::Clock;
+use super::covered_since;
 use super::policy;
 use super::refusals::Refusals;
 use super::report::Report;
-use super::settings::{Cutoffs, Mode, ServicesOf, Settings, micros};
+use super::settings::{Cutoffs, Mode, Retention, ServicesOf, Settings, micros};
 use crate::catalog::{self, Cover, HourState, Manifest, Versions};
 use crate::codec::{self, Codec, RowFilter, is_joined};
 use crate::error::{Error, Result};
@@ -53,6 +54,8 @@ pub(crate) struct Context {
     pub(super) storage: Storage,
     pub(super) settings: Settings,
     pub(super) services_of: ServicesOf,
+    /// The time from which on [`Settings::shorter_by_service`] covers rows, in µs, once it is known.
+    covered_since: Option<i64>,
     /// The warehouse's URL, if tables are exported.
     pub(super) export_url: Option<String>,
     pub(super) refusals: Refusals,
@@ -109,6 +112,7 @@ impl Context {
             codec: Arc::new(codec::Parquet::new(settings.compression_level)),
             settings,
             services_of: |loggers, _| Ok(loggers.clone()),
+            covered_since: None,
             export_url: None,
             refusals: Refusals::default(),
             has_run_full: false,
@@ -148,20 +152,30 @@ impl Context {
         self.clock.store_time()
     }
 
+    /// Updates the times that the cutoffs depend on.
     pub(super) async fn check_clock(&mut self, mode: Mode) -> Result<()> {
-        self.clock.check(&self.storage, &self.settings, mode).await
+        self.clock.check(&self.storage, &self.settings, mode).await?;
+
+        // Any other time may still be replaced, by the first listener of a new warehouse.
+        if !self.settings.shorter_by_service.is_empty() && self.covered_since != Some(0) {
+            self.covered_since = Box::pin(covered_since::find(&self.storage, self.store_time(), mode)).await;
+        }
+        Ok(())
     }
 
     /// Returns the current *cutoffs* of a table's retention: the times before which its rows have expired. All rows
     /// before `floor`, in µs, expire as well.
     pub(super) fn cutoffs(&self, table: Table, floor: i64) -> Cutoffs {
-        let of = |retention| Cutoffs::new(table, retention, self.clock.retention_time(), floor);
-        let by_service = self.settings.service_retention().filter(|_| table == Table::Messages);
-        let cutoffs = of(self.settings.retention.get(table.name()));
-        match &by_service {
-            Some(retention) => cutoffs.with_services(of(Some(retention)), self.services_of),
-            None => cutoffs,
+        let of = |retention: Option<&Retention>| Cutoffs::new(table, retention, self.clock.retention_time(), floor);
+        let mut cutoffs = of(self.settings.retention.get(table.name()));
+        if let Some(by_service) = self.settings.service_retention().filter(|_| table == Table::Messages) {
+            cutoffs = cutoffs.with_services(of(Some(&by_service)), self.services_of);
         }
+        if let Some((times, since)) = self.settings.shorter_by_service.get(table.name()).zip(self.covered_since) {
+            let by_service = Retention { default: None, owners: times.clone() };
+            cutoffs = cutoffs.with_shorter(of(Some(&by_service)), since, self.services_of);
+        }
+        cutoffs
     }
 
     /// True if an hour ended so long ago that merged objects may replace its originals.

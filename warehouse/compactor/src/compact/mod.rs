@@ -31,6 +31,7 @@ mod backlog;
 mod clock;
 mod components;
 mod context;
+mod covered_since;
 mod crashes;
 mod daily;
 mod day;

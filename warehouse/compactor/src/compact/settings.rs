@@ -24,6 +24,9 @@ pub struct Settings {
     pub retention: BTreeMap<String, Retention>,
     /// How long messages are kept, by their service. A time for a message's logger takes precedence.
     pub messages_by_service: BTreeMap<String, Duration>,
+    /// By table name, the shorter times that services get from the loggers with their names. They come before all
+    /// other times of a service or table, but spare the rows from before an upgrade (see `covered_since`).
+    pub shorter_by_service: BTreeMap<String, BTreeMap<String, Duration>>,
     /// Above this total size, the oldest hours are deleted.
     pub max_bytes: Option<u64>,
 }
@@ -48,6 +51,7 @@ impl Default for Settings {
             replace_after: None,
             retention: BTreeMap::new(),
             messages_by_service: BTreeMap::new(),
+            shorter_by_service: BTreeMap::new(),
             max_bytes: None,
         }
     }
@@ -116,7 +120,10 @@ pub(crate) struct Cutoffs {
     owners: BTreeMap<String, i64>,
     /// The cutoffs of the messages whose logger has none in `owners`, by their service.
     services: BTreeMap<String, i64>,
-    /// `None` if `services` is empty.
+    /// The later cutoffs of some services, which hold only for the rows from `covered_since` on.
+    shorter: BTreeMap<String, i64>,
+    covered_since: i64,
+    /// `None` if a row's service is not needed, or is its owner.
     services_of: Option<ServicesOf>,
     /// As a filter, the cutoffs also match the rows from this time on. See [`Cutoffs::until`].
     ceiling: i64,
@@ -132,6 +139,8 @@ impl Cutoffs {
             default: retention.and_then(|retention| retention.default.as_ref()).map_or(floor, cutoff),
             owners: owners.map(|(owner, keep)| (owner.clone(), cutoff(keep))).collect(),
             services: BTreeMap::new(),
+            shorter: BTreeMap::new(),
+            covered_since: i64::MAX,
             services_of: None,
             ceiling: i64::MAX,
         }
@@ -140,6 +149,12 @@ impl Cutoffs {
     /// Adds the cutoffs of services, which are the `owners` in `by_service`.
     pub(super) fn with_services(self, by_service: Cutoffs, services_of: ServicesOf) -> Cutoffs {
         Cutoffs { services: by_service.owners, services_of: Some(services_of), ..self }
+    }
+
+    /// Adds the cutoffs of [`Settings::shorter_by_service`], which are the `owners` in `by_service`.
+    pub(super) fn with_shorter(self, by_service: Cutoffs, covered_since: i64, services_of: ServicesOf) -> Cutoffs {
+        let services_of = (self.table == Table::Messages).then_some(services_of);
+        Cutoffs { shorter: by_service.owners, covered_since, services_of, ..self }
     }
 
     /// Returns cutoffs under which no row expires.
@@ -158,7 +173,7 @@ impl Cutoffs {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.all().all(|cutoff| cutoff == 0)
+        self.all().all(|cutoff| cutoff == 0) && self.shorter.values().all(|cutoff| *cutoff <= self.covered_since)
     }
 
     /// True if every row of an hour has expired.
@@ -169,12 +184,18 @@ impl Cutoffs {
     /// Returns a checksum that identifies the retention rules under which an hour has expired, or `None` if there are
     /// none.
     ///
-    /// The rules are the default, and one for each entry in `owners` and `services`. The manifest keeps the checksum
-    /// once the hour has been searched for expired rows, so that the hour is read again only when these rules change.
+    /// The rules are the default, and one for each entry in `owners`, `services` and `shorter`. The manifest keeps the
+    /// checksum once the hour has been searched for expired rows, so that the hour is read again only when these rules
+    /// change.
     pub(super) fn rules(&self, hour: Hour) -> Option<u32> {
         let due: Vec<bool> = self.all().map(|cutoff| layout::end(hour) <= cutoff).collect();
         let services: String = self.services.keys().map(|service| format!("{service:?}")).collect();
-        due.contains(&true).then(|| crc32c::crc32c(format!("{:?}{due:?}{services}", self.owners.keys()).as_bytes()))
+        let is_due = |cutoff: i64| self.covered_since < layout::end(hour) && layout::end(hour) <= cutoff;
+        let shorter = self.shorter.iter().filter(|(_, cutoff)| is_due(**cutoff));
+        let shorter: String = shorter.map(|(service, _)| format!("<{service:?}")).collect();
+
+        let rules = format!("{:?}{due:?}{services}{shorter}", self.owners.keys());
+        (due.contains(&true) || !shorter.is_empty()).then(|| crc32c::crc32c(rules.as_bytes()))
     }
 }
 
@@ -192,7 +213,9 @@ impl RowFilter for Cutoffs {
             (None, ..) => None,
         };
         let of_owner = |row| self.owners.get(owners?.value(row));
-        let of_service = |row| self.services.get(services.as_ref()?.value(row));
+        let service = |row: usize| Some(services.as_ref().or(owners)?.value(row));
+        let shorter = |row: usize| self.shorter.get(service(row)?).filter(|_| times[row] >= self.covered_since);
+        let of_service = |row: usize| shorter(row).or_else(|| self.services.get(service(row)?));
         let cutoff = |row| *of_owner(row).or_else(|| of_service(row)).unwrap_or(&self.default);
         Ok((0..rows.num_rows()).map(|row| Some(!(cutoff(row)..self.ceiling).contains(&times[row]))).collect())
     }

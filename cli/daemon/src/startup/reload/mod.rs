@@ -206,8 +206,6 @@ impl Reloader {
         warnings.extend(live::check_privacy(running.privacy_rules, &change.needs_restart, &config)?);
         if keys::RULES.iter().any(|path| change.has(path)) {
             warnings.extend(config.warnings());
-        } else if change.has_retention() || change.has("listener.gateway") {
-            warnings.extend(config.reach_warnings.iter().cloned());
         }
         // Nothing shows whether `/render` is in use, so warn of its paths at the moment when a field is added.
         let added = change.applied.iter().filter(|key| !running.settings.has(key)).cloned().collect();

@@ -1,0 +1,152 @@
+"""A gateway's privacy rules cover what its hosts send, change no number, and leave each row stored once."""
+
+import hashlib
+import hmac
+import json
+
+import clock
+import pyarrow.parquet
+import pytest
+import requests
+from gateway_proxy import Proxy
+from metlog_process import all_stored, free_port, until
+from reloading import command, reload, token
+
+ANN, BOB = "ann@example.org", "bob@example.org"
+ACTIONS = {"mask": 'action = "mask"\n', "drop": 'action = "drop"\n', "hash": 'action = "hash"\nkey = "pepper"\n'}
+
+
+def rule(action):
+    return f'[[privacy.rules]]\nfields = "email"\n{ACTIONS[action]}'
+
+
+def start_gateway(start_metlog, extra):
+    port = free_port()
+    gateway = start_metlog(
+        name="gateway",
+        listener=f'http = "127.0.0.1:{port}"\n',
+        extra=token("listener.gateway", "web", 'hosts = ["web"]') + extra,
+    )
+    gateway.intake = port
+    return gateway
+
+
+def start_host(start_metlog, port, extra=""):
+    ports = {key: free_port() for key in ("http", "otlp_http", "zipkin")}
+    host = start_metlog(
+        name="web",
+        command="listen",
+        forward=f'gateways = ["http://127.0.0.1:{port}"]\ntoken = "web"\n',
+        listener="".join(f'{key} = "127.0.0.1:{port}"\n' for key, port in ports.items()),
+        extra=extra,
+    )
+    host.ports = ports
+    return host
+
+
+def post(host, key, path, body):
+    assert requests.post(f"http://127.0.0.1:{host.ports[key]}{path}", json=body, timeout=60).ok
+
+
+def login(host, payload, email=ANN, **more):
+    post(host, "http", "/api/messages", {"type": "login", "payload": payload, "fields": {"email": email}, **more})
+
+
+def attributes(email):
+    return [{"key": "email", "value": {"stringValue": email}}]
+
+
+def stored_text(gateway):
+    objects = (gateway.folder / "warehouse").rglob("*.parquet")
+    return "".join(str(pyarrow.parquet.ParquetFile(path).read().to_pylist()) for path in objects)
+
+
+@pytest.mark.parametrize("action", ACTIONS)
+def test_every_route_of_a_host_is_covered(start_metlog, tmp_path, action):
+    gateway = start_gateway(start_metlog, rule(action))
+    log = tmp_path / "app.log"
+    log.write_text(json.dumps({"msg": "file", "email": ANN}) + "\n")
+    extra = f'[[listener.input_fields]]\ninputs = ["http"]\nfields = {{ email = "{BOB}" }}\n'
+    extra += f'[[listener.files]]\npaths = ["{log}"]\n'
+    host = start_host(start_metlog, gateway.intake, extra)
+
+    login(host, "json")
+    post(host, "http", "/api/messages", {"type": "login", "payload": "constant"})
+    address = f"127.0.0.1:{host.metlog}"
+    sent = command(host, "send", "--to", address, "--config", str(host.config), "--field", f"email={ANN}", "wire")
+    assert sent.returncode == 0, sent.stderr
+    record = {"body": {"stringValue": "otlp"}, "attributes": attributes(ANN)}
+    post(host, "otlp_http", "/v1/logs", {"resourceLogs": [{"scopeLogs": [{"logRecords": [record]}]}]})
+    span = {"traceId": "1" * 32, "spanId": "1" * 16, "name": "otlp", "startTimeUnixNano": str(clock.now_ns())}
+    span["attributes"] = attributes(ANN)
+    post(host, "otlp_http", "/v1/traces", {"resourceSpans": [{"scopeSpans": [{"spans": [span]}]}]})
+    zipkin = {"traceId": "2" * 32, "id": "2" * 16, "name": "zipkin", "timestamp": clock.now_ns() // 1000}
+    post(host, "zipkin", "/api/v2/spans", [zipkin | {"tags": {"email": ANN}}])
+    until("all has arrived", lambda: host.ledger()["stored"] == 7)
+
+    payloads = sorted(row["payload"] for row in gateway.sql("select payload from messages"))
+    assert payloads == ["constant", "file", "json", "otlp", "wire"]
+    assert sorted(row["name"] for row in gateway.sql("select name from spans")) == ["otlp", "zipkin"]
+    assert "example.org" not in stored_text(gateway)
+    assert gateway.health().get("warnings", []) == []
+
+
+@pytest.mark.parametrize("action", ACTIONS)
+def test_covered_series_keep_their_numbers_across_segments(start_metlog, action):
+    gateway = start_gateway(start_metlog, rule(action))
+    host = start_host(start_metlog, gateway.intake)
+    start = clock.now_ns() - 10**9
+
+    for step in (1, 2, 3):
+        times = {"startTimeUnixNano": str(start), "timeUnixNano": str(clock.now_ns())}
+        totals = {ANN: 10 * step, BOB: 100 * step}
+        points = [times | {"asInt": str(total), "attributes": attributes(email)} for email, total in totals.items()]
+        metric = {"name": "paid", "sum": {"aggregationTemporality": 2, "isMonotonic": True, "dataPoints": points}}
+        post(host, "otlp_http", "/v1/metrics", {"resourceMetrics": [{"scopeMetrics": [{"metrics": [metric]}]}]})
+        changes = {ANN: 1, BOB: 5}
+        lines = [f"hits:{by}|c|#email:{email}\nqueue:+{by}|g|#email:{email}" for email, by in changes.items()]
+        host.send(host.statsd, ["\n".join(lines).encode()])
+        until("the segment is stored", lambda step=step: host.ledger()["stored"] == 6 * step)
+
+    assert "example.org" not in stored_text(gateway)
+    assert gateway.one("select sum(count) from metrics where name = 'hits'") == 18
+    by_series = "select {} as n from metrics where name = '{}' group by tags['email'] order by 1"
+    assert [row["n"] for row in gateway.sql(by_series.format("sum(count)", "paid"))] == [30, 300]
+    assert [row["n"] for row in gateway.sql(by_series.format("max(value)", "queue"))] == [3, 15]
+    result = json.loads(gateway.get("/api/v1/query?query=sum(paid_total)"))["data"]["result"]
+    assert [series["value"][1] for series in result] == ["330"]
+
+
+@pytest.mark.parametrize("hosts_have_rules", [False, True])
+def test_a_value_is_hashed_once(start_metlog, hosts_have_rules):
+    gateway = start_gateway(
+        start_metlog, f"[privacy]\nhosts_have_rules = {json.dumps(hosts_have_rules)}\n{rule('hash')}"
+    )
+    host = start_host(start_metlog, gateway.intake, rule("hash") if hosts_have_rules else "")
+    login(host, "a")
+    all_stored(host)
+
+    expected = hmac.new(b"pepper", ANN.encode(), hashlib.sha256).hexdigest()[:32]
+    assert gateway.sql("select fields['email'] as email from messages") == [{"email": expected}]
+
+
+def test_dropped_messages_are_counted_and_a_retry_under_new_rules_stores_each_row_once(start_metlog):
+    gateway = start_gateway(start_metlog, '[[privacy.rules]]\ntype = "login"\nlogger = "payroll"\naction = "drop"\n')
+    proxy = Proxy(gateway.intake)
+    try:
+        host = start_host(start_metlog, proxy.server.server_port)
+        login(host, "dropped", logger="payroll")
+        all_stored(host)
+        assert b"metlog_gateway_filtered_total 1\n" in gateway.get("/metrics")
+
+        proxy.fault = lambda: "lose_response"
+        login(host, "kept")
+        until("the first attempt is stored", lambda: ANN in stored_text(gateway))
+        reload(gateway, new=rule("mask"))
+        proxy.fault = lambda: None
+        all_stored(host)
+    finally:
+        proxy.close()
+
+    rows = gateway.sql("select payload, fields['email'] as email from messages")
+    assert rows == [{"payload": "kept", "email": "***"}]
