@@ -129,6 +129,21 @@ def test_rows_of_unknown_origin_are_only_added_to(binary, tmp_path):
     assert "app.log was rewritten" in query(binary, tmp_path, "--data", "kept", code=1)[1]
 
 
+@pytest.mark.parametrize(("is_archive", "remark"), [(False, "the release has changed"), (True, "results include all")])
+def test_directory_of_0_1_1_opens_although_its_options_are_spelled_otherwise(binary, tmp_path, is_archive, remark):
+    Logs(tmp_path)
+    before, _ = query(binary, tmp_path, "--data", "kept")
+    path = tmp_path / "kept/sources.json"
+    record = json.loads(path.read_text())
+    # That release had one more list among its settings.
+    settings = record["settings"].replace("[], [])", "[], [], [])")
+    assert settings != record["settings"]
+    path.write_text(json.dumps(record | {"release": "0.1.1+2", "settings": settings, "is_archive": is_archive}))
+
+    rows, said = query(binary, tmp_path, "--data", "kept")
+    assert rows == before and remark in said
+
+
 def test_directory_with_other_files_keeps_its_mode(binary, tmp_path):
     Logs(tmp_path)
     tmp_path.chmod(0o755)

@@ -36,9 +36,9 @@ const LISTENER_FILES: [&str; 6] = ["journal", "set_aside", RECEIPTS, "owner.json
 const ROW_DIRECTORIES: [&str; 3] = ["journal", "set_aside", "warehouse"];
 /// The warehouse's directory for items that users saved in the web UI. It survives when the rows are replaced.
 const SAVED: &str = "saved";
-/// Increase this whenever the same files and options start to give different rows. The package version is not enough,
-/// since different builds may share a version.
-const READING_REVISION: u32 = 2;
+/// Increase this whenever the same files and options start to give different rows, or a different
+/// [`Recipe::fingerprint`]. The package version is not enough, since different builds may share a version.
+const READING_REVISION: u32 = 3;
 const PRIVATE: u32 = 0o700;
 /// The sticky bit, which marks a directory that several users share, such as `/tmp`.
 const STICKY: u32 = 0o1000;
@@ -145,8 +145,8 @@ impl Kept {
         let reason = match self.record.coverage {
             _ if is_archive => None,
             Coverage::Unknown => Some("the files changed during the last run".to_owned()),
-            _ if settings != self.record.settings => Some("the options have changed".to_owned()),
             _ if release != self.record.release => Some("the release has changed".to_owned()),
+            _ if settings != self.record.settings => Some("the options have changed".to_owned()),
             Coverage::Part if files != self.record.files => Some("the last run was interrupted".to_owned()),
             Coverage::Part | Coverage::All => outdated.map(|reason| reason.to_string()),
         };
