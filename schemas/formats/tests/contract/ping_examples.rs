@@ -4,7 +4,7 @@
 //! A result is either a `Ping`, which sums up the probes between two nodes in one interval, or a single `Probe`.
 //! `schemas/wire.v1.md` gives the layout of their frames.
 //!
-//! `METLOG_WRITE_EXAMPLES=1 cargo test -p metlog-schemas --test contract ping_examples` writes the files.
+//! `METLOG_WRITE_EXAMPLES=1 cargo test -p metlog-formats --test contract ping_examples` writes the files.
 use crate::wire_example::{self, edit_frame, offset_of};
 
 use metlog_formats::wire::{describe_ping, describe_probe};

@@ -1,7 +1,7 @@
 //! Checks that the wire v1 example files with spans are what the encoder writes. An encoder in any other language must
 //! produce the same bytes. `schemas/wire.v1.md` gives the layout of a span's frame.
 //!
-//! `METLOG_WRITE_EXAMPLES=1 cargo test -p metlog-schemas --test contract span_examples` writes the files.
+//! `METLOG_WRITE_EXAMPLES=1 cargo test -p metlog-formats --test contract span_examples` writes the files.
 use crate::wire_example::{self, edit_frame, offset_of};
 
 use metlog_formats::wire::describe_span;

@@ -1,6 +1,6 @@
 //! Checks that `schemas/tables.md` matches the definition of every table.
 //!
-//! `METLOG_WRITE_TABLES=1 cargo test -p metlog-schemas --test contract tables` regenerates the document's column lists.
+//! `METLOG_WRITE_TABLES=1 cargo test -p metlog-formats --test contract tables` regenerates the document's column lists.
 use arrow::datatypes::DataType;
 use metlog_model::table::{Column, PARTITION_COLUMNS, Table};
 
