@@ -53,14 +53,14 @@ impl Inherited {
         Some(Inherited { socket, kind, address, is_used: AtomicBool::new(false) })
     }
 
-    /// True if the socket is bound to `wanted`. For a port without an address, systemd makes one IPv6 socket that
+    /// True if the socket is bound to `address`. For a port without an address, systemd makes one IPv6 socket that
     /// accepts IPv4 too.
-    fn is_bound_to(&self, wanted: SocketAddr) -> bool {
+    fn is_bound_to(&self, address: SocketAddr) -> bool {
         self.address.as_socket().is_some_and(|bound| {
             let is_dual_stack =
                 bound.ip().is_unspecified() && bound.is_ipv6() && !self.socket.only_v6().unwrap_or(true);
-            bound.port() == wanted.port()
-                && (bound.ip() == wanted.ip() || (is_dual_stack && wanted.ip().is_unspecified()))
+            bound.port() == address.port()
+                && (bound.ip() == address.ip() || (is_dual_stack && address.ip().is_unspecified()))
         })
     }
 

@@ -138,7 +138,7 @@ async fn get_trace(traces: Traces, request: GetTraceRequest) -> Result<Streamed<
 
 async fn find_traces(traces: Traces, request: FindTracesRequest) -> Result<Streamed<TracesData>, Status> {
     let query = request.query.unwrap_or_default();
-    let (ids, _) = traces.search(&wanted(&query)?).await.map_err(|error| failed(&error))?;
+    let (ids, _) = traces.search(&parse_search(&query)?).await.map_err(|error| failed(&error))?;
     let found = traces.load(&ids).await.map_err(|error| failed(&error))?;
     Ok(messages(found, query.raw_traces))
 }
@@ -148,7 +148,7 @@ async fn find_summaries(
     request: FindTracesRequest,
 ) -> Result<Streamed<FindTraceSummariesResponse>, Status> {
     let query = request.query.unwrap_or_default();
-    let (ids, _) = traces.search(&wanted(&query)?).await.map_err(|error| failed(&error))?;
+    let (ids, _) = traces.search(&parse_search(&query)?).await.map_err(|error| failed(&error))?;
     let summaries = traces.summaries(&ids, true).await.map_err(|error| failed(&error))?;
     let pieces = summaries.chunks(SUMMARIES_A_MESSAGE);
     let messages = pieces.map(|piece| FindTraceSummariesResponse { summaries: piece.iter().map(summary).collect() });
@@ -191,7 +191,7 @@ async fn get_dependencies(
     Ok(MaybePartial::new(DependenciesResponse { dependencies: found.into_iter().map(dependency).collect() }, None))
 }
 
-fn wanted(query: &TraceQueryParameters) -> Result<Search, Status> {
+fn parse_search(query: &TraceQueryParameters) -> Result<Search, Status> {
     let (Some(from), Some(until)) = (&query.start_time_min, &query.start_time_max) else {
         return Err(Status::invalid_argument("start_time_min and start_time_max are required"));
     };

@@ -99,7 +99,7 @@ impl Parameters {
 
 /// A `GET /api/traces` request.
 #[derive(Debug)]
-pub(super) struct Wanted {
+pub(super) struct TracesRequest {
     /// Trace ids to fetch; if empty, the request is a search.
     pub(super) ids: Vec<TraceId>,
     pub(super) search: Search,
@@ -112,8 +112,8 @@ pub(crate) fn now() -> u64 {
     u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
 }
 
-impl Wanted {
-    pub(super) fn read(parameters: &Parameters, now: u64) -> Result<Wanted, ApiError> {
+impl TracesRequest {
+    pub(super) fn read(parameters: &Parameters, now: u64) -> Result<TracesRequest, ApiError> {
         let lookback = u64::try_from(LOOKBACK.as_nanos()).unwrap_or(u64::MAX);
         let from = parameters.moment("start", 1_000)?.unwrap_or(now.saturating_sub(lookback));
         let until = parameters.moment("end", 1_000)?.unwrap_or(now);
@@ -161,7 +161,7 @@ impl Wanted {
             limit,
             offset: parameters.moment("offset", 1)?.map_or(0, |offset| usize::try_from(offset).unwrap_or(usize::MAX)),
         };
-        Ok(Wanted { ids, search, adjustments })
+        Ok(TracesRequest { ids, search, adjustments })
     }
 }
 

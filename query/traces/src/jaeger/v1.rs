@@ -1,7 +1,7 @@
 //! The handlers of Jaeger's v1 HTTP API: traces, search, services, operations, dependencies and uploads.
 use super::envelope::{ApiError, Envelope, Problem, marked, written};
 use super::json::{TraceJson, trace as write};
-use super::parameters::{Parameters, Wanted, now, trace_id};
+use super::parameters::{Parameters, TracesRequest, now, trace_id};
 use super::texts;
 use crate::adjust::Adjustments;
 use crate::error::Error;
@@ -52,17 +52,17 @@ pub(super) async fn trace(
 }
 
 pub(super) async fn search(Visible(traces): Visible, parameters: Parameters) -> Result<Response, ApiError> {
-    let wanted = Wanted::read(&parameters, now())?;
-    let found = traces.allow_partial(|traces| find(traces, wanted)).await?;
+    let request = TracesRequest::read(&parameters, now())?;
+    let found = traces.allow_partial(|traces| find(traces, request)).await?;
     Ok(marked(found, &parameters))
 }
 
-async fn find(traces: Traces, wanted: Wanted) -> Result<Envelope<TracesJson>, Error> {
-    let is_search = wanted.ids.is_empty();
-    let ids = if is_search { traces.search(&wanted.search).await?.0 } else { wanted.ids };
+async fn find(traces: Traces, request: TracesRequest) -> Result<Envelope<TracesJson>, Error> {
+    let is_search = request.ids.is_empty();
+    let ids = if is_search { traces.search(&request.search).await?.0 } else { request.ids };
     let found = traces.load(&ids).await?;
     let missing: Vec<TraceId> = if is_search || found.partial.is_some() { Vec::new() } else { found.missing() };
-    let mut envelope = envelope(found, wanted.adjustments);
+    let mut envelope = envelope(found, request.adjustments);
     for id in missing {
         let problem = Problem { code: None, msg: texts::TRACE_NOT_FOUND.to_owned(), trace_id: Some(id.short()) };
         envelope.errors.get_or_insert_default().push(problem);

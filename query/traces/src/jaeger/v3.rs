@@ -100,7 +100,7 @@ pub(super) async fn trace(
 }
 
 pub(super) async fn search(Visible(traces): Visible, parameters: Parameters) -> Result<Response, Failure> {
-    let search = wanted(&parameters)?;
+    let search = parse_search(&parameters)?;
     let is_raw = read(&parameters, "query.rawTraces", texts::truth)?.unwrap_or(true);
     let (ids, _) = traces.search(&search).await?;
     result(traces.load(&ids).await?, is_raw, &parameters)
@@ -116,7 +116,7 @@ fn result(found: Found, is_raw: bool, parameters: &Parameters) -> Result<Respons
 }
 
 pub(super) async fn summaries(Visible(traces): Visible, parameters: Parameters) -> Result<Response, Failure> {
-    let search = wanted(&parameters)?;
+    let search = parse_search(&parameters)?;
     let (ids, _) = traces.search(&search).await?;
     let summaries = traces.summaries(&ids, true).await?;
     let summary = |summary: crate::find::Summary| {
@@ -140,7 +140,7 @@ pub(super) async fn summaries(Visible(traces): Visible, parameters: Parameters) 
     Ok(written(&json!({ "summaries": summaries }), &parameters))
 }
 
-fn wanted(parameters: &Parameters) -> Result<Search, Failure> {
+fn parse_search(parameters: &Parameters) -> Result<Search, Failure> {
     let from = read(parameters, "query.startTimeMin", texts::moment)?;
     let until = read(parameters, "query.startTimeMax", texts::moment)?;
     let (Some(from), Some(until)) = (from, until) else {

@@ -143,8 +143,8 @@ pub(super) async fn traces(Visible(traces): Visible, parameters: Parameters) -> 
         return Err(ApiError::bad("maxDuration < minDuration"));
     }
     let lower = |column: &str, name: &str| {
-        let wanted = parameters.filled(name).filter(|value| *value != "all");
-        wanted.map(|value| format!("lower({column}) = {}", literal(&value.to_lowercase())))
+        let selected = parameters.filled(name).filter(|value| *value != "all");
+        selected.map(|value| format!("lower({column}) = {}", literal(&value.to_lowercase())))
     };
     let mut more: Vec<String> = Vec::new();
     more.extend(lower("service", "serviceName"));

@@ -107,7 +107,7 @@ pub struct TurnedAway {
 }
 
 impl TurnedAway {
-    /// Records a connection for which there was no room.
+    /// Records a connection for which there was no capacity.
     pub fn note(&self, what: &str, peer: Option<SocketAddr>) {
         self.note_cause(what, "too many connections", peer);
     }
