@@ -21,7 +21,7 @@ pub use rewriter::{Buffers, Rewriter, Rewritten};
 use actions::Verdict;
 use metlog_filter::Filter;
 use metlog_filter::row::{Row, RowFilter};
-use metlog_formats::Redactor;
+use metlog_formats::{Redactor, SeriesInfo};
 use metlog_logs::parse::{TimeReader, Zone};
 use metlog_model::wire::{Message, Severity};
 use regex::Regex;
@@ -213,15 +213,19 @@ impl Rules {
     /// Applies the privacy rules to constant `fields`, and appends the listener's constant fields that have other keys.
     fn with_listener_fields(&self, fields: &[(String, String)]) -> Fields {
         let mut all = fields.to_vec();
-        self.privacy.apply_to_tags(&mut all, |_| ());
+        self.privacy.tags(SeriesInfo { is_additive: true, ..SeriesInfo::default() }, &mut all);
         all.extend(self.fields.iter().filter(|(key, _)| fields.iter().all(|(known, _)| known != key)).cloned());
         all
     }
 
     /// The privacy rules for the messages that will get these constant fields.
-    fn privacy_with<'r>(&'r self, constants: &'r [(String, String)]) -> impl Redactor + 'r {
+    fn privacy_with<'r>(
+        &'r self,
+        constants: &'r [(String, String)],
+        series_key: Option<&'r [u8]>,
+    ) -> impl Redactor + 'r {
         let service = constants.iter().find(|(key, _)| key == metlog_filter::service::FIELD);
-        self.privacy.for_input(service.map(|(_, name)| name.as_str()))
+        self.privacy.for_input(service.map(|(_, name)| name.as_str()), series_key)
     }
 
     /// Tries the privacy rules and rules on a message, as if it came from a log file with these constant fields.
@@ -229,7 +233,7 @@ impl Rules {
     pub fn try_on(&self, mut message: Message, fields: &[(String, String)], received_at: i64) -> Trial {
         let mut trial = Trial { selected_by: Vec::new(), stored: None, rejection: None };
         let constants = self.constants(None, fields);
-        if let Err(reason) = self.privacy_with(&constants).message(&mut message) {
+        if let Err(reason) = self.privacy_with(&constants, None).message(&mut message) {
             return Trial { rejection: Some(reason), ..trial };
         }
         let mut row = Row { constants: &constants, received_at, ..Row::from_message(&message) };

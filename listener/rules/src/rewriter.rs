@@ -46,6 +46,8 @@ impl From<Redacted> for Rewritten {
 pub struct Rewriter<'r> {
     pub(super) rules: &'r Rules,
     pub(super) constants: &'r [(String, String)],
+    /// See [`Rewriter::with_series_key`].
+    series_key: Option<&'r [u8]>,
     /// The batch's time of receipt, in the form that decoders take.
     pub(super) at: Entry,
     pub(super) buffers: &'r mut Buffers,
@@ -61,7 +63,20 @@ impl<'r> Rewriter<'r> {
         now: i64,
         buffers: &'r mut Buffers,
     ) -> Rewriter<'r> {
-        Rewriter { rules, constants, at: Entry { index: 0, received_at: now }, buffers, filtered: Vec::new() }
+        Rewriter {
+            rules,
+            constants,
+            series_key: None,
+            at: Entry { index: 0, received_at: now },
+            buffers,
+            filtered: Vec::new(),
+        }
+    }
+
+    /// Uses this key for the batch in place of the one from [`crate::privacy::Rules::set_series_key`].
+    #[must_use]
+    pub fn with_series_key(self, key: &'r [u8]) -> Rewriter<'r> {
+        Rewriter { series_key: Some(key), ..self }
     }
 
     /// Applies privacy rules and rules; `None` if the datagram stays as it is.
@@ -73,7 +88,8 @@ impl<'r> Rewriter<'r> {
         if self.rules.privacy.is_empty() {
             return self.apply(code, datagram);
         }
-        let redacted = metlog_formats::redact(code, datagram, &self.rules.privacy_with(self.constants));
+        let redacted =
+            metlog_formats::redact(code, datagram, &self.rules.privacy_with(self.constants, self.series_key));
         Some(self.apply_to_parts(code, redacted))
     }
 
@@ -146,10 +162,7 @@ impl<'r> Rewriter<'r> {
         let mut combined = Rewritten { rejected: parts.rejected, ..Rewritten::default() };
         let remainder = parts.datagram.map(|datagram| (code, datagram));
         for (part_code, part) in remainder.into_iter().chain(parts.moved) {
-            // After a conversion, what remains of the original datagram is only its sequence number, so rules have
-            // nothing to change.
-            let is_converted = matches!(edit::kind(part_code, &part), Kind::Convertible { .. });
-            let rewritten = if is_converted { None } else { self.apply(part_code, &part) };
+            let rewritten = self.apply(part_code, &part);
             let Rewritten { kept, moved, rejected, is_taken } =
                 rewritten.unwrap_or_else(|| Rewritten { kept: vec![part], ..Rewritten::default() });
             if part_code == code {

@@ -84,8 +84,8 @@ pub(super) fn decode(
         }
         return Err(Refusal::Miscounted { read: messages, counted: label.messages });
     }
-    if let Some((privacy, _)) = privacy {
-        rows.pass = Pass::Others(privacy, Buffers::default());
+    if let Some((privacy, key)) = privacy {
+        rows.pass = Pass::Others(privacy, key, Buffers::default());
         rows.replay(state, segment, &label)?;
     }
 
@@ -107,7 +107,7 @@ enum Pass<'r> {
     /// Keeps only the table `metrics`, and covers its tags.
     Metrics(&'r Privacy, &'r SeriesKey),
     /// Rewrites the datagrams, and keeps the other tables.
-    Others(&'r Privacy, Buffers),
+    Others(&'r Privacy, &'r SeriesKey, Buffers),
 }
 
 /// Collects rows for as long as the memory reservation can grow with them.
@@ -187,8 +187,8 @@ impl Collector for Rows<'_> {
     }
 
     fn rewrite(&mut self, record: &Record<'_>) -> Option<Vec<Builder>> {
-        let Pass::Others(privacy, buffers) = &mut self.pass else { return None };
-        Some(privacy.rewrite(record, buffers))
+        let Pass::Others(privacy, key, buffers) = &mut self.pass else { return None };
+        Some(privacy.rewrite(record, key, buffers))
     }
 
     fn window(&mut self, window: Arc<Window>, rows: RecordBatch) {

@@ -7,7 +7,7 @@
 use crate::journal::record::{Builder, Opened, Record, code};
 use arrow::array::{Array, ArrayRef, AsArray, MapArray, MapBuilder, MapFieldNames, RecordBatch, StringBuilder};
 use arrow::error::ArrowError;
-use metlog_formats::{Redactor, streams};
+use metlog_formats::{Redactor, SeriesInfo, streams};
 use metlog_model::sent;
 use metlog_model::streams::expand;
 use metlog_model::window::MetricKind;
@@ -38,7 +38,7 @@ impl Privacy {
     }
 
     /// The records that the gateway would have journaled, had it received the datagrams of this record itself.
-    pub(super) fn rewrite(&self, record: &Record<'_>, buffers: &mut Buffers) -> Vec<Builder> {
+    pub(super) fn rewrite(&self, record: &Record<'_>, key: &SeriesKey, buffers: &mut Buffers) -> Vec<Builder> {
         let Opened { constants, positions, input } = record.open();
         let constants = Fields::from_iter(constants.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())));
         let constants = self.rules.constants(None, &constants);
@@ -53,7 +53,7 @@ impl Privacy {
         }
 
         // There are only privacy rules, so the rewriter holds no message back for `finish`.
-        let mut rewriter = Rewriter::new(&self.rules, &constants, record.received_at, buffers);
+        let mut rewriter = Rewriter::new(&self.rules, &constants, record.received_at, buffers).with_series_key(key);
         let mut moved = Vec::new();
         for datagram in input.datagrams() {
             match rewriter.rewrite(input.code, datagram) {
@@ -81,7 +81,7 @@ impl Privacy {
         let missing = || ArrowError::SchemaError("a column of metrics is missing".to_owned());
         let texts = |name| rows.column_by_name(name).and_then(|it| it.as_string_opt::<i32>()).ok_or_else(missing);
         let map = |name| rows.column_by_name(name).and_then(|it| it.as_map_opt()).ok_or_else(missing);
-        let (kinds, tags, details) = (texts("kind")?, map("tags")?, map("percentiles")?);
+        let (names, kinds, tags, details) = (texts("name")?, texts("kind")?, map("tags")?, map("percentiles")?);
 
         let parts = MapFieldNames { entry: "key_value".into(), key: "key".into(), value: "value".into() };
         let mut column = MapBuilder::new(Some(parts), StringBuilder::new(), StringBuilder::new());
@@ -89,13 +89,15 @@ impl Privacy {
             let values = texts_at(tags, tags.values(), row).map(str::to_owned);
             let sent = Fields::from_iter(texts_at(tags, tags.keys(), row).map(str::to_owned).zip(values));
             let mut covered = sent.clone();
-            self.rules.privacy.tags(&mut covered);
+            // `kept_apart` does what the rules would do for other series, without adding a tag.
+            let series = SeriesInfo { name: names.value(row), service: None, is_additive: true };
+            self.rules.privacy.tags(series, &mut covered);
 
             // Readers add up the rows of equal statsd counters and timers. Other series must stay apart.
             let is_of_otlp = texts_at(details, details.keys(), row).any(|name| name.starts_with(sent::PREFIX));
             let is_added = [MetricKind::Counter.name(), MetricKind::Timer.name()].contains(&kinds.value(row));
             if covered != sent && (is_of_otlp || !is_added) {
-                covered = self.kept_apart(&sent, &covered, key);
+                covered = self.kept_apart(series, &sent, &covered, key);
             }
 
             for (name, value) in &covered {
@@ -112,9 +114,9 @@ impl Privacy {
 
     /// The `covered` tags, with a digest of the series after each value that a rule has masked or dropped. Every key
     /// stays, because the row of an OTLP point describes its tags by their positions.
-    fn kept_apart(&self, sent: &Fields, covered: &Fields, key: &SeriesKey) -> Fields {
+    fn kept_apart(&self, series: SeriesInfo<'_>, sent: &Fields, covered: &Fields, key: &SeriesKey) -> Fields {
         let mut merged = sent.clone();
-        self.merging.tags(&mut merged);
+        self.merging.tags(series, &mut merged);
 
         // 0xff separates the texts, because that byte never occurs in UTF-8.
         let texts = sent.iter().flat_map(|(name, value)| [name, value]);

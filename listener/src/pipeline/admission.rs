@@ -3,8 +3,14 @@
 use crate::config::Config;
 use metlog_model::wire::v1::SigningKey;
 use metlog_rules::{Rewriter, Rewritten, Rules, Settings};
+use metlog_runtime::atomic_file;
 use parking_lot::RwLock;
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
+
+/// The file in the data directory with the key under which privacy rules keep series apart.
+const SERIES_KEY_FILE: &str = "privacy-series-key";
 
 /// Holds the current [`Checks`], which a reload can replace at any time.
 #[derive(Debug)]
@@ -95,7 +101,16 @@ impl Admission {
 
 impl Checks {
     fn new(config: &Config, settings: &Settings) -> Arc<Checks> {
-        Arc::new(Checks { keys: config.keys.clone(), rules: Rules::new(&config.privacy, settings) })
+        let rules = Rules::new(&config.privacy, settings);
+        if !rules.privacy.is_empty() {
+            let path = config.data.join(SERIES_KEY_FILE);
+            match series_key(&path) {
+                Ok(key) => rules.privacy.set_series_key(key),
+                // The rules then use a random key, so nothing is revealed or rejected.
+                Err(error) => tracing::error!("{}: {error}, so series with masked tags begin anew", path.display()),
+            }
+        }
+        Arc::new(Checks { keys: config.keys.clone(), rules })
     }
 
     /// The part of rejected input that is safe to show to users. With privacy rules that is nothing, since the rules
@@ -137,5 +152,16 @@ impl Checks {
             }
             Some(rewritten) => Admitted::Rewritten(rewritten),
         }
+    }
+}
+
+/// Reads the key in a file, which is created with a random key if it is missing.
+fn series_key(path: &Path) -> io::Result<Vec<u8>> {
+    match std::fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            let key: [u8; 32] = rand::random();
+            atomic_file::replace(path, &key).map(|()| key.to_vec())
+        }
+        read => read,
     }
 }

@@ -33,7 +33,6 @@ impl Listener {
         warnings.extend(self.input_warnings());
         warnings.extend(self.inner.pipeline.outbox.queue_warnings());
         warnings.extend(self.inner.pipeline.restore_warning());
-        warnings.extend(self.inner.pipeline.ingest.privacy_rules().warnings());
         if let messages @ 1.. = self.inner.damage.left_out {
             warnings.push(format!(
                 "{messages} messages in the journal could not be decoded at start-up, and are set aside: \

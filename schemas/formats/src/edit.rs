@@ -68,7 +68,7 @@ pub fn convert(code: u8, datagram: &[u8]) -> Redacted {
         fn message(&self, _: &mut Message) -> Result<(), &'static str> {
             Ok(())
         }
-        fn tags(&self, _: &mut Vec<(String, String)>) {}
+        fn tags(&self, _: crate::SeriesInfo<'_>, _: &mut Vec<(String, String)>) {}
         fn covers_tag(&self, _: &str) -> bool {
             false
         }

@@ -50,7 +50,7 @@ pub(crate) use decoded::REJECT_BYTES_MAX;
 pub use decoded::{
     AcceptAll, Buckets, Counts, Decoded, Delta, Entry, InOrder, OwnedSample, Reject, SeriesId, Total, Verdict,
 };
-pub use metlog_model::privacy::{DROPPED, Redacted, Redactor, UNREADABLE};
+pub use metlog_model::privacy::{DROPPED, Redacted, Redactor, SeriesInfo, UNREADABLE};
 
 use metlog_wire::v1::SigningKey;
 use serde_json::Value;

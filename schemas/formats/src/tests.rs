@@ -241,7 +241,7 @@ struct Hide;
 
 impl Redactor for Hide {
     fn message(&self, message: &mut Message) -> Result<(), &'static str> {
-        self.tags(&mut message.fields);
+        self.tags(crate::SeriesInfo::default(), &mut message.fields);
         if message.r#type == "secret" { Err(DROPPED) } else { Ok(()) }
     }
 
@@ -249,7 +249,7 @@ impl Redactor for Hide {
         key == "email"
     }
 
-    fn tags(&self, tags: &mut Vec<(String, String)>) {
+    fn tags(&self, _: crate::SeriesInfo<'_>, tags: &mut Vec<(String, String)>) {
         for (_, value) in tags.iter_mut().filter(|(key, _)| key == "email") {
             *value = "hidden".into();
         }

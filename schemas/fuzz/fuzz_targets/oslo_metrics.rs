@@ -13,7 +13,7 @@ impl Redactor for NoRules {
     fn message(&self, _: &mut Message) -> Result<(), &'static str> {
         Ok(())
     }
-    fn tags(&self, _: &mut Vec<(String, String)>) {}
+    fn tags(&self, _: metlog_formats::SeriesInfo<'_>, _: &mut Vec<(String, String)>) {}
     fn covers_tag(&self, _: &str) -> bool {
         false
     }

@@ -1,14 +1,28 @@
 //! The interface between input formats and privacy rules. Privacy rules mask or remove sensitive data before the input
 //! is written to the journal. A format passes its messages and tags to a `Redactor`, and encodes what remains.
+//!
+//! Rules change few rows, and rewriting a row is expensive. So a format first shows the borrowed parts of a row to the
+//! methods `may_…`, and copies the row if all of them return false.
 use crate::wire::Message;
 
 /// The refusal reason for a message that a rule drops.
 pub const DROPPED: &str = "privacy";
 /// The refusal reason for a message that the rules cannot fully inspect, and that may therefore hide sensitive data.
 pub const UNREADABLE: &str = "privacy_unreadable";
-/// The minimum length at which a redacted value is also searched for in other text. A shorter value may occur there by
-/// chance, so a match would not prove that the text has a copy.
-pub const DISTINCT_BYTES_MIN: usize = 6;
+/// The key under which rules see a text that has no key, such as a span's name. No field rule covers this key.
+pub const TEXT_KEY: &str = "\0";
+
+/// What rules need to know about a series, besides its tags.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct SeriesInfo<'s> {
+    /// The metric's name.
+    pub name: &'s str,
+    /// The service that the format names outside of the tags, such as that of an OTLP resource.
+    pub service: Option<&'s str>,
+    /// True if the values of two series may be added up, as those of statsd's counters may. Other series must stay
+    /// apart when rules make their tags equal, and get a further tag for that.
+    pub is_additive: bool,
+}
 
 /// Rules that strip from a message whatever must not reach disk.
 pub trait Redactor {
@@ -27,28 +41,47 @@ pub trait Redactor {
         self.message(message)
     }
 
-    /// Rewrites the tags of a value that is not a message.
-    fn tags(&self, tags: &mut Vec<(String, String)>);
+    /// Rewrites the tags of a series. The remaining tags keep their order, and a new tag comes last.
+    fn tags(&self, series: SeriesInfo<'_>, tags: &mut Vec<(String, String)>);
 
-    /// True if a rule names a tag with this very key. A format that must refuse a value in order to hide a tag does so
-    /// only for these keys, although [`Redactor::tags`] may rewrite more.
+    /// True if a rule for all rows names a tag with this very key. A format that must refuse a value in order to hide a
+    /// tag does so only for these keys, although [`Redactor::tags`] may rewrite more.
     fn covers_tag(&self, key: &str) -> bool;
 
-    /// Is told of a series' label that stays as it is, because [`Redactor::covers_tag`] is false for its key.
-    fn note_label(&self, _key: &str, _value: &str) {}
-
-    /// True if the rules treat each field independently. That holds if [`Redactor::message`] selects messages only by
-    /// type and logger, changes only tokens, payload and fields, and leaves a message unchanged whenever it would leave
-    /// each part unchanged. Fields that many messages share then need to be checked only once.
-    fn is_by_field(&self) -> bool {
-        false
+    /// False if no rule drops a message because of this type and logger.
+    fn may_drop(&self, _type: &str, _logger: &str) -> bool {
+        true
     }
 
-    /// True if these shared fields are an exception to [`Redactor::is_by_field`], because they can make a rule apply to
-    /// the rest of a message.
-    fn selects_by(&self, _fields: &[(String, String)]) -> bool {
-        false
+    /// False if this field or tag gives no rule a reason to change or drop its row. A payload has the key [`TEXT_KEY`].
+    fn may_change_field(&self, _key: &str, _value: &str) -> bool {
+        true
     }
+
+    /// False if this token gives no rule a reason to change its message.
+    fn may_change_token(&self, _token: &str) -> bool {
+        true
+    }
+
+    /// Returns the result of `check`, which says whether rules may change the tags that the format with this `code` has
+    /// encoded in these bytes. A series repeats its tags with each value, so the result may come from a cache.
+    fn may_change_series(&self, _code: u8, _encoded: &[u8], check: &mut dyn FnMut() -> bool) -> bool {
+        check()
+    }
+}
+
+/// False if the rules leave the message with these parts as it is.
+#[inline]
+pub fn may_change_message<'t, 'f>(
+    rules: &dyn Redactor,
+    [r#type, logger, payload]: [&str; 3],
+    mut tokens: impl Iterator<Item = &'t str>,
+    mut fields: impl Iterator<Item = (&'f str, &'f str)>,
+) -> bool {
+    rules.may_drop(r#type, logger)
+        || fields.any(|(key, value)| rules.may_change_field(key, value))
+        || rules.may_change_field(TEXT_KEY, payload)
+        || tokens.any(|token| rules.may_change_token(token))
 }
 
 /// A datagram after redaction.

@@ -344,11 +344,21 @@ impl Row<'_> {
         last_end(&self.rows.fields_end)..self.rows.keys.len()
     }
 
+    /// The row's tokens so far.
+    pub fn tokens(&self) -> impl Iterator<Item = &str> {
+        let tokens = &self.rows.tokens;
+        (last_end(&self.rows.tokens_end)..tokens.len()).map(move |at| tokens.text(at).unwrap_or_default())
+    }
+
+    /// The keys and values of the row's fields so far.
+    pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        let MessageRows { keys, values, .. } = &*self.rows;
+        self.fields().map(move |at| (keys.text(at).unwrap_or_default(), values.text(at).unwrap_or_default()))
+    }
+
     /// The row as an owned message.
     pub fn to_message(&self, received_at: i64) -> Message {
         let text = |column| self.get(column).to_owned();
-        let first_token = last_end(&self.rows.tokens_end);
-        let owned = |strings: &Packed, at| strings.text(at).unwrap_or_default().to_owned();
         Message {
             timestamp: self.timestamp.unwrap_or(received_at),
             r#type: text(Text::Type),
@@ -356,9 +366,9 @@ impl Row<'_> {
             severity: self.severity,
             hostname: text(Text::Hostname),
             pid: self.pid,
-            tokens: (first_token..self.rows.tokens.len()).map(|at| owned(&self.rows.tokens, at)).collect(),
+            tokens: self.tokens().map(str::to_owned).collect(),
             payload: text(Text::Payload),
-            fields: self.fields().map(|at| (owned(&self.rows.keys, at), owned(&self.rows.values, at))).collect(),
+            fields: self.pairs().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
             env_version: text(Text::EnvVersion),
         }
     }

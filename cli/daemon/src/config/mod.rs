@@ -88,8 +88,6 @@ pub struct Config {
     unused: Vec<&'static str>,
     /// Warnings about the defaults that environment variables have given.
     pub default_warnings: Vec<String>,
-    /// Warnings about the rows that a rule does not reach, although its author may expect it to.
-    pub reach_warnings: Vec<String>,
     /// The file, if there is one.
     pub source: Option<Source>,
     /// The file's keys and values, from which a reload tells what has changed.
@@ -174,7 +172,6 @@ impl Config {
                 "listener.fields.instance: scraped series have their own: set it in each job's `fields`".to_owned(),
             );
         }
-        warnings.extend(self.reach_warnings.iter().cloned());
         warnings.extend(self.sinks.graphite.warning(self.listener.statsd_windows.flush_interval));
         warnings.extend(self.graphite_paths_warning());
         warnings
@@ -345,8 +342,7 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
         listener.statsd_windows.flush_interval = Duration::from_secs(1);
     }
     intake.rules.rules = rules::read(&mut root);
-    let (privacy, reach_warnings) = privacy::read(&mut root, &mut intake);
-    listener.privacy = privacy;
+    listener.privacy = privacy::read(&mut root, &mut intake);
     let services = services::read(&mut root);
     let warehouse = warehouse::read(&mut root, sinks.parquet.merged_compression_level, &services);
     let (mut access, groups) = access::read(&mut root, defaults.insecure);
@@ -399,7 +395,6 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
         services,
         unused,
         default_warnings,
-        reach_warnings,
         source: None,
         settings,
     }

@@ -1,4 +1,4 @@
-//! The `[privacy]` section: its rules, and the warnings about rows that they do not reach.
+//! The `[privacy]` section.
 use super::document::{Section, ValueError};
 use super::values;
 use metlog_listener::config::Options;
@@ -13,24 +13,13 @@ enum Verb {
     Mask,
 }
 
-/// Returns the rules, and the warnings about them. Sets the `intake` of a gateway.
-pub(super) fn read(root: &mut Section<'_>, intake: &mut Options) -> (Vec<Rule>, Vec<String>) {
+/// Returns the rules, and sets the `intake` of a gateway.
+pub(super) fn read(root: &mut Section<'_>, intake: &mut Options) -> Vec<Rule> {
     let mut section = root.section("privacy");
     intake.hosts_have_rules = section.read("hosts_have_rules", values::boolean).unwrap_or(false);
     let rules = Vec::from_iter(section.sections("rules").into_iter().filter_map(rule));
     section.finish();
-    let warnings = Vec::from_iter(rules.iter().enumerate().filter_map(|(index, rule)| drop_warning(index, rule)));
-    (rules, warnings)
-}
-
-/// Returns a warning if a rule drops from a logger, but not from the service with that name.
-fn drop_warning(index: usize, rule: &Rule) -> Option<String> {
-    let logger = rule.owner().filter(|_| matches!(rule.action, Action::Drop) && rule.service.is_none())?;
-    let others = if matches!(rule.target, Target::Message) { "are stored" } else { "get a mask instead" };
-    Some(format!(
-        "privacy.rules[{index}]: drops only from the logger {logger:?}, and other messages of a service with that name \
-         {others}: to drop from both, write `service = {logger:?}` in place of `logger`"
-    ))
+    rules
 }
 
 fn rule(mut section: Section<'_>) -> Option<Rule> {
@@ -86,16 +75,10 @@ fn rule(mut section: Section<'_>) -> Option<Rule> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{config, problems};
+    use super::super::tests::problems;
 
     #[test]
-    fn only_a_drop_for_a_logger_warns() {
-        let warnings = |keys: &str| config(&format!("[[privacy.rules]]\n{keys}")).warnings();
-        assert!(warnings("logger = 'shop'\naction = 'drop'")[0].contains("`service = \"shop\"`"));
-        assert!(warnings("logger = 'shop'\nfields = 'a'\naction = 'drop'")[0].contains("get a mask instead"));
-        for keys in ["service = 'shop'\naction = 'drop'", "logger = 'shop'\nfields = 'a'\naction = 'mask'"] {
-            assert_eq!(warnings(keys), [""; 0]);
-        }
+    fn a_rule_has_a_logger_or_a_service() {
         let both = "[[privacy.rules]]\nlogger = 'a'\nservice = 'b'\naction = 'drop'";
         assert!(problems(both).contains("privacy.rules[0].service: also covers the logger"));
     }

@@ -40,18 +40,11 @@ pub fn follow(ports: &mut Ports, config: &Config, reloader: &Arc<Reloader>, merg
         let warning = change.config.graphite_paths_warning();
         Ok(change.has_fields().then(|| Box::new(move || drop(paths_warning.send_replace(warning))) as _))
     });
-    let (reach_warnings, reach_warnings_now) = watch::channel(config.reach_warnings.clone());
-    reloader.add(move |change| {
-        let reach_warnings = reach_warnings.clone();
-        let warnings = change.config.reach_warnings.clone();
-        Ok(Some(Box::new(move || drop(reach_warnings.send_replace(warnings)))))
-    });
     let disk = disk::follow(&config.sinks.parquet);
     ports.warn_with(Arc::new(move |warehouse| {
         let warehouse_bytes = warehouse.tables.values().map(|table| table.bytes).sum();
         let disk_warning = disk.borrow().as_ref().and_then(|disk| disk.warning(warehouse_bytes));
         let of_settings = default_warnings.iter().cloned().chain(paths_warning_now.borrow().clone());
-        let of_settings = of_settings.chain(reach_warnings_now.borrow().clone());
         of_settings.chain(disk_warning).chain(merging.warning()).collect()
     }));
     if config.source.is_some() {

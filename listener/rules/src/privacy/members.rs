@@ -10,7 +10,7 @@
 //! Such text does not show which quotes open a string and which close one. So each colon is judged on its own, by the
 //! key before it and the value after it. This also finds JSON that is escaped within a string, and objects as Python
 //! and JavaScript print them.
-use super::pattern::Key;
+use super::pattern::KeyTest;
 use metlog_formats::metlog_json::nested::{NESTED_DEPTH_MAX, NESTED_PATH_BYTES_MAX, Unreadable};
 use std::borrow::Cow;
 use std::ops::Range;
@@ -23,18 +23,18 @@ const STARTS_MAX: usize = 8;
 /// A byte range of a text, and the unescaped value in that range.
 pub(super) type Place<'v> = (Range<usize>, Cow<'v, str>);
 
-/// Finds the values of the members whose path matches `key`, the pattern of a privacy rule. `field` is the key of the
-/// field that holds the text, and is empty for the payload.
+/// Finds the values of the members whose path is covered. `field` is the key of the field that holds the text, and is
+/// empty for the payload.
 ///
 /// # Errors
 /// If the text is nested too deeply to tell the path of a member.
-pub(super) fn covered<'t>(field: &str, text: &'t str, key: &Key) -> Result<Vec<Place<'t>>, Unreadable> {
+pub(super) fn covered<'t>(field: &str, text: &'t str, is_covered: KeyTest<'_>) -> Result<Vec<Place<'t>>, Unreadable> {
     // A rule may name the end of the path, the whole path, or the whole path below the field.
     find(text, |path| {
         let starts = path.len().saturating_sub(STARTS_MAX)..path.len();
-        starts.into_iter().any(|start| key.matches(&path[start..].join(".")))
-            || key.matches(&path.join("."))
-            || (!field.is_empty() && key.matches(&format!("{field}.{}", path.join("."))))
+        starts.into_iter().any(|start| is_covered(&path[start..].join(".")))
+            || is_covered(&path.join("."))
+            || (!field.is_empty() && is_covered(&format!("{field}.{}", path.join("."))))
     })
 }
 
@@ -158,7 +158,7 @@ fn value(text: &str, is_in_object: bool) -> Place<'_> {
 }
 
 /// The length of the object or array at the start of `text`.
-fn nested_length(text: &str) -> usize {
+pub(super) fn nested_length(text: &str) -> usize {
     let mut depth = 0;
     let mut at = 0;
     while let Some(&byte) = text.as_bytes().get(at) {

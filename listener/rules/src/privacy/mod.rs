@@ -2,12 +2,13 @@
 //!
 //! A rule *covers* the data that its target matches, in every form (`pattern` lists the keys that a field may have),
 //! even inside values that are JSON text. A message nested too deeply to inspect is refused as a whole. Host names,
-//! loggers, types, metric names and set members are not fields, so no rule changes them.
+//! loggers, types and metric names are not fields, so no rule changes them.
 //!
-//! The submodules apply the rules to other places where covered data can appear: `copies` to the copies of a parsed
-//! line, `members` to broken JSON, `unpacked` to the parts of a line, and `written` to the fields that intake rules
-//! write. `values` applies a pattern to every value, `scan` applies the rules to log files that a query reads, and
-//! `selection` says which messages a rule is for.
+//! The submodules apply the rules to other places where covered data can appear: `copies` to the copies of a value,
+//! which `finder` searches for, `pairs` to keys in free text, `members` to broken JSON, `unpacked` to the parts of a
+//! line, `series` to tags, and `written` to the fields that intake rules write. `values` applies a pattern to every
+//! value, `scan` applies the rules to log files that a query reads, and `selection` says which messages a rule is for.
+//! `precheck` finds the rows that need none of this.
 //!
 //! A message's payload, fields and tokens can all hold JSON, which `nested::rewritten` walks: a visitor
 //! (`nested::Taken`) says which values are covered and what to put in their place, and the result is `None` if the text
@@ -15,10 +16,14 @@
 //!
 //! An error of the type `&'static str` is the reason under which a refused message is counted.
 mod copies;
+mod finder;
 mod members;
+mod pairs;
 mod pattern;
+mod precheck;
 mod scan;
 mod selection;
+mod series;
 mod unpacked;
 mod values;
 mod written;
@@ -29,17 +34,17 @@ pub(crate) use written::{Former, Scope, Written};
 use copies::{CoveredValues, Within};
 use hmac::{Hmac, KeyInit, Mac};
 use metlog_formats::metlog_json::nested;
-use metlog_formats::{DROPPED, Redactor, UNREADABLE};
+use metlog_formats::{DROPPED, Redactor, SeriesInfo, UNREADABLE};
+use metlog_model::privacy::may_change_message;
 use metlog_model::wire::Message;
-use metlog_model::wire::limits::NAME_BYTES_MAX;
-use pattern::{FullMatch, Key};
+use pattern::{FullMatch, Key, KeyTest};
+use precheck::Precheck;
 use regex::Regex;
-use selection::{Origin, Reach};
+use selection::Reach;
 use sha2::Sha256;
 use std::cell::RefCell;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashSet;
 use std::sync::OnceLock;
-use values::IsNamed;
 
 /// How many times JSON may be wrapped in a string of other JSON, and still be searched.
 const JSON_IN_STRINGS_MAX: usize = 8;
@@ -47,26 +52,16 @@ const JSON_IN_STRINGS_MAX: usize = 8;
 const HASH_BYTES: usize = 16;
 /// The number of hex digits in a hash.
 const HASH_DIGITS: usize = 2 * HASH_BYTES;
-/// The labels that hold a metric's name, a bucket's bound or a host's address, and so deserve no warning.
-const PLAIN_LABELS: [&str; 4] = ["__name__", "le", "quantile", "instance"];
-/// What a warning says of a label that a rule would cover in a message.
-const LABEL_IN_CLEAR: &str = "of OTLP's or Prometheus's series is stored in clear, since a mask could merge series: \
-    remove it at the sender. A rule without `service` and `logger` whose `fields` names it in full also covers it, but \
-    then OTLP's data points with it are rejected, and Prometheus's series stay apart only with `action = \"hash\"`";
-/// What a warning says of a tag that a rule masks or drops without naming it.
-const MERGING_TAG: &str = "of statsd's series is changed by a pattern or a shorter key, so series that differ only in \
-    it are merged, and their gauges are wrong: give that rule `action = \"hash\"`, which keeps them apart, or spare \
-    the tag with a narrower pattern or an exact key (`^user` leaves `db.user` alone)";
 
 /// One privacy rule, for the messages whose type and logger match. `None` matches all.
 #[derive(Debug, Clone)]
 pub struct Rule {
     /// Only messages of this type.
     pub r#type: Option<String>,
-    /// Only messages from this logger. The part that the rule covers is also masked or hashed in the rows of the
-    /// service with this name, and in the files that are named like rotations of the logger's log.
+    /// Only the rows of this logger, and of the service with the same name. The part that the rule covers is also masked
+    /// or hashed in the files that are named like rotations of the logger's log.
     pub logger: Option<String>,
-    /// Only the rows of this service, and those of the logger with the same name. With it, `logger` is ignored.
+    /// The same as `logger`, which is ignored if both are set.
     pub service: Option<String>,
     /// The part of a message that the rule covers.
     pub target: Target,
@@ -79,7 +74,7 @@ pub struct Rule {
 pub enum Target {
     /// Each token that matches in full, or is a JSON object or array with a key or value that matches in full.
     Tokens(Regex),
-    /// The value of each field (for statsd lines, each tag) whose key matches in full, including anything nested in it.
+    /// The value of each field (for a series, each tag) whose key matches in full, including anything nested in it.
     /// The key may be at any depth and in any case, unless the pattern begins with `^`.
     Fields(Regex),
     /// Each part that matches of the payload, of a token, or of the value of a field or tag.
@@ -111,14 +106,18 @@ impl std::fmt::Debug for Action {
 }
 
 /// The rules, ready to be applied.
-#[derive(Debug)]
 pub struct Rules {
     rules: Vec<CompiledRule>,
-    /// The warning about the first label that was given to [`Redactor::note_label`] with something that a rule would
-    /// cover elsewhere.
-    label_in_clear: OnceLock<String>,
-    /// The warning about the first tag of a series that a rule has masked or dropped without naming it.
-    merging_tag: OnceLock<String>,
+    precheck: Precheck,
+    /// See [`Rules::set_series_key`].
+    series_key: OnceLock<Vec<u8>>,
+}
+
+/// Omits the key for series.
+impl std::fmt::Debug for Rules {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Rules").field("rules", &self.rules).finish_non_exhaustive()
+    }
 }
 
 /// A rule together with the matcher that was built for its target.
@@ -141,7 +140,7 @@ enum Matcher {
 impl Rules {
     /// Compiles the rules, which are applied in the given order.
     pub fn new(rules: Vec<Rule>) -> Rules {
-        Rules { rules: selection::compile(&rules), label_in_clear: OnceLock::new(), merging_tag: OnceLock::new() }
+        Rules { rules: selection::compile(&rules), precheck: Precheck::new(&rules), series_key: OnceLock::new() }
     }
 
     /// True if there are no rules.
@@ -155,146 +154,138 @@ impl Rules {
         rules.any(|rule| rule.owner() == Some(logger) && !matches!(rule.target, Target::Message))
     }
 
-    /// True if any rule can change a series' labels.
-    pub fn has_tag_rules(&self) -> bool {
-        self.tag_rules().any(|compiled| matches!(compiled.matcher, Matcher::Fields(_)))
-    }
-
-    /// The rules for metric tags: those that specify neither type nor logger.
-    fn tag_rules(&self) -> impl Iterator<Item = &CompiledRule> {
-        self.rules.iter().filter(|compiled| compiled.rule.r#type.is_none() && compiled.rule.owner().is_none())
-    }
-
-    /// The warnings about series that the rules have left in clear, or may have merged.
-    pub fn warnings(&self) -> impl Iterator<Item = String> {
-        [&self.label_in_clear, &self.merging_tag].into_iter().filter_map(OnceLock::get).cloned()
-    }
-
-    /// Applies the rules to tags or constant fields. `on_unnamed` is told of each key whose value is masked or dropped
-    /// by a pattern, or by a key that matches only loosely.
-    pub(crate) fn apply_to_tags(&self, tags: &mut Vec<(String, String)>, on_unnamed: impl Fn(&str)) {
-        let is_named = |name: &str| {
-            self.tag_rules().any(|it| matches!(&it.matcher, Matcher::Fields(key) if key.matches_tag(name)))
-        };
-        for CompiledRule { rule, matcher, .. } in self.tag_rules() {
-            let merges = !matches!(rule.action, Action::Hash(_));
-            match matcher {
-                Matcher::Fields(key) => {
-                    let is_covered = |name: &str| {
-                        let is_covered = key.matches_tag(name);
-                        if is_covered && merges && !key.names_tag(name) {
-                            on_unnamed(name);
-                        }
-                        is_covered
-                    };
-                    rewrite(tags, is_covered, &rule.action);
-                }
-                Matcher::Payload(pattern) => {
-                    for (key, value) in tags.iter_mut() {
-                        if values::redact_field(key, value, pattern, &rule.action, &is_named) && merges {
-                            on_unnamed(key);
-                        }
-                    }
-                }
-                Matcher::Tokens(_) | Matcher::Message => (),
-            }
-        }
-    }
-
     /// The rules for an input whose constant fields give this service to the messages that name none.
-    pub fn for_input<'r>(&'r self, constant_service: Option<&'r str>) -> impl Redactor + 'r {
-        InputRules { rules: self, constant_service }
+    /// `series_key` replaces the key from [`Rules::set_series_key`].
+    pub fn for_input<'r>(
+        &'r self,
+        constant_service: Option<&'r str>,
+        series_key: Option<&'r [u8]>,
+    ) -> impl Redactor + 'r {
+        InputRules { rules: self, constant_service, series_key }
     }
 }
 
+/// The rules for an input without a constant service.
 impl Redactor for Rules {
     fn message(&self, message: &mut Message) -> Result<(), &'static str> {
-        // This also handles messages that were never unpacked from a line, and calls `CompiledRule::apply`.
-        self.apply_to_unpacked(message, None, None)
+        self.for_input(None, None).message(message)
     }
 
     fn stand_in(&self, message: &mut Message, stored_type: &str) -> Result<(), &'static str> {
-        self.apply_to_unpacked(message, None, Some(stored_type))
+        self.for_input(None, None).stand_in(message, stored_type)
     }
 
-    fn tags(&self, tags: &mut Vec<(String, String)>) {
-        self.apply_to_tags(tags, |name| warn_once(&self.merging_tag, name, MERGING_TAG));
+    fn tags(&self, series: SeriesInfo<'_>, tags: &mut Vec<(String, String)>) {
+        self.apply_to_series(series, None, None, tags);
     }
 
     fn covers_tag(&self, name: &str) -> bool {
-        self.tag_rules().any(|compiled| matches!(&compiled.matcher, Matcher::Fields(key) if key.names_tag(name)))
+        let mut for_all_rows = self.rules.iter().filter(|it| it.rule.r#type.is_none() && it.rule.owner().is_none());
+        self.may_cover_key(name)
+            && for_all_rows.any(|compiled| matches!(&compiled.matcher, Matcher::Fields(key) if key.names_tag(name)))
     }
 
-    fn note_label(&self, name: &str, value: &str) {
-        let would_cover = |compiled: &CompiledRule| match &compiled.matcher {
-            Matcher::Fields(key) => key.matches(name),
-            Matcher::Payload(pattern) => values::is_searched(name, value) && pattern.is_match(value),
-            Matcher::Tokens(_) | Matcher::Message => false,
-        };
-        // A series has no type, but it may be of the service that a rule is limited to.
-        let mut rules = self.rules.iter().filter(|compiled| compiled.rule.r#type.is_none());
-        if self.label_in_clear.get().is_none() && !PLAIN_LABELS.contains(&name) && rules.any(would_cover) {
-            warn_once(&self.label_in_clear, name, LABEL_IN_CLEAR);
-        }
+    fn may_drop(&self, r#type: &str, logger: &str) -> bool {
+        self.precheck.may_drop(r#type, logger)
     }
 
-    fn is_by_field(&self) -> bool {
-        true
+    fn may_change_field(&self, key: &str, value: &str) -> bool {
+        self.precheck_field(key, value)
     }
 
-    /// The field for the service matters if a rule names that service. A file's path matters only if the file may be a
-    /// rotation, and a rule names that rotation or its log.
-    fn selects_by(&self, fields: &[(String, String)]) -> bool {
-        let Origin { file, service, .. } =
-            Origin::from_fields(fields.iter().map(|(key, value)| (key.as_str(), value.as_str())));
-        let mut owners = self.rules.iter().filter_map(|compiled| compiled.rule.owner());
-        owners.any(|owner| service == Some(owner) || file.is_some_and(|file| file.matters_to(owner)))
+    fn may_change_token(&self, token: &str) -> bool {
+        self.precheck_token(token)
     }
-}
 
-/// Logs a warning about the tag with this key and keeps it in `slot`, unless that has one already.
-fn warn_once(slot: &OnceLock<String>, key: &str, text: &str) {
-    slot.get_or_init(|| {
-        let key: String = key.chars().take(NAME_BYTES_MAX).collect();
-        let warning = format!("privacy.rules: the tag {key:?} {text}");
-        tracing::warn!("{warning}");
-        warning
-    });
+    fn may_change_series(&self, code: u8, encoded: &[u8], check: &mut dyn FnMut() -> bool) -> bool {
+        self.precheck.unchanged_series.check(code, encoded, check)
+    }
 }
 
 /// See [`Rules::for_input`].
 struct InputRules<'r> {
     rules: &'r Rules,
     constant_service: Option<&'r str>,
+    series_key: Option<&'r [u8]>,
+}
+
+impl InputRules<'_> {
+    fn apply(&self, message: &mut Message, stored_type: Option<&str>) -> Result<(), &'static str> {
+        let texts = [&message.r#type, &message.logger, &message.payload].map(String::as_str);
+        let fields = message.fields.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+        if !may_change_message(self, texts, message.tokens.iter().map(String::as_str), fields) {
+            return Ok(());
+        }
+        // This also handles messages that were never unpacked from a line, and calls `CompiledRule::apply`.
+        self.rules.apply_to_unpacked(message, self.constant_service, stored_type)
+    }
 }
 
 impl Redactor for InputRules<'_> {
     fn message(&self, message: &mut Message) -> Result<(), &'static str> {
-        self.rules.apply_to_unpacked(message, self.constant_service, None)
+        self.apply(message, None)
     }
 
     fn stand_in(&self, message: &mut Message, stored_type: &str) -> Result<(), &'static str> {
-        self.rules.apply_to_unpacked(message, self.constant_service, Some(stored_type))
+        self.apply(message, Some(stored_type))
     }
 
-    fn tags(&self, tags: &mut Vec<(String, String)>) {
-        self.rules.tags(tags);
+    fn tags(&self, series: SeriesInfo<'_>, tags: &mut Vec<(String, String)>) {
+        self.rules.apply_to_series(series, self.constant_service, self.series_key, tags);
     }
 
     fn covers_tag(&self, name: &str) -> bool {
         self.rules.covers_tag(name)
     }
 
-    fn note_label(&self, name: &str, value: &str) {
-        self.rules.note_label(name, value);
+    fn may_drop(&self, r#type: &str, logger: &str) -> bool {
+        self.rules.may_drop(r#type, logger) || self.constant_service.is_some_and(|it| self.rules.may_drop(r#type, it))
     }
 
-    fn is_by_field(&self) -> bool {
-        self.rules.is_by_field()
+    fn may_change_field(&self, key: &str, value: &str) -> bool {
+        self.rules.may_change_field(key, value)
     }
 
-    fn selects_by(&self, fields: &[(String, String)]) -> bool {
-        self.rules.selects_by(fields)
+    fn may_change_token(&self, token: &str) -> bool {
+        self.rules.may_change_token(token)
+    }
+
+    fn may_change_series(&self, code: u8, encoded: &[u8], check: &mut dyn FnMut() -> bool) -> bool {
+        self.rules.may_change_series(code, encoded, check)
+    }
+}
+
+/// The hashes that rules have put into one message.
+type Hashes = RefCell<HashSet<String>>;
+
+/// A rule's action within one message.
+#[derive(Clone, Copy)]
+struct Replacer<'r> {
+    action: &'r Action,
+    hashes: &'r Hashes,
+    /// Whether a field rule replaces the whole value of the field with this key. Other rules leave such a value to that
+    /// rule, whose hash would otherwise be the hash of their mask.
+    is_named: KeyTest<'r>,
+}
+
+impl<'r> Replacer<'r> {
+    /// The action for a message in which no field is left to another rule.
+    fn new(action: &'r Action, hashes: &'r Hashes) -> Replacer<'r> {
+        Replacer { action, hashes, is_named: &|_| false }
+    }
+
+    /// The replacement for a covered string; `None` if the string is removed. A hash is not hashed again, so that a
+    /// value has the same hash however many rules cover it, as those for `email` and `user.email` both do.
+    fn replacement(self, text: &str) -> Option<String> {
+        if !matches!(self.action, Action::Hash(_)) {
+            return self.action.replacement(text);
+        }
+        if self.hashes.borrow().contains(text) {
+            return Some(text.to_owned());
+        }
+        let hash = self.action.replacement(text)?;
+        self.hashes.borrow_mut().insert(hash.clone());
+        Some(hash)
     }
 }
 
@@ -309,34 +300,8 @@ impl CompiledRule {
         CompiledRule { rule, matcher, reach }
     }
 
-    /// Like [`CompiledRule::apply`], but leaves the `hashes` that other rules have made, so that a value has the same
-    /// hash however many rules cover it.
-    fn apply_sparing(
-        &self,
-        message: &mut Message,
-        hashes: &BTreeSet<String>,
-        is_named: IsNamed<'_>,
-    ) -> Result<(), &'static str> {
-        self.apply(message, is_named)?;
-        if hashes.is_empty() || !matches!(self.rule.action, Action::Hash(_)) {
-            return Ok(());
-        }
-        let twice = |hash| Some((self.rule.action.replacement(hash)?, hash));
-        let originals: HashMap<String, &str> = hashes.iter().map(String::as_str).filter_map(twice).collect();
-        for text in message.fields.iter_mut().map(|(_, value)| value).chain([&mut message.payload]) {
-            let restore = |word: &str| {
-                let start = word.as_ptr().addr() - text.as_ptr().addr();
-                Some((start..start + word.len(), (*originals.get(word)?).to_owned()))
-            };
-            if let Some(restored) = copies::replaced(text, hash_words(text).filter_map(restore)) {
-                *text = restored;
-            }
-        }
-        Ok(())
-    }
-
     /// Applies the rule to a message. An error is the reason why the message is rejected.
-    fn apply(&self, message: &mut Message, is_named: IsNamed<'_>) -> Result<(), &'static str> {
+    fn apply(&self, message: &mut Message, replacer: Replacer<'_>) -> Result<(), &'static str> {
         let CompiledRule { rule, matcher, .. } = self;
         match matcher {
             Matcher::Message => {
@@ -352,7 +317,7 @@ impl CompiledRule {
                 for mut token in std::mem::take(&mut message.tokens) {
                     unescape(&mut token)?;
                     if matches_within(pattern, &token, 0).map_err(|_| UNREADABLE)? {
-                        tokens.extend(rule.action.replacement(&token));
+                        tokens.extend(replacer.replacement(&token));
                         values.push(token);
                     } else {
                         tokens.push(token);
@@ -360,35 +325,32 @@ impl CompiledRule {
                 }
                 message.tokens = tokens;
                 values.extend(tokens_in_damaged(&message.payload, pattern)?);
-                let found = CoveredValues { values, within: Within::Tokens, action: &rule.action };
+                let found = CoveredValues { values, within: Within::Tokens, replacer };
                 copies::redact(message, found).map_err(|_| UNREADABLE)?;
             }
-            Matcher::Fields(key) => redact_fields(message, key, &rule.action)?,
-            Matcher::Payload(pattern) => values::redact(message, pattern, &rule.action, is_named)?,
+            Matcher::Fields(key) => redact_fields(message, key, replacer)?,
+            Matcher::Payload(pattern) => values::redact(message, pattern, replacer)?,
         }
         Ok(())
     }
 }
 
-/// Applies a field rule in three steps: to the fields whose keys match, to matching members of JSON inside any field or
-/// the payload, and to the copies of the covered values in other texts.
-fn redact_fields(message: &mut Message, key: &Key, action: &Action) -> Result<(), &'static str> {
-    let mut values = rewrite(&mut message.fields, |name| key.matches(name), action);
-    // Search the payload too: a line of JSON that has no message key becomes the payload as a whole.
+/// Applies a field rule in three steps: to the fields whose keys match, to matching members of JSON inside any text,
+/// and to the pairs and the copies of all covered values.
+fn redact_fields(message: &mut Message, key: &Key, replacer: Replacer<'_>) -> Result<(), &'static str> {
+    let inside = Inside::new(key, replacer);
+    inside.values.replace(rewrite(&mut message.fields, |name| key.matches(name), replacer));
+
     let fields = message.fields.iter_mut().map(|(name, value)| (name.as_str(), value));
-    for (name, value) in fields.chain([("", &mut message.payload)]) {
-        match nested::rewritten(name, value, &Inside { key, action }).map_err(|_| UNREADABLE)? {
-            Some(rewritten) if rewritten.is_changed => *value = rewritten.text,
-            Some(_) => (),
-            // The text is not valid JSON. Its members are rewritten below with their copies, so that none is hashed
-            // twice.
-            None => {
-                let members = members::covered(name, value, key).map_err(|_| UNREADABLE)?;
-                values.extend(members.into_iter().map(|(_, value)| value.into_owned()));
-            }
+    let without_key = message.tokens.iter_mut().chain([&mut message.payload]).map(|text| ("", text));
+    for (name, text) in fields.chain(without_key) {
+        if let Some(rewritten) = inside.search(name, text, 0).map_err(|_| UNREADABLE)? {
+            *text = rewritten;
         }
     }
-    copies::redact(message, CoveredValues { values, within: Within::Fields(key), action }).map_err(|_| UNREADABLE)
+
+    let found = CoveredValues { values: inside.values.take(), within: Within::Fields(key), replacer };
+    copies::redact(message, found).map_err(|_| UNREADABLE)
 }
 
 /// The tokens that match, if the payload is a broken message in Metlog's JSON format, with a list `tokens` of its own.
@@ -402,10 +364,37 @@ fn tokens_in_damaged(payload: &str, pattern: &FullMatch) -> Result<Vec<String>, 
     Ok(strings.filter(|token| pattern.matches(token)).map(str::to_owned).collect())
 }
 
-/// A field rule applied inside a string that contains JSON.
+/// A field rule applied inside a text.
 struct Inside<'r> {
     key: &'r Key,
-    action: &'r Action,
+    replacer: Replacer<'r>,
+    /// The covered values so far.
+    values: RefCell<Vec<String>>,
+}
+
+impl<'r> Inside<'r> {
+    fn new(key: &'r Key, replacer: Replacer<'r>) -> Inside<'r> {
+        Inside { key, replacer, values: RefCell::default() }
+    }
+
+    /// Notes the values with a covered key in the text of a field, at any depth. Returns the rewritten text if it is
+    /// JSON with such members. Any other value is replaced later with its copies, so that none is hashed twice. `depth`
+    /// counts the JSON strings around the text.
+    fn search(&self, field: &str, text: &str, depth: usize) -> Result<Option<String>, nested::Unreadable> {
+        let Some(json) = nested::rewritten(field, text, self)? else {
+            let places = copies::keyed_in(field, text, self.key)?;
+            self.values.borrow_mut().extend(places.into_iter().map(|(_, value)| value.into_owned()));
+            return Ok(None);
+        };
+        if depth == JSON_IN_STRINGS_MAX {
+            return Err(nested::Unreadable);
+        }
+
+        for (_, string) in copies::strings_in(&json.text) {
+            self.search("", &string, depth + 1)?;
+        }
+        Ok(json.is_changed.then_some(json.text))
+    }
 }
 
 impl nested::Taken for Inside<'_> {
@@ -417,7 +406,8 @@ impl nested::Taken for Inside<'_> {
     }
 
     fn put(&self, value: &str) -> Option<String> {
-        self.action.replacement(value)
+        self.values.borrow_mut().push(value.to_owned());
+        self.replacer.replacement(value)
     }
 }
 
@@ -492,13 +482,16 @@ impl Action {
         match self {
             Action::Drop => None,
             Action::Mask(mask) => Some(mask.clone()),
-            Action::Hash(key) => {
-                let mut mac = Hmac::<Sha256>::new_from_slice(key).ok()?;
-                mac.update(text.as_bytes());
-                Some(hex::encode(&mac.finalize().into_bytes()[..HASH_BYTES]))
-            }
+            Action::Hash(key) => keyed_hash(key, text),
         }
     }
+}
+
+/// The first [`HASH_BYTES`] of a text's HMAC-SHA256, in hex digits.
+fn keyed_hash(key: &[u8], text: &str) -> Option<String> {
+    let mut mac = Hmac::<Sha256>::new_from_slice(key).ok()?;
+    mac.update(text.as_bytes());
+    Some(hex::encode(&mac.finalize().into_bytes()[..HASH_BYTES]))
 }
 
 /// The words of a text that may be hashes.
@@ -513,13 +506,13 @@ fn texts_of(message: &Message) -> impl Iterator<Item = &str> {
 
 /// Applies an action to the value of each matching key, and removes the pair if the action drops the value. Returns the
 /// original values.
-fn rewrite(pairs: &mut Vec<(String, String)>, matches: impl Fn(&str) -> bool, action: &Action) -> Vec<String> {
+fn rewrite(pairs: &mut Vec<(String, String)>, matches: impl Fn(&str) -> bool, replacer: Replacer<'_>) -> Vec<String> {
     let mut former = Vec::new();
     pairs.retain_mut(|(key, value)| {
         if !matches(key) {
             return true;
         }
-        let replacement = action.replacement(value);
+        let replacement = replacer.replacement(value);
         former.push(std::mem::take(value));
         let Some(replacement) = replacement else { return false };
         *value = replacement;

@@ -3,6 +3,7 @@
 //! With normal regex semantics, `session-.*` stops at a newline, `a|ab` matches only the `a` of `ab`, and `^` and `$`
 //! rule out a key's prefixes and suffixes. Here a pattern applies to the whole string: `.` matches any character,
 //! anchors are removed, and every alternative is tried against the whole.
+use metlog_model::privacy::TEXT_KEY;
 use regex::{Regex, RegexBuilder};
 use regex_syntax::ParserBuilder;
 use regex_syntax::hir::{Capture, Hir, HirKind, Look};
@@ -14,6 +15,9 @@ const SIZE_BYTES_MAX: usize = 64 << 20;
 /// The fields that say whose a row is. Like a logger, they change only by a rule that names them in full, and not by
 /// one for `name`.
 pub(super) const NAMES: [&str; 2] = [metlog_filter::service::FIELD, "host.name"];
+
+/// Says whether a key is covered.
+pub(super) type KeyTest<'k> = &'k dyn Fn(&str) -> bool;
 
 /// A pattern that must match a whole string. A pattern that fails to compile matches everything, since hiding too much
 /// is safer than hiding too little.
@@ -72,7 +76,7 @@ impl Key {
     }
 
     pub fn matches(&self, key: &str) -> bool {
-        matches_key(if NAMES.contains(&key) { &self.exact } else { &self.exact_or_loose }, key)
+        key != TEXT_KEY && matches_key(if NAMES.contains(&key) { &self.exact } else { &self.exact_or_loose }, key)
     }
 
     /// Matches a metric tag, which rules may name with or without `tag.`.

@@ -10,13 +10,15 @@
 //!
 //! **Invariant.** The screen *passes* a record only if the rules leave its wanted parts as they are. The screen
 //! predicts only how the rules treat plain texts, and leaves every other record to the rules themselves.
+use super::finder::forms;
+use super::pairs::{has_separator, pairs_in};
 use super::selection::Origin;
-use super::{Action, CompiledRule, KeepAll, Matcher, Rules, copies, members};
-use metlog_formats::Redactor;
+use super::{Action, CompiledRule, KeepAll, Matcher, Rules, members};
 use metlog_formats::metlog_json::nested;
 use metlog_logs::files::{Redact, Redaction, WantedParts};
 use metlog_logs::parse::unpacked::{LIST_FIELD, ORIGINAL_FIELD, fields_within};
 use metlog_logs::record::Record;
+use metlog_model::privacy::may_change_message;
 use std::cell::Cell;
 
 /// A set of a record's texts: one bit for each field by its index, and [`PAYLOAD`]. For example, `0b101` is the first
@@ -25,23 +27,35 @@ type TextSet = u64;
 /// A set has bits for this many fields. The last bit stands for the payload.
 const FIELDS_MAX: usize = 63;
 const PAYLOAD: TextSet = 1 << FIELDS_MAX;
-/// The most values that one rule may cover in a record that passes. More values could overlap each other so often that
-/// the message is refused.
+/// The most values that one rule may cover in a record that passes. The screen searches for each value separately.
 const VALUES_MAX: usize = 3;
 /// Under a longer key, the path into a nested value could exceed its limit.
 const KEY_BYTES_MAX: usize = 1_024;
 /// How many sequences of keys a screen remembers.
 const SHAPES_MAX: usize = 32;
 
+impl Rules {
+    /// False if the rules leave the message of this record as it is.
+    pub fn may_change_record(&self, record: &Record) -> bool {
+        let tokens = record.tokens.iter().map(String::as_str);
+        may_change_message(
+            self,
+            [&record.r#type, &record.logger, &record.payload].map(String::as_str),
+            tokens,
+            record.fields.iter(),
+        )
+    }
+}
+
 impl Redaction for Rules {
     fn start<'r>(&'r self, wanted: &'r WantedParts) -> Redact<'r> {
         let mut screen = Screen::new(self, wanted);
         Box::new(move |record| {
-            if screen.passes(record) {
+            if screen.passes(record) || !self.may_change_record(record) {
                 return Ok(None);
             }
             let mut message = record.to_message();
-            self.message(&mut message)?;
+            self.apply_to_unpacked(&mut message, None, None)?;
             Ok(Some(message))
         })
     }
@@ -89,17 +103,17 @@ struct Screen<'r> {
     rules: &'r Rules,
     wanted: &'r WantedParts,
     shapes: Vec<Shape>,
-    /// Whether a mask could turn a plain text into JSON.
-    mask_has_json_chars: bool,
+    /// Whether a mask could turn a plain text into JSON, or make a pair.
+    mask_has_syntax: bool,
 }
 
 impl<'r> Screen<'r> {
     fn new(rules: &'r Rules, wanted: &'r WantedParts) -> Screen<'r> {
-        let mask_has_json_chars = rules.rules.iter().any(|compiled| match &compiled.rule.action {
-            Action::Mask(mask) => has_json_chars(without_brackets(mask)),
+        let mask_has_syntax = rules.rules.iter().any(|compiled| match &compiled.rule.action {
+            Action::Mask(mask) => has_json_chars(without_brackets(mask)) || has_separator(mask),
             Action::Drop | Action::Hash(_) => false,
         });
-        Screen { rules, wanted, shapes: Vec::new(), mask_has_json_chars }
+        Screen { rules, wanted, shapes: Vec::new(), mask_has_syntax }
     }
 
     /// The index of the record's shape, which is added if it is new.
@@ -114,7 +128,7 @@ impl<'r> Screen<'r> {
 
     /// True if the rules cannot change the record's wanted parts, so that the record needs no rewriting.
     fn passes(&mut self, record: &Record) -> bool {
-        if self.mask_has_json_chars || record.fields.len() > FIELDS_MAX {
+        if self.mask_has_syntax || record.fields.len() > FIELDS_MAX {
             return false;
         }
         let at = self.find_shape(record);
@@ -138,7 +152,7 @@ impl<'r> Screen<'r> {
         let may_be_source = wants_fields && (with_json_chars & PAYLOAD != 0 || ends_with_pair(&record.payload));
         let source = payload_if(may_be_source);
         let mut changes_source = false;
-        for (compiled, &covered) in rules_in_reverse {
+        while let Some((compiled, &covered)) = rules_in_reverse.next() {
             let Some(changed) = changed_texts(compiled, covered, record, must_not_change | source) else {
                 return false;
             };
@@ -147,8 +161,12 @@ impl<'r> Screen<'r> {
             }
             changes_source |= changed & source != 0;
             // The prediction for this rule holds only if the earlier rules leave alone the texts that this rule takes
-            // values from, and the texts that could become JSON.
+            // values from, and the texts that could become JSON or get a pair.
             must_not_change |= with_json_chars | covered | payload_if(matches!(compiled.matcher, Matcher::Payload(_)));
+            if matches!(compiled.matcher, Matcher::Fields(_)) && rules_in_reverse.peek().is_some() {
+                let with_separators = texts_in(record, all_texts(record)).filter(|(_, text)| has_separator(text));
+                must_not_change |= with_separators.map(|(bit, _)| bit).sum::<TextSet>();
+            }
         }
         // A change of the source matters only if a wanted field was parsed from the source.
         !(changes_source && self.has_wanted_field(&record.payload))
@@ -158,6 +176,10 @@ impl<'r> Screen<'r> {
     fn has_wanted_field(&self, payload: &str) -> bool {
         payload.contains(['"', '=']) && fields_within(payload).iter().any(|(key, _)| is_wanted(key, self.wanted))
     }
+}
+
+fn all_texts(record: &Record) -> TextSet {
+    ((1 << record.fields.len()) - 1) | PAYLOAD
 }
 
 /// The set that has only the payload if `condition` holds, and otherwise the empty set.
@@ -236,24 +258,23 @@ fn texts_in(record: &Record, mut set: TextSet) -> impl Iterator<Item = (TextSet,
 fn changed_texts(compiled: &CompiledRule, covered: TextSet, record: &Record, examined: TextSet) -> Option<TextSet> {
     // The set of the examined texts that contain a value.
     let with_copies = |value: &str| -> TextSet {
-        let has_copy = |text: &str| text.len() >= value.len() && copies::forms(value).any(|form| text.contains(&*form));
+        let has_copy = |text: &str| text.len() >= value.len() && forms(value).any(|form| text.contains(&*form));
         texts_in(record, examined).filter(|(_, text)| !value.is_empty() && has_copy(text)).map(|(bit, _)| bit).sum()
     };
     let mut changed = covered;
     match &compiled.matcher {
         Matcher::Message if matches!(compiled.rule.action, Action::Drop) => return None,
-        Matcher::Tokens(_) | Matcher::Payload(_) if !record.tokens.is_empty() => return None,
+        Matcher::Tokens(_) | Matcher::Fields(_) | Matcher::Payload(_) if !record.tokens.is_empty() => return None,
         Matcher::Message | Matcher::Tokens(_) => (),
         Matcher::Fields(_) if covered.count_ones() as usize > VALUES_MAX => return None,
         Matcher::Fields(key) => {
             for (_, value) in texts_in(record, covered) {
                 changed |= with_copies(value);
             }
-            for (bit, text) in texts_in(record, examined) {
-                // The rule may also change a `key=value` pair with a covered key.
-                if !copies::pairs_in(text, key).is_empty() {
-                    changed |= bit;
-                }
+            // The value of a pair with a covered key may have copies too.
+            let mut texts = record.fields.iter().map(|(_, value)| value).chain([record.payload.as_str()]);
+            if texts.any(|text| !pairs_in(text, &|name| key.matches(name)).is_empty()) {
+                return None;
             }
         }
         Matcher::Payload(pattern) => {

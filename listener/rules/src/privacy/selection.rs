@@ -1,8 +1,10 @@
 //! Decides which messages a privacy rule applies to, by their type, their logger, their service and their file.
 //!
-//! A rule for a logger also covers *similar* messages: those of the service with that name, and those of the files that
-//! are named like the log's rotations, as `app.log.1` is. These may be logs of their own, like `worker-1.log` beside
-//! `worker.log`, so a similar name only ever adds a mask or a hash:
+//! A rule's logger or service is one name, which selects both the logger and the service.
+//!
+//! Such a rule also covers *similar* messages: those of the files that are named like the log's rotations, as
+//! `app.log.1` is. These may be logs of their own, like `worker-1.log` beside `worker.log`, so a similar name only ever
+//! adds a mask or a hash:
 //!
 //! ```text
 //! the rule                    in a similar message
@@ -10,18 +12,16 @@
 //! drops a part                masks that part
 //! drops the message           does nothing
 //! ```
-//!
-//! A rule for a service treats that service's messages as it does the logger's own.
 use super::{Action, CompiledRule, Rule, Target, is_json};
 use metlog_filter::service;
 use metlog_logs::files::is_name_of;
 use metlog_logs::parse::{SIMILAR_FIELD, SIMILAR_SEPARATOR};
-use metlog_model::rotation::{PATH_FIELD, log_names};
+use metlog_model::rotation::PATH_FIELD;
 use metlog_model::span::redact::TYPE as SPAN;
 use metlog_model::wire::Message;
 
 /// What a similar message has in place of a part that a rule drops.
-const MASK: &str = "***";
+pub(super) const MASK: &str = "***";
 
 /// What selects rules for a message, besides its type and logger.
 #[derive(Debug, Clone, Copy, Default)]
@@ -80,11 +80,6 @@ impl<'f> File<'f> {
         Some(File { name: path?.rsplit('/').next()?, similar_loggers })
     }
 
-    /// Whether the file's name can bring a rule for this logger to the messages of another logger.
-    pub fn matters_to(self, logger: &str) -> bool {
-        self.lists(logger) || (is_name_of(logger, self.name) && !log_names(self.name).is_empty())
-    }
-
     fn lists(self, logger: &str) -> bool {
         !self.similar_loggers.is_empty() && self.similar_loggers.split(SIMILAR_SEPARATOR).any(|it| it == logger)
     }
@@ -138,13 +133,13 @@ impl Rule {
         expected == r#type || (origin.stored_type == Some(expected) && !matches!(self.target, Target::Message))
     }
 
-    /// Whether the rule names this logger. A rule for `app.log.1` also names the messages of that very file if their
+    /// Whether the rule names this logger or its service. A rule for `app.log.1` also names the messages of that very file if their
     /// sender has given them the logger `app.log`.
     fn names(&self, logger: &str, origin: Origin<'_>) -> bool {
         let Some(expected) = self.owner() else { return true };
         expected == logger
             || origin.file.is_some_and(|file| expected == file.name && is_name_of(logger, file.name))
-            || (self.service.is_some() && expected == origin.service_of(logger))
+            || expected == origin.service_of(logger)
     }
 
     /// Whether the message is similar to those of the rule's logger.
@@ -152,11 +147,16 @@ impl Rule {
         let Some(expected) = self.owner() else { return false };
         let is_rotation =
             |file: File<'_>| file.lists(expected) || (is_name_of(expected, file.name) && is_name_of(logger, file.name));
-        expected == origin.service_of(logger) || origin.file.is_some_and(is_rotation)
+        origin.file.is_some_and(is_rotation)
     }
 }
 
 impl CompiledRule {
+    /// False for the mask that stands in for a drop in similar messages.
+    pub(super) fn is_for_own_rows(&self) -> bool {
+        self.reach.has_own
+    }
+
     pub(super) fn applies_to(&self, r#type: &str, logger: &str, origin: Origin<'_>) -> bool {
         let CompiledRule { rule, reach, .. } = self;
         if !rule.has_type(r#type, origin) {

@@ -93,18 +93,6 @@ fn field_rule_covers_a_payload_of_json() {
     assert_eq!(message.payload, r#"{"n":1}"#);
 }
 
-/// `selects_by` is true if these fields affect which rules apply to a message. Otherwise a stream's fields can be
-/// redacted once, apart from the stream's messages.
-#[test]
-fn a_path_selects_rules_only_if_its_file_is_a_rotation_that_a_rule_covers() {
-    let for_logger = |logger: &str| Rule { logger: Some(logger.into()), ..rule(Target::Message, Action::Drop) };
-    let rules = Rules::new(vec![for_logger("app.log"), for_logger("db.log.1")]);
-    assert!(rules.is_by_field() && !rules.selects_by(&[]));
-    for (file, expected) in [("app.log", false), ("app.log.1", true), ("db.log.1", true), ("db.log.2", false)] {
-        assert_eq!(rules.selects_by(&[(PATH_FIELD.into(), format!("/var/log/{file}"))]), expected, "{file}");
-    }
-}
-
 /// The address that the rules leave of a message from this file, whose logger is the file's name.
 fn address_left(rules: Vec<Rule>, file: &str, similar_logger: Option<&str>) -> Result<Option<String>, &'static str> {
     let mut fields = vec![("email".into(), "ann@example.org".into()), (PATH_FIELD.into(), format!("/var/log/{file}"))];

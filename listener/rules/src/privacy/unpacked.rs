@@ -14,13 +14,15 @@
 //! item of a list, and names the list. `ORIGINAL_FIELD` keeps the *original line*, if only the text inside that line
 //! has become the payload: for the line `{"msg": "login", "user": "ann"}`, the text is `login`.
 use super::copies::{self, CoveredValues, LINE_TYPE, Within};
-use super::members::{self, Place};
+use super::finder::Finder;
+use super::members;
 use super::selection::Origin;
-use super::{Action, CompiledRule, Matcher, Rules, hash_words, rewrite, texts_of};
+use super::{CompiledRule, Hashes, Matcher, Replacer, Rules, rewrite};
 use metlog_formats::UNREADABLE;
 use metlog_logs::parse::unpacked::{LIST_FIELD, List, ORIGINAL_FIELD, OTLP_LIST, fields_within};
 use metlog_model::wire::Message;
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::borrow::Cow;
+use std::collections::{HashMap, HashSet};
 
 impl Rules {
     /// Applies all rules. If the message keeps the original line that its payload was taken from, and the rules change
@@ -38,7 +40,7 @@ impl Rules {
         if rules.is_empty() {
             return Ok(());
         }
-        let rules = Selected(&rules);
+        let rules = Selected::new(self, &rules, message);
         if let Some(at) = message.fields.iter().position(|(key, _)| key == ORIGINAL_FIELD) {
             let line = &message.fields[at].1;
             // Rebuild the message with the original line as its payload.
@@ -57,28 +59,47 @@ impl Rules {
 }
 
 /// The rules that apply to one message, in their order.
-struct Selected<'r>(&'r [&'r CompiledRule]);
+pub(super) struct Selected<'r> {
+    rules: &'r [&'r CompiledRule],
+    /// The keys of the message's fields whose whole values a rule replaces.
+    named_keys: HashSet<String>,
+}
 
-impl Selected<'_> {
+impl<'r> Selected<'r> {
+    /// `rules` are those of `all` that apply to the message.
+    pub fn new(all: &Rules, rules: &'r [&'r CompiledRule], message: &Message) -> Selected<'r> {
+        let is_named = |name: &&String| {
+            all.may_cover_key(name)
+                && rules.iter().any(|compiled| matches!(&compiled.matcher, Matcher::Fields(key) if key.matches(name)))
+        };
+        Selected { rules, named_keys: message.fields.iter().map(|(key, _)| key).filter(is_named).cloned().collect() }
+    }
+
     /// Applies the payload rules that match the unpacked `text` but not the `line` that contains it, such as patterns
     /// that begin with `^`. The matches are replaced in the payload of `unsplit`.
     fn cover_unpacked_text(&self, text: &str, line: &str, unsplit: &mut Message) {
-        for compiled in self.0 {
-            if let Matcher::Payload(pattern) = &compiled.matcher
-                && !pattern.is_match(line)
+        let hashes = Hashes::default();
+        for compiled in self.rules {
+            let Matcher::Payload(pattern) = &compiled.matcher else { continue };
+            if pattern.is_match(line) {
+                continue;
+            }
+
+            let payload = unsplit.payload.as_str();
+            let values: HashSet<_> = pattern.find_iter(text).map(|found| found.as_str()).collect();
+            let found = Finder::new(values.into_iter(), payload.len()).find(payload, |_, _| true);
+            let found = found.unwrap_or_else(|| vec![(0..payload.len(), payload)]);
+            let places = found.into_iter().map(|(range, value)| (range, Cow::Borrowed(value))).collect();
+            if let Some(covered) =
+                copies::replaced_places(payload, places, Replacer::new(&compiled.rule.action, &hashes))
             {
-                for found in pattern.find_iter(text).filter(|found| !found.is_empty()) {
-                    let replacement = compiled.rule.action.replacement(found.as_str()).unwrap_or_default();
-                    for form in copies::forms(found.as_str()) {
-                        unsplit.payload = unsplit.payload.replace(&*form, &replacement);
-                    }
-                }
+                unsplit.payload = covered;
             }
         }
     }
 
     /// Applies all rules to a message whose fields may have been taken from its payload.
-    fn apply_to_line(&self, message: &mut Message) -> Result<(), &'static str> {
+    pub fn apply_to_line(&self, message: &mut Message) -> Result<(), &'static str> {
         // Fields can be parsed only from JSON or logfmt. For such a payload, keep the message as it was received, to
         // find out afterwards which fields came from a part that the rules have changed.
         let may_be_line = !message.fields.is_empty() && message.payload.contains(['"', '=']);
@@ -86,18 +107,17 @@ impl Selected<'_> {
         // Copy the field that describes the list, since a rule may change that field too.
         let list = list_field(message).map(str::to_owned);
         let list = list.as_deref().and_then(List::from_field);
-        // Two rules may cover the same value, as those for `email` and `user.email` do. The words that look like hashes
-        // on arrival are noted, to tell which hashes the rules have made.
-        let hashes_twice = self.0.iter().filter(|it| matches!(it.rule.action, Action::Hash(_))).nth(1).is_some();
-        let words = |message: &Message| BTreeSet::from_iter(texts_of(message).flat_map(hash_words).map(str::to_owned));
-        let arrived = hashes_twice.then(|| words(message));
-        for compiled in self.0 {
-            let hashes = arrived.as_ref().map(|arrived| &words(message) - arrived).unwrap_or_default();
+
+        let hashes = Hashes::default();
+        let is_named = |name: &str| self.named_keys.contains(name);
+        for compiled in self.rules {
+            let replacer = Replacer { action: &compiled.rule.action, hashes: &hashes, is_named: &is_named };
             if let Some(list) = list {
-                cover_item(list, compiled, message)?;
+                cover_item(list, compiled, replacer, message)?;
             }
-            compiled.apply_sparing(message, &hashes, &|name| self.names_field(name))?;
+            compiled.apply(message, replacer)?;
         }
+
         if let Some(received) = received.filter(|received| received.payload != message.payload) {
             self.follow_payload(&received, message);
         }
@@ -114,43 +134,46 @@ impl Selected<'_> {
         let new_pairs: HashSet<_> = fields_within(&message.payload).into_iter().collect();
         let mut lost_pairs: HashSet<_> = fields_within(&received.payload).into_iter().collect();
         lost_pairs.retain(|pair| !new_pairs.contains(pair));
+
         // Find the fields that came from such a pair. A field that a rule names has its replacement already.
-        let mut changed_keys = HashSet::new();
-        for (key, value) in &received.fields {
-            // A rule may leave a line that cannot be parsed. A value is then safe to keep only if it is intact.
-            let is_changed = lost_pairs.contains(&(without_repetition(key).to_owned(), value.clone()))
-                && !self.names_field(key)
-                && !(new_pairs.is_empty() && is_intact(value, &received.payload, &message.payload));
-            if is_changed {
-                changed_keys.insert(key);
-            }
+        let is_lost = |(key, value): &&(String, String)| {
+            lost_pairs.contains(&(without_repetition(key).to_owned(), value.clone())) && !self.named_keys.contains(key)
+        };
+        let mut lost_fields = Vec::from_iter(received.fields.iter().filter(is_lost));
+        if new_pairs.is_empty() {
+            // A rule may leave a line that cannot be parsed. A value is then safe to keep only if it is intact: a word
+            // of the payload at least as often as before.
+            let finder = finder_for(lost_fields.iter().copied(), &received.payload);
+            let [before, after] = [&received.payload, &message.payload].map(|text| finder.count_words(text));
+            let is_intact = |value: &str| after.get(value).is_some_and(|count| Some(count) >= before.get(value));
+            lost_fields.retain(|(_, value)| !value.is_empty() && !is_intact(value));
         }
+        let changed_keys: HashSet<_> = lost_fields.into_iter().map(|(key, _)| key).collect();
+
         // Give each of those fields its value in the new payload, or remove the field if the payload no longer has its
         // key. A value that the rules have changed just as they have in the payload needs no key there.
         let received_fields: HashSet<_> = received.fields.iter().collect();
         let new_values: HashMap<_, _> = new_pairs.iter().map(|(key, value)| (key, value)).collect();
+        let changed_fields = message.fields.iter().filter(|(key, _)| changed_keys.contains(key));
+        let in_payload = finder_for(changed_fields, &message.payload).count_words(&message.payload);
+        let in_payload: HashSet<String> = in_payload.into_keys().map(str::to_owned).collect();
         message.fields.retain_mut(|field| {
             if !changed_keys.contains(&field.0) || new_pairs.contains(&*field) {
                 return true;
             }
             let Some(value) = new_values.get(&field.0) else {
-                return !received_fields.contains(&*field)
-                    && copies::forms(&field.1).any(|form| message.payload.contains(&*form));
+                return !received_fields.contains(&*field) && (field.1.is_empty() || in_payload.contains(&field.1));
             };
             field.1.clone_from(value);
             true
         });
     }
-
-    /// True if a rule replaces the whole value of this field.
-    fn names_field(&self, name: &str) -> bool {
-        self.0.iter().any(|compiled| matches!(&compiled.matcher, Matcher::Fields(key) if key.matches(name)))
-    }
 }
 
-/// Whether `value` is a word of the payload `after` the rules, and at least as often as `before` them.
-fn is_intact(value: &str, before: &str, after: &str) -> bool {
-    value.is_empty() || copies::count_as_word(value, after) >= copies::count_as_word(value, before).max(1)
+/// A search for the values of these fields in a payload, or in a shorter text.
+fn finder_for<'f>(fields: impl Iterator<Item = &'f (String, String)>, payload: &str) -> Finder<'f> {
+    let values: HashSet<_> = fields.map(|(_, value)| value.as_str()).collect();
+    Finder::new(values.into_iter(), payload.len())
 }
 
 /// Removes the number from a repeated key: `user#2` becomes `user`.
@@ -176,8 +199,12 @@ fn reaches(rule: &CompiledRule, list: Option<List<'_>>, origin: Origin<'_>, mess
 
 /// Removes from a list item what a field rule would cover only in the whole line, where the keys of the item's fields
 /// begin with the list's path.
-fn cover_item(list: List<'_>, compiled: &CompiledRule, item: &mut Message) -> Result<(), &'static str> {
-    let action = &compiled.rule.action;
+fn cover_item(
+    list: List<'_>,
+    compiled: &CompiledRule,
+    replacer: Replacer<'_>,
+    item: &mut Message,
+) -> Result<(), &'static str> {
     let Matcher::Fields(key) = &compiled.matcher else { return Ok(()) };
     let is_covered = |name: &str| key.matches(&format!("{}.{name}", list.path));
     // OTLP has all attribute values under one path, so a rule for that path covers every field of the item.
@@ -185,21 +212,20 @@ fn cover_item(list: List<'_>, compiled: &CompiledRule, item: &mut Message) -> Re
     // Skip the keys that the rule matches directly: it is applied to those later, and no value may be hashed
     // twice.
     let needs_rewrite = |name: &str| (covers_attributes || is_covered(name)) && !key.matches(name);
-    let mut values = rewrite(&mut item.fields, |name| name != LIST_FIELD && needs_rewrite(name), action);
+    let mut values = rewrite(&mut item.fields, |name| name != LIST_FIELD && needs_rewrite(name), replacer);
     // `text_key` is the key in the item whose value became the payload. If that key is not covered, the payload
     // may be JSON with covered members.
     if list.text_key.is_some_and(is_covered) {
-        let replacement = action.replacement(&item.payload).unwrap_or_default();
+        let replacement = replacer.replacement(&item.payload).unwrap_or_default();
         values.push(std::mem::replace(&mut item.payload, replacement));
     } else if item.payload.starts_with('{') && list.path != OTLP_LIST {
-        let is_wanted = |path: &[std::borrow::Cow<'_, str>]| needs_rewrite(&path.join("."));
+        let is_wanted = |path: &[Cow<'_, str>]| needs_rewrite(&path.join("."));
         let places = members::find(&item.payload, is_wanted).map_err(|_| UNREADABLE)?;
-        let replace = |(range, value): Place<'_>| (range, action.replacement(&value).unwrap_or_default());
-        if let Some(payload) = copies::replaced(&item.payload, places.into_iter().map(replace)) {
+        if let Some(payload) = copies::replaced_places(&item.payload, places, replacer) {
             item.payload = payload;
         }
     }
     // A text that was made from a template contains the values too. As with tokens, they are searched without
     // keys.
-    copies::redact(item, CoveredValues { values, within: Within::Tokens, action }).map_err(|_| UNREADABLE)
+    copies::redact(item, CoveredValues { values, within: Within::Tokens, replacer }).map_err(|_| UNREADABLE)
 }

@@ -1,7 +1,7 @@
 //! Applies a rule's pattern to the values of a message: its payload, its tokens and its fields.
 use super::copies::{self, CoveredValues, Within};
 use super::pattern::NAMES;
-use super::{Action, HASH_DIGITS, KeepAll, is_json, unescape};
+use super::{HASH_DIGITS, KeepAll, Replacer, is_json, unescape};
 use metlog_formats::UNREADABLE;
 use metlog_formats::metlog_json::nested;
 use metlog_logs::parse::unpacked::{LIST_FIELD, List};
@@ -12,41 +12,38 @@ use std::ops::Range;
 /// The numbers of hex digits that the ID of a span or a trace may have.
 const ID_DIGITS: [usize; 2] = [16, 32];
 /// The fields of a counter or timer that are not tags.
-const OF_STATISTIC: [&str; 2] = ["name", "rate"];
-
-/// Whether a field rule replaces the whole value of the field with this key. Patterns leave such a value to that rule,
-/// whose hash would otherwise be the hash of their mask.
-pub(super) type IsNamed<'f> = &'f dyn Fn(&str) -> bool;
+pub(super) const OF_STATISTIC: [&str; 2] = ["name", "rate"];
 
 /// Replaces each match in the message. An error is the reason why the message is rejected.
-pub(super) fn redact(
-    message: &mut Message,
-    pattern: &Regex,
-    action: &Action,
-    is_named: IsNamed<'_>,
-) -> Result<(), &'static str> {
+pub(super) fn redact(message: &mut Message, pattern: &Regex, replacer: Replacer<'_>) -> Result<(), &'static str> {
     let is_statistic = copies::is_statistic(message);
     for (key, value) in &mut message.fields {
-        if !(is_statistic && OF_STATISTIC.contains(&key.as_str())) {
-            redact_field(key, value, pattern, action, is_named);
+        let is_spared = !is_searched(key, value) || (is_statistic && OF_STATISTIC.contains(&key.as_str()));
+        if !is_spared
+            && let Some(redacted) = redacted_text(value, pattern, replacer)
+            && !(replacer.is_named)(key)
+        {
+            *value = redacted;
         }
     }
     for token in &mut message.tokens {
-        redact_text(token, pattern, action);
+        if let Some(redacted) = redacted_text(token, pattern, replacer) {
+            *token = redacted;
+        }
     }
     unescape(&mut message.payload)?;
-    let Some(payload) = replaced(&message.payload, pattern, action) else { return Ok(()) };
+    let Some(payload) = replaced(&message.payload, pattern, replacer) else { return Ok(()) };
     // In a field that quotes the payload, a pattern with `^` or a quote in it finds nothing. So search by value too.
     let original = std::mem::take(&mut message.payload);
     let values = matches(&original, pattern).map(|found| found.as_str().to_owned()).collect();
-    copies::redact(message, CoveredValues { values, within: Within::Tokens, action }).map_err(|_| UNREADABLE)?;
+    copies::redact(message, CoveredValues { values, within: Within::Tokens, replacer }).map_err(|_| UNREADABLE)?;
     message.payload = payload;
     Ok(())
 }
 
 /// Whether patterns apply to a field or tag. They spare the values that metlog needs whole: a pattern for card numbers
 /// would match some random IDs.
-pub(super) fn is_searched(key: &str, value: &str) -> bool {
+fn is_searched(key: &str, value: &str) -> bool {
     match key {
         "trace_id" | "span_id" => !(ID_DIGITS.contains(&value.len()) && value.bytes().all(|it| it.is_ascii_hexdigit())),
         LIST_FIELD => List::from_field(value).is_none(),
@@ -54,39 +51,24 @@ pub(super) fn is_searched(key: &str, value: &str) -> bool {
     }
 }
 
-/// Replaces each match in the value of a field or tag. Returns whether there was one.
-pub(super) fn redact_field(
-    key: &str,
-    value: &mut String,
-    pattern: &Regex,
-    action: &Action,
-    is_named: IsNamed<'_>,
-) -> bool {
-    is_searched(key, value) && !is_named(key) && redact_text(value, pattern, action)
-}
+/// A text with each match replaced; `None` if there is no match. An escape sequence in JSON could hide a match, so JSON
+/// is searched without those first.
+fn redacted_text(text: &str, pattern: &Regex, replacer: Replacer<'_>) -> Option<String> {
+    let may_hide_match = nested::may_nest(text) && text.contains('\\');
+    let unescaped = if may_hide_match { nested::rewritten("", text, &KeepAll).ok().flatten() } else { None };
+    let text = unescaped.as_ref().map(|it| it.text.as_str()).filter(|it| pattern.is_match(it)).unwrap_or(text);
+    let redacted = replaced(text, pattern, replacer)?;
 
-/// Replaces each match in a text. An escape sequence in JSON could hide a match, so JSON is searched without those
-/// first. A text without a match keeps its form. Returns whether there was a match.
-fn redact_text(text: &mut String, pattern: &Regex, action: &Action) -> bool {
-    if nested::may_nest(text)
-        && text.contains('\\')
-        && let Ok(Some(unescaped)) = nested::rewritten("", text, &KeepAll)
-        && pattern.is_match(&unescaped.text)
-    {
-        *text = unescaped.text;
-    }
-    let Some(mut redacted) = replaced(text, pattern, action) else { return false };
     // A list or map of OTLP becomes fields only while it is valid JSON, which a mask in place of a number is not.
     if is_json(text) && !is_json(&redacted) {
-        redacted = with_numbers_as_strings(text, pattern, action).unwrap_or(redacted);
+        return with_numbers_as_strings(text, pattern, replacer).or(Some(redacted));
     }
-    *text = redacted;
-    true
+    Some(redacted)
 }
 
 /// Like [`replaced`] for valid JSON, but a number with a match inside it becomes a string.
-fn with_numbers_as_strings(json: &str, pattern: &Regex, action: &Action) -> Option<String> {
-    let mut changes = Vec::from_iter(replacements(json, pattern, action));
+fn with_numbers_as_strings(json: &str, pattern: &Regex, replacer: Replacer<'_>) -> Option<String> {
+    let mut changes = Vec::from_iter(replacements(json, pattern, replacer));
     let mut quotes = Vec::new();
     for number in copies::numbers_in(json) {
         let first = changes.partition_point(|(range, _)| range.start < number.start);
@@ -100,17 +82,17 @@ fn with_numbers_as_strings(json: &str, pattern: &Regex, action: &Action) -> Opti
 }
 
 /// The text with each match replaced; `None` if there is no match.
-pub(super) fn replaced(text: &str, pattern: &Regex, action: &Action) -> Option<String> {
+pub(super) fn replaced(text: &str, pattern: &Regex, replacer: Replacer<'_>) -> Option<String> {
     // Most texts have no match, and this test is quicker than a search for its place.
     if !pattern.is_match(text) {
         return None;
     }
-    copies::replaced(text, replacements(text, pattern, action))
+    copies::replaced(text, replacements(text, pattern, replacer))
 }
 
 /// The place of each match, with the text to put there.
-fn replacements(text: &str, pattern: &Regex, action: &Action) -> impl Iterator<Item = (Range<usize>, String)> {
-    matches(text, pattern).map(|found| (found.range(), action.replacement(found.as_str()).unwrap_or_default()))
+fn replacements(text: &str, pattern: &Regex, replacer: Replacer<'_>) -> impl Iterator<Item = (Range<usize>, String)> {
+    matches(text, pattern).map(move |found| (found.range(), replacer.replacement(found.as_str()).unwrap_or_default()))
 }
 
 fn matches<'t>(text: &'t str, pattern: &Regex) -> impl Iterator<Item = Match<'t>> {

@@ -18,15 +18,16 @@
 //! hash that a privacy rule made on arrival. Several functions therefore recognise such hashes, and skip or undo the
 //! second hash.
 use super::copies::{self, CoveredValues, Within};
+use super::pairs::has_separator;
 use super::pattern::Key;
 use super::selection::Origin;
-use super::{Action, Matcher, Rules, hash_words, redact_fields, texts_of, values};
+use super::{Action, Hashes, Matcher, Replacer, Rules, hash_words, redact_fields, texts_of, values};
 use metlog_filter::row::Row;
 use metlog_formats::UNREADABLE;
 use metlog_formats::metlog_json::nested;
 use metlog_model::wire::Message;
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 
 /// A field that an intake rule has written.
 #[derive(Debug, Clone, Copy)]
@@ -61,7 +62,7 @@ type Secret<'a> = (&'a str, Option<String>);
 impl Rules {
     /// False if [`Rules::cover`] has nothing to do for this field.
     pub(crate) fn may_cover(&self, field: &Written<'_>) -> bool {
-        let may_hold_fields = || nested::may_nest(field.value) || field.value.contains('=');
+        let may_hold_fields = || nested::may_nest(field.value) || has_separator(field.value);
         let covers = |key: &Key| key.matches(field.key) || may_hold_fields();
         self.rules.iter().any(|compiled| matches!(&compiled.matcher, Matcher::Fields(key) if covers(key)))
     }
@@ -95,19 +96,19 @@ impl Rules {
         let own_fields = message.fields.len();
         message.fields.extend(others.iter().map(|text| (String::new(), clean(text).unwrap_or_default())));
         cover_inside(&mut message, written, &secrets, &rules)?;
-        // Treat the message as a line: whatever its type, the payload may be the text that the fields were taken from.
-        let r#type = std::mem::replace(&mut message.r#type, copies::LINE_TYPE.to_owned());
         // Search all texts for further copies of each secret. `Within::Tokens` searches by value, without a key.
+        let hashes = Hashes::default();
         for (value, replacement) in secrets {
             let action = replacement.map_or(Action::Drop, Action::Mask);
-            let found = CoveredValues { values: vec![value.to_owned()], within: Within::Tokens, action: &action };
+            let replacer = Replacer::new(&action, &hashes);
+            let found = CoveredValues { values: vec![value.to_owned()], within: Within::Tokens, replacer };
             copies::redact(&mut message, found).map_err(|_| UNREADABLE)?;
         }
         // Move the temporary fields back into the other texts.
         for (text, (_, cleaned)) in others.iter_mut().zip(message.fields.drain(own_fields..)) {
             **text = cleaned;
         }
-        Ok(Message { r#type, ..message })
+        Ok(message)
     }
 
     /// The field rules that apply to any of the types and loggers in the scope.
@@ -132,17 +133,18 @@ impl Rules {
         row: &Row<'_>,
         former: Former<'_>,
     ) -> Result<(), &'static str> {
-        let hashes = new_hashes(message, row);
+        let hashes = Hashes::new(new_hashes(message, row));
         let origin = Origin::from_fields(row.fields());
         let has_new_payload = !former.payload.contains(row.payload);
         for compiled in &self.rules {
+            let replacer = Replacer::new(&compiled.rule.action, &hashes);
             if !compiled.applies_to(&message.r#type, former.logger, Origin { service: former.service, ..origin }) {
                 if compiled.applies_to(&message.r#type, &message.logger, origin) {
-                    compiled.apply_sparing(message, &hashes, &|_| false)?;
+                    compiled.apply(message, replacer)?;
                 }
             } else if let Matcher::Payload(pattern) = &compiled.matcher
                 && has_new_payload
-                && let Some(payload) = values::replaced(&message.payload, pattern, &compiled.rule.action)
+                && let Some(payload) = values::replaced(&message.payload, pattern, replacer)
             {
                 // The pattern has seen the whole field on arrival, but with `^` or `$` may match only this part of it.
                 message.payload = payload;
@@ -199,8 +201,8 @@ fn without_secrets_or_copies(text: &str, secrets: &[Secret<'_>], lines: &[(&str,
 }
 
 /// The hashes that are in `message` but not in the `row` that it was made from.
-fn new_hashes(message: &Message, row: &Row<'_>) -> BTreeSet<String> {
-    let before = BTreeSet::from_iter(row.fields().map(|(_, value)| value).chain([row.payload]).flat_map(hash_words));
+fn new_hashes(message: &Message, row: &Row<'_>) -> HashSet<String> {
+    let before: HashSet<_> = row.fields().map(|(_, value)| value).chain([row.payload]).flat_map(hash_words).collect();
     texts_of(message).flat_map(hash_words).filter(|word| !before.contains(word)).map(str::to_owned).collect()
 }
 
@@ -278,7 +280,7 @@ fn redacted(r#type: &str, field: Option<&str>, text: &str, key: &Key, action: &A
         Some(field) => message.fields.push((field.to_owned(), text.to_owned())),
         None => text.clone_into(&mut message.payload),
     }
-    redact_fields(&mut message, key, action)?;
+    redact_fields(&mut message, key, Replacer::new(action, &Hashes::default()))?;
     Ok(message.fields.pop().map_or(message.payload, |(_, value)| value))
 }
 

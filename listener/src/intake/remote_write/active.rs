@@ -1,33 +1,25 @@
-//! The state that remote write keeps between requests: the active series, to enforce their limit and to notice when
-//! privacy rules merge two series, and the metadata that was stored recently.
+//! The state that remote write keeps between requests: the active series, to enforce their limit, and the metadata that
+//! was stored recently.
 //!
 //! The state consists of hashes and a cache, and is kept only in memory. It only decides what is journaled, so a replay
 //! does not need it.
 //!
-//! Terms:
-//! - A series is *active* from a recent sample until its staleness marker, or until it has been idle for
-//!   `ACTIVE_MINUTES`. Samples that are older than that on arrival are *history*, and make no series active.
-//! - A series is *rewritten* if privacy rules cover one of its labels. With a rule that masks `user`, both
-//!   `logins{user="a"}` and `logins{user="b"}` would be stored as `logins{user="*"}`. The first to arrive becomes the
-//!   *holder* of those labels, and the other is rejected.
+//! A series is *active* from a recent sample until its staleness marker, or until it has been idle for
+//! `ACTIVE_MINUTES`. Samples that are older than that on arrival are *history*, and make no series active.
 //!
 //! The decoder of a request asks an `Admission` about each series, through the trait `Receiver`.
 use super::valid::{Parsed, ValidLabels};
 use crate::crowding;
 use crate::pipeline::CacheAccount;
 use hashbrown::{DefaultHashBuilder, HashMap, HashSet};
-use metlog_formats::Redactor;
 use metlog_formats::prometheus::{Receiver, TOO_MANY_SERIES};
 use metlog_model::time::SECOND;
-use metlog_rules::privacy::Rules;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-/// The rejection reason for a series that has the same labels as another series after privacy rules.
-pub(crate) const MERGED_BY_PRIVACY: &str = "privacy_merges_series";
 /// The default of [`crate::config::Options::remote_write_series_max`]. A million series take 35 MB.
 const SERIES_MAX: usize = 1_000_000;
 /// A series is active for this long after its last sample, unless that sample was a staleness marker.
@@ -55,8 +47,6 @@ struct Tracked {
     series: HashMap<u64, u32>,
     /// The metric names of the series with the lowest hashes, which are an even sample of all.
     sample: BTreeMap<u64, Box<str>>,
-    /// For each set of labels that privacy rules produced, the original series that is stored under those labels.
-    rewritten: HashMap<u64, Holder>,
     /// The hashes of the metadata that was stored in the current period of [`METADATA_MINUTES`].
     metadata: HashSet<u64>,
     /// A cache from the encoded labels of a series to their hash and size, which saves parsing them again.
@@ -65,20 +55,10 @@ struct Tracked {
     minute: u32,
 }
 
-/// The original series that is stored under a set of rewritten labels. The series need not be active, since old samples
-/// are rewritten too.
-#[derive(Debug)]
-struct Holder {
-    series: u64,
-    /// The minute in which the series' last sample arrived.
-    minute: u32,
-}
-
 /// Admits the series of one request.
 #[derive(Debug)]
 pub(crate) struct Admission<'a> {
     active: &'a ActiveSeries,
-    rules: &'a Rules,
     /// The hashes of the request's metadata that has not been stored recently.
     new_metadata: Vec<u64>,
     /// A sample from before this time, in µs since 1970, is history, and does not make its series active.
@@ -92,9 +72,9 @@ impl ActiveSeries {
         ActiveSeries { series_max: series_max.unwrap_or(SERIES_MAX), hasher, started: Instant::now(), known }
     }
 
-    /// Starts a request, whose series will be stored under these privacy rules.
-    pub(crate) fn begin<'a>(&'a self, rules: &'a Rules) -> Admission<'a> {
-        self.begin_at((self.started.elapsed().as_secs() / 60) as u32, rules)
+    /// Starts a request.
+    pub(crate) fn begin(&self) -> Admission<'_> {
+        self.begin_at((self.started.elapsed().as_secs() / 60) as u32)
     }
 
     /// Says which metrics take the room for series, if less than a tenth of it is left.
@@ -113,13 +93,12 @@ impl ActiveSeries {
     }
 
     /// Starts a request in the given minute since the start. The first request of each minute drops expired state.
-    fn begin_at<'a>(&'a self, minute: u32, rules: &'a Rules) -> Admission<'a> {
+    fn begin_at(&self, minute: u32) -> Admission<'_> {
         let mut known = self.known.lock();
         if minute > known.minute {
-            let Tracked { series, sample, rewritten, .. } = &mut *known;
+            let Tracked { series, sample, .. } = &mut *known;
             series.retain(|_, last| minute - *last <= ACTIVE_MINUTES);
             sample.retain(|id, _| series.contains_key(id));
-            rewritten.retain(|_, holder| minute - holder.minute <= ACTIVE_MINUTES);
             if minute / METADATA_MINUTES > known.minute / METADATA_MINUTES {
                 known.metadata.clear();
             }
@@ -130,7 +109,7 @@ impl ActiveSeries {
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as i64;
         let active_since = now - i64::from(ACTIVE_MINUTES) * 60 * SECOND;
-        Admission { active: self, rules, new_metadata: Vec::new(), active_since }
+        Admission { active: self, new_metadata: Vec::new(), active_since }
     }
 }
 
@@ -151,57 +130,21 @@ impl Tracked {
 }
 
 impl Admission<'_> {
-    /// A hash of a series' labels after privacy rules; `None` if the rules cover none of the labels.
-    fn rewritten(&self, labels: &[(&str, &str)]) -> Option<u64> {
-        let is_covered = |(name, _): &(&str, &str)| *name != "__name__" && self.rules.covers_tag(name);
-        if self.rules.is_empty() || !labels.iter().any(is_covered) {
-            return None;
-        }
-        let (covered, others): (Vec<_>, Vec<_>) = labels.iter().copied().partition(is_covered);
-        let mut covered = covered.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        self.rules.tags(&mut covered);
-        Some(self.active.hasher.hash_one((others, covered)))
-    }
-
     /// Applies the limit to the series `id`, and records the series if it is accepted; the error is a rejection reason.
-    /// `stored_as` is the hash of the rewritten labels, if the series is rewritten. `newest` is the time of the series'
-    /// newest sample, and `ends` is true if the series ends with a staleness marker.
-    fn track(
-        &self,
-        tracked: &mut Tracked,
-        id: u64,
-        stored_as: Option<u64>,
-        ends: bool,
-        newest: i64,
-    ) -> Result<(), &'static str> {
-        let Tracked { series, rewritten, minute, .. } = tracked;
-        let is_active = newest >= self.active_since;
-        // The samples of two counters in one series would look like a reset at every scrape.
-        let holder = stored_as.and_then(|stored_as| rewritten.get(&stored_as));
-        if holder.is_some_and(|holder| holder.series != id) {
-            return Err(MERGED_BY_PRIVACY);
+    /// `newest` is the time of the series' newest sample, and `ends` is true if the series ends with a staleness marker.
+    fn track(&self, tracked: &mut Tracked, id: u64, ends: bool, newest: i64) -> Result<(), &'static str> {
+        let Tracked { series, minute, .. } = tracked;
+        if newest < self.active_since {
+            return Ok(());
         }
-        let is_full = if is_active {
-            series.len() >= self.active.series_max && !series.contains_key(&id)
-        } else {
-            // History takes memory only if its labels are rewritten.
-            stored_as.is_some() && holder.is_none() && rewritten.len() >= self.active.series_max
-        };
-        if is_full {
+        if series.len() >= self.active.series_max && !series.contains_key(&id) {
             return Err(TOO_MANY_SERIES);
         }
-        if is_active && ends {
+
+        if ends {
             series.remove(&id);
-        } else if is_active {
+        } else {
             series.insert(id, *minute);
-        }
-        // An old staleness marker does not end a series that has newer samples.
-        if let Some(stored_as) = stored_as {
-            if ends && !series.contains_key(&id) {
-                rewritten.remove(&stored_as);
-            } else {
-                rewritten.insert(stored_as, Holder { series: id, minute: *minute });
-            }
         }
         Ok(())
     }
@@ -222,31 +165,24 @@ impl Receiver for Admission<'_> {
     /// Admits a series whose newest sample has the time `newest`, in µs since 1970.
     fn admit_as_of(&mut self, labels: &[(&str, &str)], ends: bool, newest: i64) -> Result<(), &'static str> {
         let id = self.active.hasher.hash_one(labels);
-        let stored_as = self.rewritten(labels);
         let mut known = self.active.known.lock();
-        self.track(&mut known, id, stored_as, ends, newest)?;
+        self.track(&mut known, id, ends, newest)?;
         known.offer_to_sample(id, labels);
         Ok(())
     }
 
-    /// Caches valid labels under their `encoded` bytes, for `admit_again`. Privacy rules for tags must see every
-    /// series' labels, so the cache is not used while there are any.
+    /// Caches valid labels under their `encoded` bytes, for `admit_again`.
     fn remember(&mut self, encoded: &[u8], labels: &[(&str, &str)], label_bytes: usize) {
-        if !self.rules.has_tag_rules() {
-            let parse = || Parsed { id: self.active.hasher.hash_one(labels), label_bytes };
-            self.active.known.lock().valid.add(encoded, parse);
-        }
+        let parse = || Parsed { id: self.active.hasher.hash_one(labels), label_bytes };
+        self.active.known.lock().valid.add(encoded, parse);
     }
 
     /// Admits a series from the cache, and returns the size of its labels. After `None`, the decoder parses the labels
     /// and calls `admit_as_of`, which also gives the reason for a rejection.
     fn admit_again(&mut self, encoded: &[u8], ends: bool, newest: i64) -> Option<usize> {
-        if self.rules.has_tag_rules() {
-            return None;
-        }
         let mut known = self.active.known.lock();
         let Parsed { id, label_bytes } = known.valid.find(encoded)?;
-        self.track(&mut known, id, None, ends, newest).ok()?;
+        self.track(&mut known, id, ends, newest).ok()?;
         Some(label_bytes)
     }
 
@@ -266,7 +202,6 @@ mod tests {
     use super::*;
     use metlog_formats::otlp::proto::{put_bytes, put_fixed64, put_number};
     use metlog_formats::prometheus::{Version, prepare};
-    use metlog_rules::privacy::{Action, Rule, Target};
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
     use std::sync::atomic::Ordering;
@@ -274,8 +209,7 @@ mod tests {
     #[test]
     fn a_series_holds_its_place_until_it_ends_or_is_idle() {
         let active = ActiveSeries::new(Some(2), Arc::default());
-        let rules = Rules::new(Vec::new());
-        let admits = |minute, name, ends| active.begin_at(minute, &rules).admit(&[("__name__", name)], ends).is_ok();
+        let admits = |minute, name, ends| active.begin_at(minute).admit(&[("__name__", name)], ends).is_ok();
         assert_eq!(["a", "b", "c", "a"].map(|name| admits(0, name, false)), [true, true, false, true]);
         assert!(admits(1, "b", true) && admits(1, "c", false));
         assert!(!admits(ACTIVE_MINUTES, "d", false));
@@ -285,8 +219,7 @@ mod tests {
     #[test]
     fn history_neither_takes_a_place_nor_needs_one_nor_frees_one() {
         let active = ActiveSeries::new(Some(1), Arc::default());
-        let rules = Rules::new(Vec::new());
-        let mut admission = active.begin(&rules);
+        let mut admission = active.begin();
         let recent = admission.active_since;
         let old = recent - 1;
         for (name, ends, newest, is_admitted) in [
@@ -327,32 +260,22 @@ mod tests {
     }
 
     #[test]
-    fn the_cache_changes_no_outcome_even_as_rules_change() {
-        let target = Target::Fields(regex::Regex::new("user").unwrap());
-        let masking = Rules::new(vec![Rule {
-            r#type: None,
-            logger: None,
-            service: None,
-            target,
-            action: Action::Mask("*".into()),
-        }]);
-        let no_rules = Rules::new(Vec::new());
+    fn the_cache_changes_no_outcome() {
         let accounts = [0, 2_000, 1 << 20].map(|bytes_max| Arc::new(CacheAccount { bytes_max, bytes: 0.into() }));
         let listeners = accounts.clone().map(|account| ActiveSeries::new(Some(4), account));
         let now = UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
         let mut random = StdRng::seed_from_u64(1);
         let mut reasons = HashSet::new();
         for nth in 0..1_000 {
-            let rules = if nth / 50 % 3 == 2 { &masking } else { &no_rules };
             let request = random_request(&mut random, now);
             let [cold, small, warm] = listeners
                 .each_ref()
-                .map(|active| prepare(Version::First, &request, &mut active.begin_at(nth / 10, rules)).unwrap());
+                .map(|active| prepare(Version::First, &request, &mut active.begin_at(nth / 10)).unwrap());
             assert_eq!(format!("{small:?}"), format!("{cold:?}"), "request {nth}");
             assert_eq!(format!("{warm:?}"), format!("{cold:?}"), "request {nth}");
             reasons.extend(cold.counts.rejected.iter().map(|(reason, _)| *reason));
         }
-        assert!(reasons.contains(TOO_MANY_SERIES) && reasons.contains(MERGED_BY_PRIVACY), "{reasons:?}");
+        assert!(reasons.contains(TOO_MANY_SERIES), "{reasons:?}");
         let [cold, small, warm] = accounts.map(|account| account.bytes.load(Ordering::Relaxed));
         assert!(cold == 0 && (1..=2_000).contains(&small) && warm > small, "{cold}, {small}, {warm}");
     }
@@ -360,11 +283,10 @@ mod tests {
     #[test]
     fn metadata_is_wanted_until_it_is_journaled_and_again_each_hour() {
         let active = ActiveSeries::new(None, Arc::default());
-        let rules = Rules::new(Vec::new());
         for (minute, is_journaled, is_wanted) in
             [(0, false, true), (0, true, true), (59, true, false), (60, true, true)]
         {
-            let mut admission = active.begin_at(minute, &rules);
+            let mut admission = active.begin_at(minute);
             assert_eq!(admission.wants_metadata(["up", "gauge", "", ""]), is_wanted, "{minute}");
             if is_journaled {
                 admission.commit_metadata();

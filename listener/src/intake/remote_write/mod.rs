@@ -146,8 +146,7 @@ fn prepare(
     room: &mut Room,
 ) -> Result<(Vec<u8>, Prepared), Failure> {
     let body = body.into_bytes(room)?;
-    let privacy = submit.ingest.privacy_rules();
-    let mut admission = active.begin(&privacy);
+    let mut admission = active.begin();
     let bytes_max = decoded_bytes_max(submit.ingest.budget()).min(ROW_BYTES_MAX);
     let prepared = prometheus::prepare_within(version, &body, &mut admission, bytes_max);
     let mut prepared = prepared.map_err(|invalid| match invalid {
@@ -189,9 +188,6 @@ pub(super) fn explain(reason: &str, series_max: usize) -> String {
             "this listener has reached its limit of {series_max} series with samples in the last {ACTIVE_MINUTES} \
              minutes: drop the label that makes so many, or raise `listener.remote_write_series_max`"
         ),
-        active::MERGED_BY_PRIVACY => "a privacy rule drops or masks a label that tells it from another series: \
-            hash that label instead"
-            .to_owned(),
         NATIVE_HISTOGRAM => "native histograms are not supported: send classic ones".to_owned(),
         REPEATED_SERIES => "the page has the series more than once, and only the first is stored".to_owned(),
         EXEMPLAR => "exemplars are not stored: set `send_exemplars: false`".to_owned(),

@@ -130,7 +130,7 @@ fn read(
 /// the rules to whole datagrams, and so cannot report the message's index.
 fn rejection(parsed: Parsed<'_>, rules: &Rules) -> Option<&'static str> {
     match parsed {
-        Parsed::Text(record) | Parsed::Json(record, _) if !rules.is_empty() => {
+        Parsed::Text(record) | Parsed::Json(record, _) if !rules.is_empty() && rules.may_change_record(record) => {
             rules.message(&mut record.to_message()).err()
         }
         _ => None,

@@ -204,16 +204,18 @@ async fn privacy_rules_apply_to_labels_before_the_disk() {
     let listener = start(Config { privacy, ..with_http(&data) }, &store);
     let labels = [("__name__", "logins"), ("instance", "hunter2"), ("job", "shop"), ("user", "hunter2")];
     assert_eq!(write(&listener, FIRST, &series(&labels, &[(1, 1.0)])), (204, 1, String::new()));
-    // This series differs only in the dropped label, so storing it would merge two series.
+    // This series differs only in the dropped label, and must stay apart from the first.
     let other = [labels[0], labels[1], labels[2], ("user", "hunter22")];
-    let (status, written, body) = write(&listener, FIRST, &series(&other, &[(2, 900.0)]));
-    assert!((status, written) == (400, 0) && body.contains("hash that label instead"), "{body}");
-    assert_eq!(listener.ledger().rejected_by_reason.get("privacy_merges_series"), Some(&1));
+    assert_eq!(write(&listener, FIRST, &series(&other, &[(2, 900.0)])), (204, 1, String::new()));
     let is_on_disk =
         |text: &[u8]| files_below(&data).iter().any(|(_, bytes)| memchr::memmem::find(bytes, text).is_some());
     assert!(is_on_disk(b"logins") && !is_on_disk(b"hunter2"));
     store.down.store(false, Ordering::Relaxed);
     stop(&listener).await;
-    let row = &rows(&store, Table::Samples)[0];
-    assert_eq!([&row["name"], &row["instance"], &row["labels"]], ["logins", "*", r#"{"instance":"*","job":"shop"}"#]);
+    let rows = rows(&store, Table::Samples);
+    for row in &rows {
+        assert_eq!([&row["name"], &row["instance"]], ["logins", "*"]);
+        assert!(row["labels"].as_str().unwrap().starts_with(r#"{"instance":"*","job":"shop","privacy_series":"#));
+    }
+    assert_ne!(rows[0]["labels"], rows[1]["labels"]);
 }

@@ -222,10 +222,11 @@ pub(crate) fn each_array_item<'a>(array: &'a [u8], mut visit: impl FnMut(&'a [u8
 /// Decodes messages, reusing its buffers.
 #[derive(Debug, Default)]
 pub struct Decoder {
-    // These buffers are lent to each `Reading`, whose fields of the same names describe them.
+    // The fields of `Reading` with the same names describe these. The buffers are lent to each `Reading`.
     path: String,
     open: Vec<bool>,
     rest: String,
+    payloads: usize,
 }
 
 impl Decoder {
@@ -248,9 +249,20 @@ impl Decoder {
         let path = &mut self.path;
         let open = &mut self.open;
         let rest = &mut self.rest;
-        let mut reading =
-            Reading { text, lexer, path, open, row: &mut row, rest, budget, bytes_max: 0, is_over_budget: false };
+        let mut reading = Reading {
+            text,
+            lexer,
+            path,
+            open,
+            row: &mut row,
+            rest,
+            budget,
+            bytes_max: 0,
+            is_over_budget: false,
+            payloads: 0,
+        };
         reading.message()?;
+        self.payloads = reading.payloads;
         Ok(row)
     }
 }

@@ -39,6 +39,8 @@ pub(super) struct Reading<'t, 'b, 'r> {
     pub bytes_max: usize,
     /// True if the current member is too large to flatten. The member is then read to its end and kept as text.
     pub is_over_budget: bool,
+    /// How many members have the key `payload`. Only the last is in the row.
+    pub payloads: usize,
 }
 
 /// The top-level keys of a message that map to columns. `Other` is any other key.
@@ -93,8 +95,10 @@ impl Reading<'_, '_, '_> {
                 self.path.push_str(name);
             }
             let peek = self.lexer.peek()?;
-            if let Key::Type = known {
-                has_type = peek != Peek::Null;
+            match known {
+                Key::Type => has_type = peek != Peek::Null,
+                Key::Payload => self.payloads += 1,
+                _ => (),
             }
             self.column(known, peek)?;
             key = self.lexer.next_key()?;

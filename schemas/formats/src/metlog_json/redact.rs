@@ -1,34 +1,60 @@
-//! Privacy rules for Metlog JSON: each message is rewritten in flattened form.
+//! Privacy rules for Metlog JSON. A message that rules may change is rewritten in flattened form, and any other is
+//! copied.
 use super::{Decoder, kind_of, objects};
-use metlog_model::privacy::{Redacted, Redactor};
-use metlog_model::rows::{MessageRows, Row};
+use metlog_model::privacy::{Redacted, Redactor, may_change_message};
+use metlog_model::rows::{MessageRows, Row, Text};
 use metlog_wire::Message;
+use std::cell::RefCell;
+
+/// Buffers that have held a larger datagram are not kept.
+const KEPT_BYTES_MAX: usize = 16 << 10;
+
+thread_local! {
+    /// A datagram is often one message, for which new buffers would cost more than the decoding.
+    static BUFFERS: RefCell<(Decoder, MessageRows)> = RefCell::default();
+}
 
 /// Applies the privacy rules to each message of a datagram, and writes the remaining messages one per line.
 pub(super) fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
+    if datagram.len() > KEPT_BYTES_MAX {
+        return redact_with(datagram, rules, &mut Decoder::default(), &mut MessageRows::default());
+    }
+    BUFFERS.with_borrow_mut(|(decoder, rows)| redact_with(datagram, rules, decoder, rows))
+}
+
+fn redact_with(datagram: &[u8], rules: &dyn Redactor, decoder: &mut Decoder, rows: &mut MessageRows) -> Redacted {
     let mut redacted = Redacted::default();
-    let mut lines = Vec::new();
-    let mut decoder = Decoder::default();
-    let mut rows = MessageRows::default();
+    let mut lines = Vec::with_capacity(datagram.len() + 1);
     for object in objects(datagram) {
-        match decoder.decode(object, &mut rows) {
-            Ok(row) => {
-                let timestamp = row.timestamp;
-                let mut message = row.to_message(0);
-                own_fields_first(&row, &mut message);
-                match rules.message(&mut message) {
-                    Ok(()) => {
-                        lines.extend_from_slice(&as_json(&message, timestamp));
-                        lines.push(b'\n');
-                    }
-                    Err(reason) => redacted.rejected.push((reason, 1)),
-                }
+        let written = match decoder.decode(object, rows) {
+            // Of several payloads, the rules see only the last, so the others must not be copied.
+            Ok(row) if decoder.payloads <= 1 && !may_change(&row, rules) => {
+                lines.extend_from_slice(object);
+                Ok(())
             }
-            Err(refusal) => redacted.rejected.push((refusal.reason(), 1)),
+            Ok(row) => rewritten(&row, rules).map(|json| lines.extend_from_slice(&json)),
+            Err(refusal) => Err(refusal.reason()),
+        };
+        match written {
+            Ok(()) => lines.push(b'\n'),
+            Err(reason) => redacted.rejected.push((reason, 1)),
         }
     }
     redacted.datagram = (!lines.is_empty()).then_some(lines);
     redacted
+}
+
+fn may_change(row: &Row<'_>, rules: &dyn Redactor) -> bool {
+    let texts = [Text::Type, Text::Logger, Text::Payload].map(|column| row.get(column));
+    may_change_message(rules, texts, row.tokens(), row.pairs())
+}
+
+/// The row as JSON after the rules. An error is the reason for refusing the message.
+fn rewritten(row: &Row<'_>, rules: &dyn Redactor) -> Result<Vec<u8>, &'static str> {
+    let mut message = row.to_message(0);
+    own_fields_first(row, &mut message);
+    rules.message(&mut message)?;
+    Ok(as_json(&message, row.timestamp))
 }
 
 /// Ensures that a counter or timer still has the same name and rate after the message is rewritten.

@@ -17,7 +17,7 @@
 mod reading;
 
 use super::statsd::MetricKind;
-use super::{Decoded, Entry, Format, OwnedSample, Redacted, Redactor, Socket, Transport};
+use super::{Decoded, Entry, Format, OwnedSample, Redacted, Redactor, SeriesInfo, Socket, Transport};
 use reading::Reading;
 use serde_json::{Value, json};
 
@@ -53,7 +53,8 @@ impl Format for OsloMetrics {
         match Reading::parse(datagram) {
             Err(reason) => Redacted::refused(reason),
             Ok(mut reading) => {
-                rules.tags(&mut reading.tags);
+                let name = reading.name();
+                rules.tags(SeriesInfo { name: &name, service: None, is_additive: true }, &mut reading.tags);
                 Redacted { datagram: Some(reading.to_json().to_string().into_bytes()), ..Redacted::default() }
             }
         }

@@ -105,7 +105,7 @@ impl Redactor for MaskServer {
     fn message(&self, _: &mut metlog_wire::Message) -> Result<(), &'static str> {
         Ok(())
     }
-    fn tags(&self, tags: &mut Vec<(String, String)>) {
+    fn tags(&self, _: crate::SeriesInfo<'_>, tags: &mut Vec<(String, String)>) {
         for (_, value) in tags.iter_mut().filter(|(key, _)| key == "server") {
             *value = "***".into();
         }

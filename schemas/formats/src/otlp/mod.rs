@@ -13,6 +13,7 @@ pub(crate) mod fields;
 pub mod json;
 pub mod messages;
 pub(crate) mod nested;
+mod precheck;
 pub mod proto;
 mod redact;
 pub mod slices;

@@ -11,64 +11,69 @@
 //! ```
 //!
 //! - The rules apply to log bodies, and to the attributes of spans, events, links, log records, scopes and resources. A
-//!   resource's `service.name` and `host.name` are exempt. Span names, event names, status messages and the members
-//!   of trace states are payloads.
-//! - In a request with metrics, only the attributes that a field rule names are changed.
+//!   resource's `service.name` and `host.name` are exempt. Free-form text, such as a span's name or a member of a trace
+//!   state, is a field without a key.
+//! - In a request with metrics, the rules see the attributes of a resource, a scope or a data point as a series' tags.
 //! - A rule may be limited to one message type, which here is a span's name or a log record's event name. Such a rule
 //!   does not reach the resource or the scope, because spans or records of other types share those.
 //! - A protobuf field that is not in the schemas of `messages.rs` is left out, because no rule could inspect the field.
 //!
 //! An item that cannot be redacted is left out and counted as refused, and the rest of the request is kept.
 //!
-//! A span or log record is read twice. The first pass gives all of its attributes to the rules together, and
-//! keeps the results in the `Context`. The second pass writes the copy: it looks each attribute up in those results.
-//! The attributes of resources, scopes and data points are redacted one at a time, while
-//! being copied.
+//! An item that `precheck` passes is copied whole. Any other span or log record is read twice, as a resource and a
+//! scope are. The first pass gives all of its values to the rules together, and keeps the results in the `Context`. The
+//! second pass writes the copy: it looks each value up in those results.
 //!
 //! In names, `pair` is an encoded `KeyValue`, `any` is an encoded `AnyValue`, and `to` is the copy. `UNREADABLE` is the
 //! refusal reason for data that the rules cannot inspect or cannot safely change.
-use super::fields::{any_field, event_field, link_field, log_field, resource_field, resource_group_field, span_field};
-use super::messages::{
-    ANY_VALUE, EVENT, Field, KEY_VALUE, LOG_RECORD, METRIC, Message as Schema, ProtoType, RESOURCE, RESOURCE_LOGS,
-    RESOURCE_METRICS, RESOURCE_SPANS, SCOPE_LOGS, SCOPE_METRICS, SCOPE_SPANS, SPAN, STATUS,
+use super::fields::{
+    any_field, log_field, metric_field, resource_field, resource_group_field, scope_group_field, span_field,
 };
+use super::messages::{
+    ANY_VALUE, Field, KEY_VALUE, LOG_RECORD, METRIC, Message as Schema, ProtoType, RESOURCE, RESOURCE_LOGS,
+    RESOURCE_METRICS, RESOURCE_SPANS, SCOPE, SCOPE_LOGS, SCOPE_METRICS, SCOPE_SPANS, SPAN,
+};
+use super::precheck::{BODY, LOG, TRACE_STATE, is, is_free_text, may_change_item};
 use super::proto::{Cursor, Malformed, Value, put_bytes, put_fixed32, put_fixed64, put_message, put_number};
 use super::{Signal, count, count_in, count_in_scope, each, points, value};
 use crate::UNREADABLE;
 use jiter::JsonValue;
-use metlog_model::privacy::{Redacted, Redactor};
-use metlog_model::span::copies::Copies;
+use metlog_model::privacy::{Redacted, Redactor, SeriesInfo, TEXT_KEY};
 use metlog_model::span::proto::{AnyValue, ArrayValue, KeyValue, KeyValueList, any_value};
-use metlog_model::span::redact::{TYPE as SPAN_TYPE, redact_fields, redact_trace_state};
+use metlog_model::span::redact::{TYPE as SPAN_TYPE, redact_fields, redact_trace_state, trace_state_members};
 use metlog_wire::Message;
 use prost::Message as _;
-use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::HashMap;
 use std::rc::Rc;
 
-/// The message type that the rules see for a log record without an event name.
-const LOG: &str = "log";
-/// The name under which field rules see a log record's body.
-const BODY: &str = "body";
-/// The name of the protobuf field with a span's or a link's trace state.
-const TRACE_STATE: &str = "traceState";
-
-/// The limit on the bytes of types and loggers that the rules see for one request. Each temporary `Message` has a copy
-/// of both, so a huge service name with very many attributes could otherwise keep the listener busy for minutes.
+/// The limit on the bytes of types, loggers and covered shared values that are handled for the items of one request. A
+/// huge service name with very many items could otherwise keep the listener busy for minutes.
 const NAME_BYTES_MAX: u64 = 2 << 30;
 
 /// The reason why an item, scope, resource or request is refused.
 type Reason = &'static str;
 
-/// A key and its value.
-type Attribute<'a> = (&'a str, metlog_model::span::Value<'a>);
+/// A key and its value as text.
+type Pair = (String, String);
 
-/// The results of redacting all attributes of one span or log record in advance: each attribute's original text, and
-/// its redacted text or `None` if the rules remove the attribute. A log record's body is included.
-///
-/// Attribute keys may repeat, so an attribute is identified by the address of its bytes in the request.
-type RedactedTexts = HashMap<*const u8, (String, Option<String>)>;
+/// The result for one attribute, body or free-form text.
+#[derive(Debug)]
+struct Outcome {
+    original: Pair,
+    /// `None` if the rules remove the value.
+    redacted: Option<String>,
+}
+
+impl Outcome {
+    fn is_changed(&self) -> bool {
+        self.redacted.as_ref() != Some(&self.original.1)
+    }
+}
+
+/// The results for all values of one span, log record, resource or scope. Keys may repeat, so a value is identified by
+/// the address of its bytes in the request.
+type Outcomes = HashMap<*const u8, Outcome>;
 
 /// Applies the rules to a request. Each item that the rules drop or cannot inspect is refused individually.
 pub fn redact(signal: Signal, request: &[u8], rules: &dyn Redactor) -> Redacted {
@@ -92,13 +97,15 @@ struct Context {
     logger: Rc<str>,
     /// Inside a log record without an event name, the attribute `event.name`, which becomes the row's type.
     name_attribute: Rc<str>,
+    /// Inside a metric, the metric's name.
+    metric: Rc<str>,
     /// True if the innermost message is a `Resource`.
     is_resource: bool,
-    /// Inside a span or log record, the redacted values of all its attributes; `None` elsewhere.
-    redacted: Option<Rc<RedactedTexts>>,
-    /// Inside a span, the attribute values that the rules changed. Each occurrence of such a value in the span's name,
-    /// event names or status message is replaced too.
-    copies: Rc<Copies>,
+    /// The results for the innermost span, log record, scope or resource of traces or logs.
+    outcomes: Rc<Outcomes>,
+    /// The attributes of the resource and the scope that the rules have changed, as they were sent. An item may have
+    /// copies of their values.
+    covered_shared: Rc<[Pair]>,
 }
 
 /// Writes a redacted copy of a request.
@@ -111,11 +118,6 @@ struct Writer<'r> {
     name_bytes: Cell<u64>,
 }
 
-/// True if both references are to the same schema.
-fn is(message: &'static Schema, other: &'static Schema) -> bool {
-    std::ptr::eq(message, other)
-}
-
 impl Writer<'_> {
     /// Appends a redacted copy of the fields of one protobuf message, whose layout is `schema`.
     fn write_fields(
@@ -125,32 +127,47 @@ impl Writer<'_> {
         context: &Context,
         to: &mut Vec<u8>,
     ) -> Result<(), Reason> {
+        // The field number and the values of the attributes that are a series' tags.
+        let mut tags_number = 0;
+        let mut tags = Vec::new();
         let mut cursor = Cursor::new(bytes);
         while let Some((number, field)) = cursor.next()? {
             let Some(known) = schema.fields.iter().find(|field| field.number == number) else { continue };
             match (known.kind, field) {
+                (ProtoType::Message(inner), Value::Bytes(pair)) if is(inner, &KEY_VALUE) => {
+                    if context.is_resource && is_exempt(value::attribute(pair)?.0) {
+                        put_bytes(number, pair, to);
+                    } else if self.signal == Signal::Metrics {
+                        tags_number = number;
+                        tags.push(pair);
+                    } else {
+                        self.write_attribute(number, pair, context, to)?;
+                    }
+                }
+                (ProtoType::Message(inner), Value::Bytes(any)) if is(inner, &ANY_VALUE) => {
+                    write_body(number, any, context, to)?
+                }
                 (ProtoType::Message(inner_schema), Value::Bytes(inner)) => {
-                    self.write_nested(schema, known, inner_schema, inner, context, to)?
+                    self.write_nested(known, inner_schema, inner, context, to)?
                 }
                 (ProtoType::Text, Value::Bytes(text)) if is_free_text(schema, known) => {
                     let text = std::str::from_utf8(text).map_err(|_| UNREADABLE)?;
-                    let redact = |text: &str| self.redact_payload(&context.copies.replace(text), context);
+                    let redact = |text: &str| self.redact_text(text, context);
                     let text = if known.name == TRACE_STATE { redact_trace_state(text, redact) } else { redact(text) };
                     put_bytes(number, text?.as_bytes(), to);
                 }
                 (_, field) => copy(number, field, to),
             }
         }
-        Ok(())
+        self.write_tags(tags_number, &tags, context, to)
     }
 
-    /// Appends a redacted copy of a nested protobuf message, which is the value of `field` in an `outer` message.
+    /// Appends a redacted copy of a nested protobuf message, which is the value of `field`.
     ///
     /// If redaction fails for an item or a group of items, the nested message is left out, and its items are counted as
     /// refused. A failure in any other message is returned, so that the enclosing item or group is refused.
     fn write_nested(
         &mut self,
-        outer: &'static Schema,
         field: &Field,
         schema: &'static Schema,
         bytes: &[u8],
@@ -158,12 +175,14 @@ impl Writer<'_> {
         to: &mut Vec<u8>,
     ) -> Result<(), Reason> {
         let number = field.number;
-        if is(schema, &KEY_VALUE) {
-            return self.write_attribute(number, bytes, context, to);
+        if field.is_item()
+            && !may_change_item(schema, bytes, &context.logger, self.rules)
+            && self.copied_shared(bytes, context).is_ok_and(|copied| copied.is_empty())
+        {
+            put_bytes(number, bytes, to);
+            return Ok(());
         }
-        if is(schema, &ANY_VALUE) && is(outer, &LOG_RECORD) {
-            return self.write_body(number, bytes, context, to);
-        }
+
         let start = to.len();
         let rejected_before = self.rejected.len();
         let written = put_message(number, to, |to| {
@@ -177,9 +196,9 @@ impl Writer<'_> {
             1
         } else if is(schema, &METRIC) {
             points(bytes)?
-        } else if [&SCOPE_SPANS, &SCOPE_LOGS, &SCOPE_METRICS].into_iter().any(|other| is(schema, other)) {
+        } else if is_scope_group(schema) {
             count_in_scope(self.signal, bytes)?
-        } else if [&RESOURCE_SPANS, &RESOURCE_LOGS, &RESOURCE_METRICS].into_iter().any(|other| is(schema, other)) {
+        } else if is_resource_group(schema) {
             count_in(self.signal, bytes)?
         } else {
             return Err(reason);
@@ -193,40 +212,83 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// The context for the fields of a nested message. For a span or a log record, this step also redacts all of the
-    /// attributes in advance.
+    /// The context for the fields of a nested message. For a span, a log record, or a group of these with its resource
+    /// or scope, this step also redacts all of the values in advance.
     fn inner_context(&self, schema: &'static Schema, bytes: &[u8], outer: &Context) -> Result<Context, Reason> {
         let mut context = context_for(schema, bytes, outer)?;
-        if is(schema, &LOG_RECORD) {
-            context.redacted = Some(Rc::new(self.redact_record(bytes, &context)?));
-        } else if is(schema, &SPAN) {
-            let texts = self.redact_span(bytes, &context)?;
-            let changes = texts.values().map(|(original, redacted)| (original.as_str(), redacted.as_deref()));
-            context.copies = Rc::new(Copies::of(changes)?);
-            context.redacted = Some(Rc::new(texts));
+        let mut values = Values::default();
+        if is(schema, &LOG_RECORD) || is(schema, &SPAN) {
+            values.add_all(schema, bytes)?;
+            let shared = self.copied_shared(bytes, &context)?;
+            context.outcomes = Rc::new(self.redact_together(values, shared, &context)?);
+            return Ok(context);
+        }
+
+        let (number, shared_schema) = match schema {
+            _ if self.signal == Signal::Metrics => return Ok(context),
+            _ if is_resource_group(schema) => (resource_group_field::RESOURCE, &RESOURCE),
+            _ if is_scope_group(schema) => (scope_group_field::SCOPE, &SCOPE),
+            _ => return Ok(context),
+        };
+        let mut parts = Vec::new();
+        each(bytes, number, |part| {
+            parts.push(part);
+            Ok(())
+        })?;
+        for part in parts {
+            values.add_all(shared_schema, part)?;
+        }
+        if !values.pairs.is_empty() {
+            let shared = self.copied_shared(bytes, &context)?;
+            context.outcomes = Rc::new(self.redact_together(values, shared, &context)?);
+            let changed = context.outcomes.values().filter(|it| it.is_changed()).map(|it| &it.original);
+            self.charge(outer.covered_shared.iter().map(|(key, value)| key.len() + value.len()).sum())?;
+            context.covered_shared = outer.covered_shared.iter().chain(changed).cloned().collect();
         }
         Ok(context)
     }
 
-    /// Writes a redacted attribute, or nothing if the rules remove the attribute.
+    /// The covered attributes of the resource and the scope whose values occur in these bytes.
+    fn copied_shared(&self, bytes: &[u8], context: &Context) -> Result<Vec<Pair>, Reason> {
+        self.charge(context.covered_shared.len() * bytes.len())?;
+        let is_copied = |(_, value): &&Pair| {
+            !value.is_empty() && value.len() <= bytes.len() && memchr::memmem::find(bytes, value.as_bytes()).is_some()
+        };
+        Ok(context.covered_shared.iter().filter(is_copied).cloned().collect())
+    }
+
+    /// Passes the values and the `shared` attributes to the rules as the fields of one `Message`. The rules must see
+    /// them together, because one may have a copy of another.
+    fn redact_together(&self, values: Values, shared: Vec<Pair>, context: &Context) -> Result<Outcomes, Reason> {
+        let Context { r#type, logger, .. } = context;
+        self.charge(r#type.len() + logger.len())?;
+        let mut fields = values.pairs;
+        fields.extend(shared);
+        let message = Message { r#type: r#type.to_string(), logger: logger.to_string(), fields, ..Message::default() };
+
+        // The results come in the order of the fields.
+        let results = redact_fields(self.rules, message, self.stored_type(context))?;
+        let outcomes = results.map(|(original, redacted)| Outcome { original, redacted });
+        Ok(values.addresses.into_iter().zip(outcomes).collect())
+    }
+
+    /// Adds to the request's total for [`NAME_BYTES_MAX`].
+    fn charge(&self, bytes: usize) -> Result<(), Reason> {
+        self.name_bytes.update(|total| total + bytes as u64);
+        if self.name_bytes.get() > NAME_BYTES_MAX { Err("resource_too_large") } else { Ok(()) }
+    }
+
+    /// Writes a redacted attribute of traces or logs, or nothing if the rules remove the attribute.
     fn write_attribute(&self, number: u32, pair: &[u8], context: &Context, to: &mut Vec<u8>) -> Result<(), Reason> {
-        let (key, value) = value::attribute(pair)?;
-        if context.is_resource && (key == "service.name" || key == "host.name") {
+        let outcome = context.outcomes.get(&pair.as_ptr()).ok_or(UNREADABLE)?;
+        let Some(redacted) = &outcome.redacted else { return Ok(()) };
+        if !outcome.is_changed() {
             put_bytes(number, pair, to);
             return Ok(());
         }
-        let (text, redacted) = self.original_and_redacted(pair, (key, value), context)?;
-        let Some(redacted) = redacted else { return Ok(()) };
-        if redacted == text {
-            put_bytes(number, pair, to);
-            return Ok(());
-        }
-        if self.signal == Signal::Metrics && !context.is_resource {
-            // The point is refused instead of masked. Series that differ only in this tag would get the same masked
-            // tag, and their cumulative totals would be mixed up.
-            return Err(UNREADABLE);
-        }
+
         // A log's list or map must stay one, or its row would lack the fields that are made of the items.
+        let (key, value) = value::attribute(pair)?;
         let is_flattened = self.signal == Signal::Logs && matches!(value, metlog_model::span::Value::Nested(_));
         let json = if is_flattened { JsonValue::parse(redacted.as_bytes(), true).ok() } else { None };
         let json = json.filter(|json| matches!(json, JsonValue::Array(_) | JsonValue::Object(_)));
@@ -235,123 +297,124 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Returns the original and the redacted text of the attribute or log body in `bytes`. The redacted text is `None`
-    /// if the rules remove the value. Inside a span or log record, the rules have already run.
-    fn original_and_redacted<'c>(
-        &self,
-        bytes: &[u8],
-        (key, value): Attribute<'_>,
-        context: &'c Context,
-    ) -> Result<(Cow<'c, str>, Option<String>), Reason> {
-        if let Some(redacted_texts) = &context.redacted {
-            let (text, redacted) = redacted_texts.get(&bytes.as_ptr()).ok_or(UNREADABLE)?;
-            return Ok((text.into(), redacted.clone()));
+    /// Writes the redacted attributes of a resource, a scope or a data point of metrics.
+    fn write_tags(&self, number: u32, pairs: &[&[u8]], context: &Context, to: &mut Vec<u8>) -> Result<(), Reason> {
+        if pairs.is_empty() {
+            return Ok(());
         }
-        let text = text_of(value)?;
-        let redacted = self.redact_field(key, &text, context)?;
-        Ok((text.into(), redacted))
-    }
+        self.charge(context.metric.len() + context.logger.len())?;
+        let mut tags = Vec::with_capacity(pairs.len());
+        for pair in pairs {
+            let (key, value) = value::attribute(pair)?;
+            tags.push((key.to_owned(), text_of(value)?));
+        }
 
-    /// Redacts one attribute of a resource, scope or data point; `None` if the rules remove the attribute. Removing a
-    /// data point's attribute would merge series, so that is an error.
-    fn redact_field(&self, key: &str, text: &str, context: &Context) -> Result<Option<String>, Reason> {
-        if self.signal == Signal::Metrics {
-            if !self.rules.covers_tag(key) {
-                self.rules.note_label(key, text);
-                return Ok(Some(text.to_owned()));
+        // An unchanged attribute is copied, and so keeps its type. The rules keep the order of equal keys.
+        let mut originals: HashMap<Pair, Vec<&[u8]>> = HashMap::new();
+        for (tag, pair) in tags.iter().zip(pairs).rev() {
+            originals.entry(tag.clone()).or_default().push(pair);
+        }
+        self.rules
+            .tags(SeriesInfo { name: &context.metric, service: Some(&context.logger), is_additive: false }, &mut tags);
+        for tag in &tags {
+            match originals.get_mut(tag).and_then(Vec::pop) {
+                Some(pair) => put_bytes(number, pair, to),
+                None => {
+                    put_bytes(number, &key_value(&tag.0, &JsonValue::Str(tag.1.as_str().into())).encode_to_vec(), to)
+                }
             }
-            let mut tags = vec![(key.to_owned(), text.to_owned())];
-            self.rules.tags(&mut tags);
-            if tags.is_empty() && !context.is_resource {
-                return Err(UNREADABLE);
-            }
-            return Ok(tags.pop().map(|(_, text)| text));
-        }
-        let mut message = self.empty_message(context)?;
-        message.fields.push((key.to_owned(), text.to_owned()));
-        self.rules.stand_in(&mut message, self.stored_type(context))?;
-        Ok(message.fields.pop().map(|(_, redacted)| redacted))
-    }
-
-    /// Redacts a log record's body and attributes in one step. The rules must see these values together,
-    /// because one value may be the log line from which the other values were parsed.
-    fn redact_record(&self, bytes: &[u8], context: &Context) -> Result<RedactedTexts, Reason> {
-        let mut fields = Vec::new();
-        let mut cursor = Cursor::new(bytes);
-        while let Some((number, field)) = cursor.next()? {
-            match (number, field) {
-                (log_field::BODY, Value::Bytes(any)) => fields.push((any, (BODY, value::value(any)?))),
-                (log_field::ATTRIBUTES, Value::Bytes(pair)) => fields.push((pair, value::attribute(pair)?)),
-                _ => (),
-            }
-        }
-        self.redact_attributes(&fields, context)
-    }
-
-    /// Redacts in one step the attributes of a span, of its events and of its links. The rules must see these values
-    /// together, because one value may be the text from which the others were parsed.
-    fn redact_span(&self, bytes: &[u8], context: &Context) -> Result<RedactedTexts, Reason> {
-        let mut fields = Vec::new();
-        let mut add = |pair| {
-            fields.push((pair, value::attribute(pair)?));
-            Ok(())
-        };
-        each(bytes, span_field::ATTRIBUTES, &mut add)?;
-        each(bytes, span_field::EVENTS, |event| each(event, event_field::ATTRIBUTES, &mut add))?;
-        each(bytes, span_field::LINKS, |link| each(link, link_field::ATTRIBUTES, &mut add))?;
-        self.redact_attributes(&fields, context)
-    }
-
-    /// Passes several attributes to the rules as the fields of one `Message`. Each attribute is paired with its bytes
-    /// in the request, whose address identifies the attribute in the result.
-    fn redact_attributes(&self, fields: &[(&[u8], Attribute<'_>)], context: &Context) -> Result<RedactedTexts, Reason> {
-        let mut message = self.empty_message(context)?;
-        for (_, (key, value)) in fields {
-            message.fields.push(((*key).to_owned(), text_of(*value)?));
-        }
-        // The results come in the order of the fields.
-        let results = redact_fields(self.rules, message, self.stored_type(context))?;
-        let mut texts = RedactedTexts::with_capacity(fields.len());
-        for ((bytes, _), ((_key, original), redacted)) in fields.iter().zip(results) {
-            texts.insert(bytes.as_ptr(), (original, redacted));
-        }
-        Ok(texts)
-    }
-
-    /// Applies the payload rules to a text.
-    fn redact_payload(&self, text: &str, context: &Context) -> Result<String, Reason> {
-        let mut message = Message { payload: text.to_owned(), ..self.empty_message(context)? };
-        self.rules.stand_in(&mut message, self.stored_type(context))?;
-        Ok(message.payload)
-    }
-
-    /// Writes a log record's redacted body. A body that the rules remove becomes an empty string.
-    fn write_body(&self, number: u32, any: &[u8], context: &Context, to: &mut Vec<u8>) -> Result<(), Reason> {
-        let (text, redacted) = self.original_and_redacted(any, (BODY, value::value(any)?), context)?;
-        match redacted {
-            Some(redacted) if redacted == text => put_bytes(number, any, to),
-            redacted => put_message(number, to, |to| {
-                put_bytes(any_field::STRING, redacted.unwrap_or_default().as_bytes(), to);
-                Ok::<(), Reason>(())
-            })?,
         }
         Ok(())
     }
 
-    /// A temporary `Message` with the context's type and logger, to which the caller adds the text to redact.
-    fn empty_message(&self, context: &Context) -> Result<Message, Reason> {
-        let Context { r#type, logger, .. } = context;
-        self.name_bytes.update(|bytes| bytes + (r#type.len() + logger.len()) as u64);
-        if self.name_bytes.get() > NAME_BYTES_MAX {
-            return Err("resource_too_large");
+    /// The redacted form of a free-form text, which must be a part of the request.
+    fn redact_text(&self, text: &str, context: &Context) -> Result<String, Reason> {
+        if self.signal == Signal::Metrics {
+            self.charge(context.metric.len() + context.logger.len())?;
+            let mut texts = vec![(TEXT_KEY.to_owned(), text.to_owned())];
+            let series = SeriesInfo { name: &context.metric, service: Some(&context.logger), is_additive: true };
+            self.rules.tags(series, &mut texts);
+            return Ok(texts.pop().map(|(_, text)| text).unwrap_or_default());
         }
-        Ok(Message { r#type: (**r#type).to_owned(), logger: (**logger).to_owned(), ..Message::default() })
+        let outcome = context.outcomes.get(&text.as_ptr()).ok_or(UNREADABLE)?;
+        Ok(outcome.redacted.clone().unwrap_or_default())
     }
 
     /// The type that the row in this context will have.
     fn stored_type<'c>(&self, context: &'c Context) -> &'c str {
         if self.signal == Signal::Traces { SPAN_TYPE } else { &context.name_attribute }
     }
+}
+
+/// The values that the rules see together, each with the address that identifies it in the request.
+#[derive(Default)]
+struct Values {
+    addresses: Vec<*const u8>,
+    pairs: Vec<Pair>,
+}
+
+impl Values {
+    fn add(&mut self, bytes: &[u8], key: &str, text: String) {
+        self.addresses.push(bytes.as_ptr());
+        self.pairs.push((key.to_owned(), text));
+    }
+
+    /// Adds the attributes, the body and the free-form texts of a message, and of the messages that are nested in it.
+    fn add_all(&mut self, schema: &'static Schema, bytes: &[u8]) -> Result<(), Reason> {
+        let mut cursor = Cursor::new(bytes);
+        while let Some((number, field)) = cursor.next()? {
+            let Some(known) = schema.fields.iter().find(|known| known.number == number) else { continue };
+            let Value::Bytes(bytes) = field else { continue };
+            match known.kind {
+                ProtoType::Message(inner) if is(inner, &KEY_VALUE) => {
+                    let (key, value) = value::attribute(bytes)?;
+                    if !(is(schema, &RESOURCE) && is_exempt(key)) {
+                        self.add(bytes, key, text_of(value)?);
+                    }
+                }
+                ProtoType::Message(inner) if is(inner, &ANY_VALUE) => {
+                    self.add(bytes, BODY, text_of(value::value(bytes)?)?)
+                }
+                ProtoType::Message(inner) => self.add_all(inner, bytes)?,
+                ProtoType::Text if is_free_text(schema, known) => {
+                    let text = std::str::from_utf8(bytes).map_err(|_| UNREADABLE)?;
+                    if known.name == TRACE_STATE {
+                        trace_state_members(text).for_each(|it| self.add(it.as_bytes(), TEXT_KEY, it.to_owned()));
+                    } else {
+                        self.add(bytes, TEXT_KEY, text.to_owned());
+                    }
+                }
+                _ => (),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Writes a log record's redacted body. A body that the rules remove becomes an empty string.
+fn write_body(number: u32, any: &[u8], context: &Context, to: &mut Vec<u8>) -> Result<(), Reason> {
+    let outcome = context.outcomes.get(&any.as_ptr()).ok_or(UNREADABLE)?;
+    if !outcome.is_changed() {
+        put_bytes(number, any, to);
+        return Ok(());
+    }
+    put_message(number, to, |to| {
+        put_bytes(any_field::STRING, outcome.redacted.as_deref().unwrap_or_default().as_bytes(), to);
+        Ok(())
+    })
+}
+
+/// Whether no rule changes the attribute of a resource with this key.
+fn is_exempt(key: &str) -> bool {
+    key == "service.name" || key == "host.name"
+}
+
+fn is_resource_group(schema: &'static Schema) -> bool {
+    [&RESOURCE_SPANS, &RESOURCE_LOGS, &RESOURCE_METRICS].into_iter().any(|other| is(schema, other))
+}
+
+fn is_scope_group(schema: &'static Schema) -> bool {
+    [&SCOPE_SPANS, &SCOPE_LOGS, &SCOPE_METRICS].into_iter().any(|other| is(schema, other))
 }
 
 /// An attribute's value of any type as text, which is the only form that the rules take.
@@ -383,12 +446,6 @@ fn any_value_of(json: &JsonValue<'_>) -> AnyValue {
     AnyValue { value }
 }
 
-/// True if the field holds free-form text: a span's name, an event's name, a status message or a trace state.
-fn is_free_text(schema: &'static Schema, field: &Field) -> bool {
-    let named = (is(schema, &SPAN) || is(schema, &EVENT)) && field.name == "name";
-    named || field.name == TRACE_STATE || (is(schema, &STATUS) && field.name == "message")
-}
-
 /// Derives the context inside a nested message from the `outer` context. A span's name or a log record's event name
 /// becomes the type, and a resource's `service.name` becomes the logger.
 fn context_for(schema: &'static Schema, bytes: &[u8], outer: &Context) -> Result<Context, Malformed> {
@@ -409,7 +466,9 @@ fn context_for(schema: &'static Schema, bytes: &[u8], outer: &Context) -> Result
                 Ok(())
             })?;
         }
-    } else if is(schema, &RESOURCE_SPANS) || is(schema, &RESOURCE_LOGS) || is(schema, &RESOURCE_METRICS) {
+    } else if is(schema, &METRIC) {
+        inner_context.metric = string_field(bytes, metric_field::NAME)?.into();
+    } else if is_resource_group(schema) {
         each(bytes, resource_group_field::RESOURCE, |resource| read_service_name(resource, &mut inner_context))?;
     }
     Ok(inner_context)

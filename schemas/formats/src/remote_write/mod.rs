@@ -7,14 +7,14 @@
 //! `at` holds the request's place in its journal record and its time of receipt. `out` collects the rows, and counts
 //! each sample as accepted or refused.
 use super::otlp::each;
-use super::otlp::proto::Malformed;
+use super::otlp::proto::{Malformed, put_bytes};
 use super::prometheus::messages::{METADATA, Metadata, NAME, SERIES, Series, each_sample, encoded_labels};
 use super::prometheus::{CODE, OUT_OF_RANGE};
-use super::{Decoded, Entry, Format, Redacted, Redactor};
+use super::{Decoded, Entry, Format, Redacted, Redactor, SeriesInfo};
+use metlog_model::privacy::TEXT_KEY;
 use metlog_model::table::{sample_metadata, samples};
 use metlog_runtime::exposition::underscored;
 use serde_json::{Map, Value, json};
-use std::collections::HashMap;
 
 /// The rejection reason for a record that `prepare` cannot have written.
 const MALFORMED: &str = "remote_write_unreadable";
@@ -186,23 +186,47 @@ fn write_labels<'j>(labels: &[(&str, &str)], json: &'j mut Vec<u8>) -> Result<&'
     metlog_wire::short::utf8(json).map_err(|_| Malformed)
 }
 
-/// Applies the privacy rules for tags to each series' labels. `__name__` is never changed, like any metric's name.
+/// Applies the privacy rules to each series' labels, and to the help texts.
 fn redact(request: &[u8], rules: &dyn Redactor) -> Result<Vec<u8>, Malformed> {
     let mut kept = Vec::with_capacity(request.len());
-    // For each label name seen so far, whether a rule applies to that name.
-    let mut covered = HashMap::new();
-    each_series(request, |series| {
-        let mut is_covered = |name| *covered.entry(name).or_insert_with(|| rules.covers_tag(name));
-        let (covered_labels, mut labels): (Vec<_>, Vec<_>) =
-            series.labels.iter().copied().partition(|(name, _)| *name != NAME && is_covered(*name));
-        labels.iter().for_each(|(name, value)| rules.note_label(name, value));
-        let mut tags: Vec<_> =
-            covered_labels.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        rules.tags(&mut tags);
-        labels.extend(tags.iter().map(|(name, value)| (name.as_str(), value.as_str())));
-        labels.sort_unstable();
-        series.write(&labels, &mut kept)
+    let mut series = Series::default();
+    each(request, SERIES, |message| {
+        let may_change_label = |label: &(&str, &str)| !is_spared(label) && rules.may_change_field(label.0, label.1);
+        let mut check =
+            || series.read(message, None).is_err() || !series.is_plain || series.labels.iter().any(may_change_label);
+        if rules.may_change_series(CODE, encoded_labels(message)?, &mut check) {
+            series.read(message, None)?;
+            return redact_series(&series, rules, &mut kept);
+        }
+        put_bytes(SERIES, message, &mut kept);
+        Ok(())
     })?;
-    each_metadata(request, |metadata| metadata.write(&mut kept))?;
+
+    each_metadata(request, |metadata| {
+        let mut texts = vec![(TEXT_KEY.to_owned(), metadata.help.to_owned())];
+        rules.tags(SeriesInfo { name: metadata.name, service: None, is_additive: true }, &mut texts);
+        let mut metadata: Metadata<'_> = metadata;
+        metadata.help = texts.first().map_or("", |(_, help)| help.as_str());
+        metadata.write(&mut kept);
+    })?;
     Ok(kept)
+}
+
+/// Whether rules leave a label alone: the metric's name, or the number of a bucket or a quantile. A pattern for card
+/// numbers would match `0.3000000000000004`.
+fn is_spared((name, value): &(&str, &str)) -> bool {
+    *name == NAME || (matches!(*name, "le" | "quantile") && value.parse::<f64>().is_ok())
+}
+
+/// Appends a series to a request, with the labels that the rules leave.
+fn redact_series(series: &Series<'_>, rules: &dyn Redactor, to: &mut Vec<u8>) -> Result<(), Malformed> {
+    let (spared, others): (Vec<_>, Vec<_>) = series.labels.iter().copied().partition(is_spared);
+    let mut tags = Vec::from_iter(others.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
+    let service = Some(series.label("job"));
+    rules.tags(SeriesInfo { name: series.label(NAME), service, is_additive: false }, &mut tags);
+
+    let mut labels = Vec::from_iter(tags.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    labels.extend(spared);
+    labels.sort_unstable();
+    series.write(&labels, to)
 }

@@ -29,11 +29,12 @@ impl Redactor for Rules {
             if self.masked_keys.contains(&key.as_str()) {
                 "XXX".clone_into(value);
             }
+            *value = value.replace("secret", "XXX");
         }
         message.payload = message.payload.replace("secret", "XXX");
         Ok(())
     }
-    fn tags(&self, _: &mut Vec<(String, String)>) {}
+    fn tags(&self, _: crate::SeriesInfo<'_>, _: &mut Vec<(String, String)>) {}
     fn covers_tag(&self, _: &str) -> bool {
         false
     }

@@ -1,5 +1,5 @@
-//! Applies privacy rules to statsd lines. Each value is written as a new line with redacted tags. Events and service
-//! checks are converted to Metlog JSON.
+//! Applies privacy rules to statsd lines. A line that no rule can change is copied. In any other, each value is written
+//! as a new line with redacted tags. Events and service checks are converted to Metlog JSON.
 //!
 //! A new line must be parsed in the same dialect as the original, because etsy's statsd and DogStatsD interpret signed
 //! gauge values differently. So tags are written after `|#` only if the original line was DogStatsD's, and otherwise in
@@ -16,25 +16,127 @@
 //!
 //! The result, a `Redacted`, has three parts: `datagram` holds the new lines, `moved` holds the events and service
 //! checks as Metlog JSON, and `rejected` counts what was refused.
-use super::series::{Parts, parts};
-use super::{Annotation, Lines, MetricKind, Reason, Sample, Value, canonical, parse};
-use crate::{Revision, metlog_json};
-use metlog_model::privacy::{Redacted, Redactor, UNREADABLE};
+use super::series::{Parts, is_plain, parts, tag};
+use super::{Annotation, Lines, MetricKind, Reason, Sample, Statsd, Value, canonical, parse, plain_line};
+use crate::{Format, Revision, metlog_json};
+use metlog_model::privacy::{Redacted, Redactor, SeriesInfo, TEXT_KEY, UNREADABLE};
 use metlog_model::rows::MessageRows;
 use metlog_model::sent::TimerTypes;
 use metlog_model::time::SECOND;
+use metlog_wire::short::utf8;
 use std::collections::HashSet;
 
-/// Applies the rules to a datagram, and writes one line for each value that remains.
+/// Applies the rules to a datagram, and writes the lines that remain.
 pub(super) fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
-    let mut lines = LineWriter { rules, redacted: Redacted::default(), lines: Vec::new() };
-    parse(datagram, &mut lines);
+    let mut lines = LineWriter { rules, redacted: Redacted::default(), lines: Vec::with_capacity(datagram.len()) };
+    let mut rest = datagram;
+    while !rest.is_empty() {
+        let (length, may_change) = match plain_line(rest) {
+            Some((sample, _, length)) => (length, may_change_sample(&sample, rules)),
+            None => {
+                let length = memchr::memchr(b'\n', rest).map_or(rest.len(), |end| end + 1);
+                (length, may_change_line(&rest[..length], rules))
+            }
+        };
+        let (line, after) = rest.split_at(length);
+        if may_change {
+            parse(line, &mut lines);
+        } else {
+            lines.lines.extend_from_slice(line);
+        }
+        rest = after;
+    }
+
     let LineWriter { mut redacted, lines, .. } = lines;
     if lines.is_empty() && redacted.moved.is_empty() && redacted.rejected.is_empty() {
         return Redacted::refused("empty");
     }
     redacted.datagram = (!lines.is_empty()).then_some(lines);
     redacted
+}
+
+/// False if the rules leave a sample's tags, and its member of a set, as they are.
+#[inline]
+fn may_change_sample(sample: &Sample<'_>, rules: &dyn Redactor) -> bool {
+    let Sample { name, tags, value, .. } = *sample;
+    let mut check_name = || may_change_tags(name, b"", rules);
+    let mut check_tags = || may_change_tags(b"", tags, rules);
+    // The two parts have different grammars, so each has a code of its own in the cache.
+    (!is_plain(name) && rules.may_change_series(!Statsd::CODE, name, &mut check_name))
+        || (!tags.is_empty() && rules.may_change_series(Statsd::CODE, tags, &mut check_tags))
+        || matches!(value, Value::Member(member) if may_change_text(member, rules))
+}
+
+/// False if the rules leave these tags, and those in the name, as they are.
+fn may_change_tags(name: &[u8], tags: &[u8], rules: &dyn Redactor) -> bool {
+    let Ok(parts) = parts(Revision::default(), name, tags) else { return true };
+    let may_change = |&(key, value): &(&str, &str)| match tag(key, value) {
+        Some((key, canonical)) => {
+            rules.may_change_field(&key, value) || (canonical != value && rules.may_change_field(&key, &canonical))
+        }
+        // A tag without a key is not stored.
+        None => !value.is_empty(),
+    };
+    hides_a_tag(&parts, rules)
+        || may_change_text(parts.name.as_bytes(), rules)
+        || parts.tags.iter().any(may_change)
+        || utf8(tags).is_ok_and(|tags| tags.split(',').any(|tag| tag.trim_start().starts_with([':', '='])))
+}
+
+fn may_change_text(text: &[u8], rules: &dyn Redactor) -> bool {
+    utf8(text).ok().is_none_or(|text| rules.may_change_field(TEXT_KEY, text))
+}
+
+/// False if a line of the full grammar has only values that the rules leave as they are, and nothing covered in the
+/// sections that the parser ignores.
+fn may_change_line(line: &[u8], rules: &dyn Redactor) -> bool {
+    let mut check = LineCheck { rules, has_sample: false, may_change: false };
+    parse(line, &mut check);
+
+    // The sections follow the value and the type. Only the first that begins with `#` has the line's tags.
+    let mut tag_sections = 0;
+    let mut sections = line.split(|byte| *byte == b'|').skip(2);
+    let has_covered_section = sections.any(|section| {
+        let has_tags = section.starts_with(b"#");
+        tag_sections += usize::from(has_tags);
+        if has_tags { tag_sections > 1 } else { may_change_text(section, rules) }
+    });
+    check.may_change || !check.has_sample || has_covered_section
+}
+
+/// Receives the parts of one line, and notes whether the line must be rewritten.
+struct LineCheck<'r> {
+    rules: &'r dyn Redactor,
+    has_sample: bool,
+    may_change: bool,
+}
+
+impl Lines for LineCheck<'_> {
+    fn sample(&mut self, sample: Sample<'_>) {
+        // The values of a line share its name and its tags.
+        if !self.has_sample || sample.kind == MetricKind::Set {
+            self.may_change |= may_change_sample(&sample, self.rules);
+        }
+        self.has_sample = true;
+    }
+
+    fn message(&mut self, _: &Annotation<'_>) {
+        self.may_change = true;
+    }
+
+    fn bad(&mut self, _: &[u8], _: Reason) {
+        self.may_change = true;
+    }
+}
+
+/// True if a line mixes tag syntaxes so that a tag which a rule covers is parsed as part of the name or of another
+/// tag's value. An example is `user=ann` in `hits;a=1,user=ann`. The rules could not redact such a tag.
+fn hides_a_tag(Parts { name, tags }: &Parts<'_>, rules: &dyn Redactor) -> bool {
+    let has_covered_tag = |text: &str| {
+        let mut pairs = text.split([',', ';', '#', '|', '[']).filter_map(|part| part.split_once(['=', ':']));
+        pairs.any(|(key, _)| rules.covers_tag(key))
+    };
+    has_covered_tag(name) || tags.iter().any(|(key, value)| has_covered_tag(value) && !rules.covers_tag(key))
 }
 
 /// A tag's key and value.
@@ -52,20 +154,38 @@ impl LineWriter<'_> {
     /// Writes a value's line, or counts the value as refused. `types` says whether a timer was sent as `ms`, `h` or
     /// `d`, and `timestamp` is in µs since 1970 UTC.
     fn write(&mut self, sample: Sample<'_>, types: TimerTypes, timestamp: Option<i64>) {
-        let (name, mut tags) = match canonical(sample.name, sample.tags) {
-            Ok(clean) => clean,
+        let parsed = canonical(sample.name, sample.tags)
+            .and_then(|(name, _)| Ok((name, parts(Revision::default(), sample.name, sample.tags)?)));
+        let (name, parts) = match parsed {
+            Ok(parsed) => parsed,
             Err(reason) => return self.redacted.rejected.push((reason.reason(), 1)),
         };
-        if self.hides_a_tag(&sample) {
+        if hides_a_tag(&parts, self.rules) {
             return self.redacted.rejected.push((UNREADABLE, 1));
         }
+
+        // The rules see a value as it was sent, since a pattern with a space would not match its canonical form.
+        let for_rules = |&(key, sent): &(&str, &str)| {
+            let (key, canonical) = tag(key, sent)?;
+            let value = if self.rules.may_change_field(&key, sent) { sent.trim().to_owned() } else { canonical };
+            Some((key, value))
+        };
+        let mut tags = Vec::from_iter(parts.tags.iter().filter_map(for_rules));
+
         // Decide which tags must go in the name before the rules run. A mask may contain any character, and must not
         // change where its tag is written.
         let keys_in_name: HashSet<String> =
             tags.iter().filter(|tag| has_separator(tag)).map(|(key, _)| key.clone()).collect();
-        self.rules.tags(&mut tags);
+        let is_additive = sample.kind != MetricKind::Gauge && timestamp.is_none();
+        self.rules.tags(SeriesInfo { name: &name, service: None, is_additive }, &mut tags);
+        let tags = tags.iter().filter_map(|(key, value)| tag(key, value));
+
+        let member = self.redacted_member(&name, &sample);
+        let value = member.as_ref().map_or(sample.value, |member| Value::Member(member.as_bytes()));
+        let sample = Sample { value, ..sample };
+
         let (name_tags, section_tags): (Vec<_>, Vec<_>) =
-            tags.into_iter().partition(|(key, _)| !sample.is_dogstatsd || keys_in_name.contains(key));
+            tags.partition(|(key, _)| !sample.is_dogstatsd || keys_in_name.contains(key));
         let mut line = name.into_bytes();
         put_name_tags(name_tags, sample.kind, &mut line);
         line.push(b':');
@@ -88,18 +208,16 @@ impl LineWriter<'_> {
         self.lines.push(b'\n');
     }
 
-    /// True if a line mixes tag syntaxes so that a tag which a rule covers is parsed as part of the name or of another
-    /// tag's value. An example is `user=ann` in `hits;a=1,user=ann`. The rules could not redact such a tag.
-    fn hides_a_tag(&self, sample: &Sample<'_>) -> bool {
-        let Ok(Parts { name, tags }) = parts(Revision::default(), sample.name, sample.tags) else { return true };
-        self.has_covered_tag(&name)
-            || tags.iter().any(|(key, value)| !self.rules.covers_tag(key) && self.has_covered_tag(value))
-    }
+    /// The replacement for a member of a set, if the rules cover a part of the member. A set counts different members,
+    /// so these are kept apart as the tags of a gauge are.
+    fn redacted_member(&self, name: &str, sample: &Sample<'_>) -> Option<String> {
+        let Value::Member(member) = sample.value else { return None };
+        let member = String::from_utf8_lossy(member);
+        let mut texts = vec![(TEXT_KEY.to_owned(), member.to_string())];
+        self.rules.tags(SeriesInfo { name, service: None, is_additive: false }, &mut texts);
 
-    /// True if `text` contains something like `key=value` or `key:value`, with a key that a rule covers.
-    fn has_covered_tag(&self, text: &str) -> bool {
-        let mut pairs = text.split([',', ';', '#', '|', '[']).filter_map(|part| part.split_once(['=', ':']));
-        pairs.any(|(key, _)| self.rules.covers_tag(key))
+        let redacted = String::from_iter(texts.into_iter().map(|(_, text)| text));
+        (redacted != member).then(|| redacted.replace([':', '|', '\n'], "_"))
     }
 }
 

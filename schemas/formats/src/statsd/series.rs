@@ -40,7 +40,7 @@ pub fn canonical(name: &[u8], tags: &[u8]) -> Result<(String, Vec<(String, Strin
 pub fn canonical_in(revision: Revision, name: &[u8], tags: &[u8]) -> Result<(String, Vec<(String, String)>), Reason> {
     // This function runs on the receiving path for every new series, so plain names, which have no tags and nothing to
     // sanitise, take a shortcut.
-    let (name, tags) = if name.iter().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.')) {
+    let (name, tags) = if is_plain(name) {
         (utf8(name)?.to_owned(), tag_list(utf8(tags)?).collect())
     } else {
         let Parts { name, tags } = parts(revision, name, tags)?;
@@ -55,6 +55,14 @@ pub fn canonical_in(revision: Revision, name: &[u8], tags: &[u8]) -> Result<(Str
     }
     let safe_tags = tags.into_iter().filter_map(|(key, value)| tag(key, value)).collect();
     Ok((name, numbered(safe_tags)))
+}
+
+/// True for a name that has no tags, and nothing to sanitise.
+#[inline]
+pub(super) fn is_plain(name: &[u8]) -> bool {
+    // Branch-free, so that the compiler vectorises the loop.
+    name.iter()
+        .fold(true, |is_plain, byte| is_plain & (byte.is_ascii_alphanumeric() | matches!(byte, b'_' | b'-' | b'.')))
 }
 
 fn utf8(bytes: &[u8]) -> Result<&str, Reason> {
@@ -183,7 +191,7 @@ fn split_name(name: &str) -> (&str, char, &str) {
 }
 
 /// Makes a tag acceptable to carbon; `None` if its key is empty.
-fn tag(key: &str, value: &str) -> Option<(String, String)> {
+pub(super) fn tag(key: &str, value: &str) -> Option<(String, String)> {
     let key = carbon_safe(key.trim(), |c| matches!(c, ';' | '!' | '^' | '='));
     let mut value = carbon_safe(value.trim(), |c| c == ';');
     if value.starts_with('~') {

@@ -12,6 +12,7 @@
 //! A wire datagram's messages inherit the host name, process ID and logger of its header, unless they have their own. A
 //! `MessageView` is a message read from such a datagram, and a `Draft` is a message to be written by an `Encoder`,
 //! without its tokens and fields.
+use crate::wire::{Parts, inheriting_draft};
 use metlog_wire::v1::{Datagram, DoesNotFit, Draft, Encoder, MessageView, Refusal};
 use prost::encoding::{decode_varint, encode_varint};
 use std::collections::HashMap;
@@ -127,52 +128,28 @@ impl<'a> Reader<'a> {
         total
     }
 
-    /// An encoder with this datagram's header, and room for the flattened datagram plus `more` bytes.
-    pub(super) fn encoder(&self, more: usize) -> Encoder {
+    /// An encoder with this datagram's header.
+    pub(super) fn encoder(&self, capacity: usize) -> Encoder {
         let header = self.wire.header;
         // The last argument is the signing key: the new datagram is not signed.
-        Encoder::new(self.flat_bytes() + more, header.sender, header.pid, header.hostname, header.logger, None)
-    }
-
-    /// A draft for encoding a message again. Values that equal the header's or the default are left out.
-    pub(super) fn draft(&self, message: &MessageView<'a>) -> Draft<'a> {
-        let header = self.wire.header;
-        let origin = (message.hostname, message.pid);
-        Draft {
-            timestamp: message.timestamp,
-            severity: message.severity,
-            r#type: message.r#type,
-            logger: unless_inherited(message.logger, header.logger),
-            origin: unless_inherited(origin, (header.hostname, header.pid.into())),
-            env_version: unless_inherited(message.env_version, metlog_wire::message::ENV_VERSION_WIRE),
-            payload: message.payload,
-        }
+        Encoder::new(capacity, header.sender, header.pid, header.hostname, header.logger, None)
     }
 
     /// Converts the datagram to a plain wire datagram, in which each message has a copy of its stream's fields; `None`
     /// if a message cannot be read.
     pub fn flatten(&self) -> Option<Vec<u8>> {
-        let mut encoder = self.encoder(0);
-        let mut tokens = Vec::new();
-        let mut fields = Vec::new();
+        let mut encoder = self.encoder(self.flat_bytes());
+        let mut parts = Parts::default();
         for message in self.messages() {
             let (message, stream) = message.ok()?;
-            tokens.clear();
-            tokens.extend(message.tokens);
-            fields.clear();
-            fields.extend(own_fields(&message));
+            let Parts { tokens, fields } = parts.read(&message);
             fields.extend_from_slice(&self.streams[stream]);
-            let draft = self.draft(&message);
+            let draft = inheriting_draft(&message, &self.wire.header);
             encoder.push(self.wire.header.opened_at, &draft, tokens.iter().copied(), fields.iter().copied()).ok()?;
         }
         // The sequence number and the count of dropped messages are 0.
         Some(encoder.finish(0, 0).to_vec())
     }
-}
-
-/// A value for a draft; `None` if the message would inherit the same value anyway.
-fn unless_inherited<T: PartialEq>(value: T, inherited: T) -> Option<T> {
-    if value == inherited { None } else { Some(value) }
 }
 
 /// A message's own fields, without its stream's.

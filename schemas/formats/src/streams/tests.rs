@@ -77,14 +77,23 @@ impl Redactor for Rules {
         if message.payload == "4" { Err(crate::DROPPED) } else { Ok(()) }
     }
 
-    fn tags(&self, _: &mut Vec<(String, String)>) {}
+    fn tags(&self, _: crate::SeriesInfo<'_>, _: &mut Vec<(String, String)>) {}
 
     fn covers_tag(&self, _: &str) -> bool {
         false
     }
 
-    fn is_by_field(&self) -> bool {
-        true
+    fn may_drop(&self, _: &str, _: &str) -> bool {
+        false
+    }
+
+    fn may_change_field(&self, _: &str, value: &str) -> bool {
+        self.pod_a_visits.update(|visits| visits + usize::from(value == "a"));
+        value == "b" || value == "4"
+    }
+
+    fn may_change_token(&self, _: &str) -> bool {
+        false
     }
 }
 

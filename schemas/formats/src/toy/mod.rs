@@ -1,6 +1,6 @@
 //! The test-only `toy` format, which shows that a format needs just one folder. Lines are `name=value`; each `;` in the
 //! value starts a note.
-use super::{Decoded, Entry, Format, Redacted, Redactor, Socket, Transport};
+use super::{Decoded, Entry, Format, Redacted, Redactor, SeriesInfo, Socket, Transport};
 use metlog_model::table::toy::{Rows, Toy};
 use metlog_wire::v1::SigningKey;
 use serde_json::{Value, json};
@@ -49,7 +49,7 @@ impl Format for ToyLines {
                 continue;
             };
             let mut tags = vec![(name.to_owned(), value.to_owned())];
-            rules.tags(&mut tags);
+            rules.tags(SeriesInfo { name, service: None, is_additive: true }, &mut tags);
             for (name, value) in tags {
                 kept.extend_from_slice(format!("{name}={value}\n").as_bytes());
             }

@@ -13,7 +13,7 @@ mod redact;
 mod span;
 
 pub use ping::{describe as describe_ping, describe_probe};
-pub(crate) use redact::draft_of;
+pub(crate) use redact::{Parts, TOO_LONG, draft_of, inheriting_draft, with_enough_capacity};
 pub use span::describe as describe_span;
 
 use super::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket, Transport, Verdict, decoded, describe};

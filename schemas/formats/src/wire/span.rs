@@ -8,7 +8,7 @@
 //! Two kinds of rule change spans. Privacy rules are applied to the view directly, by `Rewritten::new`. The listener's
 //! rules work on OTLP's form of a span, and `Rewritten::from_otlp` takes their result.
 use metlog_model::span::proto::{KeyValue, TracesData, any_value};
-use metlog_model::span::redact::{Change, SpanRules, redact_trace_state};
+use metlog_model::span::redact::{Change, SpanRules, redact_trace_state, trace_state_members};
 use metlog_model::span::{Refusal, SpanRows, Value, hex};
 use metlog_wire::v1::{Attributes, Encoded, SpanDraft, SpanView};
 use prost::Message as _;
@@ -122,9 +122,11 @@ impl Rewritten {
     pub(super) fn new(view: &SpanView<'_>, rules: &mut SpanRules<'_>) -> Result<Rewritten, &'static str> {
         let in_events = view.events.flat_map(|event| event.attributes);
         let all_attributes = view.attributes.chain(in_events).chain(view.links.flat_map(|link| link.attributes));
-        // The rules first see all attributes together, so that a value that is redacted in one attribute is also
-        // replaced in the span's texts.
-        rules.begin(view.name, all_attributes.map(|(key, value)| (key, value.into())))?;
+        let states = view.links.map(|link| link.trace_state).chain([view.trace_state]);
+        let texts = view.events.map(|event| event.name).chain([view.name, view.status_message]);
+        let attributes = all_attributes.chain(view.resource).map(|(key, value)| (key, value.into()));
+        rules.begin(texts.chain(states.flat_map(trace_state_members)), attributes)?;
+
         let mut rewritten = Rewritten {
             name: rules.text(view.name)?,
             status_message: rules.text(view.status_message)?,

@@ -52,7 +52,10 @@ impl Format for Zipkin {
     }
 
     fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
-        crate::spans::redact::<Zipkin>(datagram, rules)
+        match datagram.first() {
+            Some(b'[') => super::redact::redact(datagram, rules),
+            _ => crate::spans::redact::<Zipkin>(datagram, rules),
+        }
     }
 
     fn decode(datagram: &[u8], entry: Entry, _: &mut crate::Scratch, out: &mut Decoded) {

@@ -13,6 +13,7 @@
 mod format;
 mod json;
 mod proto;
+mod redact;
 pub mod request;
 mod span;
 #[cfg(test)]

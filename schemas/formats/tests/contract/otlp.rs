@@ -325,7 +325,7 @@ impl metlog_formats::Redactor for Rules {
         mask_secrets(&mut message.fields);
         Ok(())
     }
-    fn tags(&self, tags: &mut Vec<(String, String)>) {
+    fn tags(&self, _: metlog_formats::SeriesInfo<'_>, tags: &mut Vec<(String, String)>) {
         mask_secrets(tags);
     }
     fn covers_tag(&self, key: &str) -> bool {

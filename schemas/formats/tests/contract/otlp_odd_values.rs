@@ -15,7 +15,7 @@ impl Redactor for Permissive {
     fn message(&self, _: &mut Message) -> Result<(), &'static str> {
         Ok(())
     }
-    fn tags(&self, _: &mut Vec<(String, String)>) {}
+    fn tags(&self, _: metlog_formats::SeriesInfo<'_>, _: &mut Vec<(String, String)>) {}
     fn covers_tag(&self, _: &str) -> bool {
         false
     }

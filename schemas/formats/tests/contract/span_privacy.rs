@@ -23,20 +23,23 @@ const SECRET: &str = "4111111111111111";
 /// A card number that occurs only in free-form text, so that only the rule for payloads can remove it.
 const NUMBER: &str = "5500000000000004";
 
-/// Masks `email` fields, drops `cookie` fields, masks [`NUMBER`] in payloads, and drops messages from the logger
+/// Masks `email` fields, drops `cookie` fields and their copies, masks [`NUMBER`], and drops messages from the logger
 /// `secret`.
 struct Rules;
 
 impl Redactor for Rules {
     fn message(&self, message: &mut Message) -> Result<(), &'static str> {
         assert_eq!(message.r#type, redact::TYPE);
+        let has_cookie = message.fields.iter().any(|(key, _)| key == "cookie");
         message.fields.retain(|(key, _)| key != "cookie");
         for (key, value) in &mut message.fields {
             if key.as_str() == "email" {
                 *value = "(masked)".into();
+            } else if has_cookie {
+                *value = value.replace(SECRET, "");
             }
+            *value = value.replace(NUMBER, "(number)");
         }
-        message.payload = message.payload.replace(NUMBER, "(number)");
         if message.logger == "secret" { Err(DROPPED) } else { Ok(()) }
     }
 
@@ -44,7 +47,7 @@ impl Redactor for Rules {
         false
     }
 
-    fn tags(&self, _: &mut Vec<(String, String)>) {}
+    fn tags(&self, _: metlog_formats::SeriesInfo<'_>, _: &mut Vec<(String, String)>) {}
 }
 
 /// Three attributes that the rules cover, and one that they leave alone.

@@ -3,7 +3,6 @@
 //! Formats write straight into columns ([`SpanRows`]), so an incoming span is never an object tree. A span that arrived
 //! as OTLP is returned by [`otlp`] exactly as it was sent, including its types, nested values, repeated keys and order.
 mod attributes;
-pub mod copies;
 mod id;
 pub mod json;
 pub mod otlp;

@@ -1,20 +1,19 @@
 //! Privacy rules for spans of every format. Rules see a span as a message of type `span`, with its service as the
-//! logger, its attributes as fields and its free-form text as payloads.
+//! logger, and its attributes and free-form texts as fields.
 //!
 //! The rules check the attributes of spans, resources, scopes, events and links. A nested value is checked as the JSON
-//! that SQL shows, and an attribute that a rule changes becomes a string. The attributes of a span, its events and its
-//! links are checked together, because one attribute may hold the log line that the others were parsed from.
+//! that SQL shows, and an attribute that a rule changes becomes a string.
 //!
-//! Free-form text means the span name, the status message, event names and trace states. [Copies](super::copies) of
-//! redacted attribute values are replaced in that text too.
+//! Free-form text means the span name, the status message, event names and trace states. The texts and the attributes
+//! of a span, its events and its links are checked together, because libraries repeat values in them: the status
+//! message of a failed span is usually its `exception.message`, and a span name may contain an ID.
 //!
-//! A span is redacted in two passes. `SpanRules::begin` shows all of the span's attributes to the rules, and remembers
-//! the results. The caller then walks the span, and calls `value` or `field` for each attribute and `text` for each
+//! A span is redacted in two passes. `SpanRules::begin` shows all of the span's parts to the rules, and remembers the
+//! results. The caller then walks the span, and calls `value` or `field` for each attribute and `text` for each
 //! free-form text. `SpanRules::span` does both passes for a span in OTLP.
-use super::copies::Copies;
 use super::proto::{AnyValue, KeyValue, Resource, TracesData, any_value};
 use super::{Value, probability_of_trace_state, text};
-use crate::privacy::{Redactor, UNREADABLE};
+use crate::privacy::{Redactor, TEXT_KEY, UNREADABLE};
 use crate::wire::Message;
 use prost::Message as _;
 use std::collections::HashMap;
@@ -57,8 +56,18 @@ pub fn redact_fields(
     }))
 }
 
-/// Applies `redact` to each member of a trace state. The member with the sampling probability is spared, because counts
-/// of spans depend on it, and its threshold may look like a card's number.
+/// Whether rules spare a member of a trace state. Counts of spans depend on the member with the sampling probability,
+/// and its threshold may look like a card's number.
+fn is_spared(member: &str) -> bool {
+    member.is_empty() || probability_of_trace_state(member).is_some()
+}
+
+/// The members of a trace state that the rules see.
+pub fn trace_state_members(state: &str) -> impl Iterator<Item = &str> {
+    state.split(',').filter(|member| !is_spared(member))
+}
+
+/// Applies `redact` to each of the [`trace_state_members`].
 ///
 /// # Errors
 /// The first error of `redact`.
@@ -68,8 +77,7 @@ pub fn redact_trace_state(
 ) -> Result<String, &'static str> {
     let mut members = Vec::new();
     for member in state.split(',') {
-        let is_spared = member.is_empty() || probability_of_trace_state(member).is_some();
-        members.push(if is_spared { member.to_owned() } else { redact(member)? });
+        members.push(if is_spared(member) { member.to_owned() } else { redact(member)? });
     }
     Ok(members.join(","))
 }
@@ -79,10 +87,11 @@ pub struct SpanRules<'r> {
     rules: &'r dyn Redactor,
     /// The template of the messages that the rules see, with only the type and the logger set.
     message: Message,
-    /// The redacted values of the current span's attributes.
+    /// The redacted values of the current span's attributes and texts.
     redacted: RedactedValues,
-    /// Replaces copies of the current span's redacted values in its free-form text.
-    copies: Copies,
+    /// The attributes of the current resource and scope that the rules have changed, as they were sent. A span may have
+    /// copies of their values.
+    covered_shared: Vec<(String, String)>,
 }
 
 impl std::fmt::Debug for SpanRules<'_> {
@@ -95,30 +104,49 @@ impl<'r> SpanRules<'r> {
     /// Creates the rules for a service's spans.
     pub fn new(rules: &'r dyn Redactor, service: &str) -> SpanRules<'r> {
         let message = Message { r#type: TYPE.to_owned(), logger: service.to_owned(), ..Message::default() };
-        SpanRules { rules, message, redacted: RedactedValues::new(), copies: Copies::default() }
+        SpanRules { rules, message, redacted: RedactedValues::new(), covered_shared: Vec::new() }
     }
 
-    /// Starts a span. `attributes` are the span's own attributes, together with those of its events and links.
+    /// Starts a span. `texts` are its free-form texts, and `attributes` are the span's own attributes, together with
+    /// those of its events and links.
     ///
     /// # Errors
     /// Why the whole span must be refused.
-    pub fn begin<'a>(
+    pub fn begin<'t, 'a>(
         &mut self,
-        name: &str,
+        texts: impl Iterator<Item = &'t str>,
         attributes: impl Iterator<Item = (&'a str, Value<'a>)>,
     ) -> Result<(), &'static str> {
         let fields = attributes.map(|(key, value)| Ok((key.to_owned(), text_of(value)?)));
-        self.begin_with(name, fields.collect::<Result<_, &'static str>>()?)
+        self.begin_with(texts, fields.collect::<Result<_, &'static str>>()?)
     }
 
-    /// Applies the rules to all of a span's attributes, given as text. Remembers each attribute's result, and which
-    /// values must be replaced in the span's free-form text.
-    fn begin_with(&mut self, name: &str, fields: Vec<(String, String)>) -> Result<(), &'static str> {
-        let message = Message { payload: name.to_owned(), fields, ..self.message.clone() };
+    /// Applies the rules to all of a span's texts and attributes, and remembers the result for each.
+    fn begin_with<'t>(
+        &mut self,
+        texts: impl Iterator<Item = &'t str>,
+        mut fields: Vec<(String, String)>,
+    ) -> Result<(), &'static str> {
+        fields.extend(texts.map(|text| (TEXT_KEY.to_owned(), text.to_owned())));
+        fields.extend_from_slice(&self.covered_shared);
+        let message = Message { fields, ..self.message.clone() };
         self.redacted = redact_fields(self.rules, message, TYPE)?.collect();
-        let values = self.redacted.iter().map(|((_, original), redacted)| (original.as_str(), redacted.as_deref()));
-        self.copies = Copies::of(values)?;
         Ok(())
+    }
+
+    /// Redacts the attributes of a resource or a scope in place, and remembers those that the rules change.
+    fn shared_attributes(&mut self, attributes: &mut Vec<KeyValue>) -> Result<(), &'static str> {
+        let fields = attributes.iter().map(|pair| Ok((pair.key.clone(), text_of_pair(pair)?)));
+        let begun =
+            fields.collect::<Result<_, &'static str>>().and_then(|fields| self.begin_with(std::iter::empty(), fields));
+        if begun.is_err() {
+            attributes.clear();
+            return begun;
+        }
+
+        let changed = self.redacted.iter().filter(|((_, sent), redacted)| redacted.as_ref() != Some(sent));
+        self.covered_shared = changed.map(|(field, _)| field.clone()).collect();
+        self.attributes(attributes)
     }
 
     /// Decides what to do with an attribute, given its value as text.
@@ -127,7 +155,7 @@ impl<'r> SpanRules<'r> {
     /// Why the whole span must be refused.
     pub fn field(&mut self, key: &str, value: &str) -> Result<Change, &'static str> {
         let field = (key.to_owned(), value.to_owned());
-        // An attribute that `begin` has not seen, such as one of a resource or scope, is shown to the rules alone.
+        // An attribute that `begin` has not seen, such as an extra, is shown to the rules alone.
         let redacted = match self.redacted.get(&field) {
             Some(redacted) => redacted.clone(),
             None => {
@@ -156,9 +184,11 @@ impl<'r> SpanRules<'r> {
     /// # Errors
     /// Why the whole span must be refused.
     pub fn text(&mut self, text: &str) -> Result<String, &'static str> {
-        let mut message = Message { payload: self.copies.replace(text).into_owned(), ..self.message.clone() };
-        self.rules.stand_in(&mut message, TYPE)?;
-        Ok(message.payload)
+        Ok(match self.field(TEXT_KEY, text)? {
+            Change::Keep => text.to_owned(),
+            Change::Replace(redacted) => redacted,
+            Change::Drop => String::new(),
+        })
     }
 
     /// Redacts attributes in place. An attribute on which the rules fail is removed, and the rest are still redacted.
@@ -228,13 +258,15 @@ pub fn traces(rules: &dyn Redactor, data: &mut TracesData) -> Vec<(&'static str,
         let service = resource_spans.resource.as_ref().and_then(service_name);
         let mut span_rules = SpanRules::new(rules, service.unwrap_or_default());
         let resource_result = match &mut resource_spans.resource {
-            Some(resource) => span_rules.attributes(&mut resource.attributes),
+            Some(resource) => span_rules.shared_attributes(&mut resource.attributes),
             None => Ok(()),
         };
+        let covered_in_resource = span_rules.covered_shared.clone();
         for scope_spans in &mut resource_spans.scope_spans {
+            span_rules.covered_shared.clone_from(&covered_in_resource);
             let scope_result = match &mut scope_spans.scope {
-                Some(scope) => span_rules.attributes(&mut scope.attributes),
-                None => Ok(()),
+                Some(scope) if !scope.attributes.is_empty() => span_rules.shared_attributes(&mut scope.attributes),
+                _ => Ok(()),
             };
             // If the rules failed on the resource or the scope, all of its spans are refused.
             let shared_result = resource_result.and(scope_result);
@@ -264,7 +296,12 @@ impl SpanRules<'_> {
         let all_attributes =
             span.attributes.iter().chain(in_events).chain(span.links.iter().flat_map(|link| &link.attributes));
         let fields = all_attributes.map(|pair| Ok((pair.key.clone(), text_of_pair(pair)?)));
-        self.begin_with(&span.name, fields.collect::<Result<_, &'static str>>()?)?;
+        let names = span.events.iter().map(|event| &event.name).chain([&span.name]);
+        let texts = names.chain(span.status.iter().map(|status| &status.message)).map(String::as_str);
+        let states = span.links.iter().map(|link| link.trace_state.as_str()).chain([span.trace_state.as_str()]);
+        let texts = texts.chain(states.flat_map(trace_state_members));
+        self.begin_with(texts, fields.collect::<Result<_, &'static str>>()?)?;
+
         span.name = self.text(&span.name)?;
         span.trace_state = redact_trace_state(&span.trace_state, |member| self.text(member))?;
         self.attributes(&mut span.attributes)?;

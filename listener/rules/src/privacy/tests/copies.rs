@@ -65,18 +65,48 @@ fn field_rule_covers_the_copy() {
     }
 }
 
-/// Unless a message has the type `line`, its payload is a copy only if it has the covered key, is JSON, or repeats
-/// another field, here `bob`.
 #[test]
-fn payload_of_another_type_is_covered_if_it_looks_like_a_copy() {
-    for (payload, expected) in [
-        ("in password=s3cret", "in password=*"),
-        ("login bob s3cret", "login bob *"),
-        (r#"{"pw":"s3cret"}"#, r#"{"pw":"*"}"#),
-        ("left to payload rules: s3cret", "left to payload rules: s3cret"),
+fn a_covered_value_is_masked_in_every_other_part_of_its_message() {
+    let sent = |secret: &str, encoded: &str, number: &str| {
+        let url = format!("/of/{encoded}/x");
+        let json = format!(r#"{{"a":"{secret}","n":{number}}}"#);
+        let fields = [("password", secret), ("again", secret), ("url", &url), ("json", &json)];
+        let mut message = line(&format!("tried {secret}"), &fields);
+        message.fields.push(("password#2".into(), number.trim_matches('"').into()));
+        Message { r#type: "auth".into(), tokens: vec![format!("as:{secret}")], ..message }
+    };
+    assert_eq!(masked(password(), sent("ann@home", "ann%40home", "471147")), sent("*", "*", "\"*\""));
+}
+
+#[test]
+fn a_covered_key_is_found_in_any_text_and_its_value_in_the_others() {
+    for form in [
+        "Login(password='§', user='ann')",
+        "Login(user=ann, password=§)",
+        "{password=§,user=ann}",
+        "[password=§] left",
+        "a=1;password=§;b=2",
+        "password=§&user=ann",
+        "run --password=§ now",
+        r#"{"password"=>"§", :a=>1}"#,
+        "where password = '§' and email = ?",
+        "Login(password: §)",
+        "{User:ann Password:§}",
+        r#"with password: "§""#,
+        "<a href=\"/x?user%5Bpassword%5D=§\">",
+        "/go?to=%2Flogin%3Fpassword%3D§%26a%3D1",
+        r"first\npassword=§",
+        r#"{"note":"Login(password=§)"}"#,
+        r#"{"password":"§"}"#,
     ] {
-        let message = Message { r#type: "auth".into(), ..line(payload, &[("password", "s3cret"), ("user", "bob")]) };
-        assert_eq!(masked(password(), message).payload, expected);
+        let message = |secret: &str| Message {
+            r#type: "log".into(),
+            ..line(&form.replace('§', secret), &[("other", &format!("is {secret}"))])
+        };
+        assert_eq!(masked(password(), message("hunter22")), message("*"), "{form}");
+    }
+    for text in ["password= user=ann", "bad password: too short", "at password.py:12", "set password = $1"] {
+        assert_eq!(masked(password(), line(text, &[])).payload, text);
     }
 }
 
@@ -204,9 +234,9 @@ fn text_that_is_not_a_copy_stays() {
     let others = [("n", "25"), ("note", "old_password=a password b"), ("json", r#"{"25": 25, "a": "=\u0041"}"#)];
     let message = line("took 25 ms", &[&[("password", "25")], &others[..]].concat());
     assert_eq!(masked(password(), message), line("took 25 ms", &[&[("password", "*")], &others[..]].concat()));
-    // A payload stays if its message is not a line, and lacks the field.
-    let own = Message { r#type: "login".into(), ..line("try password=reset", &[]) };
-    assert_eq!(masked(password(), own).payload, "try password=reset");
+    // A single character is never searched for, even in a text that repeats another field.
+    let sent = |password| line("ann tried 1 of 3", &[("password", password), ("user", "ann"), ("n", "1")]);
+    assert_eq!(masked(password(), sent("1")), sent("*"));
     // A counter's name stays.
     let counter = Message { r#type: "counter".into(), ..line("1", &[("name", "a.s3cret"), ("password", "s3cret")]) };
     let found = masked(password(), counter);
@@ -215,9 +245,16 @@ fn text_that_is_not_a_copy_stays() {
 }
 
 #[test]
-fn message_that_would_take_too_long_to_search_is_refused() {
-    // Each of the 1,000 values needs its own pass over the payload of 1 MiB, and the limit is 256 MiB.
-    let mut message = line(&"x".repeat(1 << 20), &[]);
-    message.fields.extend((0..1_000).map(|n| (format!("password[{n}]"), format!("secret-{n}"))));
-    assert_eq!(Rules::new(vec![rule(password(), Action::Drop)]).message(&mut message), Err(UNREADABLE));
+fn many_values_are_masked_in_a_long_text() {
+    let values = Vec::from_iter((0..5_000).map(|n| format!("secret-{n}")));
+    let mut message = line(&format!("{} {}", "x".repeat(1 << 18), values.join(" ")), &[]);
+    message.fields.extend(values.iter().enumerate().map(|(n, value)| (format!("password[{n}]"), value.clone())));
+    assert!(masked(password(), message).payload == format!("{}{}", "x".repeat(1 << 18), " *".repeat(5_000)));
+}
+
+#[test]
+fn a_text_with_too_many_overlapping_values_is_masked_whole() {
+    let mut message = line(&"a ".repeat(1_000), &[]);
+    message.fields.extend((4..40).map(|n| (format!("password[{n}]"), "a ".repeat(n))));
+    assert_eq!(masked(password(), message).payload, "*");
 }

@@ -299,7 +299,7 @@ fn other_fields_stay() {
     let rules = Rules::new(vec![rule(Target::Fields(pattern("^email")), Action::Drop)]);
     let members = concat!(
         r#""metlog_hostname":"email","fields":{"emails":"a","my.email":"b","my_email":"c","#,
-        r#""data":"{\"a\":\"email\", \"b\":1}","EMAIL":"d","deep":{"x":[1]}}"#,
+        r#""data":"{\"a\":\"email\", \"b\":1}","EMAIL":"d","deep":{"x":[1]},"email":"e"}"#,
     );
     let redacted = metlog_formats::redact(METLOG, message_with(members).as_bytes(), &rules);
     let kept: serde_json::Value = serde_json::from_slice(&redacted.datagram.unwrap()).unwrap();

@@ -100,7 +100,8 @@ fn random_records_give_the_wanted_parts_of_their_rewritten_messages() {
         for _ in 0..200 {
             let record = random_record(random);
             let mut rewritten = record.to_message();
-            let outcome = rules.message(&mut rewritten);
+            // The reference runs neither the screen nor the precheck.
+            let outcome = rules.apply_to_unpacked(&mut rewritten, None, None);
             let found = redact(&record);
             if found == Ok(None) && rewritten != record.to_message() {
                 skipped_rewrites += 1;

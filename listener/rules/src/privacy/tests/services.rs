@@ -12,16 +12,17 @@ fn address_left(rule: Rule, service: &str) -> Result<Option<String>, &'static st
 }
 
 #[test]
-fn a_rule_for_a_logger_masks_in_its_service_and_only_one_for_the_service_drops() {
+fn a_rule_for_a_logger_covers_the_service_with_that_name() {
     let email = || Target::Fields(pattern("email"));
     let is = |address: &str| Ok(Some(address.to_owned()));
-    for (rule, by_logger, by_service) in [
-        (rule(email(), Action::Mask("-".into())), is("-"), is("-")),
-        (rule(email(), Action::Drop), is("***"), Ok(None)),
-        (rule(Target::Message, Action::Drop), is(ADDRESS), Err(DROPPED)),
+    for (rule, expected) in [
+        (rule(email(), Action::Mask("-".into())), is("-")),
+        (rule(email(), Action::Drop), Ok(None)),
+        (rule(Target::Message, Action::Drop), Err(DROPPED)),
     ] {
-        let for_logger = Rule { logger: Some("shop".into()), ..rule.clone() };
-        for (rule, expected) in [(for_logger, by_logger), (Rule { service: Some("shop".into()), ..rule }, by_service)] {
+        for rule in
+            [Rule { logger: Some("shop".into()), ..rule.clone() }, Rule { service: Some("shop".into()), ..rule }]
+        {
             assert_eq!(address_left(rule.clone(), "shop"), expected, "{rule:?}");
             assert_eq!(address_left(rule, "billing"), is(ADDRESS));
         }

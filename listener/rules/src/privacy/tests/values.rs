@@ -84,46 +84,40 @@ fn a_rule_for_the_stored_type_covers_otlp_but_drops_no_more_of_it() {
 }
 
 #[test]
-fn a_data_point_that_only_a_loose_match_would_refuse_is_kept_with_a_warning() {
-    let point = json!({"asInt": "1", "attributes": [{"key": "gen_ai.token.type", "value": {"stringValue": CARD}}]});
-    let metric = json!({"name": "m", "sum": {"dataPoints": [point]}});
-    let request = json!({"resourceMetrics": [{"scopeMetrics": [{"metrics": [metric]}]}]});
+fn rules_for_its_service_or_for_all_cover_a_data_point() {
+    let text = |key: &str, text: &str| json!({"key": key, "value": {"stringValue": text}});
+    let point = json!({"asInt": "1", "attributes": [text("gen_ai.token.type", CARD)]});
+    let scope = json!({"metrics": [{"name": "m", "sum": {"dataPoints": [point]}}]});
+    let resource = json!({"attributes": [text("service.name", "shop")]});
+    let request = json!({"resourceMetrics": [{"resource": resource, "scopeMetrics": [scope]}]});
     let request = to_protobuf(Signal::Metrics.request(), request.to_string().as_bytes()).unwrap();
     let by_key = |key| rule(Target::Fields(pattern(key)), mask());
-    for (rule, is_kept, warns) in [
-        (by_key("token"), true, true),
-        (card(mask()), true, true),
-        (Rule { logger: Some("shop".into()), ..card(mask()) }, true, true),
-        (Rule { service: Some("shop".into()), ..by_key(r"gen_ai\.token\.type") }, true, true),
-        (Rule { r#type: Some("login".into()), ..card(mask()) }, true, false),
-        (by_key("password"), true, false),
-        (by_key(r"gen_ai\.token\.type"), false, false),
+    for (rule, is_covered) in [
+        (by_key("token"), true),
+        (card(mask()), true),
+        (Rule { logger: Some("shop".into()), ..card(mask()) }, true),
+        (Rule { service: Some("shop".into()), ..by_key(r"gen_ai\.token\.type") }, true),
+        (Rule { service: Some("blog".into()), ..card(mask()) }, false),
+        (Rule { r#type: Some("login".into()), ..card(mask()) }, false),
+        (by_key("password"), false),
     ] {
-        let rules = Rules::new(vec![rule]);
-        assert_eq!(otlp::redact(Signal::Metrics, &request, &rules).datagram, is_kept.then(|| request.clone()));
-        assert_eq!(rules.warnings().any(|warning| warning.contains("gen_ai.token.type")), warns);
+        let redacted = otlp::redact(Signal::Metrics, &request, &Rules::new(vec![rule.clone()]));
+        let kept = String::from_utf8_lossy(&redacted.datagram.unwrap()).into_owned();
+        assert_eq!((kept.contains(CARD), kept.contains("privacy_series")), (!is_covered, is_covered), "{rule:?}");
     }
 }
 
 #[test]
-fn a_statsd_tag_that_is_masked_or_dropped_without_being_named_gets_a_warning() {
-    let hash = || Action::Hash(b"k".to_vec());
-    let by_key = |key, action| rule(Target::Fields(pattern(key)), action);
-    for (rule, tag) in [
-        (card(mask()), Some("shard")),
-        (card(Action::Drop), Some("shard")),
-        (by_key("user", mask()), Some("db.user")),
-        (by_key("user", Action::Drop), Some("db.user")),
-        (card(hash()), None),
-        (by_key("user", hash()), None),
-        (by_key("^user", mask()), None),
-        (by_key(r"db\.user", mask()), None),
-    ] {
-        let rules = Rules::new(vec![rule]);
-        metlog_formats::redact(STATSD, b"depth:5|g|#shard:1767225600001,db.user:a", &rules);
-        let warnings = Vec::from_iter(rules.warnings());
-        assert_eq!(warnings.len(), usize::from(tag.is_some()), "{rules:?}");
-        assert!(tag.is_none_or(|tag| warnings[0].contains(&format!("the tag {tag:?}"))), "{warnings:?}");
+fn statsd_gauges_and_members_of_sets_stay_apart_and_counters_are_added_up() {
+    for (action, counters) in [(mask(), 1), (Action::Drop, 1), (Action::Hash(b"k".to_vec()), 2)] {
+        let rules = Rules::new(vec![card(action)]);
+        for (line, expected) in [("a:5|g|#card:§", 2), ("a:5|c|#card:§", counters), ("a:§|s", 2)] {
+            let sent = [CARD, "5500000000000004", CARD].map(|card| line.replace('§', card)).join("\n");
+            let kept = metlog_formats::redact(STATSD, sent.as_bytes(), &rules).datagram.unwrap();
+            let kept = String::from_utf8(kept).unwrap();
+            assert!(!kept.contains(CARD), "{kept}");
+            assert_eq!(kept.lines().collect::<HashSet<_>>().len(), expected, "{kept}");
+        }
     }
 }
 

@@ -1,0 +1,189 @@
+//! Finds the rows that no privacy rule can change, without allocating for them. Most rows are such, and formats copy
+//! their bytes.
+//!
+//! The check shows each part of a row to all rules at once: a key gets one cached verdict, and a text gets one pass for
+//! all patterns. It ignores which rows a rule is limited to, unless the rule drops whole rows.
+//!
+//! **Invariant.** If the check passes each part of a row, the rules leave the row as it is.
+use super::pairs::{has_separator, pairs_in};
+use super::{Action, Matcher, Rule, Rules, Target, is_json, members};
+use metlog_filter::service;
+use metlog_formats::metlog_json::nested;
+use metlog_logs::parse::unpacked::LIST_FIELD;
+use metlog_model::privacy::TEXT_KEY;
+use metlog_model::rotation::PATH_FIELD;
+use regex::RegexSet;
+use std::cell::Cell;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::atomic::{AtomicU64, Ordering};
+use twox_hash::XxHash64;
+
+/// The number of slots in the caches of keys and of series. A slot takes 8 bytes.
+const KEY_SLOTS: usize = 1 << 12;
+const SERIES_SLOTS: usize = 1 << 15;
+
+/// What the check derives from the rules.
+#[derive(Debug)]
+pub(super) struct Precheck {
+    /// The patterns of all payload rules; `None` if they are too large to be combined.
+    patterns: Option<RegexSet>,
+    /// The rules that drop whole rows.
+    dropping: Vec<Rule>,
+    has_field_rules: bool,
+    has_token_rules: bool,
+    uncovered_keys: Cache,
+    pub unchanged_series: Cache,
+}
+
+impl Precheck {
+    pub fn new(rules: &[Rule]) -> Precheck {
+        let patterns = rules.iter().filter_map(|rule| match &rule.target {
+            Target::Payload(pattern) => Some(pattern.as_str()),
+            _ => None,
+        });
+        let drops = |rule: &&Rule| matches!((&rule.target, &rule.action), (Target::Message, Action::Drop));
+        let cache = |slots| Cache::new(if rules.is_empty() { 1 } else { slots });
+        Precheck {
+            patterns: RegexSet::new(patterns).ok(),
+            dropping: rules.iter().filter(drops).cloned().collect(),
+            has_field_rules: rules.iter().any(|rule| matches!(rule.target, Target::Fields(_))),
+            has_token_rules: rules.iter().any(|rule| matches!(rule.target, Target::Tokens(_))),
+            uncovered_keys: cache(KEY_SLOTS),
+            unchanged_series: cache(SERIES_SLOTS),
+        }
+    }
+
+    /// See [`metlog_formats::Redactor::may_drop`].
+    #[inline]
+    pub fn may_drop(&self, r#type: &str, logger: &str) -> bool {
+        self.dropping.iter().any(|rule| {
+            rule.r#type.as_deref().is_none_or(|expected| expected == r#type)
+                && rule.owner().is_none_or(|it| it == logger || it == service::rules().of_message(logger, None))
+        })
+    }
+
+    /// True if a field may bring rules to its message that the message's type, logger and other parts do not show.
+    #[inline]
+    fn selects_rules(&self, key: &str, value: &str) -> bool {
+        let names_owner = |rule: &Rule| {
+            (key == service::FIELD || key.starts_with(PATH_FIELD)) && rule.owner().is_some_and(|it| value.ends_with(it))
+        };
+        key == LIST_FIELD || self.dropping.iter().any(names_owner)
+    }
+}
+
+impl Rules {
+    /// False if no rule covers a field or tag with this key.
+    #[inline]
+    pub(super) fn may_cover_key(&self, key: &str) -> bool {
+        let is_covered =
+            || self.rules.iter().any(|it| matches!(&it.matcher, Matcher::Fields(pattern) if pattern.matches_tag(key)));
+        self.precheck.has_field_rules && self.precheck.uncovered_keys.check(0, key.as_bytes(), is_covered)
+    }
+
+    /// See [`metlog_formats::Redactor::may_change_field`].
+    #[inline]
+    pub(super) fn precheck_field(&self, key: &str, value: &str) -> bool {
+        (key != TEXT_KEY && (self.may_cover_key(key) || self.precheck.selects_rules(key, value)))
+            || self.precheck_text(key, value)
+    }
+
+    /// See [`metlog_formats::Redactor::may_change_token`].
+    pub(super) fn precheck_token(&self, token: &str) -> bool {
+        let is_covered = |matcher: &Matcher| match matcher {
+            Matcher::Tokens(pattern) => nested::may_nest(token) || pattern.matches(token),
+            _ => false,
+        };
+        (self.precheck.has_token_rules && self.rules.iter().any(|it| is_covered(&it.matcher)))
+            || self.precheck_text(TEXT_KEY, token)
+    }
+
+    /// False if no rule finds anything in the text of the field `key`.
+    fn precheck_text(&self, key: &str, text: &str) -> bool {
+        let Precheck { patterns, dropping, has_token_rules, .. } = &self.precheck;
+        if patterns.as_ref().is_none_or(|patterns| !patterns.is_empty() && patterns.is_match(text)) {
+            return true;
+        }
+
+        if nested::may_nest(text) {
+            let visitor = Visitor { rules: self, has_key: Cell::new(false) };
+            match nested::rewritten(key, text, &visitor) {
+                Err(nested::Unreadable) => return true,
+                // An escape sequence may hide a match.
+                Ok(Some(_)) => return visitor.has_key.get() || text.contains('\\'),
+                // Broken JSON may have been meant as a message that a rule drops.
+                Ok(None) if !dropping.is_empty() && text.starts_with('{') && !is_json(text) => return true,
+                Ok(None) => (),
+            }
+        }
+        self.may_have_key(key, text) || (*has_token_rules && text.contains("\"tokens\""))
+    }
+
+    /// False if a text that is not valid JSON has no pair and no member with a covered key.
+    #[inline]
+    fn may_have_key(&self, field: &str, text: &str) -> bool {
+        let is_covered = |key: &str| self.may_cover_key(key);
+        self.precheck.has_field_rules
+            && has_separator(text)
+            && !(pairs_in(text, &is_covered).is_empty()
+                && members::covered(field, text, &is_covered).is_ok_and(|places| places.is_empty()))
+    }
+}
+
+/// Looks for a covered key in JSON, and in its strings.
+struct Visitor<'r> {
+    rules: &'r Rules,
+    has_key: Cell<bool>,
+}
+
+impl nested::Taken for Visitor<'_> {
+    fn covers(&self, path: &str, within: &str, name: &str) -> bool {
+        self.has_key.set(self.has_key.get() || [name, within, path].into_iter().any(|it| self.rules.may_cover_key(it)));
+        false
+    }
+
+    fn put(&self, _: &str) -> Option<String> {
+        None
+    }
+
+    fn inspect(&self, text: &str) {
+        self.has_key.set(self.has_key.get() || self.rules.may_have_key("", text));
+    }
+}
+
+/// Remembers the byte strings for which a check was false. It has a fixed size, and all threads share it without a
+/// lock: a slot holds the 64-bit hash of the last such string that fell into the slot. The hash has a random seed, and
+/// another string is taken for that one less than once in 10^14 lookups.
+pub(super) struct Cache {
+    slots: Box<[AtomicU64]>,
+    seed: u64,
+}
+
+impl Cache {
+    /// `slots` must be a power of two.
+    fn new(slots: usize) -> Cache {
+        Cache { slots: (0..slots).map(|_| AtomicU64::new(0)).collect(), seed: RandomState::new().hash_one(slots) }
+    }
+
+    /// The result of `check` for these bytes. Equal bytes of another `kind` are another entry.
+    #[inline]
+    pub fn check(&self, kind: u8, bytes: &[u8], check: impl FnOnce() -> bool) -> bool {
+        let hash = XxHash64::oneshot(self.seed.wrapping_mul(2 * u64::from(kind) + 1), bytes);
+        let slot = &self.slots[hash as usize & (self.slots.len() - 1)];
+        if slot.load(Ordering::Relaxed) == hash {
+            return false;
+        }
+
+        let is_true = check();
+        if !is_true {
+            slot.store(hash, Ordering::Relaxed);
+        }
+        is_true
+    }
+}
+
+impl std::fmt::Debug for Cache {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Cache").finish_non_exhaustive()
+    }
+}
