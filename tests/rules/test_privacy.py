@@ -10,11 +10,13 @@ import struct
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
+from unittest.mock import ANY
 
 import clock
-import pyarrow.parquet
 import pytest
 import requests
+from http_stub import Stub
+from leaks import alert_on, notified, served, written
 from metlog_process import all_stored, balanced, free_port, until
 from reloading import command
 from wire import wire_datagram
@@ -26,6 +28,18 @@ PATTERNS = {"card": "[0-9]{13,16}", "mail": r"[a-z]+@example\.org"}
 LEVELS = {"error": (3, 17), "warning": (4, 13), "info": (6, 9)}
 # The messages of this service are dropped whole.
 NOISE = "noise"
+# Texts in which the rule for `password` must find its key.
+PAIRS = [
+    "Login(password='{}', user='ann')",
+    "Login(user=ann,password={})",
+    "Login(password: {})",
+    "set [Password={}] again",
+    "GET /login?a=1&password={}&b=2",
+    "/go?to=%2Flogin%3Fpassword%3D{}%26a%3D1",
+    "run --password={} now",
+    "host=db;password={}",
+    "sent {{'password': '{}'}} twice",
+]
 # The payload of these routes is the whole line, at least if a rule changes that.
 WRAPPED = {"syslog", "journald", "syslog-file"}
 
@@ -38,8 +52,7 @@ class Rule:
 
     @classmethod
     def random(cls, chance, target):
-        action = chance.choice(["mask", "hash", "drop"])
-        return cls(target, action, chance.choice(["", "service"] if action == "drop" else ["", "service", "logger"]))
+        return cls(target, chance.choice(["mask", "hash", "drop"]), chance.choice(["", "service", "logger"]))
 
     def toml(self):
         lines = [f"payload = '{PATTERNS[self.target]}'" if self.target in PATTERNS else f"fields = '{self.target}'"]
@@ -59,8 +72,8 @@ class Event:
         self.number, self.service = number, chance.choice(["shop", "shop", "blog", NOISE])
         self.level = chance.choice([*LEVELS])
         self.severity, self.otlp_severity = LEVELS[self.level]
-        self.text = f"event {number} {self.value()}"
         self.tree = {"d": self.node(chance.randint(1, 5))}
+        self.text = f"event {number} {self.value()}"
 
     def word(self):
         return "".join(self.chance.choices("ghijklmnopqrstuvwxyz", k=12))
@@ -70,7 +83,12 @@ class Event:
         return secret
 
     def value(self):
-        kind = self.chance.choice(["plain", "card", "mail", "card as number", "number"])
+        kind = self.chance.choice(["plain", "card", "mail", "card as number", "number", "pair", "copy"])
+        passwords = [secret for secret, target in self.planted.items() if target == "password"]
+        if kind == "copy" and passwords:
+            return self.chance.choice(["{}", "tried {} again", "/of/{}/x"]).format(self.chance.choice(passwords))
+        if kind in ("pair", "copy"):
+            return self.chance.choice(PAIRS).format(self.plant("password", self.word()))
         if kind == "number":
             return self.chance.randrange(100)
         if kind == "plain":
@@ -104,10 +122,15 @@ class Event:
         covered = {secret: rules[target] for secret, target in self.planted.items() if target in rules}
 
         def clean(text):
-            return re.sub(r"\S+", lambda it: covered[it[0]].replace(it[0]) if it[0] in covered else it[0], text)
+            for secret, rule in covered.items():
+                text = text.replace(secret, rule.replace(secret))
+            return text
 
-        dropped = {secret for secret, rule in covered.items() if (rule.target, rule.action) == ("password", "drop")}
-        return clean(self.text), {key: clean(value) for key, value in self.fields().items() if value not in dropped}
+        drops = "password" in rules and rules["password"].action == "drop"
+        fields = {
+            key: value for key, value in self.fields().items() if not (drops and key.lower().endswith(".password"))
+        }
+        return clean(self.text), {key: clean(value) for key, value in fields.items()}
 
 
 def flattened(node, path):
@@ -149,11 +172,12 @@ def thrift(*members):
 class Routes:
     """A server with every input. Each row names its route, in the field `route` or in its payload."""
 
-    def __init__(self, start_metlog, directory, rules):
+    def __init__(self, start_metlog, directory, rules, webhook):
         self.ports = {key: free_port() for key in ["http", "otlp_http", "zipkin"]}
         self.ports |= {key: free_port(socket.SOCK_DGRAM) for key in ["syslog", "jaeger_binary"]}
         self.directory, self.entries = directory, []
-        extra = f'[listener.journald]\ndirectory = "{directory}"\n'
+        extra = alert_on(directory / "reports", webhook, "select payload as text from messages where severity = 3")
+        extra += f'[listener.journald]\ndirectory = "{directory}"\n'
         for service in ["shop", "blog", NOISE]:
             extra += f'[[listener.files]]\npaths = ["{directory}/{service}-*.log"]\nservice = "{service}"\n'
             extra += f'[[services]]\nname = "{service}"\nloggers = ["{service}_*"]\n'
@@ -253,25 +277,23 @@ class Routes:
         return len(paths)
 
 
-def written(metlog):
-    """All that the server has written, with the compressed pages of Parquet files unpacked."""
-    paths = [path for path in metlog.folder.rglob("*") if path.is_file() and path != metlog.config]
-    contents = [path.read_bytes() for path in paths]
-    tables = [pyarrow.parquet.read_table(pyarrow.BufferReader(it)) for it in contents if it.endswith(b"PAR1")]
-    return b"".join(contents) + repr([table.to_pylist() for table in tables]).encode()
-
-
 def leaves(fields, prefix=""):
     """The fields that come from an event's tree."""
     return {key.removeprefix(prefix): value for key, value in fields.items() if re.match(rf"{prefix}d[.\[]", key)}
 
 
+@pytest.fixture
+def webhook():
+    with Stub() as stub:
+        yield stub
+
+
 @pytest.mark.parametrize("seed", range(4))
-def test_random_events_give_the_same_rows_by_every_route_and_leave_no_secret(start_metlog, tmp_path, seed):
+def test_random_events_give_the_same_rows_by_every_route_and_leave_no_secret(webhook, start_metlog, tmp_path, seed):
     chance = random.Random(seed)
     rules = [Rule.random(chance, target) for target in chance.sample(["password", *PATTERNS], 3)]
     events = [Event(chance, number) for number in range(EVENTS)]
-    routes = Routes(start_metlog, tmp_path, rules)
+    routes = Routes(start_metlog, tmp_path, rules, webhook)
     metlog = routes.metlog
     # A DogStatsD event can carry only the secrets that rules for all services cover, or that no rule covers at all.
     unscoped = {rule.target for rule in rules if not rule.scope}
@@ -284,7 +306,9 @@ def test_random_events_give_the_same_rows_by_every_route_and_leave_no_secret(sta
         else:
             expected |= {(*place, event.number): event.expected(rules, event.service) for place in sent}
         secrets |= {it for it, target in event.planted.items() if event.service != "blog" or target in unscoped}
-        if event.service == "blog" or unscoped >= set(event.planted.values()):
+        # A comma would end a tag.
+        has_comma = any("," in value for value in event.fields().values())
+        if not has_comma and (event.service == "blog" or unscoped >= set(event.planted.values())):
             routes.send_dogstatsd(event)
             expected["messages", "dogstatsd", event.number] = event.expected(rules, "")
         if chance.random() < 0.2:
@@ -313,7 +337,8 @@ def test_random_events_give_the_same_rows_by_every_route_and_leave_no_secret(sta
             assert found[place] == row, (place, rules)
 
     def check_files():
-        content = written(metlog) + metlog.get("/api/rejected")
+        errors = [f"event {it.number} " for it in events if it.level == "error" and it.service != NOISE]
+        content = notified(webhook, errors) + written(metlog) + served(metlog, ["messages", "spans"])
         assert b"bystander" in content
         assert [secret for secret in secrets if secret.encode() in content] == [], rules
 
@@ -327,7 +352,7 @@ def test_random_events_give_the_same_rows_by_every_route_and_leave_no_secret(sta
     check_files()
 
 
-def test_the_manuals_rule_for_cards_spares_times_and_warns_where_it_merges_series(start_metlog):
+def test_the_manuals_rule_for_cards_spares_times(start_metlog):
     manual = (Path(__file__).parents[2] / "docs/reference/security.md").read_text()
     rule = re.search(r"\[\[privacy\.rules]]\npayload = .*\n.*\n", manual)[0]
     metlog = start_metlog(extra=rule)
@@ -338,7 +363,18 @@ def test_the_manuals_rule_for_cards_spares_times_and_warns_where_it_merges_serie
     until("all three are received", lambda: metlog.ledger()["received"] == 3)
     all_stored(metlog)
     assert metlog.sql("select fields from messages") == [{"fields": {"visa": "***", "mastercard": "卡号***", **spared}}]
-    status = command(metlog, "status", "--server", f"127.0.0.1:{metlog.http}")
-    log = (metlog.folder / "metlog.log").read_text()
-    for text in [" ".join(metlog.health()["warnings"]), status.stdout + status.stderr, log]:
-        assert re.search(r'the tag "card" of statsd.*"hash".*exact key', " ".join(text.split())), text
+    gauges = {"depth": {"shard": "1767225600001"}, "spent": {"card": "***", "privacy_series": ANY}}
+    query = "select name, tags from metrics"
+    until("both gauges are stored", lambda: {row["name"]: row["tags"] for row in metlog.sql(query)} == gauges)
+
+
+def test_a_long_list_is_masked_in_all_of_its_copies(start_metlog):
+    port = free_port()
+    rule = '[[privacy.rules]]\nfields = "email"\naction = "mask"\n'
+    metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"\n', extra=rule)
+    users = [{"id": n, "email": f"person{n}@example.org"} for n in range(3000)]
+    message = {"type": "batch", "payload": " ".join(user["email"] for user in users), "fields": {"users": users}}
+    assert requests.post(f"http://127.0.0.1:{port}/api/messages", json=message, timeout=60).json()["accepted"] == 1
+    [row] = metlog.sql("select payload, fields from messages")
+    assert row["payload"] == " ".join(["***"] * 3000)
+    assert "@" not in json.dumps(row["fields"])

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// The file in the data directory with the key under which privacy rules keep series apart.
-const SERIES_KEY_FILE: &str = "privacy-series-key";
+const SERIES_KEY_FILE: &str = "privacy.key";
 
 /// Holds the current [`Checks`], which a reload can replace at any time.
 #[derive(Debug)]
