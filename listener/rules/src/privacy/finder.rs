@@ -23,7 +23,7 @@ pub(super) struct Finder<'v> {
 
 impl<'v> Finder<'v> {
     /// Prepares a search in texts of up to `text_bytes_max`. The values must be distinct.
-    pub fn new(values: impl Iterator<Item = &'v str>, text_bytes_max: usize) -> Finder<'v> {
+    pub(super) fn new(values: impl Iterator<Item = &'v str>, text_bytes_max: usize) -> Finder<'v> {
         let values = values.filter(|value| (1..=text_bytes_max).contains(&value.len()));
         let forms = Vec::from_iter(values.flat_map(|value| forms(value).map(move |form| (form, value))));
 
@@ -36,7 +36,7 @@ impl<'v> Finder<'v> {
 
     /// The occurrences for which `is_kept` holds, each with its value, in no particular order. Returns `None` if the
     /// text has too many occurrences to list.
-    pub fn find(
+    pub(super) fn find(
         &self,
         text: &str,
         is_kept: impl Fn(&Range<usize>, &str) -> bool,
@@ -65,7 +65,7 @@ impl<'v> Finder<'v> {
     }
 
     /// How often each value occurs in the text as a whole word; empty if the text has too many occurrences to count.
-    pub fn count_words(&self, text: &str) -> HashMap<&'v str, usize> {
+    pub(super) fn count_words(&self, text: &str) -> HashMap<&'v str, usize> {
         let mut counts = HashMap::new();
         for (_, value) in self.find(text, |range, _| is_word(text, range)).unwrap_or_default() {
             *counts.entry(value).or_default() += 1;

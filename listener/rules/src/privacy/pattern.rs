@@ -25,7 +25,7 @@ pub(super) type KeyTest<'k> = &'k dyn Fn(&str) -> bool;
 pub(super) struct FullMatch(Option<Regex>);
 
 impl FullMatch {
-    pub fn new(configured: &Regex) -> FullMatch {
+    pub(super) fn new(configured: &Regex) -> FullMatch {
         FullMatch::build(configured, |whole, _| format!(r"\A(?:{whole})\z"))
     }
 
@@ -40,7 +40,7 @@ impl FullMatch {
         FullMatch(regex.ok())
     }
 
-    pub fn matches(&self, text: &str) -> bool {
+    pub(super) fn matches(&self, text: &str) -> bool {
         self.0.as_ref().is_none_or(|regex| regex.is_match(text))
     }
 }
@@ -60,7 +60,7 @@ pub(super) struct Key {
 }
 
 impl Key {
-    pub fn new(configured: &Regex) -> Key {
+    pub(super) fn new(configured: &Regex) -> Key {
         // Any number of `fields.` and `tag.`
         let prefixes = r"(?:(?:fields|tag)\.)*";
         // The keys that a field is nested in: `user.`, or `user[` as in a form's `user[email]`
@@ -75,12 +75,12 @@ impl Key {
         }
     }
 
-    pub fn matches(&self, key: &str) -> bool {
+    pub(super) fn matches(&self, key: &str) -> bool {
         key != TEXT_KEY && matches_key(if NAMES.contains(&key) { &self.exact } else { &self.exact_or_loose }, key)
     }
 
     /// Matches a metric tag, which rules may name with or without `tag.`.
-    pub fn matches_tag(&self, key: &str) -> bool {
+    pub(super) fn matches_tag(&self, key: &str) -> bool {
         if NAMES.contains(&key) {
             self.names_tag(key)
         } else {
@@ -89,7 +89,7 @@ impl Key {
     }
 
     /// Like [`Key::matches_tag`], but not loosely.
-    pub fn names_tag(&self, key: &str) -> bool {
+    pub(super) fn names_tag(&self, key: &str) -> bool {
         matches_key(&self.exact, key) || matches_key(&self.exact, &format!("tag.{key}"))
     }
 }

@@ -36,7 +36,7 @@ pub(super) struct Precheck {
 }
 
 impl Precheck {
-    pub fn new(rules: &[Rule]) -> Precheck {
+    pub(super) fn new(rules: &[Rule]) -> Precheck {
         let patterns = rules.iter().filter_map(|rule| match &rule.target {
             Target::Payload(pattern) => Some(pattern.as_str()),
             _ => None,
@@ -55,7 +55,7 @@ impl Precheck {
 
     /// See [`metlog_formats::Redactor::may_drop`].
     #[inline]
-    pub fn may_drop(&self, r#type: &str, logger: &str) -> bool {
+    pub(super) fn may_drop(&self, r#type: &str, logger: &str) -> bool {
         self.dropping.iter().any(|rule| {
             rule.r#type.as_deref().is_none_or(|expected| expected == r#type)
                 && rule.owner().is_none_or(|it| it == logger || it == service::rules().of_message(logger, None))
@@ -167,7 +167,7 @@ impl Cache {
 
     /// The result of `check` for these bytes. Equal bytes of another `kind` are another entry.
     #[inline]
-    pub fn check(&self, kind: u8, bytes: &[u8], check: impl FnOnce() -> bool) -> bool {
+    pub(super) fn check(&self, kind: u8, bytes: &[u8], check: impl FnOnce() -> bool) -> bool {
         let hash = XxHash64::oneshot(self.seed.wrapping_mul(2 * u64::from(kind) + 1), bytes);
         let slot = &self.slots[hash as usize & (self.slots.len() - 1)];
         if slot.load(Ordering::Relaxed) == hash {

@@ -34,14 +34,14 @@ pub(super) struct Origin<'m> {
 }
 
 impl<'m> Origin<'m> {
-    pub fn from_fields(mut fields: impl Iterator<Item = (&'m str, &'m str)> + Clone) -> Origin<'m> {
+    pub(super) fn from_fields(mut fields: impl Iterator<Item = (&'m str, &'m str)> + Clone) -> Origin<'m> {
         let file = File::from_fields(fields.clone());
         let service = fields.find(|(key, _)| *key == service::FIELD).map(|(_, value)| value);
         Origin { file, service, stored_type: None }
     }
 
     /// `constant_service` is the service that the listener will give the message if it names none.
-    pub fn from_message(
+    pub(super) fn from_message(
         message: &'m Message,
         constant_service: Option<&'m str>,
         stored_type: Option<&'m str>,

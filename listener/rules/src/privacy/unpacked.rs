@@ -67,7 +67,7 @@ pub(super) struct Selected<'r> {
 
 impl<'r> Selected<'r> {
     /// `rules` are those of `all` that apply to the message.
-    pub fn new(all: &Rules, rules: &'r [&'r CompiledRule], message: &Message) -> Selected<'r> {
+    pub(super) fn new(all: &Rules, rules: &'r [&'r CompiledRule], message: &Message) -> Selected<'r> {
         let is_named = |name: &&String| {
             all.may_cover_key(name)
                 && rules.iter().any(|compiled| matches!(&compiled.matcher, Matcher::Fields(key) if key.matches(name)))
@@ -99,7 +99,7 @@ impl<'r> Selected<'r> {
     }
 
     /// Applies all rules to a message whose fields may have been taken from its payload.
-    pub fn apply_to_line(&self, message: &mut Message) -> Result<(), &'static str> {
+    pub(super) fn apply_to_line(&self, message: &mut Message) -> Result<(), &'static str> {
         // Fields can be parsed only from JSON or logfmt. For such a payload, keep the message as it was received, to
         // find out afterwards which fields came from a part that the rules have changed.
         let may_be_line = !message.fields.is_empty() && message.payload.contains(['"', '=']);

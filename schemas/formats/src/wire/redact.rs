@@ -64,7 +64,7 @@ pub(crate) struct Parts<'a> {
 
 impl<'a> Parts<'a> {
     /// Replaces the parts with those of this message.
-    pub fn read(&mut self, view: &MessageView<'a>) -> &mut Parts<'a> {
+    pub(crate) fn read(&mut self, view: &MessageView<'a>) -> &mut Parts<'a> {
         self.tokens.clear();
         self.tokens.extend(view.tokens);
 
@@ -77,7 +77,7 @@ impl<'a> Parts<'a> {
     }
 
     /// False if the rules leave the message that was read last as it is.
-    pub fn may_change(&self, view: &MessageView<'_>, rules: &dyn Redactor) -> bool {
+    pub(crate) fn may_change(&self, view: &MessageView<'_>, rules: &dyn Redactor) -> bool {
         let texts = [view.r#type, view.logger, view.payload];
         may_change_message(rules, texts, self.tokens.iter().copied(), self.fields.iter().copied())
     }
