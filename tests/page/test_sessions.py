@@ -5,6 +5,7 @@ import urllib.request
 
 import pytest
 import requests
+from reloading import token
 
 PASSWORD = "made up"
 AGENT = {"User-Agent": "Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0"}
@@ -18,11 +19,11 @@ AL = ("al", PASSWORD)
 @pytest.fixture
 def site(start_metlog, binary):
     line = subprocess.check_output([binary, "password"], input=f"{PASSWORD}\n", text=True)
-    access = ""
+    access = token("access", "root", 'role = "admin"')
     for name, team in [("al", "shop"), ("bob", "mail")]:
         access += f'[[access.groups]]\nname = "{team}"\nrole = "editor"\nloggers = ["{team}"]\n'
         access += f'[[access.users]]\nname = "{name}"\ngroups = ["{team}"]\n{line}'
-    return f"http://127.0.0.1:{start_metlog(extra=access).http}"
+    return f"http://127.0.0.1:{start_metlog(extra=access, token='root').http}"
 
 
 def ask(address, headers, form=None, **options):
@@ -54,13 +55,16 @@ def test_the_cookie_decides_in_a_browser_that_remembers_a_password(site, page):
     for kept in [cookies, None]:
         assert ask(f"{site}/dashboards", page, auth=AL, cookies=kept).headers["Location"].startswith("/login")
         assert 'type="password"' in ask(f"{site}/login", page, auth=AL, cookies=kept).text
-    assert ask(f"{site}/api/user", AGENT | SCRIPT, auth=AL, cookies=cookies).status_code == 401
+        # A tab that is still open refreshes itself.
+        for script in [SCRIPT, {"Referer": f"{site}/dashboards"}]:
+            assert ask(f"{site}/dashboards", AGENT | script, auth=AL, cookies=kept).status_code == 401
 
 
 def test_programs_use_basic_authentication(site):
     # Grafana passes on the headers of the browser's request.
-    for headers in [{}, {"Accept": "text/html"}, SCRIPT | {"User-Agent": "Grafana/12.0.0"}]:
+    for headers in [{}, AGENT, {"Accept": "text/html"}, SCRIPT | {"User-Agent": "Grafana/12.0.0"}]:
         assert ask(f"{site}/api/user", headers, auth=AL).json()["loggers"] == ["shop"]
+    assert ask(f"{site}/prometheus/api/v1/query", AGENT | SCRIPT, {"query": "1"}, auth=AL).ok
 
     # These send the password only after a challenge.
     passwords = urllib.request.HTTPPasswordMgrWithDefaultRealm()

@@ -3,7 +3,8 @@
 //! A browser that gets a Basic challenge asks for a password, and sends it with every request until the browser is
 //! closed. No logout ends that, so the next person at the browser would have the previous one's permissions.
 use super::credentials::{self, Authorization};
-use axum::http::{HeaderMap, header};
+use super::origin;
+use axum::http::{HeaderMap, Uri, header};
 
 /// True if the request may be a browser's, and so must get no Basic challenge. A program that this mistakes for a browser
 /// can still send its password unasked, as most do.
@@ -15,12 +16,17 @@ pub(super) fn may_be_browser(headers: &HeaderMap, is_tls: bool) -> bool {
         || has_browser_agent(headers)
 }
 
-/// True if the request has Basic credentials that must be ignored: it has a session's cookie too, or a browser opens a
-/// page with it. A script's request without that cookie keeps them, because a dashboard's server, such as Grafana, passes
-/// on the browser's headers together with its own credentials.
-pub(super) fn has_remembered_password(headers: &HeaderMap, is_tls: bool) -> bool {
-    matches!(credentials::authorization(headers), Some(Authorization::Basic(..)))
-        && (credentials::session(headers, is_tls).is_some() || is_navigation(headers))
+/// True if the request has Basic credentials that must be ignored, because it has a session's cookie too or comes from a
+/// browser.
+pub(super) fn has_remembered_password(uri: &Uri, headers: &HeaderMap, is_tls: bool) -> bool {
+    if !matches!(credentials::authorization(headers), Some(Authorization::Basic(..))) {
+        return false;
+    }
+
+    let is_of_page = headers.contains_key("sec-fetch-mode") || headers.contains_key(header::REFERER);
+    // A dashboard's server may pass on all of a browser's headers, together with its own credentials.
+    let is_script = is_of_page && has_browser_agent(headers) && !origin::is_query_api(uri);
+    credentials::session(headers, is_tls).is_some() || is_navigation(headers) || is_script
 }
 
 /// True if a browser follows a link or submits a form.

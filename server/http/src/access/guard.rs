@@ -86,7 +86,7 @@ async fn admit(
     let is_trusted = policy.is_trusted(peer);
     let scheme = request.headers().get("x-forwarded-proto");
     let is_tls = endpoint.is_tls || (is_trusted && scheme.is_some_and(|scheme| scheme == "https"));
-    if browser::has_remembered_password(request.headers(), is_tls) {
+    if browser::has_remembered_password(request.uri(), request.headers(), is_tls) {
         request.headers_mut().remove(header::AUTHORIZATION);
     }
 

@@ -8,6 +8,11 @@ use std::net::IpAddr;
 const QUERY_PATHS: [&str; 6] =
     ["/prometheus/api/v1/", "/render", "/metrics/", "/tags/findSeries", "/tags/autoComplete/", "/events/get_data"];
 
+/// True for the paths that a dashboard's server requests on behalf of a browser.
+pub(super) fn is_query_api(uri: &Uri) -> bool {
+    QUERY_PATHS.iter().any(|path| uri.path().starts_with(path))
+}
+
 /// Returns the request's host, including any port, from the `Host` header or else from the URI.
 fn host<'r>(uri: &'r Uri, headers: &'r HeaderMap) -> Option<&'r str> {
     let named = headers.get(header::HOST).map(|host| host.to_str().unwrap_or("?"));
@@ -35,7 +40,7 @@ pub(crate) fn is_for_us(uri: &Uri, headers: &HeaderMap, hosts: &[String]) -> boo
 pub(crate) fn is_of_another_site(method: &Method, uri: &Uri, headers: &HeaderMap) -> bool {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     let only_reads = matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS);
-    let is_query = *method == Method::POST && QUERY_PATHS.iter().any(|path| uri.path().starts_with(path));
+    let is_query = *method == Method::POST && is_query_api(uri);
     match text("sec-fetch-site") {
         Some("same-origin" | "none") => false,
         Some(_) => {

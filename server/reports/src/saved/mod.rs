@@ -147,6 +147,18 @@ impl Library {
         Ok(self.current_one(kind, name).await?.filter(|item| self.is_visible(item)))
     }
 
+    /// Returns the current version of an item that the user is about to change.
+    ///
+    /// # Errors
+    /// If the item exists, and the user may not change it.
+    #[boxed]
+    pub async fn get_to_change(&self, kind: Kind, name: &str, by: &Permissions) -> Result<Option<Item>, Error> {
+        match self.current_one(kind, name).await? {
+            Some(item) if !item.can_be_changed_by(by) => Err(Error::OtherLoggers),
+            item => Ok(item),
+        }
+    }
+
     async fn current_one(&self, kind: Kind, name: &str) -> Result<Option<Item>, Error> {
         Ok(self.current(kind, Some(&BTreeSet::from([name.to_owned()]))).await?.pop())
     }
@@ -282,7 +294,7 @@ impl Library {
             if versions.create(kind, name, base.saturating_add(1), file).await? {
                 return Ok(());
             }
-            current = self.current_one(kind, name).await?;
+            current = self.get_to_change(kind, name, by).await?;
         }
         let is_as_chosen = |item: &Item| chosen.is_none_or(|chosen| chosen.holds_for(&item.origin));
         match (current, text) {
@@ -291,7 +303,6 @@ impl Library {
             (None, None) => Ok(()),
             (Some(item), Some(text)) if item.text.as_deref() == Ok(text) && is_as_chosen(&item) => Ok(()),
             (None, Some(_)) => Err(Error::Deleted),
-            (Some(item), _) if !item.can_be_changed_by(by) => Err(Error::OtherLoggers),
             (Some(item), _) => Err(Error::Changed(Box::new(item))),
         }
     }

@@ -147,12 +147,16 @@ impl Draft {
     ) -> Result<Draft, Box<Page>> {
         let refused = |error: Error| Box::new(refusal(request, &error));
         let missing = |reasons: Html| Box::new(not_found(request, kind, reasons));
-        let item = library.get(kind, &name).await.map_err(refused)?.ok_or_else(|| missing(html! {}))?;
-        if !item.can_be_changed_by(&request.rights) {
-            let mut page = refused(Error::OtherLoggers);
-            page.now(html! { p { (copy_link(request, kind, &name)) } });
-            return Err(page);
-        }
+        let item = match library.get_to_change(kind, &name, &request.rights).await {
+            Ok(item) => item.ok_or_else(|| missing(html! {}))?,
+            Err(error) => {
+                let mut page = refused(error);
+                if let Ok(Some(_)) = library.get(kind, &name).await {
+                    page.now(html! { p { (copy_link(request, kind, &name)) } });
+                }
+                return Err(page);
+            }
+        };
         let text = match request.get(EARLIER).and_then(|version| version.parse().ok()) {
             None => item.text,
             Some(version) => {
