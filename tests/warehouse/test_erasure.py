@@ -71,7 +71,7 @@ def files_with(text, directory):
 def test_rows_leave_the_journals_of_peers_isolated_listeners_and_hosts_behind_gateways(start, tmp_path):
     server = start("server", token("listener.gateway", "host", 'hosts = ["host"]'))
     peer = start("peer", command="listen")
-    isolated = start("isolated", token("access", "reader", 'loggers = ["*"]'), command="listen", token="reader")
+    isolated = start("isolated", token("access", "reader"), command="listen", token="reader")
     forward = f'gateways = ["http://127.0.0.1:{server.intake}"]\ntoken = "host"\n'
     host = start("host", '[fleet]\nannounce_interval = "1s"\n', command="listen", forward=forward)
     listeners = [server, peer, isolated, host]

@@ -155,8 +155,9 @@ fn the_last_hour_costs_a_handful_of_requests() {
         let requests_of_query = || {
             server.reads();
             assert_eq!(metlog.ask(last_hour), serde_json::json!([{"n": 1}]));
-            let (of_fleet, requests): (Vec<_>, Vec<_>) =
-                server.reads().into_iter().partition(|request| request.contains("listeners"));
+            // The listener looks for an erasure's request whether or not a query runs.
+            let reads = server.reads().into_iter().filter(|request| !request.contains("flush-request"));
+            let (of_fleet, requests): (Vec<_>, Vec<_>) = reads.partition(|request| request.contains("listeners"));
             assert!(of_fleet.len() <= 1 && requests.len() <= 8, "{objects}: {of_fleet:#?} {requests:#?}");
             requests
         };

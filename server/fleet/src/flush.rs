@@ -46,8 +46,8 @@ struct Flush<'f> {
     own: Option<FlushRequest>,
     /// The IDs of the requests that were written since the start. Another erasure's request is as good as the own one.
     accepted: BTreeSet<String>,
-    /// The names of the listeners that were woken since the request last changed.
-    woken: Mutex<BTreeSet<String>>,
+    /// When each listener was woken, if that was after the request last changed.
+    woken: Mutex<BTreeMap<String, Instant>>,
 }
 
 impl Fleet {
@@ -134,14 +134,15 @@ impl Flush<'_> {
         }
 
         let config = self.fleet.config();
-        let was_woken = self.woken.lock().contains(&peer.name);
+        let was_woken = self.woken.lock().contains_key(&peer.name);
         if !was_woken && peer.call(&Call::Wake, &Permissions::everything(), config).await.is_some() {
-            self.woken.lock().insert(peer.name.clone());
+            self.woken.lock().insert(peer.name.clone(), Instant::now());
         }
 
-        let window_seconds = if self.includes_window { status.window_seconds } else { 0 };
-        let delay = Duration::from_secs(status.poll_seconds.saturating_add(window_seconds));
-        let limit = delay.saturating_add(FLUSH_TIMEOUT);
+        let woken_after = self.woken.lock().get(&peer.name).map(|at| *at - self.started);
+        let found_after = woken_after.unwrap_or(Duration::from_secs(status.poll_seconds));
+        let window = Duration::from_secs(if self.includes_window { status.window_seconds } else { 0 });
+        let limit = found_after.saturating_add(window).saturating_add(FLUSH_TIMEOUT);
         match peer.outage(config) {
             Some(reason) if self.started.elapsed() > UNREACHABLE_TIMEOUT => Outcome::Failed(reason),
             _ if self.started.elapsed() > limit => Outcome::Failed(format!(
