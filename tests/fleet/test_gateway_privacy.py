@@ -100,21 +100,26 @@ def test_covered_series_keep_their_numbers_across_segments(start_metlog, action)
     for step in (1, 2, 3):
         times = {"startTimeUnixNano": str(start), "timeUnixNano": str(clock.now_ns())}
         totals = {ANN: 10 * step, BOB: 100 * step}
-        points = [times | {"asInt": str(total), "attributes": attributes(email)} for email, total in totals.items()]
+        zone = [{"key": "zone", "value": {"stringValue": "eu"}}]
+        points = [
+            times | {"asInt": str(total), "attributes": attributes(email) + zone} for email, total in totals.items()
+        ]
         metric = {"name": "paid", "sum": {"aggregationTemporality": 2, "isMonotonic": True, "dataPoints": points}}
         post(host, "otlp_http", "/v1/metrics", {"resourceMetrics": [{"scopeMetrics": [{"metrics": [metric]}]}]})
         changes = {ANN: 1, BOB: 5}
-        lines = [f"hits:{by}|c|#email:{email}\nqueue:+{by}|g|#email:{email}" for email, by in changes.items()]
+        lines = [f"hits:{by}|c|#email:{email}\nqueue;email={email}:+{by}|g" for email, by in changes.items()]
         host.send(host.statsd, ["\n".join(lines).encode()])
         until("the segment is stored", lambda step=step: host.ledger()["stored"] == 6 * step)
 
     assert "example.org" not in stored_text(gateway)
     assert gateway.one("select sum(count) from metrics where name = 'hits'") == 18
-    by_series = "select {} as n from metrics where name = '{}' group by tags['email'] order by 1"
+    series = "tags['email'], tags['privacy_series']"
+    by_series = f"select {{}} as n from metrics where name = '{{}}' group by {series} order by 1"
     assert [row["n"] for row in gateway.sql(by_series.format("sum(count)", "paid"))] == [30, 300]
     assert [row["n"] for row in gateway.sql(by_series.format("max(value)", "queue"))] == [3, 15]
-    result = json.loads(gateway.get("/api/v1/query?query=sum(paid_total)"))["data"]["result"]
-    assert [series["value"][1] for series in result] == ["330"]
+    result = json.loads(gateway.get("/api/v1/query?query=paid_total"))["data"]["result"]
+    assert sorted(series["value"][1] for series in result) == ["30", "300"]
+    assert {series["metric"].get("zone") for series in result} == {"eu"}
 
 
 @pytest.mark.parametrize("hosts_have_rules", [False, True])

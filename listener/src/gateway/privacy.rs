@@ -5,18 +5,22 @@
 //! gauges and running totals under their original tags. So those rows are decoded as they were sent, and their tags are
 //! covered afterwards.
 use crate::journal::record::{Builder, Opened, Record, code};
-use arrow::array::{Array, ArrayRef, AsArray, MapArray, MapBuilder, MapFieldNames, RecordBatch, StringBuilder};
+use arrow::array::{
+    Array, ArrayRef, AsArray, MapArray, MapBuilder, MapFieldNames, RecordBatch, StringArray, StringBuilder, StructArray,
+};
 use arrow::error::ArrowError;
 use metlog_formats::{Redactor, SeriesInfo, streams};
 use metlog_model::sent;
 use metlog_model::streams::expand;
 use metlog_model::window::MetricKind;
-use metlog_rules::privacy::{self, Action, Rule};
+use metlog_rules::privacy::{Action, Rule};
 use metlog_rules::{Buffers, Fields, Rewriter, Rules, Settings};
-use sha2::{Digest, Sha256};
+use std::borrow::Cow;
+use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::Arc;
 
-/// The key of the digests that keep a host's masked series apart. It is a hash of the host's token, which all gateways
+/// The key of the tag that keeps a host's masked series apart. It is a hash of the host's token, which all gateways
 /// know, and nobody who can only read the warehouse.
 pub(crate) type SeriesKey = [u8; 32];
 
@@ -24,17 +28,15 @@ pub(crate) type SeriesKey = [u8; 32];
 #[derive(Debug)]
 pub(crate) struct Privacy {
     rules: Rules,
-    /// The rules that can make different values equal: all but the hashes.
-    merging: privacy::Rules,
 }
 
 impl Privacy {
     /// Returns `None` if no rule applies. If `hosts_have_rules`, hashes are left to the hosts, because the hash of a hash
     /// would not equal the value's hash in other rows.
     pub(super) fn new(all: &[Rule], hosts_have_rules: bool) -> Option<Privacy> {
-        let merging = Vec::from_iter(all.iter().filter(|rule| !matches!(rule.action, Action::Hash(_))).cloned());
-        let rules = Rules::new(if hosts_have_rules { &merging } else { all }, &Settings::default());
-        (!rules.is_empty()).then(|| Privacy { rules, merging: privacy::Rules::new(merging) })
+        let applies = |rule: &&Rule| !(hosts_have_rules && matches!(rule.action, Action::Hash(_)));
+        let rules = Rules::new(&Vec::from_iter(all.iter().filter(applies).cloned()), &Settings::default());
+        (!rules.is_empty()).then_some(Privacy { rules })
     }
 
     /// The records that the gateway would have journaled, had it received the datagrams of this record itself.
@@ -83,62 +85,68 @@ impl Privacy {
         let map = |name| rows.column_by_name(name).and_then(|it| it.as_map_opt()).ok_or_else(missing);
         let (names, kinds, tags, details) = (texts("name")?, texts("kind")?, map("tags")?, map("percentiles")?);
 
+        let rules = self.rules.privacy.for_input(None, Some(key.as_slice()));
         let parts = MapFieldNames { entry: "key_value".into(), key: "key".into(), value: "value".into() };
-        let mut column = MapBuilder::new(Some(parts), StringBuilder::new(), StringBuilder::new());
+        let mut covered_tags = MapBuilder::new(Some(parts), StringBuilder::new(), StringBuilder::new());
+        let mut detail_keys = Vec::from_iter(texts_of(details.keys(), 0..details.keys().len()).map(Cow::Borrowed));
         for row in 0..rows.num_rows() {
-            let values = texts_at(tags, tags.values(), row).map(str::to_owned);
-            let sent = Fields::from_iter(texts_at(tags, tags.keys(), row).map(str::to_owned).zip(values));
-            let mut covered = sent.clone();
-            // `kept_apart` does what the rules would do for other series, without adding a tag.
-            let series = SeriesInfo { name: names.value(row), service: None, is_additive: true };
-            self.rules.privacy.tags(series, &mut covered);
+            let texts = |column| texts_of(column, entries(tags, row)).map(str::to_owned);
+            let sent = Fields::from_iter(texts(tags.keys()).zip(texts(tags.values())));
+            let description = entries(details, row).find(|at| detail_keys[*at].starts_with(sent::PREFIX));
 
             // Readers add up the rows of equal statsd counters and timers. Other series must stay apart.
-            let is_of_otlp = texts_at(details, details.keys(), row).any(|name| name.starts_with(sent::PREFIX));
-            let is_added = [MetricKind::Counter.name(), MetricKind::Timer.name()].contains(&kinds.value(row));
-            if covered != sent && (is_of_otlp || !is_added) {
-                covered = self.kept_apart(series, &sent, &covered, key);
-            }
+            let is_summed = [MetricKind::Counter.name(), MetricKind::Timer.name()].contains(&kinds.value(row));
+            let is_additive = is_summed && description.is_none();
+            let mut covered = sent.clone();
+            rules.tags(SeriesInfo { name: names.value(row), service: None, is_additive }, &mut covered);
+            covered.sort_unstable();
 
-            for (name, value) in &covered {
-                column.keys().append_value(name);
-                column.values().append_value(value);
+            if let Some(at) = description
+                && covered != sent
+            {
+                detail_keys[at] = Cow::Owned(with_sources_of(&detail_keys[at], &sent, &covered));
             }
-            column.append(true)?;
+            for (name, value) in &covered {
+                covered_tags.keys().append_value(name);
+                covered_tags.values().append_value(value);
+            }
+            covered_tags.append(true)?;
         }
 
         let mut columns = rows.columns().to_vec();
-        columns[rows.schema().index_of("tags")?] = Arc::new(column.finish());
+        columns[rows.schema().index_of("tags")?] = Arc::new(covered_tags.finish());
+        let detail_keys = StringArray::from_iter_values(detail_keys);
+        columns[rows.schema().index_of("percentiles")?] = Arc::new(with_keys(details, detail_keys)?);
         RecordBatch::try_new(rows.schema(), columns)
-    }
-
-    /// The `covered` tags, with a digest of the series after each value that a rule has masked or dropped. Every key
-    /// stays, because the row of an OTLP point describes its tags by their positions.
-    fn kept_apart(&self, series: SeriesInfo<'_>, sent: &Fields, covered: &Fields, key: &SeriesKey) -> Fields {
-        let mut merged = sent.clone();
-        self.merging.tags(series, &mut merged);
-
-        // 0xff separates the texts, because that byte never occurs in UTF-8.
-        let texts = sent.iter().flat_map(|(name, value)| [name, value]);
-        let digest = texts
-            .fold(Sha256::new().chain_update(key), |hasher, text| hasher.chain_update(text).chain_update([0xff_u8]));
-        let digest = digest.finalize();
-        let digest = u64::from_be_bytes(std::array::from_fn(|at| digest[at]));
-
-        let tag = |sent: &(String, String)| {
-            let (name, _) = sent;
-            let value = covered.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value.as_str());
-            let is_distinct = covered.contains(sent) || merged.contains(sent);
-            (name.clone(), if is_distinct { value.to_owned() } else { format!("{value}{digest:016x}") })
-        };
-        sent.iter().map(tag).collect()
     }
 }
 
-/// The texts in one row of a map, given the map's keys or its values.
-fn texts_at<'m>(map: &MapArray, texts: &'m ArrayRef, row: usize) -> impl Iterator<Item = &'m str> + use<'m> {
+/// Adapts the key of a [`sent::Description`], which has a letter for each of the `sent` tags, to the `covered` ones. A
+/// tag that the rules have added counts as an attribute of the point.
+fn with_sources_of(description: &str, sent: &Fields, covered: &Fields) -> String {
+    let [prefix, metric_type, temporality, letters, numbers] = Vec::from_iter(description.splitn(5, '.'))[..] else {
+        return description.to_owned();
+    };
+    let sources = HashMap::<_, _>::from_iter(sent.iter().map(|(name, _)| name).zip(letters.chars()));
+    let letters = String::from_iter(covered.iter().map(|(name, _)| sources.get(name).copied().unwrap_or('p')));
+    [prefix, metric_type, temporality, letters.as_str(), numbers].join(".")
+}
+
+/// The map with other keys in place of its own.
+fn with_keys(map: &MapArray, keys: StringArray) -> Result<MapArray, ArrowError> {
+    let (field, offsets, entries, nulls, is_sorted) = map.clone().into_parts();
+    let columns: Vec<ArrayRef> = vec![Arc::new(keys), Arc::clone(map.values())];
+    let entries = StructArray::try_new(entries.fields().clone(), columns, None)?;
+    MapArray::try_new(field, offsets, entries, nulls, is_sorted)
+}
+
+/// The positions of a row's entries among the keys and values of a map.
+fn entries(map: &MapArray, row: usize) -> Range<usize> {
     let offsets = map.value_offsets();
-    let entries = if map.is_null(row) { 0..0 } else { offsets[row] as usize..offsets[row + 1] as usize };
-    let texts = texts.as_string::<i32>();
-    entries.map(move |at| texts.value(at))
+    if map.is_null(row) { 0..0 } else { offsets[row] as usize..offsets[row + 1] as usize }
+}
+
+fn texts_of(column: &ArrayRef, positions: Range<usize>) -> impl Iterator<Item = &str> {
+    let texts = column.as_string::<i32>();
+    positions.map(move |at| texts.value(at))
 }
