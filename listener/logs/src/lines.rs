@@ -83,6 +83,19 @@ impl Encoding {
         }
     }
 
+    /// Fails for UTF-16 that would be read byte by byte. Its rows would have a NUL beside each letter, which hides
+    /// their values from searches and privacy rules.
+    pub(crate) fn refuse_unmarked_utf16(self, start: &[u8]) -> io::Result<()> {
+        let name = match start {
+            _ if self.unit_bytes() == 2 => return Ok(()),
+            [1..=127, 0, 1..=127, 0, ..] => "utf-16le",
+            [0, 1..=127, 0, 1..=127, ..] => "utf-16be",
+            _ => return Ok(()),
+        };
+        let message = format!("it is UTF-16 without a byte order mark: set the encoding to {name}");
+        Err(io::Error::new(ErrorKind::Unsupported, message))
+    }
+
     /// The framing of a text that starts with these bytes. With `takes_arrays`, a JSON array's objects count as lines.
     pub(crate) fn framing(self, start: &[u8], takes_arrays: bool) -> Framing {
         Framing::detect(&self.decode_start(start), takes_arrays)
@@ -156,6 +169,7 @@ impl Lines {
         let (start, source) = peek_framing(source, encoding)?;
         let encoding = encoding.detect(&start);
         refuse_archive(&start)?;
+        encoding.refuse_unmarked_utf16(&start)?;
         let as_json = encoding.framing(&start, true);
         Ok(Lines { as_json, ..Lines::new(source, encoding, encoding.framing(&start, false)) })
     }
@@ -406,9 +420,21 @@ pub(crate) mod tests {
 
     #[test]
     fn the_configured_encoding_decides_for_a_text_without_a_mark() {
-        assert_eq!(texts(b"a\0b\0", Encoding::Utf8), ["a\0b\0"]);
         assert_eq!(texts(b"a\0b\0", Encoding::Utf16Le), ["ab"]);
         assert_eq!(texts(b"a\0b\0", Encoding::Utf16Be), ["\u{6100}\u{6200}"]);
+    }
+
+    #[test]
+    fn utf16_without_a_mark_is_refused_with_the_encoding_to_set() {
+        for (bytes, name) in [(b"a\0b\0\n\0", "utf-16le"), (b"\0a\0b\0\n", "utf-16be")] {
+            for configured in [Encoding::Utf8, Encoding::Latin1] {
+                for bytes in [bytes.to_vec(), gzip(bytes)] {
+                    let error = read_all(&bytes, configured).unwrap_err().to_string();
+                    assert!(error.ends_with(name), "{error}");
+                    assert_eq!(texts(&bytes, name.parse().unwrap()), ["ab"]);
+                }
+            }
+        }
     }
 
     #[test]

@@ -177,6 +177,7 @@ impl Reader {
         refuse_archive(&sample.head)?;
         let source = Box::new(source.take(end.saturating_sub(position.offset)));
         let encoding = encoding.detect(&sample.head);
+        encoding.refuse_unmarked_utf16(&sample.head)?;
         // The framing shows at the start of the file. If the head is too short to show it, read further.
         let framing = if sample.head.len() < MARK_BYTES || encoding.shows_framing(&sample.head) {
             encoding.framing(&sample.head, takes_arrays)
