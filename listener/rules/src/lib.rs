@@ -213,7 +213,7 @@ impl Rules {
     /// Applies the privacy rules to constant `fields`, and appends the listener's constant fields that have other keys.
     fn with_listener_fields(&self, fields: &[(String, String)]) -> Fields {
         let mut all = fields.to_vec();
-        self.privacy.tags(SeriesInfo { is_additive: true, ..SeriesInfo::default() }, &mut all);
+        self.privacy.tags(SeriesInfo { name: "", service: Some(""), is_additive: true }, &mut all);
         all.extend(self.fields.iter().filter(|(key, _)| fields.iter().all(|(known, _)| known != key)).cloned());
         all
     }

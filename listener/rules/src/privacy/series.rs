@@ -81,7 +81,8 @@ impl Rules {
         tags.push((SERIES_TAG.to_owned(), keyed_hash(self.series_key(key), &text).unwrap_or_default()));
     }
 
-    /// The rules for a part of a row that are limited to no type, and to no service but one of this series.
+    /// The rules for a part of a row that are limited to no type, and to no service but one of this series. Without
+    /// a name and a service, the tags may be those of any service.
     fn rules_for_series(
         &self,
         series: SeriesInfo<'_>,
@@ -92,12 +93,13 @@ impl Rules {
         let mut services = Vec::from_iter(service::rules().of_series(series.name, pairs));
         services.extend(series.service);
         services.extend(constant_service);
+        let is_of_any_service = series.name.is_empty() && series.service.is_none();
 
         let applies = |compiled: &&CompiledRule| {
             compiled.is_for_own_rows()
                 && compiled.rule.r#type.is_none()
                 && matches!(compiled.matcher, Matcher::Fields(_) | Matcher::Payload(_))
-                && compiled.rule.owner().is_none_or(|owner| services.contains(&owner))
+                && compiled.rule.owner().is_none_or(|owner| is_of_any_service || services.contains(&owner))
         };
         self.rules.iter().filter(applies).collect()
     }

@@ -204,7 +204,8 @@ fn redact(request: &[u8], rules: &dyn Redactor) -> Result<Vec<u8>, Malformed> {
 
     each_metadata(request, |metadata| {
         let mut texts = vec![(TEXT_KEY.to_owned(), metadata.help.to_owned())];
-        rules.tags(SeriesInfo { name: metadata.name, service: None, is_additive: true }, &mut texts);
+        // A help text has no job. Without a name and a service, the rules of all services apply.
+        rules.tags(SeriesInfo { name: "", service: None, is_additive: true }, &mut texts);
         let mut metadata: Metadata<'_> = metadata;
         metadata.help = texts.first().map_or("", |(_, help)| help.as_str());
         metadata.write(&mut kept);
