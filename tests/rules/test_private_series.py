@@ -15,7 +15,7 @@ import requests
 from http_stub import Stub
 from leaks import alert_on, notified, served, written
 from metlog_process import free_port, until
-from reloading import command
+from reloading import command, reload
 
 TARGETS = {
     "password": "fields = 'password'",
@@ -159,8 +159,8 @@ def test_random_series_keep_their_numbers_by_every_route_and_leave_no_secret(sta
     directory = tmp_path_factory.mktemp("series")
     http, otlp, oslo = free_port(), free_port(), directory / "oslo"
     with Stub() as webhook, Stub(lambda _: (200, {"Content-Type": "text/plain"}, page(all_series))) as target:
-        extra = rules + f'[[listener.scrape]]\njob = "shop"\ntargets = ["{target.address}"]\ninterval = "1s"\n'
-        extra += alert_on(directory / "reports", webhook, "select name || labels as text from samples")
+        job = f'[[listener.scrape]]\njob = "shop"\ntargets = ["{target.address}"]\ninterval = "1s"\n'
+        extra = rules + job + alert_on(directory / "reports", webhook, "select name || labels as text from samples")
         listener = f'http = "127.0.0.1:{http}"\notlp_http = "127.0.0.1:{otlp}"\noslo_metrics_unix = "{oslo}"\n'
         metlog = start_metlog(listener=listener, extra=extra + otlp_points.NO_COMPACTOR, roll="1h")
 
@@ -185,6 +185,8 @@ def test_random_series_keep_their_numbers_by_every_route_and_leave_no_secret(sta
             assert [it.secret for it in all_series if it.secret.encode() in content] == [], rules
 
         until("the target is scraped", lambda: metlog.sql("select 1 from samples where name = 'scraped'"))
+        # A stop would interrupt a scrape, which then counts as rejected.
+        reload(metlog, job, "")
         check()
         metlog.stop()
         assert command(metlog, "compact", "--config", str(metlog.config)).returncode == 0
