@@ -117,7 +117,7 @@ def test_covered_series_keep_their_numbers_across_segments(start_metlog, action)
     by_series = f"select {{}} as n from metrics where name = '{{}}' group by {series} order by 1"
     assert [row["n"] for row in gateway.sql(by_series.format("sum(count)", "paid"))] == [30, 300]
     assert [row["n"] for row in gateway.sql(by_series.format("max(value)", "queue"))] == [3, 15]
-    result = json.loads(gateway.get("/api/v1/query?query=paid_total"))["data"]["result"]
+    result = json.loads(gateway.get("/prometheus/api/v1/query?query=paid_total"))["data"]["result"]
     assert sorted(series["value"][1] for series in result) == ["30", "300"]
     assert {series["metric"].get("zone") for series in result} == {"eu"}
 

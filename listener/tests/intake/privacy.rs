@@ -24,7 +24,7 @@ fn rules() -> Vec<Rule> {
 /// A JSON message with the secret in its payload, in a token and in a field.
 fn secret_json(r#type: &str) -> String {
     json!({
-        "type": r#type, "payload": format!("json {SECRET}"), "tokens": ["login", format!("session-{SECRET}")],
+        "type": r#type, "payload": format!("json {SECRET} hunter2-1"), "tokens": ["login", format!("session-{SECRET}")],
         "fields": {"user": SECRET, "n": 1},
     })
     .to_string()
@@ -33,7 +33,7 @@ fn secret_json(r#type: &str) -> String {
 /// A wire datagram with the secret in the same three places as in `secret_json`.
 fn secret_wire() -> Vec<u8> {
     let now = now();
-    let payload = format!("wire {SECRET}");
+    let payload = format!("wire {SECRET} hunter2-1");
     let session = format!("session-{SECRET}");
     let mut encoder = Encoder::new(1_432, 7, 1, "h", "l", None);
     let draft = Draft { timestamp: now, r#type: "t", payload: &payload, ..Draft::default() };
@@ -44,7 +44,7 @@ fn secret_wire() -> Vec<u8> {
 
 /// A DogStatsD event with the secret in its text and in a tag.
 fn secret_event() -> String {
-    let text = format!("event {SECRET}");
+    let text = format!("event {SECRET} hunter2-1");
     format!("_e{{5,{}}}:title|{text}|#user:{SECRET}", text.len())
 }
 
@@ -76,16 +76,21 @@ pub(super) fn objects(batch: &RecordBatch) -> Vec<Value> {
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
+/// The stored payload of the message of this kind: the field's value has its hash, and the other match is masked.
+fn stored_payload(kind: &str) -> String {
+    format!("{kind} {HASHED} ****")
+}
+
 /// Asserts that the three stored messages and the one metric have the secret masked, hashed or dropped.
 fn check_rows(store: &Store) {
     let messages: Vec<Value> = store.messages().iter().flat_map(objects).collect();
     let row_with_payload = |payload: &str| messages.iter().find(|row| row["payload"] == payload).unwrap();
-    for payload in ["json ****", "wire ****"] {
-        let row = row_with_payload(payload);
+    for kind in ["json", "wire"] {
+        let row = row_with_payload(&stored_payload(kind));
         assert_eq!((&row["type"], &row["tokens"]), (&json!("t"), &json!(["login"])));
         assert_eq!(row["fields"], json!({"user": HASHED, "n": "1"}));
     }
-    assert_eq!(row_with_payload("event ****")["fields"], json!({"title": "title", "tag.user": HASHED}));
+    assert_eq!(row_with_payload(&stored_payload("event"))["fields"], json!({"title": "title", "tag.user": HASHED}));
     assert_eq!(messages.len(), 3, "{messages:?}");
     let segments = store.segments.lock();
     let windows = segments.values().flat_map(|batch| batch.windows.iter().map(|window| &**window));
@@ -115,8 +120,8 @@ async fn a_secret_reaches_neither_the_disk_nor_the_store() {
     // A second segment starts with a checkpoint, which lists the known series.
     until("a segment is sealed", || segments(&data).len() > 1).await;
     let files = files_below(&data);
-    for masked in ["json ****", "wire ****", "event ****", HASHED] {
-        assert!(files.iter().any(|(_, bytes)| holds(bytes, masked)), "{masked} is missing from the journal");
+    for masked in ["json", "wire", "event"].map(stored_payload) {
+        assert!(files.iter().any(|(_, bytes)| holds(bytes, &masked)), "{masked} is missing from the journal");
     }
     for (path, bytes) in &files {
         assert!(!holds(bytes, SECRET), "{} holds the secret", path.display());
