@@ -31,9 +31,9 @@ fn run_with(name: &str, variables: &[(&str, &str)]) -> (Vec<Vec<u8>>, Vec<String
 
 /// The command that runs the built example with this name.
 fn command(name: &str) -> Command {
-    // This program is `<build directory>/<profile>/deps/examples-…`.
+    // This program is `<build directory>/<profile>/build/metlog/<hash>/out/examples-…`.
     let this = std::env::current_exe().unwrap();
-    let profile = this.iter().nth_back(2).unwrap();
+    let profile = this.iter().nth_back(5).unwrap();
     let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
     let workspace = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let path = workspace.join(target).join(profile).join("examples").join(name);
