@@ -193,3 +193,17 @@ def test_random_series_keep_their_numbers_by_every_route_and_leave_no_secret(sta
         metlog.start()
         check()
         metlog.stop()
+
+
+def test_a_series_keeps_its_owner_if_a_covered_label_has_the_same_value(start_metlog):
+    http = free_port()
+    rule = "[[privacy.rules]]\nfields = 'user'\naction = 'mask'\n"
+    metlog = start_metlog(listener=f'http = "127.0.0.1:{http}"\n', extra=rule)
+    remote_write.write(http, remote_write.series("open", [(clock.now(), 3)], job="postgres", user="postgres"))
+    metlog.send(metlog.statsd, ["logins:1|c|#service:postgres,user:postgres,role:postgres"])
+
+    labels = json.loads(metlog.one("select labels from samples where name = 'open'"))
+    assert (labels["job"], labels["user"]) == ("postgres", "***")
+    query = "select tags from metrics where name = 'logins'"
+    until("the window is closed", lambda: metlog.sql(query))
+    assert metlog.sql(query) == [{"tags": {"service": "postgres", "user": "***", "role": "***"}}]

@@ -23,6 +23,9 @@ const SERIES_TAG: &str = "privacy_series";
 /// Is put before a covered tag's key while the rules run, since a rule may name the tag with `tag.`. Rules ignore the
 /// control character, which tells this prefix from the sender's own.
 const TAG_PREFIX: &str = "tag.\0";
+/// The tags that say whose a series is, besides [`NAMES`]. They decide who may read the series, so they do not count as
+/// copies: masking `user="postgres"` leaves `job="postgres"`.
+const OWNER_TAGS: [&str; 3] = ["job", "logger", "service"];
 
 type Tags = Vec<(String, String)>;
 
@@ -109,7 +112,10 @@ impl Rules {
             let is_prefixed = key != TEXT_KEY && !NAMES.contains(&key.as_str()) && self.may_cover_key(key);
             (if is_prefixed { format!("{TAG_PREFIX}{key}") } else { key.clone() }, value.clone())
         };
-        let mut message = Message { fields: tags.iter().map(as_field).collect(), ..Message::default() };
+        let is_spared =
+            |(key, value): &(String, String)| OWNER_TAGS.contains(&key.as_str()) && !self.precheck_field(key, value);
+        let fields = tags.iter().filter(|&tag| !is_spared(tag)).map(as_field).collect();
+        let mut message = Message { fields, ..Message::default() };
         if Selected::new(self, rules, &message).apply_to_line(&mut message).is_err() {
             // A value that cannot be searched is masked whole, since a series is never refused for its tags.
             let masked = |(key, value): &(String, String)| {
@@ -121,6 +127,9 @@ impl Rules {
         for (key, _) in message.fields.iter_mut().filter(|(key, _)| key.starts_with(TAG_PREFIX)) {
             key.drain(..TAG_PREFIX.len());
         }
-        message.fields
+
+        // Tags that are unchanged must come out in their order.
+        let mut others = message.fields.into_iter();
+        tags.iter().filter_map(|tag| if is_spared(tag) { Some(tag.clone()) } else { others.next() }).collect()
     }
 }
