@@ -207,3 +207,20 @@ def test_a_series_keeps_its_owner_if_a_covered_label_has_the_same_value(start_me
     query = "select tags from metrics where name = 'logins'"
     until("the window is closed", lambda: metlog.sql(query))
     assert metlog.sql(query) == [{"tags": {"service": "postgres", "user": "***", "role": "***"}}]
+
+
+def test_resources_stay_apart_if_their_points_have_a_covered_label_too(start_metlog):
+    otlp = free_port()
+    rule = "[[privacy.rules]]\nfields = 'address'\naction = 'mask'\n"
+    metlog = start_metlog(listener=f'otlp_http = "127.0.0.1:{otlp}"\n', extra=rule)
+    time = int(clock.now())
+    for address, value in [("10.0.0.1", 3), ("10.0.0.2", 50)]:
+        gauge = otlp_points.metric("gauge", "depth", [otlp_points.number(time, value, 0, {"address": "10.9.9.9"})])
+        resource = {"service.name": "shop", "pod.address": address}
+        otlp_points.send(f"http://127.0.0.1:{otlp}/v1/metrics", gauge, resource=resource)
+
+    def values():
+        result = json.loads(metlog.get("/prometheus/api/v1/query?query=depth"))["data"]["result"]
+        return sorted(series["value"][1] for series in result)
+
+    until("both series are there", lambda: values() == ["3", "50"])

@@ -55,6 +55,9 @@ pub use metlog_model::privacy::{DROPPED, Redacted, Redactor, SeriesInfo, UNREADA
 use metlog_wire::v1::SigningKey;
 use serde_json::Value;
 
+/// The key of the tag that keeps series apart whose other tags the privacy rules have made equal.
+pub const SERIES_TAG: &str = "privacy_series";
+
 /// The lowest journal record code that a new format may use. Lower codes are reserved for the journal's own records and
 /// for the oldest formats.
 #[cfg(any(test, feature = "toy"))]

@@ -13,13 +13,12 @@ use super::selection::MASK;
 use super::unpacked::Selected;
 use super::{Action, CompiledRule, Matcher, Rules, keyed_hash};
 use metlog_filter::service;
+use metlog_formats::SERIES_TAG;
 use metlog_model::privacy::{SeriesInfo, TEXT_KEY};
 use metlog_model::wire::Message;
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
 
-/// The key of the tag that keeps series apart.
-const SERIES_TAG: &str = "privacy_series";
 /// Is put before a covered tag's key while the rules run, since a rule may name the tag with `tag.`. Rules ignore the
 /// control character, which tells this prefix from the sender's own.
 const TAG_PREFIX: &str = "tag.\0";

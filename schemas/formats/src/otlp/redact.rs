@@ -36,7 +36,7 @@ use super::messages::{
 use super::precheck::{BODY, LOG, TRACE_STATE, is, is_free_text, may_change_item};
 use super::proto::{Cursor, Malformed, Value, put_bytes, put_fixed32, put_fixed64, put_message, put_number};
 use super::{Signal, count, count_in, count_in_scope, each, points, value};
-use crate::UNREADABLE;
+use crate::{SERIES_TAG, UNREADABLE};
 use jiter::JsonValue;
 use metlog_model::privacy::{Redacted, Redactor, SeriesInfo, TEXT_KEY};
 use metlog_model::span::proto::{AnyValue, ArrayValue, KeyValue, KeyValueList, any_value};
@@ -316,11 +316,19 @@ impl Writer<'_> {
         }
         self.rules
             .tags(SeriesInfo { name: &context.metric, service: Some(&context.logger), is_additive: false }, &mut tags);
+
+        // A point's attribute hides those of its scope and resource with the same key, so each level needs its own.
+        let level = match (context.is_resource, context.metric.is_empty()) {
+            (true, _) => "_resource",
+            (false, true) => "_scope",
+            (false, false) => "",
+        };
         for tag in &tags {
             match originals.get_mut(tag).and_then(Vec::pop) {
                 Some(pair) => put_bytes(number, pair, to),
                 None => {
-                    put_bytes(number, &key_value(&tag.0, &JsonValue::Str(tag.1.as_str().into())).encode_to_vec(), to)
+                    let key = [tag.0.as_str(), if tag.0 == SERIES_TAG { level } else { "" }].concat();
+                    put_bytes(number, &key_value(&key, &JsonValue::Str(tag.1.as_str().into())).encode_to_vec(), to);
                 }
             }
         }
