@@ -22,7 +22,7 @@ const OTHERS_SEARCH: u32 = 0o001;
 const STICKY: u32 = 0o1000;
 
 /// The names in a data directory, up to their first dot. State files of `serve` have a port after `alerts-serve-`.
-const IN_DATA: [&str; 15] = [
+const IN_DATA: [&str; 17] = [
     "journal",
     "set_aside",
     "warehouse",
@@ -37,6 +37,8 @@ const IN_DATA: [&str; 15] = [
     "checkpoint",
     "sampling",
     "pods",
+    "privacy",
+    "unlisted",
     "alerts",
 ];
 /// The names in a warehouse besides those of the tables, likewise.
