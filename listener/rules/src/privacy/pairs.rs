@@ -7,7 +7,8 @@
 //! ```
 //!
 //! A colon is also punctuation, as in `cannot send email: timeout`. So a colon that a space and a bare word follow
-//! makes a pair only after a bracket or a comma. `members` finds the keys in quotes before a colon.
+//! makes a pair only after a bracket or a comma, or if the word is one of HTTP's [`SCHEMES`]. `members` finds the keys
+//! in quotes before a colon. A terminal's colour codes may stand around the key, the separator and the value.
 use super::members::{Place, nested_length, unescaped};
 use super::pattern::KeyTest;
 use percent_encoding::percent_decode_str;
@@ -15,6 +16,11 @@ use std::borrow::Cow;
 
 /// The quotes around a value. An escaped quote opens a value inside another, as in `raw="password=\"x\""`.
 const QUOTES: [&str; 3] = ["\"", "\\\"", "'"];
+
+/// The words that precede the credentials in an `Authorization` header. The value includes the word after them.
+const SCHEMES: [&str; 3] = ["bearer ", "basic ", "negotiate "];
+/// How a colour code begins. Digits and semicolons follow, and then an `m`.
+const COLOUR_START: &str = "\x1b[";
 
 /// True if a text has a character that may separate a key from its value.
 #[inline]
@@ -34,14 +40,14 @@ pub(super) fn pairs_in<'t>(text: &'t str, is_covered: KeyTest<'_>) -> Vec<Place<
     let mut after_equals_sign = 0;
     let mut from = 0;
     while let Some(at) = next_separator(&text[from..]).map(|at| from + at) {
-        from = at + 1;
-        let after = &text[from..];
+        let after = after_colours(&text[at + 1..]);
+        from = text.len() - after.len();
         let place = match text.as_bytes()[at] {
             b'=' => {
                 let key_from = std::mem::replace(&mut after_equals_sign, from);
-                value_after_equals_sign(&text[key_from..at], after, is_covered)
+                value_after_equals_sign(uncoloured_key(&text[key_from..at]), after, is_covered)
             }
-            b':' => value_after_colon(&text[..at], after, is_covered),
+            b':' => value_after_colon(uncoloured_key(&text[..at]), after, is_covered),
             _ => value_after_percent_sign(&text[..at], after, is_covered),
         };
 
@@ -87,11 +93,11 @@ fn value_after_colon<'t>(before: &str, after: &'t str, is_covered: KeyTest<'_>) 
     // Only the last part of a path counts, because `email.py:12` is a line of a file.
     let name = path.rsplit('.').next().filter(|name| name.starts_with(|c: char| c.is_ascii_alphabetic()))?;
 
-    let rest = after.trim_start_matches(' ');
+    let rest = after_colours(after.trim_start_matches(' '));
     let is_member = lead.trim_end_matches(' ').ends_with(['(', '[', '{', ',']);
     let is_joined = rest.len() == after.len() && (lead.is_empty() || lead.ends_with(char::is_whitespace));
     let is_quoted = QUOTES.iter().any(|quote| rest.starts_with(quote));
-    let is_pair = (is_member || is_joined || is_quoted) && !after.starts_with([':', '/']);
+    let is_pair = (is_member || is_joined || is_quoted || scheme_length(rest) > 0) && !after.starts_with([':', '/']);
     (is_pair && is_covered(name)).then(|| value_at(after, after.len() - rest.len(), false))
 }
 
@@ -120,10 +126,10 @@ fn value_at(text: &str, start: usize, is_in_query: bool) -> Place<'_> {
         return (start..end, unescaped(&text[start..end]));
     }
 
-    // A bare value goes on after its brackets, as the password `[a]b` does.
-    let nested = if rest.starts_with(['[', '{']) && !is_in_query { nested_length(rest) } else { 0 };
+    // A bare value goes on after its brackets, as the password `[a]b` does, and after its scheme.
+    let nested = if rest.starts_with(['[', '{']) && !is_in_query { nested_length(rest) } else { scheme_length(rest) };
     let is_end = |&(at, c): &(usize, char)| match c {
-        ' ' | '\t' | '\r' | '\n' => true,
+        ' ' | '\t' | '\r' | '\n' | '\x1b' => true,
         '&' | '"' if is_in_query => true,
         // These may be a part of a password, unless another pair follows.
         '&' | ',' | ';' => starts_with_key(&rest[at + 1..]),
@@ -136,6 +142,43 @@ fn value_at(text: &str, start: usize, is_in_query: bool) -> Place<'_> {
 
     let value = &rest[..end];
     (start..start + end, if is_in_query { percent_decode_str(value).decode_utf8_lossy() } else { Cow::Borrowed(value) })
+}
+
+/// The length of the scheme with which a value begins, with its space, or else 0.
+fn scheme_length(value: &str) -> usize {
+    let is_start = |scheme: &&str| value.get(..scheme.len()).is_some_and(|start| start.eq_ignore_ascii_case(scheme));
+    SCHEMES.into_iter().find(is_start).map_or(0, str::len)
+}
+
+fn is_colour_parameter(c: char) -> bool {
+    c.is_ascii_digit() || c == ';'
+}
+
+/// A text without the colour codes at its start.
+fn after_colours(mut text: &str) -> &str {
+    while let Some(code) = text.strip_prefix(COLOUR_START)
+        && let Some(rest) = code.trim_start_matches(is_colour_parameter).strip_prefix('m')
+    {
+        text = rest;
+    }
+    text
+}
+
+/// The text before a separator, without the colour codes at its end. If a code precedes the key, only the key is left.
+fn uncoloured_key(mut before: &str) -> &str {
+    while let Some(code) = before.strip_suffix('m')
+        && let Some(rest) = code.trim_end_matches(is_colour_parameter).strip_suffix(COLOUR_START)
+    {
+        before = rest;
+    }
+
+    // The end of a code, as in `36mpassword`, looks like a part of the name.
+    let name = suffix(before, is_name_char);
+    let lead = before[..before.len() - name.len()].trim_end_matches(is_colour_parameter);
+    match name.trim_start_matches(is_colour_parameter).strip_prefix('m') {
+        Some(key) if lead.ends_with(COLOUR_START) => key,
+        _ => before,
+    }
 }
 
 /// True if a text begins with a name and a `=`.

@@ -98,6 +98,9 @@ fn a_covered_key_is_found_in_any_text_and_its_value_in_the_others() {
         r"first\npassword=§",
         r#"{"note":"Login(password=§)"}"#,
         r#"{"password":"§"}"#,
+        "in \x1b[36mpassword=\x1b[0m§ now",
+        "\x1b[3mpassword\x1b[0m\x1b[2m=\x1b[0m§\x1b[0m",
+        "\x1b[1;35mpassword\x1b[39m: \x1b[32m'§'\x1b[39m",
     ] {
         let message = |secret: &str| Message {
             r#type: "log".into(),
@@ -107,6 +110,15 @@ fn a_covered_key_is_found_in_any_text_and_its_value_in_the_others() {
     }
     for text in ["password= user=ann", "bad password: too short", "at password.py:12", "set password = $1"] {
         assert_eq!(masked(password(), line(text, &[])).payload, text);
+    }
+}
+
+#[test]
+fn credentials_are_covered_together_with_their_scheme() {
+    for form in ["(Password: §)", "sent Password: § to db", "password=§ user=ann"] {
+        for secret in ["Bearer abc.def", "basic YTpi"] {
+            assert_eq!(masked(password(), line(&form.replace('§', secret), &[])).payload, form.replace('§', "*"));
+        }
     }
 }
 
