@@ -42,7 +42,7 @@ pub use metlog_http::access::{AccessConfig, Groups};
 pub use program::Program;
 pub use query::{PORT_QUERY, QueryConfig};
 pub(crate) use sinks::kafka::of_agent as kafka_of_agent;
-pub use sinks::{NoWarehouse, ParquetConfig, SinksConfig};
+pub use sinks::{NoWarehouse, ParquetConfig, SinksConfig, local_directory};
 pub use warehouse::{CompactorHost, WarehouseConfig};
 pub use web::WebConfig;
 

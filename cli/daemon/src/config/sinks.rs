@@ -84,11 +84,16 @@ pub struct ParquetConfig {
 #[error("a host with [sink.forward] has no warehouse: run `metlog listen`, and query elsewhere")]
 pub struct NoWarehouse;
 
+/// The directory that a warehouse's URL names, or `None` if the warehouse is not local.
+pub fn local_directory(url: &str) -> Option<std::path::PathBuf> {
+    let url = reqwest::Url::parse(url).ok()?;
+    url.to_file_path().ok().filter(|_| url.scheme() == "file")
+}
+
 impl ParquetConfig {
     /// The warehouse's directory, or `None` if the warehouse is not local.
     pub(crate) fn directory(&self) -> Option<std::path::PathBuf> {
-        let url = reqwest::Url::parse(self.url.as_ref()?).ok()?;
-        url.to_file_path().ok().filter(|_| url.scheme() == "file")
+        local_directory(self.url.as_ref()?)
     }
 
     /// The URL, for a command that needs the warehouse.

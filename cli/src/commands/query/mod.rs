@@ -347,7 +347,7 @@ impl Decoding {
 
 fn warehouse(url: &str, options: &QueryOptions, time_max: Option<Duration>) -> Result<Engine, Failure> {
     let config = config::look_into(options.server.config.as_deref())?;
-    if let Some(folder) = reqwest::Url::parse(url).ok().and_then(|url| url.to_file_path().ok())
+    if let Some(folder) = config::local_directory(url)
         && !folder.is_dir()
     {
         return Err(Failure::failed(format!("--warehouse: no such directory: {}", folder.display())));

@@ -98,7 +98,7 @@ fn open_warehouse(options: &ResendOptions, config: &Config) -> Result<Store, Fai
     let Some(url) = options.warehouse.as_ref().or(parquet.url.as_ref()) else {
         return Err(Failure::usage("a host with [sink.forward] has no warehouse: name its gateways' with --warehouse"));
     };
-    if let Some(folder) = reqwest::Url::parse(url).ok().and_then(|url| url.to_file_path().ok())
+    if let Some(folder) = config::local_directory(url)
         && !folder.is_dir()
     {
         return Err(Failure::failed(format!("there is no warehouse in {}", folder.display())));

@@ -55,7 +55,7 @@ fn open(options: &WarehouseOptions, writes: bool, runtime: &Runtime) -> Result<O
     let config =
         config::load(options.config.config.as_deref(), options.config.data.as_deref(), &AddressOptions::default())?;
     let url = options.warehouse.as_deref().map_or_else(|| config.sinks.parquet.require_url(), Ok)?;
-    if let Some(directory) = reqwest::Url::parse(url).ok().and_then(|url| url.to_file_path().ok()) {
+    if let Some(directory) = config::local_directory(url) {
         directory.metadata().map_err(|error| Failure::failed(format!("{}: {error}", directory.display())))?;
         if writes {
             private::refuse_root(&directory, "warehouse")?;
