@@ -121,7 +121,7 @@ mod tests {
         let mut block = vec![0_u8; 100];
         block.resize(300 << 10, 7);
         // SAFETY: the function only looks the address up in a table, and does not dereference it.
-        assert!(unsafe { libmimalloc_sys::mi_any_heap_contains(block.as_ptr().cast()) });
+        assert!(unsafe { libmimalloc_sys::mi_is_in_heap_region(block.as_ptr().cast()) });
         assert_eq!((block[99], block[100]), (0, 7));
     }
 
