@@ -12,6 +12,9 @@ use std::sync::OnceLock;
 /// Where files are written before they get their names.
 pub const TEMPORARY: &str = "catalog/tmp";
 
+/// How often a write is tried while other processes remove what it needs.
+const WRITE_ATTEMPTS: usize = 5;
+
 /// The root of a temporary warehouse that is removed when this process ends, if there is one.
 static DISPOSABLE: OnceLock<PathBuf> = OnceLock::new();
 
@@ -65,15 +68,25 @@ async fn write(root: &Path, key: &str, bytes: Bytes, link: Link) -> io::Result<(
     let target = root.join(key);
     let root = root.to_owned();
     blocking(move || {
-        create_directory(&root.join(TEMPORARY))?;
-        let temporary = root.join(TEMPORARY).join(format!("{:016x}", rand::random::<u64>()));
-        let written =
-            File::create(&temporary).and_then(|mut file| file.write_all(&bytes).and_then(|()| sync(&root, &file)));
-        let result = written.and_then(|()| publish(&root, &temporary, &target, link));
-        let _ = fs::remove_file(&temporary);
-        result
+        // Another process may remove the temporary file, as an erasure does, or the target's empty directory.
+        for _ in 1..WRITE_ATTEMPTS {
+            match write_once(&root, &target, &bytes, link) {
+                Err(error) if error.kind() == ErrorKind::NotFound => (),
+                result => return result,
+            }
+        }
+        write_once(&root, &target, &bytes, link)
     })
     .await
+}
+
+fn write_once(root: &Path, target: &Path, bytes: &[u8], link: Link) -> io::Result<()> {
+    create_directory(&root.join(TEMPORARY))?;
+    let temporary = root.join(TEMPORARY).join(format!("{:016x}", rand::random::<u64>()));
+    let written = File::create(&temporary).and_then(|mut file| file.write_all(bytes).and_then(|()| sync(root, &file)));
+    let result = written.and_then(|()| publish(root, &temporary, target, link));
+    let _ = fs::remove_file(&temporary);
+    result
 }
 
 /// Creates a directory and its parents. If a file is in the way, the error is changed to `NotADirectory`, because
