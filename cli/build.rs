@@ -26,9 +26,9 @@ fn main() {
 /// to be linked again after every commit.
 fn is_for_users() -> bool {
     // The variable `PROFILE` says `release` for every profile that inherits from `release`, so take the real name from
-    // `OUT_DIR`, which ends in `<profile>/build/<package>/out`.
+    // `OUT_DIR`, which ends in `<profile>/build/<package>/<hash>/out`.
     let out = PathBuf::from(std::env::var_os("OUT_DIR").unwrap_or_default());
-    let profile = out.ancestors().nth(3).and_then(Path::file_name).unwrap_or_default();
+    let profile = out.ancestors().nth(4).and_then(Path::file_name).unwrap_or_default();
     profile != "debug" && profile != "checks"
 }
 
