@@ -76,7 +76,7 @@ def test_the_log_names_each_mistake_and_quotes_nothing(start):
         r'rejected reason="not_metlog" from=127\.0\.0\.1:\d+ bytes=17',
         r"a new file is read file=\S+/app\.log log=\S+/app\.log bytes=20",
         r"a file is not read: it is named like a rotation.* file=\S+/app\.log\.1 log=\S+/app\.log ",
-        r'sealed.* received=5 rejected=\{[^}]*noise": 2',
+        r'sealed.* received=5 rejected=\{[^}]*\} filtered=\{"noise": 2\}',
         r'delivered sink="parquet" segment=\d+ written=[12] set_aside=0 rows=\{"messages": [12]\}',
         r'request\{.*query\{language="sql" is_restricted=false\}.* done objects=\d+ .* took=',
         r'query\{language="sql" is_restricted=false\}.* failed kind=Sql',
