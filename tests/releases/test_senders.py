@@ -94,7 +94,9 @@ def test_client_in_a_browser(recorded, server):
         assert values(metlog, MESSAGES) == SENT_MESSAGES
 
 
-def test_agent_that_forwards_and_repeats_a_segment(recorded, server):
+def test_agent_that_forwards_and_repeats_a_segment(archive, recorded, server):
+    if archive.name.startswith("d4634b4d"):
+        pytest.skip("this agent rewrote a segment to repeat it, and a fleet's hosts must be of 0.1.1 or later")
     with server(GATEWAY) as metlog:
         replay(metlog, recorded["forwarded"])
         found = [values(metlog, query) for query in AGENT_QUERIES]
