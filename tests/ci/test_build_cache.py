@@ -23,6 +23,8 @@ LINT = 'RUSTC_WORKSPACE_WRAPPER="$PWD/.ci/lint-only" cargo build --workspace --a
 def own_caches(tmp_path, monkeypatch):
     for name in [name for name in os.environ if name.startswith(("CARGO_", "CLIPPY_", "GIT_"))]:
         monkeypatch.delenv(name)
+    # These are a developer's builds. Where `CI` is set, Cargo compiles nothing incrementally.
+    monkeypatch.delenv("CI", raising=False)
     monkeypatch.setenv("CARGO_HOME", str(tmp_path / "cargo"))
     monkeypatch.setenv("METLOG_CACHE", str(tmp_path / "cache"))
     write(tmp_path / "library/Cargo.toml", manifest("library"))
