@@ -26,7 +26,7 @@ impl Lines for Sum {
     fn sample(&mut self, sample: Sample<'_>) {
         self.bytes += sample.name.len() + sample.tags.len();
         self.values += match sample.value {
-            Value::Number(number) | Value::Delta(number) => number / sample.rate,
+            Value::Number(number) | Value::Delta(number) | Value::Negative(number) => number / sample.rate,
             Value::Member(member) => member.len() as f64,
         };
     }

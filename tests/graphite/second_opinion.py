@@ -57,10 +57,7 @@ def lines():
     written.client.gauge("py.depth", 7)
     written.client.gauge("py.depth", -2, delta=True)
     written.client.set("py.who", "jo")
-    written.client.incr("py.status:404")
-    written.client.gauge("py.pool:5432.idle", 4)
-    out = written.take(8)
-    out += ["colon:8000:2|c|@0.5", "colon:1|c:7:3|c", "g.colon:5:-2|g"]
+    out = written.take(6)
     out += [f"t.{chance.randrange(3)}:{chance.randrange(1, 5000)}|ms" for _ in range(300)]
     out += [f"f:{chance.uniform(0, 10):.3f}|ms|@0.5" for _ in range(41)]
     out += ["one:5|ms", "c:1|c", "c:2.5|c|@0.1", "c:-1|c", "multi:1|c:2|c:3|ms", "a b/c$d:1|c", "g:3|g", "g:+2|g", "g:-9|g", "s:a|s\ns:b|s\ns:a|s", "bad", "bad:x|c", "odd:4|m", "odd:1|meter|@0.5"]

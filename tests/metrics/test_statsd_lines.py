@@ -4,7 +4,7 @@ import json
 import urllib.parse
 
 import clock
-from metlog_process import Carbon, all_stored, balanced, until
+from metlog_process import Carbon, all_stored, until
 
 
 def render(metlog, target):
@@ -74,12 +74,30 @@ def test_sends_timestamped_values_to_carbon_at_their_own_time(start_metlog):
     }
 
 
-def test_a_number_in_a_counters_name_is_shown_and_not_counted(start_metlog):
+def test_names_that_differ_after_a_colon_are_two_series(start_metlog):
     metlog = start_metlog()
-    metlog.send(metlog.statsd, ["http.status:404:1|c"] * 3 + ["packed:404:1|c|#env:prod"])
-    totals = "select name, sum(count) as n from metrics group by 1 order by 1"
-    expected = [{"name": "http.status", "n": 3}, {"name": "packed", "n": 405}]
-    until("both are counted", lambda: metlog.sql(totals) == expected)
-    assert metlog.ledger()["rejected_by_reason"] == {"colon_in_name": 3}
-    assert b"http.status:404:1|c" in metlog.get("/api/rejected")
-    balanced(metlog.ledger())
+    lines = ["http.status:404:1|c"] * 3 + ["packed:404:1|c|#env:prod", "Cart::pay:7|ms"]
+    metlog.send(metlog.statsd, [*lines, "pool.db:5432.idle:4|g", "pool.db:5432.busy:9|g|#env:prod"])
+    expected = {"http.status_404": 3, "packed": 405, "Cart__pay": 7, "pool.db_5432.idle": 4, "pool.db_5432.busy": 9}
+
+    def totals():
+        rows = metlog.sql("select name, sum(coalesce(sum, value)) as n from metrics group by 1")
+        return {row["name"]: row["n"] for row in rows}
+
+    until("all are counted", lambda: totals() == expected)
+    all_stored(metlog)
+
+
+def test_a_gauge_with_tags_takes_changes(start_metlog):
+    metlog = start_metlog()
+    sent = {"open": ["+1"] * 7 + ["-1"] * 2, "jobs": ["333", "+4"], "temperature": ["20", "-5", "-5"]}
+    lines = [f"{name}:{value}|g|#env:prod" for name, values in sent.items() for value in values]
+    metlog.send(metlog.statsd, ["\n".join(lines)])
+    latest = "select arg_max(value, timestamp) as value from metrics group by name order by name"
+    until("the gauges", lambda: [row["value"] for row in metlog.sql(latest)] == [337, 5, -5])
+
+    metlog.stop()
+    metlog.start()
+    metlog.send(metlog.statsd, ["open:-1|g|#env:prod"])
+    until("the change", lambda: [row["value"] for row in metlog.sql(latest)] == [337, 4, -5])
+    all_stored(metlog)

@@ -12,6 +12,9 @@
 //! When the constant fields of an input change, each of the input's gauges becomes another series. With its first
 //! value, the new series takes over the value of the former series, which ends.
 //!
+//! A gauge is *relative* from its first value with a plus, for as long as its value is kept. A minus then lowers it, even
+//! in a line with tags, where it would set another gauge.
+//!
 //! All of this follows from the journal alone, so a replay gives the same rows.
 //!
 //! A window is identified by its end. A series' `last_value` is the end of the last window in which the series had a
@@ -22,11 +25,11 @@ use super::identity::Identity;
 use super::index::{UNSET, is_unset};
 use super::portion::Data;
 use metlog_formats::Revision;
-use metlog_formats::statsd::{MetricKind, Sample, canonical_in};
+use metlog_formats::statsd::{MetricKind, Sample, Value, canonical_in};
 use metlog_model::table::metrics::with_constants;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 /// How many lists of constant fields are remembered for each input. A new gauge's former series is looked for under
@@ -56,6 +59,10 @@ pub(crate) struct Gauges {
     forgotten: u64,
     /// For each input, the lists of constant tags that the input has had. The current list comes last.
     lists: Arc<BTreeMap<u16, Vec<Tags>>>,
+    /// The relative gauges, each of which is alive or has a saved value. They have another section of the state file,
+    /// which earlier releases did not write.
+    #[serde(skip)]
+    pub relative: Arc<HashSet<Key>>,
 }
 
 /// The value of a gauge whose series has expired.
@@ -77,7 +84,7 @@ fn key(identity: &Identity) -> Key {
 
 impl Gauges {
     pub(super) fn memory_bytes(&self) -> usize {
-        self.saved.len() * SAVED_VALUE_BYTES
+        self.saved.len() * SAVED_VALUE_BYTES + self.relative.len() * 2 * size_of::<Key>()
     }
 
     pub(super) fn has_saved_values(&self) -> bool {
@@ -97,6 +104,19 @@ impl Gauges {
         Arc::make_mut(&mut self.saved).remove(&key).map(|saved| saved.value)
     }
 
+    fn is_relative(&self, identity: &Identity) -> bool {
+        !self.relative.is_empty() && self.relative.contains(&key(identity))
+    }
+
+    /// Passes on that a gauge is relative to the series that takes over its value.
+    fn move_relative(&mut self, from: &Identity, to: &Identity) {
+        if self.is_relative(from) {
+            let relative = Arc::make_mut(&mut self.relative);
+            relative.remove(&key(from));
+            relative.insert(key(to));
+        }
+    }
+
     /// Keeps at most `count` values, and forgets those of the series that expired first.
     fn limit_to(&mut self, count: usize) {
         let excess = self.saved.len().saturating_sub(count);
@@ -107,8 +127,10 @@ impl Gauges {
         // Move the `excess` oldest values to the front.
         by_age.select_nth_unstable(excess - 1);
         let saved = Arc::make_mut(&mut self.saved);
+        let relative = Arc::make_mut(&mut self.relative);
         for (_, key) in &by_age[..excess] {
             saved.remove(key);
+            relative.remove(key);
         }
         self.forgotten += excess as u64;
     }
@@ -151,8 +173,9 @@ impl Aggregator {
         }
         for at in self.index.gauges_between(self.gauges.saved_until, expired_until) {
             let series = self.index.at(at);
-            // A zero need not be kept, because a gauge without a value starts at zero anyway.
-            if series.gauge != 0.0 {
+            // A zero need not be kept, because a gauge without a value starts at zero anyway. A relative
+            // gauge is saved all the same, so that it is forgotten in its turn.
+            if series.gauge != 0.0 || self.gauges.is_relative(&series.identity) {
                 let saved = SavedValue { value: series.gauge, since: series.last_value };
                 Arc::make_mut(&mut self.gauges.saved).insert(key(&series.identity), saved);
             }
@@ -162,6 +185,23 @@ impl Aggregator {
         let count_within_memory = self.config.memory_bytes.unwrap_or(usize::MAX) / SAVED_FRACTION / SAVED_VALUE_BYTES;
         self.gauges.limit_to(count_within_memory.min(self.config.series_max));
         self.index.sweep(expired_until);
+    }
+
+    /// Decides whether a signed value changes or sets the gauge at index `at`, and notes if it makes the gauge relative.
+    pub(super) fn signed<'v>(&mut self, at: u32, value: Value<'v>) -> Value<'v> {
+        let series = self.index.at(at);
+        match value {
+            Value::Delta(delta) if delta.is_sign_positive() && series.is_relative != Some(true) => {
+                Arc::make_mut(&mut self.gauges.relative).insert(key(&series.identity));
+                series.is_relative = Some(true);
+                value
+            }
+            Value::Negative(number) => {
+                let is_relative = *series.is_relative.get_or_insert_with(|| self.gauges.is_relative(&series.identity));
+                if is_relative { Value::Delta(number) } else { Value::Number(number) }
+            }
+            _ => value,
+        }
     }
 
     /// Restores the previous value of the gauge at index `at`, which has none. The value was either saved, or belongs
@@ -182,6 +222,7 @@ impl Aggregator {
             for constants in former.iter().rev() {
                 let tags = with_constants(&sender_tags, constants).into_owned().into();
                 let former_identity = Identity { kind: MetricKind::Gauge, name: Arc::clone(&identity.name), tags };
+                self.gauges.move_relative(&former_identity, &identity);
                 // End every former series, but keep only the first value that is found.
                 let former_value = self.end_gauge(former_identity, revision);
                 if value.is_none() {
@@ -189,7 +230,9 @@ impl Aggregator {
                 }
             }
         }
-        self.index.at(at).gauge = value.unwrap_or_default();
+        let series = self.index.at(at);
+        series.gauge = value.unwrap_or_default();
+        series.is_relative = None;
     }
 
     /// Removes and returns a gauge's value, and ends the gauge's series.

@@ -55,6 +55,8 @@ pub(super) struct Series {
     pub last_value: i64,
     /// A gauge's value, or [`UNSET`]. Meaningless until [`Index::revive`] or [`Index::restore`] has set it.
     pub gauge: f64,
+    /// Whether a gauge is [relative](super::gauges), once that has been looked up.
+    pub is_relative: Option<bool>,
     /// The position of the series' data in the current [portion](super::portion) of the open window. Valid only if
     /// `epoch` is current.
     pub slot: u32,
@@ -357,7 +359,16 @@ impl Index {
 
 impl Series {
     fn new(identity: Arc<Identity>) -> Series {
-        Series { identity, last_value: 0, gauge: 0.0, slot: 0, epoch: 0, generation: 0, is_free: false }
+        Series {
+            identity,
+            last_value: 0,
+            gauge: 0.0,
+            is_relative: None,
+            slot: 0,
+            epoch: 0,
+            generation: 0,
+            is_free: false,
+        }
     }
 }
 

@@ -255,10 +255,14 @@ impl Aggregator {
         if sample.kind == MetricKind::Gauge && is_unset(self.index.at(at).gauge) {
             self.resume_gauge(at, revision, sample);
         }
+        let value = match sample.value {
+            Value::Delta(_) | Value::Negative(_) if revision >= Revision::Sixth => self.signed(at, sample.value),
+            value => value,
+        };
         let series = self.index.at(at);
         let (_, data) = &mut self.portion.slots[series.slot as usize];
         // Each arm adds the value to the series' data, and gives the growth in bytes.
-        self.portion.bytes += match (sample.value, data) {
+        self.portion.bytes += match (value, data) {
             (Value::Number(value), Data::Gauge(gauge)) => {
                 *gauge = value;
                 series.gauge = value;
@@ -276,7 +280,7 @@ impl Aggregator {
                 samples.add(value, sample.rate)
             }
             (Value::Number(value), data) => data.number(value, sample.rate),
-            (Value::Delta(delta), data) => data.number(delta, 1.0),
+            (Value::Delta(delta) | Value::Negative(delta), data) => data.number(delta, 1.0),
             (Value::Member(member), data) => data.member(member),
         };
         self.open.values += 1;

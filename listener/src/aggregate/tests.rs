@@ -155,6 +155,7 @@ impl Lines for Model {
             Value::Number(number) if kind == "gauge" => *gauge = number,
             Value::Number(number) => series.numbers.push((number, sample.rate)),
             Value::Delta(delta) => *gauge += delta,
+            Value::Negative(_) => unreachable!("the parser makes none"),
             Value::Member(member) => {
                 series.members.insert(member.to_vec());
             }

@@ -128,9 +128,14 @@ mod tests {
         let old = Begin::decode(old.as_bytes()).unwrap();
         assert_eq!(old.context.gauge_deltas, GaugeDeltas::Etsy, "what 0.1 did");
         assert_eq!(old.context.revision, Revision::First);
-        for (number, revision) in
-            (1..).zip([Revision::First, Revision::Second, Revision::Third, Revision::Fourth, Revision::Fifth])
-        {
+        for (number, revision) in (1..).zip([
+            Revision::First,
+            Revision::Second,
+            Revision::Third,
+            Revision::Fourth,
+            Revision::Fifth,
+            Revision::Sixth,
+        ]) {
             let begin = Begin { context: Context { revision, ..old.context.clone() }, ..old.clone() };
             assert_eq!(json!(begin)["context"]["revision"], number);
             assert_eq!(begin.context.scratch().revision, revision);

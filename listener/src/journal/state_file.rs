@@ -32,6 +32,7 @@ const HISTORIES: (&str, u32) = ("histories", 2);
 const TIMER_TYPES: (&str, u32) = ("timer_types", 1);
 const TIMER_WEIGHTS: (&str, u32) = ("timer_weights", 1);
 const GAUGES: (&str, u32) = ("gauges", 1);
+const RELATIVE_GAUGES: (&str, u32) = ("relative_gauges", 1);
 const REQUESTS: (&str, u32) = ("requests", 1);
 const POSITIONS: (&str, u32) = ("positions", 1);
 
@@ -87,6 +88,9 @@ pub(crate) fn encode(state: &StateAt) -> io::Result<Vec<u8>> {
     if aggregate.gauges != Gauges::default() {
         push_serialized(&mut bytes, GAUGES, &aggregate.gauges)?;
     }
+    if !aggregate.gauges.relative.is_empty() {
+        push_serialized(&mut bytes, RELATIVE_GAUGES, &aggregate.gauges.relative)?;
+    }
     if !senders.requests.is_empty() {
         push_serialized(&mut bytes, REQUESTS, &senders.requests)?;
     }
@@ -113,6 +117,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<StateAt> {
     let mut timer_types = Some(Vec::<TimerTypes>::new());
     let mut timer_weights = Some(BTreeMap::new());
     let mut gauges = Some(Gauges::default());
+    let mut relative_gauges = Some(Default::default());
     let mut requests = None;
     let mut positions = Some(Positions::default());
     while !rest.is_empty() {
@@ -126,6 +131,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<StateAt> {
             TIMER_TYPES => timer_types = deserialize(content),
             TIMER_WEIGHTS => timer_weights = deserialize(content),
             GAUGES => gauges = deserialize(content),
+            RELATIVE_GAUGES => relative_gauges = deserialize(content),
             REQUESTS => requests = deserialize(content),
             POSITIONS => positions = deserialize(content),
             // Skip a section, or a version of one, that this release does not know.
@@ -138,6 +144,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<StateAt> {
     aggregate.set_timer_types(timer_types?);
     aggregate.set_timer_weights(timer_weights?);
     aggregate.gauges = gauges?;
+    aggregate.gauges.relative = relative_gauges?;
     let mut totals = totals?;
     totals.histories = histories?.into();
     let senders = Senders { totals, requests: requests.unwrap_or_default(), positions: positions?, ..senders? };

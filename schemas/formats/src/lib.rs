@@ -365,9 +365,12 @@ pub enum Revision {
     /// Any statsd counter or gauge may have several values, so `http.status:404:1|c` counts 405. An expired gauge gets no
     /// row that ends it when the constant fields change.
     Fourth,
+    /// A statsd name ends at its first colon, and a signed gauge value with a section of DogStatsD sets the gauge, even
+    /// if the sign is a plus.
+    Fifth,
     /// The current rules, as each format's documentation describes them.
     #[default]
-    Fifth,
+    Sixth,
 }
 
 impl Revision {
@@ -386,7 +389,8 @@ impl From<u32> for Revision {
             2 => Revision::Second,
             3 => Revision::Third,
             4 => Revision::Fourth,
-            _ => Revision::Fifth,
+            5 => Revision::Fifth,
+            _ => Revision::Sixth,
         }
     }
 }

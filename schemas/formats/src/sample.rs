@@ -8,6 +8,9 @@ pub enum Value<'a> {
     Number(f64),
     /// A signed gauge value: added to the current value, unless `GaugeDeltas` says otherwise.
     Delta(f64),
+    /// A gauge value with a minus, which may mean either. It is added to a gauge that has had a [`Value::Delta`] with a
+    /// plus, and sets any other gauge. Only `GaugeDeltas` makes these, and the parser does not.
+    Negative(f64),
     /// A member of a set.
     Member(&'a [u8]),
 }

@@ -14,7 +14,9 @@ impl Lines for Check {
         assert!(sample.rate > 0.0 && sample.rate.is_finite());
         match sample.value {
             Value::Number(number) => assert!(number.is_finite() && sample.kind != MetricKind::Set),
-            Value::Delta(number) => assert!(number.is_finite() && sample.kind == MetricKind::Gauge),
+            Value::Delta(number) | Value::Negative(number) => {
+                assert!(number.is_finite() && sample.kind == MetricKind::Gauge)
+            }
             Value::Member(member) => assert!(!member.is_empty() && sample.kind == MetricKind::Set),
         }
         if let Ok((name, tags)) = statsd::canonical(sample.name, sample.tags) {

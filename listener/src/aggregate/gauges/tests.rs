@@ -124,6 +124,25 @@ fn a_change_after_a_pause_applies_to_the_last_value() {
 }
 
 #[test]
+fn a_minus_lowers_only_a_gauge_that_has_had_a_plus() {
+    let mut fixture = Fixture::expiring(10);
+    fixture.change("open", 2.0);
+    fixture.send_as(INPUT, "", "open", Value::Number(0.0));
+    fixture.send_as(INPUT, "", "temperature", Value::Number(20.0));
+
+    // Each gauge stays what it is across an expiry, a restart and new constant fields.
+    for (release, open) in [("", -3.0), ("r42", -6.0)] {
+        fixture.close_and_skip(10);
+        fixture.restart();
+        for name in ["open", "temperature", "open", "temperature"] {
+            fixture.send_as(INPUT, release, name, Value::Negative(-1.5));
+        }
+        assert_eq!(Vec::from_iter(fixture.close().into_values()), [open, -1.5], "{release}");
+    }
+    assert_eq!(fixture.windows.aggregator.gauges.relative.len(), 1);
+}
+
+#[test]
 fn the_oldest_values_are_forgotten_and_counted_once() {
     let mut fixture = Fixture::expiring(2);
     for name in ["a", "b", "c"] {
@@ -133,6 +152,7 @@ fn the_oldest_values_are_forgotten_and_counted_once() {
     }
     // Only two values can be saved, so `a` starts again from zero.
     assert_eq!(fixture.windows.aggregator.forgotten_gauges(), 1);
+    assert_eq!(fixture.windows.aggregator.gauges.relative.len(), 2);
     fixture.change("a", 1.0);
     fixture.change("b", 1.0);
     assert_eq!(fixture.close(), [("a".to_owned(), 1.0), ("b".to_owned(), 6.0)].into());

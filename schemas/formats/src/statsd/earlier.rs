@@ -1,6 +1,7 @@
 //! Reads statsd lines as the earlier [`Revision`]s did, so that an old journal is replayed as it was counted.
 //!
-//! - Before `Fifth`, any counter or gauge may have several values, `|:` starts no group, and an event or service check
+//! - Before `Sixth`, a name ends at its first colon, so `http.status:404:1|c` adds 1 to `http.status`.
+//! - Before `Fifth`, also, any counter or gauge may have several values, `|:` starts no group, and an event or service check
 //!   whose `d:` is no number is rejected.
 //! - In `First`, also, each value is accepted or rejected alone, any unknown type is a counter, `|T` is ignored, a
 //!   colon in brackets ends the name, and only one `\r` is stripped from the line's end.
@@ -24,12 +25,17 @@ pub(super) fn read(revision: Revision, text: &[u8], lines: &mut impl Lines) -> b
         return false;
     }
     if annotation::begins(text) {
-        annotation::read(text, annotation_section, lines);
+        if revision == Revision::Fifth {
+            annotation::read(text, annotation::section, lines);
+        } else {
+            annotation::read(text, annotation_section, lines);
+        }
         return true;
     }
     match Line::new(text, if is_first { first_name } else { line::name }) {
         None => lines.bad(text, Reason::NoValue),
         Some(line) if is_first => iterator(line.groups, first_group).for_each(|group| line.report(&group, lines)),
+        Some(line) if revision == Revision::Fifth => line.read(line::group, lines),
         Some(mut line) => {
             line.is_packed = true;
             line.read(group, lines);

@@ -10,7 +10,7 @@
 //! `state` is the part of the listener that is updated in journal order, and holds the window. `entry` holds the
 //! datagram's time of receipt. `out` collects the rows, and counts each message as accepted or refused.
 use super::{Annotation, GaugeDeltas, Lines, MetricKind, Reason, Sample, Value, canonical, parse, parse_in, redact};
-use crate::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Socket, Transport, decoded, describe};
+use crate::{Decoded, Entry, Format, InOrder, Redacted, Redactor, Revision, Socket, Transport, decoded, describe};
 use metlog_model::rows::MessageRows;
 use metlog_model::sent::TimerTypes;
 use metlog_model::table::metrics::{MetricRows, Row};
@@ -56,7 +56,7 @@ impl Format for Statsd {
         let count = parse_in(
             scratch.revision,
             datagram,
-            &mut LineSink { state, out, entry, deltas: scratch.options.gauge_deltas },
+            &mut LineSink { state, out, entry, deltas: scratch.options.gauge_deltas, revision: scratch.revision },
         );
         // The listener keeps statistics of datagrams and lines.
         state.packet(count);
@@ -107,6 +107,7 @@ struct LineSink<'a, S> {
     entry: Entry,
     /// Decides whether a signed gauge value, such as `+3`, changes the gauge (a *delta*) or sets the gauge.
     deltas: GaugeDeltas,
+    revision: Revision,
 }
 
 impl<S: InOrder> LineSink<'_, S> {
@@ -141,13 +142,15 @@ impl<S: InOrder> Lines for LineSink<'_, S> {
 
     #[inline(always)]
     fn typed_sample(&mut self, sample: Sample<'_>, types: TimerTypes) {
-        self.out.add_typed(&self.deltas.apply(sample), types, self.state, self.entry);
+        self.out.add_typed(&self.deltas.apply(self.revision, sample), types, self.state, self.entry);
     }
 
     fn sample_at(&mut self, sample: Sample<'_>, timestamp: i64) {
         // A gauge delta is added to the gauge's current value, which only the open window has. The delta therefore goes
         // into the window, and its timestamp is ignored.
-        let Value::Number(number) = self.deltas.apply(sample).value else { return self.sample(sample) };
+        let (Value::Number(number) | Value::Negative(number)) = self.deltas.apply(self.revision, sample).value else {
+            return self.sample(sample);
+        };
         match self.push_row(&sample, number, timestamp) {
             Ok(()) => self.out.counts.fact(),
             Err(reason) => {
@@ -204,7 +207,7 @@ impl Lines for Described<'_> {
             Err(reason) => return self.refused(reason),
         };
         let value: Json = match sample.value {
-            Value::Number(number) | Value::Delta(number) => number.into(),
+            Value::Number(number) | Value::Delta(number) | Value::Negative(number) => number.into(),
             Value::Member(member) => String::from_utf8_lossy(member).into(),
         };
         let tags: serde_json::Map<_, _> = tags.into_iter().map(|(key, value)| (key, value.into())).collect();

@@ -1,6 +1,7 @@
 //! The two meanings of a gauge value with a sign. If a gauge is 20, the line `temp:-5|g` makes it 15 in etsy's statsd,
 //! which adds the value, but -5 in DogStatsD, which sets the gauge.
 use super::{MetricKind, Sample, Value};
+use crate::Revision;
 
 /// How signed gauge values are interpreted. A journal must be replayed in the mode in which it was written.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -11,8 +12,8 @@ pub enum GaugeDeltas {
     Etsy,
     /// A signed value always sets the gauge.
     Dogstatsd,
-    /// A signed value sets the gauge if its line has sections that only DogStatsD defines (see
-    /// [`Sample::is_dogstatsd`]), and is added to the gauge otherwise.
+    /// A signed value is added to the gauge, except that a minus is [ambiguous](Value::Negative) in a line with sections
+    /// that only DogStatsD defines (see [`Sample::is_dogstatsd`]). A client that sets a gauge writes no plus.
     Auto,
 }
 
@@ -35,23 +36,19 @@ impl GaugeDeltas {
         GaugeDeltas::ALL.into_iter().find(|(known, _)| *known == name).map(|(_, found)| found)
     }
 
-    /// Converts a signed gauge value into an absolute one, if this mode says that the value sets the gauge.
+    /// Gives a signed gauge value the meaning that it has in this mode, under the rules of `revision`.
     #[inline]
-    pub(super) fn apply<'a>(self, sample: Sample<'a>) -> Sample<'a> {
-        match sample.value {
-            Value::Delta(value) if sample.kind == MetricKind::Gauge && self.sets(&sample) => {
-                Sample { value: Value::Number(value), ..sample }
-            }
-            _ => sample,
-        }
-    }
-
-    fn sets(self, sample: &Sample<'_>) -> bool {
-        match self {
-            GaugeDeltas::Etsy => false,
-            GaugeDeltas::Dogstatsd => true,
-            GaugeDeltas::Auto => sample.is_dogstatsd,
-        }
+    pub(super) fn apply<'a>(self, revision: Revision, sample: Sample<'a>) -> Sample<'a> {
+        let (MetricKind::Gauge, Value::Delta(number)) = (sample.kind, sample.value) else { return sample };
+        let value = match self {
+            GaugeDeltas::Etsy => return sample,
+            GaugeDeltas::Dogstatsd => Value::Number(number),
+            GaugeDeltas::Auto if !sample.is_dogstatsd => return sample,
+            GaugeDeltas::Auto if revision < Revision::Sixth => Value::Number(number),
+            GaugeDeltas::Auto if number.is_sign_negative() => Value::Negative(number),
+            GaugeDeltas::Auto => return sample,
+        };
+        Sample { value, ..sample }
     }
 }
 
@@ -74,8 +71,8 @@ mod tests {
 
     impl Lines for Played {
         fn sample(&mut self, sample: Sample<'_>) {
-            match self.0.apply(sample).value {
-                Value::Number(value) => self.1 = value,
+            match self.0.apply(Revision::default(), sample).value {
+                Value::Number(value) | Value::Negative(value) => self.1 = value,
                 Value::Delta(delta) => self.1 += delta,
                 Value::Member(member) => panic!("{member:?}"),
             }
@@ -113,6 +110,20 @@ mod tests {
             "temp:-5|g|#room:a|c:ci-2f4a",
         ] {
             check(of_dogstatsd, -5.0);
+        }
+    }
+
+    #[test]
+    fn a_plus_with_tags_adds_except_in_old_journals() {
+        let sample =
+            |value| Sample { name: b"a", tags: b"k:v", kind: MetricKind::Gauge, value, rate: 1.0, is_dogstatsd: true };
+        for (revision, sent, expected) in [
+            (Revision::Sixth, 4.0, Value::Delta(4.0)),
+            (Revision::Sixth, -4.0, Value::Negative(-4.0)),
+            (Revision::Fifth, 4.0, Value::Number(4.0)),
+            (Revision::Fifth, -4.0, Value::Number(-4.0)),
+        ] {
+            assert_eq!(GaugeDeltas::Auto.apply(revision, sample(Value::Delta(sent))), sample(expected));
         }
     }
 

@@ -7,15 +7,15 @@
 //! but `k:1|c|c:2f4a` has one value and a container ID. The first `|#` gives the tags of the whole line.
 //!
 //! A timer may have several values, as in `k:1:2|ms`. A counter or gauge may only in a line with DogStatsD's sections.
-//! Otherwise its last value counts and the line is also reported as rejected, both as in etsy's server:
-//! `http.status:404:1|c` adds 1 to `http.status`.
+//! Where the text between the first and the last colon cannot be such values, it is part of the name:
+//! `http.status:404:1|c` adds 1 to `http.status_404`. A set's name ends at the first colon, since members have colons.
 //!
-//! Any other line is accepted or rejected as a whole, and a rejected line counts as one message. A line is also
-//! rejected if its name has `;`, `,` or `#` tags and a further `:` follows before the type: in `a,to=db:80:1|c`, 80 may
-//! be a port or a value.
+//! A line is accepted or rejected as a whole, and a rejected line counts as one message. A line is also rejected if
+//! its name has `;`, `,` or `#` tags and several values follow: in `a,to=db:80:1|ms`, 80 may be a port or a value.
 //!
 //! Deliberate differences from etsy's server:
 //! * a type that is empty, or looks like a damaged one (`g@0.5`, `msec`, `G`), is rejected; etsy counts it;
+//! * a name may have colons, where etsy merges the series and counts the rest of the name as a bad line;
 //! * characters beyond ASCII stay in names, and NUL bytes at the end of a line are ignored;
 //! * a rate of 0, an infinite value, a blank value, an empty name and invalid UTF-8 are rejected;
 //! * `@2e-1` is 0.2; etsy validates the whole number but then uses 2;
@@ -73,7 +73,8 @@ pub enum Reason {
     BadServiceCheck,
     /// A name, a tag or an event that is not UTF-8.
     NotUtf8,
-    /// The name was cut at a colon. This is reported after the line's values.
+    /// A group of a counter or gauge has several values, and only its last one counts. This is reported after the
+    /// line's values. In the first group, it happens only under [`Revision::Fifth`], whose names have no colons.
     ColonInName,
 }
 
@@ -135,7 +136,7 @@ fn parse_in(revision: Revision, datagram: &[u8], lines: &mut impl Lines) -> u64 
         }
         let end = memchr(b'\n', rest).unwrap_or(rest.len());
         let text = &rest[..end];
-        let is_line = if revision < Revision::Fifth { earlier::read(revision, text, lines) } else { read(text, lines) };
+        let is_line = if revision < Revision::Sixth { earlier::read(revision, text, lines) } else { read(text, lines) };
         count += u64::from(is_line);
         rest = rest.get(end + 1..).unwrap_or_default();
     }
@@ -156,7 +157,7 @@ fn read(text: &[u8], lines: &mut impl Lines) -> bool {
         return true;
     }
     match Line::new(text, line::name) {
-        Some(line) => line.read(line::group, lines),
+        Some(line) => line.with_whole_name().read(line::group, lines),
         None => lines.bad(text, Reason::NoValue),
     }
     true

@@ -287,7 +287,7 @@ fn put_value(sample: &Sample<'_>, line: &mut Vec<u8>) {
             line.extend_from_slice(format!(" {value}").as_bytes());
         }
         Value::Number(value) => line.extend_from_slice(format!("{value}").as_bytes()),
-        Value::Delta(delta) => line.extend_from_slice(format!("{delta:+}").as_bytes()),
+        Value::Delta(delta) | Value::Negative(delta) => line.extend_from_slice(format!("{delta:+}").as_bytes()),
         Value::Member(member) => line.extend_from_slice(member),
     }
 }

@@ -17,7 +17,7 @@ const PRESENT: &str = "true";
 
 /// Returns the canonical name and tags for the raw `name` and `tags` of a [`super::Sample`].
 ///
-/// * The name is sanitised; see [`sanitise`].
+/// * The name is sanitised; see [`sanitise`]. A colon becomes `_`, so that `db:1` and `db1` stay apart.
 /// * Tags come from `tags` (see [`tag_list`]) and from the name. The name may end in Graphite's `;a=b;c=d`, InfluxDB's
 ///   `,a=b,c=d` or librato's `#a=b,c=d`; the last two count as tags only if every item has a `=`. SignalFx's
 ///   `[a=b,c=d]` may occur anywhere before that ending. The tags are sorted by key and value, and deduplicated.
@@ -44,6 +44,7 @@ pub fn canonical_in(revision: Revision, name: &[u8], tags: &[u8]) -> Result<(Str
         (utf8(name)?.to_owned(), tag_list(utf8(tags)?).collect())
     } else {
         let Parts { name, tags } = parts(revision, name, tags)?;
+        let name = if revision < Revision::Sixth { name } else { name.replace(':', "_") };
         let mut name = sanitise(&name);
         if revision == Revision::First {
             name.retain(|c| c.is_ascii());

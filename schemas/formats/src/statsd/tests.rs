@@ -31,7 +31,7 @@ impl Lines for Recorder {
         };
         let value = match sample.value {
             Value::Number(number) => format!("{number}"),
-            Value::Delta(number) => format!("by {number:+}"),
+            Value::Delta(number) | Value::Negative(number) => format!("by {number:+}"),
             Value::Member(member) => format!("'{}'", text(member)),
         };
         let rate = if sample.rate == 1.0 { String::new() } else { format!("@{}", sample.rate) };
@@ -129,8 +129,8 @@ fn refuses_malformed_lines_with_a_reason() {
 fn reads_dogstatsds_packed_values_sections_events_and_service_checks() {
     check("page.views:1:2:32|d", &["page.views t 1", "page.views t 2", "page.views t 32"]);
     check("a:1:2:3|ms|@0.5|#t", &["a t 1@0.5#t", "a t 2@0.5#t", "a t 3@0.5#t"]);
-    check("a:1:x:-3|ms", &["bad_value"]);
-    check("a:1::+3|g|#t", &["no_value"]);
+    check("a:1:2:-3|ms", &["bad_value"]);
+    check("a:1:3:|g|#t", &["no_value"]);
     check("a:1:2|q|#t", &["a c 1#t", "a c 2#t"]);
     check("a:1:2|c|@x", &["bad_rate"]);
     check("a:-1|h\na:-1.5|d", &["a t -1", "a t -1.5"]);
@@ -177,17 +177,14 @@ fn invalid_utf8_and_stray_punctuation_cause_no_panic() {
 #[test]
 fn rejects_a_line_whole_if_a_colon_may_belong_to_its_name() {
     for line in [
-        "calls,remote=10.0.0.1:8080:1|c",
+        "calls,remote=10.0.0.1:8080:1|c|#a:b",
         "took;remote=db:5432:12|ms",
         "took#remote=db:5432:12|ms|#a:b",
-        "calls,remote=db:80,env=x:1|c",
         "users,remote=db:80:jo|s",
-        "pool.db:5432.idle:4|g|#a:b",
         "app.Shop::Cart.pay:5|ms:6|ms:x|c",
         "a:1|c:x|c",
     ] {
-        let reason = if line.contains("::") { "no_value" } else { "bad_value" };
-        check(line, &[reason]);
+        check(line, &["bad_value"]);
     }
     // Lines with several colons that are accepted.
     check("a,k=v:2001:db8::1|s\na,k=v:user:7|s", &["a,k=v s '2001:db8::1'", "a,k=v s 'user:7'"]);
@@ -200,13 +197,12 @@ fn rejects_a_line_whole_if_a_colon_may_belong_to_its_name() {
 
 #[test]
 fn a_counter_or_gauge_has_several_values_only_with_dogstatsds_sections() {
-    check("http.status:404:1|c", &["http.status c 1", "colon_in_name"]);
-    check("http.status:404:1|c|@0.5|future", &["http.status c 1@0.5", "colon_in_name"]);
-    check("http.status:404:1|meter", &["http.status c 1", "colon_in_name"]);
-    check("pool.db:5432.idle:-4|g", &["pool.db g by -4", "colon_in_name"]);
-    check("Shop::Cart:8:1|c", &["Shop c 1", "colon_in_name"]);
-    check("a[k=v]:404:1|c", &["a[k=v] c 1", "colon_in_name"]);
-    check("a:7:1|c:8:2|g:3:4|ms", &["a c 1", "a g 2", "a t 3", "a t 4", "colon_in_name"]);
+    check("http.status:404:1|c", &["http.status:404 c 1"]);
+    check("http.status:404:1|c|@0.5|future", &["http.status:404 c 1@0.5"]);
+    check("http.status:404:1|meter", &["http.status:404 c 1"]);
+    check("Shop::Cart:8:1|c", &["Shop::Cart:8 c 1"]);
+    check("a[k=v]:404:1|c", &["a[k=v]:404 c 1"]);
+    check("a:7:1|c:8:2|g:3:4|ms", &["a:7 c 1", "a:7 g 2", "a:7 t 3", "a:7 t 4", "colon_in_name"]);
     check("a:404:x|c", &["bad_value"]);
     check("a:404:|c", &["no_value"]);
     check(":404:1|c", &["no_name"]);
@@ -214,6 +210,30 @@ fn a_counter_or_gauge_has_several_values_only_with_dogstatsds_sections() {
         check(&format!("a:404:1|c|{section}"), &["a c 404", "a c 1"]);
         check(&format!("a:404:1|g|@1|{section}"), &["a g 404", "a g 1"]);
     }
+}
+
+#[test]
+fn text_between_colons_that_cannot_be_values_is_part_of_the_name() {
+    check("pool.db:5432.idle:-4|g", &["pool.db:5432.idle g by -4"]);
+    check("pool.db:5432.idle:4|g|#a:b", &["pool.db:5432.idle g 4#a:b"]);
+    check("Shop::Cart.pay:5|ms|@0.5", &["Shop::Cart.pay t 5@0.5"]);
+    check("calls,to=db:80,env=x:1|c", &["calls,to=db:80,env=x c 1"]);
+
+    assert_eq!(canonical(b"pool.db:5432.idle", b""), Ok(("pool.db_5432.idle".to_owned(), Vec::new())));
+    assert_eq!(
+        canonical(b"calls,to=db:80", b""),
+        Ok(("calls".to_owned(), vec![("to".to_owned(), "db:80".to_owned())]))
+    );
+}
+
+#[test]
+fn the_fifth_revision_ends_a_name_at_its_first_colon() {
+    let mut recorder = Recorder::default();
+    let lines = b"a:404:1|c\nb:5432.idle:4|g\nc::d:5|ms\ne,k=x:80:1|c\nf:0|ms|:1|ms\n_sc|n|0|d:abc";
+    parse_in(Revision::Fifth, lines, &mut recorder);
+    let expected =
+        ["a c 1", "colon_in_name", "b g 4", "colon_in_name", "no_value", "bad_value", "f t 0", "f t 1", "check n 0"];
+    assert_eq!(recorder.results, expected);
 }
 
 #[test]
@@ -294,12 +314,16 @@ proptest! {
         let mut line = name.clone();
         let mut expected = Vec::new();
         let mut has_colon_in_name = false;
+        let mut name = name;
         for (index, (values, r#type, rate)) in groups.iter().enumerate() {
             let kind = if r#type == "c" || r#type == "g" { r#type } else { "t" };
             // The ignored sections follow the last group, and those with a colon are DogStatsD's.
             let is_dogstatsd = !tags.is_empty() || (index + 1 == groups.len() && ignored.contains(':'));
             let skipped = if kind == "t" || is_dogstatsd { 0 } else { values.len() - 1 };
-            has_colon_in_name |= skipped > 0;
+            if index == 0 {
+                name.extend(values[..skipped].iter().map(|value| format!(":{value}")));
+            }
+            has_colon_in_name |= index > 0 && skipped > 0;
             line.extend(values.iter().map(|value| format!(":{value}")));
             expected.extend(values[skipped..].iter().map(|value| format!("{name} {kind} {value}{rate}{tags}")));
             line += &format!("|{type}{}", section(rate));

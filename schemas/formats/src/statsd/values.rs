@@ -15,7 +15,6 @@ pub(super) struct Line<'a> {
     pub groups: &'a [u8],
     tags: Option<&'a [u8]>,
     /// True if any counter or gauge of the line may have several values, as one with DogStatsD's sections always may.
-    /// Otherwise all before its last colon was meant as part of the name, like the 404 in `http.status:404:1|c`.
     pub is_packed: bool,
 }
 
@@ -25,6 +24,24 @@ impl<'a> Line<'a> {
         let (groups, name) = name(text).ok()?;
         let tags = line::tags(groups).ok().map(|(_, tags)| tags);
         Some(Line { text, name, groups, tags, is_packed: tags.is_some() })
+    }
+
+    /// Moves the end of the name to the last colon before the first type, unless the text up to there can be values.
+    /// That gives the name `http.status:404` to `http.status:404:1|c`, and `Cart::pay` to `Cart::pay:5|ms`.
+    pub(super) fn with_whole_name(self) -> Line<'a> {
+        let Some(colon) = line::values(self.groups).ok().and_then(|(_, values)| memrchr(b':', values)) else {
+            return self;
+        };
+        let Ok((_, first)) = line::group(self.groups) else { return self };
+
+        let mut leading = first.values[..colon].split(|byte| *byte == b':');
+        let are_values = !self.has_one_value(&first) && leading.all(|text| number::number(text).is_some());
+        if are_values || first.is_set() || self.name.is_empty() {
+            return self;
+        }
+
+        let (name, groups) = self.text.split_at(self.name.len() + ":".len() + colon);
+        Line { name, groups, ..self }
     }
 
     /// Reads the groups with the rule `group`, and reports all their values, or else rejects the line as a whole.
@@ -48,11 +65,15 @@ impl<'a> Line<'a> {
         }
     }
 
-    /// The group with only the values that count; see [`Line::is_packed`].
+    /// True if a group may not have several values; see [`Line::is_packed`].
+    fn has_one_value(&self, group: &Group<'a>) -> bool {
+        group.is_counter_or_gauge() && !self.is_packed && !group.is_dogstatsd
+    }
+
+    /// The group with only the values that count.
     fn counted(&self, group: &Group<'a>) -> Group<'a> {
-        let has_one_value = group.is_counter_or_gauge() && !self.is_packed && !group.is_dogstatsd;
         match memrchr(b':', group.values) {
-            Some(colon) if has_one_value => Group { values: &group.values[colon + 1..], ..*group },
+            Some(colon) if self.has_one_value(group) => Group { values: &group.values[colon + 1..], ..*group },
             _ => *group,
         }
     }
@@ -67,7 +88,7 @@ impl<'a> Line<'a> {
             if shares_timestamp { Err(Reason::BadValue) } else { Ok(()) }
         };
         check_group(first)?;
-        // In `a,to=db:80:1|c`, the 80 may be a value or the end of the tag `to`, so the line is rejected.
+        // In `a,to=db:80:1|ms`, the 80 may be a value or the end of the tag `to`, so the line is rejected.
         if first.may_continue_tag() && series::ends_in_tags(self.name) {
             return Err(Reason::BadValue);
         }
@@ -117,7 +138,7 @@ impl<'a> Group<'a> {
     }
 
     /// True if the group's first value may really be the end of a tag in the name, like the port 80 in
-    /// `a,to=db:80:1|c`.
+    /// `a,to=db:80:1|ms`.
     ///
     /// A set's member often contains colons, so a set is ambiguous only if its member starts like a port or like the
     /// rest of a URL.

@@ -204,7 +204,7 @@ impl Lines for Parsed {
         let mut found = json!({"kind": kind, "name": name, "tags": tags, "rate": sample.rate});
         match sample.value {
             Value::Number(number) => found["number"] = json!(number),
-            Value::Delta(number) => {
+            Value::Delta(number) | Value::Negative(number) => {
                 found["delta"] = json!(number);
                 if sample.is_dogstatsd {
                     found["dogstatsd"] = json!(true);

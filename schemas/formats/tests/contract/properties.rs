@@ -38,7 +38,7 @@ impl Lines for Parsed {
         let _ = statsd::canonical(sample.name, sample.tags);
         let value = match sample.value {
             Value::Number(number) => OwnedValue::Number(number),
-            Value::Delta(number) => OwnedValue::Delta(number),
+            Value::Delta(number) | Value::Negative(number) => OwnedValue::Delta(number),
             Value::Member(member) => OwnedValue::Member(member.to_vec()),
         };
         if let OwnedValue::Number(number) | OwnedValue::Delta(number) = value {
