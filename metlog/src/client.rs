@@ -57,7 +57,6 @@ impl Client {
     /// If the configuration is invalid. A missing network or thread is not an error: messages are dropped and counted.
     pub fn new(config: Config) -> Result<Client, ConfigError> {
         let emitter = Arc::new(Emitter::new(config.settings()?));
-        config.warn_if_statsd_goes_elsewhere();
         Ok(Client { owner: Arc::new(Owner { emitter }) })
     }
 

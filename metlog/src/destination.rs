@@ -8,7 +8,7 @@ use std::str::FromStr;
 /// or nowhere.
 ///
 /// As text, a destination is `host:port`, `[::1]:5565` or `unix:/path`. A host name is resolved by the sender thread,
-/// so callers never wait for DNS. If the name has several addresses, the first IPv4 address is preferred.
+/// so callers never wait for DNS. A name's IPv6 addresses are used only if there is no route to an IPv4 address.
 #[derive(Debug, Clone)]
 pub struct Destination(pub(crate) Target);
 
@@ -49,11 +49,6 @@ impl Destination {
         let is_name = host.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
         let is_valid = is_name || bare.parse::<std::net::Ipv6Addr>().is_ok();
         is_valid.then(|| Destination(Target::Udp { host: bare.to_owned(), port }))
-    }
-
-    /// True for a UDP destination whose host is not `127.0.0.1`, `::1` or `localhost`.
-    pub(crate) fn is_remote(&self) -> bool {
-        matches!(&self.0, Target::Udp { host, .. } if !["127.0.0.1", "::1", "localhost"].contains(&host.as_str()))
     }
 }
 

@@ -247,23 +247,24 @@ impl<'kvs> VisitSource<'kvs> for RecordKeyValues {
     fn visit_pair(&mut self, key: Key<'kvs>, value: kv::Value<'kvs>) -> Result<(), kv::Error> {
         let mut text = Text::default();
         value.visit(&mut text)?;
-        self.fields.push((key.as_str().to_owned(), text.0.into()));
+        if let Some(text) = text.0 {
+            self.fields.push((key.as_str().to_owned(), text.into()));
+        }
         Ok(())
     }
 }
 
-/// The text of a key-value's value, as it is sent in a field.
+/// The text of a key-value's value, as it is sent in a field. A null has none.
 #[derive(Default)]
-struct Text(String);
+struct Text(Option<String>);
 
 impl VisitValue<'_> for Text {
     fn visit_any(&mut self, value: kv::Value<'_>) -> Result<(), kv::Error> {
-        let _ = write!(self.0, "{value}"); // if a `Display` fails, the text so far is kept
+        let _ = write!(self.0.insert(String::new()), "{value}"); // if a `Display` fails, the text so far is kept
         Ok(())
     }
 
     fn visit_null(&mut self) -> Result<(), kv::Error> {
-        self.0.push_str("null");
         Ok(())
     }
 }

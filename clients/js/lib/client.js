@@ -13,7 +13,6 @@ const {
   asText, cleanMember, cleanName, decimal, flat, isError, isRecord, number, propertiesOf, tagSection,
 } = require('./values.js')
 const { shared } = require('./shared.js')
-const { warnOnce } = require('./warn.js')
 
 const { FILTERED, SAMPLED_OUT, OFF } = Outcome
 /** The range of `Date`; in µs it fits the wire's 64 bits. */
@@ -43,12 +42,6 @@ class Client {
     const fields = withVersion(undefined, settings.serviceVersion)
     this.plain = { severity: settings.severity, type: settings.type, tokens: NOTHING, payload: '', fields }
     if (before) before.close()
-    if (settings.leavesStatsdBehind && this.sendsStatsd()) {
-      warnOnce(
-        'metlog: `destinations` moves only messages, so statsd values still go to 127.0.0.1:8125; ' +
-          'set `host` to move both, or `statsdDestination`, or `statsd: false`'
-      )
-    }
   }
 
   /** Sends a message of the default type. `tokens` are strings that classify it; `payload` is its text. */
@@ -171,8 +164,12 @@ class Client {
     return this.value(name, value, 'h', rate)
   }
 
-  /** Adds a member to a set. The listener counts distinct members. */
+  /** Adds a member to a set. The listener counts distinct members. `null` and `undefined` are none, and are filtered. */
   set(name, member, rate = 1) {
+    if ((member === undefined || member === null) && this.sendsStatsd()) {
+      this.pipe.stats.filtered += 1
+      return FILTERED
+    }
     return this.valued(0, rate, (_text, _share, tags) => `${cleanName(name)}:${cleanMember(member)}|s${tags}`)
   }
 

@@ -19,7 +19,6 @@ const KEYS = [
   'hostname', 'datagramBytes', 'queueBytes', 'keyId', 'key', 'disabledTimers', 'filters', 'sampling',
   'flushTimeoutMs', 'exitTimeoutMs', 'handleSignals', 'serviceVersion', 'host',
 ] // prettier-ignore
-const LOCAL_HOSTS = ['127.0.0.1', '::1', 'localhost']
 const FALSE_WORDS = ['false', 'f', 'off', 'no', '0']
 const FILTERS = ['severityMax', 'typeBlacklist', 'typeWhitelist', 'typeSeverityMax']
 
@@ -60,17 +59,23 @@ function onHost(host, port) {
   throw wrong('host', host, `a name or IP address without a port; ${advice}`)
 }
 
+/** By default, the statsd port of the option `host`, or else of the first host that gets the messages. */
+function statsdDestination(given, host, [first]) {
+  if (given === undefined && host === '' && first?.host !== undefined) return { ...first, port: 8125 }
+  return destination('statsdDestination', given ?? onHost(host, 8125))
+}
+
 /** Returns a complete, validated configuration. */
 function settings(given) {
   const unknown = Object.keys(given).find((key) => !KEYS.includes(key))
   if (unknown) throw new ConfigError(`\`${unknown}\` is not a metlog option; the options are ${KEYS.join(', ')}`)
   const get = (key, otherwise) => (given[key] === undefined || given[key] === null ? otherwise : given[key])
   const host = name('host', get('host', '')).trim()
-  const destinations = list('destinations', get('destinations') ?? onHost(host, 5565))
+  const destinations = list('destinations', get('destinations') ?? onHost(host, 5565)).map((one) => destination('destinations', one))
   const result = {
-    destinations: destinations.map((one) => destination('destinations', one)),
+    destinations,
     statsdDestination: truth('statsd', get('statsd', true))
-      ? destination('statsdDestination', get('statsdDestination') ?? onHost(host, 8125))
+      ? statsdDestination(get('statsdDestination'), host, destinations)
       : undefined,
     // If the options do not say `statsd`, the default client's option and the environment decide.
     followsSwitch: get('statsd') === undefined,
@@ -91,9 +96,6 @@ function settings(given) {
     exitTimeoutMs: whole('exitTimeoutMs', get('exitTimeoutMs', 250)),
     handleSignals: truth('handleSignals', get('handleSignals', true)),
   }
-  const isRemote = result.destinations.some((one) => !one.captured && !LOCAL_HOSTS.includes(one.host))
-  const isStatsdDefault = result.statsdDestination !== undefined && get('statsdDestination') === undefined
-  result.leavesStatsdBehind = isRemote && isStatsdDefault && host === ''
   // A size that is set is a hard limit.
   result.longDatagramBytes = get('datagramBytes') === undefined ? DATAGRAM_BYTES_MAX : result.datagramBytes
   const names = [result.hostname, result.logger, ...(result.key ? [result.key.id] : [])]

@@ -29,11 +29,11 @@ export interface Filters {
 export interface Config {
   /** The listener's name or IP address, without a port, for messages and statsd values. Default `127.0.0.1`. */
   host?: string
-  /** `host:port`, for messages only; each datagram goes to all of them. Default: port 5565 of `host`. */
+  /** `host:port`; each message goes to all of them. Default: port 5565 of `host`. */
   destinations?: string | Captured | Iterable<string | Captured>
   /** False: no statsd is sent. A client without it follows the default client's, or else `METLOG_STATSD`. */
   statsd?: boolean
-  /** Default: port 8125 of `host`. */
+  /** Default: port 8125 of `host`, or else of the first destination's host. */
   statsdDestination?: string | Captured
   /** `sync`: each statsd name becomes `sync.<name>`. */
   statsdPrefix?: string

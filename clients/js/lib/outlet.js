@@ -7,7 +7,8 @@
  */
 'use strict'
 
-const { dgram, dns, timers } = require('./builtins.js')
+const { udpSocket, usable } = require('./addresses.js')
+const { dns, timers } = require('./builtins.js')
 const { isExiting } = require('./shutdown.js')
 const { ThreadLookup, knownToWorker, shareWithWorkers } = require('./thread_lookup.js')
 
@@ -160,11 +161,7 @@ class Outlet {
       return
     }
     const { address, family } = this
-    const socket = dgram.createSocket({
-      type: family === 6 ? 'udp6' : 'udp4',
-      // The address is already numeric. Without this, Node resolves both the local and the remote one.
-      lookup: (host, _options, callback) => callback(null, host, family),
-    })
+    const socket = udpSocket(family)
     this.socket = socket
     if (typeof socket.unref === 'function') socket.unref()
     socket.on('error', (error) => {
@@ -270,8 +267,9 @@ class Outlet {
 
   moveTo(found) {
     const former = this.address
-    // A resolver may rotate its answers, so their order is no reason to move. Otherwise prefer IPv4, like the other clients.
-    const { address, family } = found.find((one) => one.address === former) ?? found.find((one) => one.family === 4) ?? found[0]
+    // A resolver may rotate its answers, so their order is no reason to move.
+    const addresses = usable(found)
+    const { address, family } = addresses.find((one) => one.address === former) ?? addresses[0]
     if (address !== former) {
       shareWithWorkers(this.destination.host, found)
       this.disconnect()

@@ -118,8 +118,10 @@ class Span {
     try {
       if (attributes instanceof Map) return this.copy(Object.fromEntries(attributes), pairs)
       for (const key of Object.keys(attributes ?? {})) {
+        const value = attributes[key]
+        if (value === undefined || value === null) continue
         if (pairs.length >= ATTRIBUTES_MAX) this.leftOut[0] += 1
-        else pairs.push([key, snapshot(attributes[key])])
+        else pairs.push([key, snapshot(value)])
       }
     } catch {
       this.leftOut[0] += 1

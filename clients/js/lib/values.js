@@ -68,8 +68,7 @@ function propertiesOf(error) {
 
 /** True for an object that can describe itself, such as a URL. */
 function hasOwnText(value) {
-  if (Array.isArray(value)) return value.every((item) => typeof item !== 'object')
-  if (ArrayBuffer.isView(value) || typeof value.toString !== 'function') return false
+  if (Array.isArray(value) || ArrayBuffer.isView(value) || typeof value.toString !== 'function') return false
   // An object of another realm has that realm's `Object.prototype`.
   let root = value
   while (Object.getPrototypeOf(root) !== null) root = Object.getPrototypeOf(root)
@@ -106,19 +105,24 @@ function decimal(value) {
   return sign + digits.padEnd(point, '0')
 }
 
-/** Flattens fields to `[key, value, …]`: nested objects become dotted keys, and array items `key[0]`. */
+/**
+ * Flattens fields to `[key, value, …]`: nested objects become dotted keys, and array items `key[0]`. `null` and
+ * `undefined` give no field.
+ */
 function flat(fields) {
   const out = []
+  const visited = { items: 0 }
   const entries = fields instanceof Map ? fields.entries() : Object.entries(fields)
-  for (const [key, value] of entries) add(out, asText(key), value, [fields])
+  for (const [key, value] of entries) add(out, asText(key), value, [fields], visited)
   return out
 }
 
-function add(out, key, value, ancestors) {
+function add(out, key, value, ancestors, visited) {
   // Past the limit, each top-level field still gets one item, so that a shortened record can keep it.
-  if (out.length > 2 * ITEMS_MAX && (ancestors.length > 1 || out.length > 4 * ITEMS_MAX)) return
+  if (visited.items > ITEMS_MAX && (ancestors.length > 1 || out.length > 4 * ITEMS_MAX)) return
+  visited.items += 1
   if (typeof value !== 'object' || value === null) {
-    out.push(key, asText(value))
+    if (value !== undefined && value !== null) out.push(key, asText(value))
     return
   }
   if (ancestors.includes(value) || ancestors.length > DEPTH_MAX) {
@@ -130,11 +134,11 @@ function add(out, key, value, ancestors) {
     const deeper = [...ancestors, value]
     if (Array.isArray(inside)) {
       if (inside.length === 0) out.push(key, '[]')
-      inside.forEach((item, i) => add(out, `${key}[${i}]`, item, deeper))
+      inside.forEach((item, i) => add(out, `${key}[${i}]`, item, deeper, visited))
     } else if (inside instanceof Map) {
       if (inside.size === 0) out.push(key, '{}')
-      for (const [inner, item] of inside) add(out, `${key}.${asText(inner)}`, item, deeper)
-    } else {
+      for (const [inner, item] of inside) add(out, `${key}.${asText(inner)}`, item, deeper, visited)
+    } else if (inside !== undefined && inside !== null) {
       out.push(key, asText(inside))
       if (isError(value)) for (const [inner, item] of propertiesOf(value)) out.push(`${key}.${inner}`, asText(item))
     }
@@ -187,11 +191,12 @@ function cleanMember(member) {
 
 /**
  * Formats tags as DogStatsD's section of a line. They are an object, a `Map`, or a list of pairs or of whole tags such
- * as `region:eu`. A tag whose value is `undefined` is left out.
+ * as `region:eu`. A tag whose value is `null` or `undefined` is left out.
  */
 function tagSection(tags) {
   const clean = (value) => asText(value).replace(SPECIAL_IN_TAG, '_')
-  const pair = ([key, value]) => (value === undefined ? [] : `${clean(key).replace(/[:=]/g, '_')}:${clean(value)}`)
+  const pair = ([key, value]) =>
+    value === undefined || value === null ? [] : `${clean(key).replace(/[:=]/g, '_')}:${clean(value)}`
   const items = typeof tags === 'string' ? [tags] : tags?.[Symbol.iterator] ? [...tags] : Object.entries(tags ?? {})
   const text = items.flatMap((item) => (Array.isArray(item) ? pair(item) : clean(item))).join(',')
   return text === '' ? '' : `|#${text}`

@@ -64,7 +64,7 @@ test('everything that a message can have', async () => {
   const [first, second] = messages(sent)
   assert.equal(first.timestamp, 1767323045678000)
   assert.deepEqual([first.type, first.logger, first.severity, first.tokens], ['login', 'auth', 3, ['a', '1']])
-  assert.deepEqual(first.fields, [['n.x[0]', '1'], ['n.x[1]', 'null'], ['t', 'true'], ['f', '2.5']])
+  assert.deepEqual(first.fields, [['n.x[0]', '1'], ['t', 'true'], ['f', '2.5']])
   assert.deepEqual([second.type, second.logger, second.severity, second.pid], ['metlog', 'sync', 5, process.pid])
   assert.ok(Math.abs(second.timestamp / 1000 - Date.now()) < 60_000)
 })

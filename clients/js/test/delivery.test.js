@@ -3,13 +3,11 @@
 
 const assert = require('node:assert/strict')
 const { execFile, spawn, spawnSync } = require('node:child_process')
-const dgram = require('node:dgram')
 const fs = require('node:fs')
 const os = require('node:os')
 const path = require('node:path')
 const test = require('node:test')
 const { promisify } = require('node:util')
-const metlog = require('../lib/index.js')
 const { freePort, until } = require('./metlog_process.js')
 const { sink } = require('./sink.js')
 
@@ -307,12 +305,17 @@ test('the lookups of a synchronous job share one thread, which ends afterwards',
   await app.run('node', 'app.js')
 })
 
-test('`destinations` alone warns once, unless statsd is off', async (t) => {
-  t.mock.method(dgram.Socket.prototype, 'connect', () => {})
-  const { mock } = t.mock.method(process, 'emitWarning', () => {})
-  for (const [statsd, warnings] of [[false, 0], [true, 1], [true, 1]]) {
-    await new metlog.Client({ destinations: '127.0.0.9:5565', statsd }).close()
-    assert.equal(mock.callCount(), warnings)
-  }
-  assert.match(mock.calls[0].arguments[0], /statsd values still go to 127\.0\.0\.1:8125/)
+test('a host without IPv4 sends to the IPv6 address of a name, even just before it exits', WITH_NAMESPACE, async (t) => {
+  const app = await application(t, {
+    hosts: '127.0.0.1 listener.test\n::1 listener.test\n',
+    'job.js': `${HEAD}\nmetlog.init({ destinations: 'listener.test:5565', exitTimeoutMs: 30_000 }); call(0); process.exit()`,
+    'app.js': `const { execFile, execSync } = require('node:child_process')
+      execSync('ip link set lo up && ip addr del 127.0.0.1/8 dev lo && mount --bind hosts /etc/hosts')
+      const sockets = [5565, 8125].map((port) => require('node:dgram').createSocket('udp6').bind(port, '::1'))
+      const all = (event) => Promise.all(sockets.map((socket) => require('node:events').once(socket, event)))
+      all('listening').then(() => execFile(process.execPath, ['job.js'], { env: {} }))
+      all('message').then(() => process.exit())
+      setTimeout(() => process.exit(1), 30_000)`,
+  })
+  await app.run('unshare', '-rnm', 'node', 'app.js')
 })

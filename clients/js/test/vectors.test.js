@@ -6,10 +6,12 @@ const fs = require('node:fs')
 const path = require('node:path')
 const test = require('node:test')
 const metlog = require('../lib/index.js')
+const { usable } = require('../lib/addresses.js')
 const { fromEnvironment, settings } = require('../lib/config.js')
 const { flat } = require('../lib/values.js')
 const { Span } = require('../lib/spans.js')
 const { Datagram } = require('../lib/wire.js')
+const { messages: received } = require('./reader.js')
 
 const EXAMPLES = path.join(__dirname, '../../../schemas/examples')
 /** Datagrams that a reader must accept and that this writer does not make. */
@@ -115,13 +117,41 @@ test('an empty variable is unset', () => {
 test('`host` moves messages and statsd values', () => {
   const { valid, invalid } = JSON.parse(fs.readFileSync(path.join(EXAMPLES, 'client.hosts.json'), 'utf8'))
   const address = (destination) => (destination ? `${destination.host} ${destination.port}` : null)
-  for (const { options, messages, statsd, warns = false } of valid) {
+  for (const { options, messages, statsd } of valid) {
     const { statsd_destination: statsdDestination, ...others } = options
     const found = settings({ ...others, statsdDestination })
     assert.deepEqual(found.destinations.map(address), messages)
     assert.equal(address(found.statsdDestination), statsd)
-    assert.equal(found.leavesStatsdBehind, warns, JSON.stringify(options))
   }
   for (const host of invalid) assert.throws(() => settings({ host }), /`host`.*without a port/)
   assert.deepEqual(fromEnvironment({ METLOG_HOST: 'a' }), { host: 'a' })
+})
+
+test('a name has the addresses of the family with a route', () => {
+  for (const one of JSON.parse(fs.readFileSync(path.join(EXAMPLES, 'client.hosts.json'), 'utf8')).addresses) {
+    const found = one.found.map((address) => ({ address, family: address.includes(':') ? 6 : 4 }))
+    const chosen = usable(found, ({ address }) => one.routes.includes(address))
+    assert.deepEqual(chosen.map(({ address }) => address), one.usable)
+  }
+})
+
+test('payloads and fields', async () => {
+  for (const { payload, fields, text, pairs } of JSON.parse(fs.readFileSync(path.join(EXAMPLES, 'client.values.json'), 'utf8'))) {
+    const captured = new metlog.Captured()
+    const client = new metlog.Client({ destinations: captured, statsd: false })
+    client.message(payload, { fields: { ...fields, missing: undefined } })
+    await client.close()
+    const [message] = received(captured)
+    assert.deepEqual([message.payload, message.fields], [text, pairs])
+  }
+})
+
+test('null and undefined are no member, tag or attribute', async () => {
+  const captured = new metlog.Captured()
+  const client = new metlog.Client({ destinations: new metlog.Captured(), statsdDestination: captured })
+  const outcomes = [null, undefined, 'ann'].map((user) => client.set('users', user, { tags: { a: null, b: undefined } }))
+  assert.deepEqual(outcomes, ['filtered', 'filtered', 'queued'])
+  assert.deepEqual(client.span('load', { attributes: { user: null, n: 0 } }).set('plan').attributes, [['n', 0]])
+  await client.close()
+  assert.deepEqual(captured.datagrams.map(String), ['users:ann|s'])
 })

@@ -107,7 +107,7 @@ def test_everything_that_a_message_can_have():
     assert first["timestamp"] == 1767323045678901
     assert (first["type"], first["logger"], first["severity"]) == ("login", "auth", 3)
     assert first["tokens"] == ["a", "1"]
-    assert first["fields"] == [["n.x[0]", "1"], ["n.x[1]", "null"], ["t", "true"], ["f", "2"]]
+    assert first["fields"] == [["n.x[0]", "1"], ["t", "true"], ["f", "2"]]
     assert (second["type"], second["logger"], second["severity"]) == ("metlog", "sync", 5)
     assert (second["hostname"], second["pid"]) == ("web1", os.getpid())
     assert abs(second["timestamp"] / 1e6 - time.time()) < 60

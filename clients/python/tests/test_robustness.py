@@ -111,7 +111,7 @@ def test_fast_paths_write_the_bytes_of_the_reference_encoder(sent, monkeypatch):
             expected.append((now, [key], text, []))
         else:
             client.message(payload, tokens=(key,), fields={key: value}, logger="other")
-            expected.append((now, [key], text, [[key, value_text]]))
+            expected.append((now, [key], text, [] if value is None else [[key, value_text]]))
     client.close(30)
     assert [(one["timestamp"], one["tokens"], one["payload"], one["fields"]) for one in messages(sent)] == expected
     for datagram in sent.datagrams:

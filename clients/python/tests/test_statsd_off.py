@@ -138,12 +138,3 @@ def test_the_switch_keeps_messages_and_totals():
     assert (client.stats().statsd_queued, client.stats().queued, client.stats().dropped) == (1, 1, 0)
     client.close()
     metlog.close()
-
-
-def test_destinations_alone_warn_once_unless_statsd_is_off(capsys, monkeypatch):
-    """Without a call, a client opens no socket."""
-    monkeypatch.setattr("metlog._stderr._warnings", set())
-    for statsd, warnings in [("false", 0), ("true", 1), ("true", 0)]:
-        monkeypatch.setenv("METLOG_STATSD", statsd)
-        metlog.Client(destinations=["127.0.0.9:5565"]).close()
-        assert capsys.readouterr().err.count("statsd values still go to 127.0.0.1:8125") == warnings

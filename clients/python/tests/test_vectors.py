@@ -4,12 +4,15 @@ import datetime
 import json
 import pathlib
 import re
+import socket
+import types
 
 import pytest
 from apps import patient
+from reader import messages
 
 import metlog
-from metlog import _config, _messages, _wire
+from metlog import _config, _messages, _outlet, _wire
 
 EXAMPLES = pathlib.Path(__file__).resolve().parents[3] / "schemas" / "examples"
 #: Datagrams that a reader must accept and that this writer does not make; those of spans are tested with the spans.
@@ -91,8 +94,8 @@ def test_every_call_takes_tags_in_every_form():
         "shop.a:-1|c|#region:eu",
         "shop.b:2|h|#env:prod,can_ary",
         "shop.c:1|c|#env:prod",
-        "shop.d:0|g|#n:null",
-        "shop.d:-1|g|#n:null",
+        "shop.d:0|g",
+        "shop.d:-1|g",
     ]
     assert re.fullmatch(r"shop\.block:[\d.]+\|ms\|#k:1", block)
     assert re.fullmatch(r"shop\.function:[\d.]+\|ms\|#k:2", function)
@@ -125,8 +128,78 @@ def test_host_moves_messages_and_statsd_values():
         settings = _config.settings(case["options"])
         assert [address(one) for one in settings.destinations] == case["messages"], case
         assert address(settings.statsd_destination) == case["statsd"], case
-        assert settings.leaves_statsd_behind == case.get("warns", False), case
     for host in vectors["invalid"]:
         with pytest.raises(metlog.ConfigError, match=r"`host`.*without a port"):
             _config.settings({"host": host})
     assert _config.from_environment({"METLOG_HOST": "a"}) == {"host": "a"}
+
+
+def test_statsd_values_do_not_follow_a_socket_path_or_an_agent_for_spans():
+    for destinations, host in [("unix:/a,b:1", "127.0.0.1"), ("jaeger:a:1", "127.0.0.1"), ("jaeger:a:1,b:1", "b")]:
+        assert _config.settings({"destinations": destinations}).statsd_destination.host == host
+
+
+def test_a_name_has_the_addresses_of_the_family_with_a_route():
+    for case in json.loads((EXAMPLES / "client.hosts.json").read_text())["addresses"]:
+        found = [(socket.AF_INET6 if ":" in address else socket.AF_INET, address) for address in case["found"]]
+        usable = _outlet.usable(found, lambda _, address, case=case: address in case["routes"])
+        assert [address for _, address in usable] == case["usable"], case
+
+
+def sent_by(calls, **options):
+    captured = metlog.Captured()
+    client = patient.Client(destinations=captured, statsd=False, **options)
+    calls(client)
+    client.close()
+    return messages(captured)
+
+
+def test_values():
+    for case in json.loads((EXAMPLES / "client.values.json").read_text()):
+        # The first call takes the general path, and the second may take the fast one.
+        first, second = sent_by(
+            lambda client, case=case: [client.message(case["payload"], fields=case["fields"]) for _ in range(2)]
+        )
+        for message in (first, second):
+            assert (message["payload"], message["fields"]) == (case["text"], case["pairs"]), case
+
+
+def test_none_displaces_no_version():
+    def calls(client):
+        for _ in range(2):
+            client.message(fields={"service.version": None})
+
+    first, second = sent_by(calls, service_version="ü7")
+    assert first["fields"] == second["fields"] == [["service.version", "ü7"]]
+
+
+def test_none_displaces_no_trace_id_and_is_no_attribute():
+    def calls(client):
+        with client.span("load", attributes={"user": None}) as span:
+            span.set("plan", None)
+            client.message(fields={"trace_id": None})
+
+    inside, span = sent_by(calls)
+    assert [key for key, _ in inside["fields"]] == ["trace_id", "span_id"]
+    assert not span["attributes"] and span["left_out"] == (0, 0, 0)
+
+
+def test_none_is_no_member_of_a_set():
+    captured = metlog.Captured()
+    client = patient.Client(destinations=[], statsd_destination=captured)
+    assert [client.set("users", user).value for user in (None, "ann")] == ["filtered", "queued"]
+    client.close()
+    assert captured.datagrams == [b"users:ann|s"]
+
+
+def test_a_payload_is_json_whatever_it_contains():
+    itself = [1]
+    itself.append(itself)
+    cases = [
+        ((1, {"b", "a"}), '[1,["a","b"]]'),
+        (types.MappingProxyType({"day": datetime.date(2026, 3, 4), 7: b"x"}), '{"day":"2026-03-04","7":"x"}'),
+        ({(1, 2): [float("nan"), float("-inf")]}, '{"(1, 2)":[null,null]}'),
+        (itself, '[1,"<cycle>"]'),
+    ]
+    found = sent_by(lambda client: [client.send(("a",), payload) for payload, _ in cases])
+    assert [message["payload"] for message in found] == [text for _, text in cases]

@@ -85,3 +85,34 @@ def test_os_exit_sends_the_queue_and_keeps_its_status(inbox):
 def test_os_exit_can_still_be_sent_to_a_worker():
     metlog.Client(destinations=[], statsd=False).close()
     assert pickle.loads(pickle.dumps(os._exit)) is os._exit
+
+
+INHERITING = """
+import concurrent.futures, sys
+import metlog
+
+def send(number):
+    metlog.send(("item",), f"{number} {metlog.incr('calls').value}")
+
+def delegate(number):
+    with concurrent.futures.ProcessPoolExecutor(1) as workers:
+        workers.submit(send, number).result()
+
+if __name__ == "__main__":
+    metlog.init(logger="first")
+    import multiprocessing
+    multiprocessing.set_start_method(sys.argv[1])
+    with multiprocessing.Pool(1) as workers:
+        workers.map(send, [0])
+    metlog.init(logger="second", statsd=True, statsd_destination=metlog.Captured(), key_id="k", key="s" * 32)
+    with concurrent.futures.ProcessPoolExecutor(1) as workers:
+        workers.submit(delegate, 1).result()
+"""
+
+
+@pytest.mark.parametrize("method", METHODS)
+def test_workers_and_their_workers_inherit_the_latest_init(inbox, method, tmp_path):
+    (tmp_path / "job.py").write_text(INHERITING)
+    subprocess.run([sys.executable, tmp_path / "job.py", method], env=inbox.environment, timeout=120, check=True)
+    assert [message["payload"] for message in inbox.wait_for(2)] == ["0 off", "1 queued"]
+    assert [message["logger"] for message in inbox.wait_for(2)] == ["first", "second"]

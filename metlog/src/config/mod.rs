@@ -18,8 +18,6 @@ use metlog_wire::limits::{
 };
 use metlog_wire::v1::SigningKey;
 use std::collections::HashSet;
-use std::io::Write;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// The default of [`Config::flush_timeout`] and [`Config::exit_timeout`].
@@ -107,8 +105,8 @@ impl Config {
         self
     }
 
-    /// Adds a destination for messages; statsd values are not affected. Each datagram goes to every destination. The
-    /// first call replaces the default destination, which is port 5565 of [`Config::host`].
+    /// Adds a destination for messages. Each datagram goes to every destination. The first call replaces the default
+    /// destination, which is port 5565 of [`Config::host`].
     pub fn destination(mut self, destination: impl Into<Destination>) -> Config {
         self.destinations.get_or_insert_default().push(destination.into());
         self
@@ -126,7 +124,7 @@ impl Config {
         self
     }
 
-    /// Where statsd lines go. Default: port 8125 of [`Config::host`].
+    /// Where statsd lines go. Default: port 8125 of [`Config::host`], or else of the first destination's host.
     pub fn statsd_destination(mut self, destination: impl Into<Destination>) -> Config {
         self.statsd_destination = Some(destination.into());
         self
@@ -291,28 +289,13 @@ impl Config {
         })
     }
 
-    /// True if `destinations` sends messages to another host, while statsd values still go to this host by default. The
-    /// user probably meant to redirect both.
-    fn sends_statsd_elsewhere(&self) -> bool {
-        let is_default = self.statsd && self.statsd_destination.is_none() && self.host.trim().is_empty();
-        is_default && self.destinations.iter().flatten().any(Destination::is_remote)
-    }
-
-    /// Warns on stderr, once per process, if messages go to another host while statsd values go to this host. The
-    /// warning does not use a logging crate, because the application may have routed its logs into this client.
-    pub(crate) fn warn_if_statsd_goes_elsewhere(&self) {
-        static HAS_WARNED: AtomicBool = AtomicBool::new(false);
-        if !self.sends_statsd_elsewhere() {
-            return;
-        }
-        let had_warned = HAS_WARNED.swap(true, Ordering::Relaxed);
-        if !had_warned {
-            // `eprintln!` would panic if stderr is a broken pipe.
-            let _ = writeln!(
-                std::io::stderr(),
-                "metlog: `destinations` moves only messages, so statsd values still go to 127.0.0.1:8125; \
-                 set `host` to move both, or `statsd_destination`, or `statsd = false`"
-            );
+    /// The statsd port of the option `host`, or else of the first host that gets the messages.
+    fn default_statsd_destination(&self) -> Result<Destination, ConfigError> {
+        match self.destinations.iter().flatten().next() {
+            Some(Destination(Target::Udp { host, .. })) if self.host.trim().is_empty() => {
+                Ok(Destination(Target::Udp { host: host.clone(), port: PORT_STATSD }))
+            }
+            _ => self.destination_on_host(PORT_STATSD),
         }
     }
 
@@ -329,7 +312,7 @@ impl Config {
     fn statsd_settings(&self) -> Result<StatsdSettings, ConfigError> {
         let destination = match &self.statsd_destination {
             Some(destination) => destination.clone(),
-            None => self.destination_on_host(PORT_STATSD)?,
+            None => self.default_statsd_destination()?,
         };
         check_destination("statsd_destination", &destination)?;
         let datagram_bytes = check_datagram("statsd_datagram_bytes", self.statsd_datagram_bytes)?;

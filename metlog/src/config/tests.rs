@@ -270,7 +270,7 @@ fn host_sets_both_destinations_as_in_the_shared_vectors() {
         Target::Udp { host, port } => format!("{host} {port}"),
         other => panic!("{other:?}"),
     };
-    // Each case has the options, the expected addresses for messages and statsd, and whether the client warns.
+    // Each case has the options, and the expected addresses for messages and statsd.
     for case in vectors["valid"].as_array().unwrap() {
         let options = case["options"].as_object().unwrap();
         let lines: Vec<String> = options.iter().map(|(key, value)| format!("{key} = {value}")).collect();
@@ -280,7 +280,6 @@ fn host_sets_both_destinations_as_in_the_shared_vectors() {
         let statsd = settings.statsd.map(|statsd| address(&statsd.destination));
         assert_eq!(messages, case["messages"], "{case}");
         assert_eq!(statsd.as_deref(), case["statsd"].as_str(), "{case}");
-        assert_eq!(config.sends_statsd_elsewhere(), case["warns"] == true, "{case}");
     }
     for host in vectors["invalid"].as_array().unwrap() {
         check_refused(&format!("[metlog]\nhost = {host}"), &["metlog.host", "without a port"]);

@@ -87,9 +87,12 @@ impl<'a, S: AsRef<str>> MessageBuilder<'a, S> {
         }
     }
 
-    /// Adds a field. Use dotted keys for nesting.
+    /// Adds a field. Use dotted keys for nesting. `None` adds nothing.
     pub fn field(mut self, name: &'a str, value: impl Into<Value<'a>>) -> Self {
-        self.fields.push(name, value.into());
+        let value = value.into();
+        if !value.is_absent() {
+            self.fields.push(name, value);
+        }
         self
     }
 

@@ -6,7 +6,8 @@ use std::fmt::Write;
 /// Enough bytes for every number but an extreme float.
 const NUMBER_BYTES_INLINE: usize = 40;
 
-/// A field value. Converts from strings, integers, floats, `bool` and `char`; use `to_string()` for other types.
+/// A field value. Converts from strings, integers, floats, `bool`, `char` and an `Option` of these, whose `None` gives
+/// no field. Use `to_string()` for other types.
 #[derive(Debug, Clone)]
 pub struct Value<'a>(Repr<'a>);
 
@@ -14,6 +15,7 @@ pub struct Value<'a>(Repr<'a>);
 enum Repr<'a> {
     Text(Cow<'a, str>),
     Number(InlineText<NUMBER_BYTES_INLINE>),
+    Absent,
 }
 
 impl Value<'_> {
@@ -22,7 +24,13 @@ impl Value<'_> {
         match &self.0 {
             Repr::Text(text) => text,
             Repr::Number(text) => text.as_str(),
+            Repr::Absent => "",
         }
+    }
+
+    #[inline]
+    pub(super) fn is_absent(&self) -> bool {
+        matches!(self.0, Repr::Absent)
     }
 }
 
@@ -56,6 +64,12 @@ impl<'a> From<Cow<'a, str>> for Value<'a> {
     }
 }
 
+impl<'a, T: Into<Value<'a>>> From<Option<T>> for Value<'a> {
+    fn from(value: Option<T>) -> Value<'a> {
+        value.map_or(Value(Repr::Absent), Into::into)
+    }
+}
+
 macro_rules! from_number {
     ($($number:ty),+) => {
         $(
@@ -82,5 +96,34 @@ mod tests {
         let texts = values.iter().map(Value::as_str);
         assert!(texts.eq(["-7", "340282366920938463463374607431768211455", "2.5", "true", "é", "text"]));
         assert_eq!(Value::from(f64::MAX).as_str().len(), 309);
+    }
+
+    /// Rust's fields are not nested, so it has only the vectors without containers.
+    #[test]
+    fn none_gives_no_field_as_in_the_shared_vectors() {
+        use serde_json::Value as Json;
+
+        let vectors = std::fs::read("../schemas/examples/client.values.json").unwrap();
+        let vectors: Vec<Json> = serde_json::from_slice(&vectors).unwrap();
+        let (destination, captured) = crate::Destination::capture();
+        let client = crate::Client::new(crate::Config::default().destination(destination).statsd(false)).unwrap();
+        let mut expected = Vec::new();
+        for case in &vectors {
+            let fields = case["fields"].as_object().unwrap();
+            if fields.values().any(Json::is_object) {
+                continue;
+            }
+            let mut message = client.message("");
+            for (key, value) in fields {
+                let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+                message = message.field(key, (!value.is_null()).then_some(text));
+            }
+            message.send();
+            expected.push(case["pairs"].clone());
+        }
+
+        drop(client);
+        let pairs: Vec<Json> = captured.messages().iter().map(|message| serde_json::json!(*message.fields)).collect();
+        assert_eq!(pairs, expected);
     }
 }

@@ -351,12 +351,20 @@ fn look_up(host: String, port: u16) -> io::Result<Receiver<Answer>> {
     Ok(receiver)
 }
 
-/// The addresses of a host, those of IPv4 first. Blocks until the resolver answers.
+/// The usable addresses of a host. Blocks until the resolver answers.
 fn resolve(host: &str, port: u16) -> Answer {
-    let mut addresses: Vec<SocketAddr> = (host, port).to_socket_addrs()?.collect();
-    // `false` sorts first, and the sort is stable.
-    addresses.sort_by_key(SocketAddr::is_ipv6);
-    Ok(addresses)
+    // Connecting a UDP socket sends nothing.
+    Ok(usable((host, port).to_socket_addrs()?, |address| open_udp(address).is_ok()))
+}
+
+/// A name's IPv4 addresses, on which listeners wait by default, or its IPv6 addresses if only those have a route.
+fn usable(found: impl Iterator<Item = SocketAddr>, has_route: impl Fn(SocketAddr) -> bool) -> Vec<SocketAddr> {
+    let (four, six): (Vec<_>, Vec<_>) = found.partition(SocketAddr::is_ipv4);
+    match (four.first(), six.first()) {
+        (Some(&first), Some(_)) if has_route(first) => four,
+        (Some(_), Some(&first)) if has_route(first) => six,
+        _ => [four, six].concat(),
+    }
 }
 
 #[cfg(test)]
@@ -377,6 +385,20 @@ mod tests {
             let mut outlet = Outlet::new(listener.local_addr().unwrap().into());
             assert!(outlet.send_lines(b"a:1|c"));
             assert_eq!(received(&listener), b"a:1|c", "{any}");
+        }
+    }
+
+    #[test]
+    fn a_name_has_the_addresses_of_the_family_with_a_route() {
+        let vectors = std::fs::read("../schemas/examples/client.hosts.json").unwrap();
+        let vectors: serde_json::Value = serde_json::from_slice(&vectors).unwrap();
+        for case in vectors["addresses"].as_array().unwrap() {
+            let addresses = |key: &str| -> Vec<SocketAddr> {
+                let texts = case[key].as_array().unwrap().iter();
+                texts.map(|text| SocketAddr::new(text.as_str().unwrap().parse().unwrap(), 1)).collect()
+            };
+            let chosen = usable(addresses("found").into_iter(), |address| addresses("routes").contains(&address));
+            assert_eq!(chosen, addresses("usable"), "{case}");
         }
     }
 

@@ -76,8 +76,7 @@ fn every_part_of_a_record_reaches_the_message() {
         ("app", "auth::login", "bad password")
     );
     let fields: Vec<String> = first.fields.iter().map(|(name, value)| format!("{name}={value}")).collect();
-    let expected =
-        ["user=25", "name=ann", "ok=true", "took=0.5", "none=null", "source=src/auth.rs:7", "module=shop::auth"];
+    let expected = ["user=25", "name=ann", "ok=true", "took=0.5", "source=src/auth.rs:7", "module=shop::auth"];
     assert_eq!(fields, [&expected[..], &["service.name=shop"]].concat());
     assert_eq!(messages.len(), 6);
     assert_eq!(messages[5].payload.len(), 700);

@@ -14,9 +14,9 @@ from __future__ import annotations
 import os
 from typing import Any, Mapping, Optional
 
-from . import _config, _switch
 from ._client import Client
 from ._config import ConfigError, from_environment, from_ini, from_toml
+from ._default import default
 from ._outcome import Outcome, Stats
 from ._outlet import Captured, Destination
 from ._spans import Span, current_context
@@ -31,30 +31,18 @@ __all__ = [
 ]  # fmt: skip
 
 
-class _DefaultClient(Client):
-    """The process-wide client, whose ``statsd`` option also applies to the facades and to other clients."""
-
-    def configure(self, config: Mapping[str, Any]) -> None:
-        super().configure(_switch.following(config))
-        _switch.turn(_switch.INIT, _config.truth("statsd", config["statsd"]) if "statsd" in config else None)
-
-
-#: The process-wide client behind this module's functions.
-default: Client = _DefaultClient()
-
-
 def init(
     config: "Optional[Mapping[str, Any] | str | os.PathLike[str]]" = None, *, section: str = "metlog", **keywords: Any
 ) -> Client:
-    """Configures and returns the process-wide client.
+    """Configures and returns the process-wide client. Workers of ``multiprocessing`` inherit the configuration.
 
     ``config`` is a mapping, or the path of a ``.toml``, ``.ini`` or ``.cfg`` file. Environment variables such as
     ``METLOG_LOGGER`` override it, and keywords override both. The options::
 
         host = "127.0.0.1"                    # the listener, for messages and statsd values
-        destinations = ["<host>:5565"]        # for messages only, each to all of them; also "unix:/run/metlog.sock"
+        destinations = ["<host>:5565"]        # each message goes to all of them; also "unix:/run/metlog.sock"
         statsd = True                         # False: no statsd is sent, nor by facades and other clients
-        statsd_destination = "<host>:8125"
+        statsd_destination = "<host>:8125"    # without `host`, on the host of the first destination
         statsd_prefix = ""                    # "sync": each statsd name becomes `sync.<name>`
         logger = ""                           # the name of the service or component
         service_version = ""                  # sent with each message and span; a new one is a deploy

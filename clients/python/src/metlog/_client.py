@@ -56,7 +56,9 @@ class Client:
         Raises:
             ConfigError: if an option is invalid. The old configuration stays in effect.
         """
-        settings = _config.settings(config)
+        self._apply(_config.settings(config))
+
+    def _apply(self, settings: _config.Settings) -> None:
         _values.prepare()
         self.close()
         self._settings = settings
@@ -69,7 +71,8 @@ class Client:
     # Messages.
 
     def send(self, tokens: Sequence[str], payload: Any = "", *, msg: Any = None) -> Outcome:
-        """Sends a message of the default type. ``tokens`` are strings that classify it; ``payload`` is its text.
+        """Sends a message of the default type. ``tokens`` are strings that classify it; ``payload`` is its text,
+        or a dictionary or list, which is sent as JSON.
 
         ``msg`` is another name for ``payload``. If both are given, ``msg`` becomes a field.
         """
@@ -108,8 +111,8 @@ class Client:
         timestamp: Union[None, int, float, Any] = None,
     ) -> Outcome:
         """Sends a message with optional metadata. ``timestamp`` is a ``datetime`` (naive means UTC) or Unix seconds,
-        and defaults to now. Nested fields are flattened to dotted keys. ``severity`` is 0 to 7, a word such as
-        ``"warning"``, or a level of ``logging``; anything else becomes the field ``severity``."""
+        and defaults to now. Nested fields are flattened to dotted keys, and ``None`` gives no field. ``severity`` is 0
+        to 7, a word such as ``"warning"``, or a level of ``logging``; anything else becomes the field ``severity``."""
         pipe = self._pipe
         if not pipe.limit:
             return OFF
@@ -117,16 +120,23 @@ class Client:
             # Fast path: a head and keys seen before, with short ASCII values. Anything else falls through.
             try:
                 flags, head = pipe.heads[type, tokens, severity, logger]
+                pairs = ""
                 if not fields:
-                    pairs = pipe.field_counts[0]
+                    before = pipe.field_counts[0]
                 else:
-                    pairs = (VARINTS if VERSION in fields else pipe.field_counts)[len(fields)]
+                    count = len(fields)
                     for key in fields:
                         value = fields[key]
                         if _type(value) is not str:
+                            if value is None:
+                                count -= 1
+                                continue
                             value = f"{value}" if _type(value) is int else _values.SCALAR_TEXT[_type(value)](value)
                         pairs = f"{pairs}{_keys[key]}{VARINTS[len(value)]}{value}"
-                body = f"{head}{VARINTS[len(payload)]}{payload}{pairs}"
+                    before = (VARINTS if VERSION in fields and fields[VERSION] is not None else pipe.field_counts)[
+                        count
+                    ]
+                body = f"{head}{VARINTS[len(payload)]}{payload}{before}{pairs}"
             except Exception:  # noqa: BLE001 - the general path deals with it
                 pass
             else:
@@ -165,7 +175,7 @@ class Client:
             pairs.insert(0, (VERSION, version))
         ids = _spans.current_ids()
         if ids is not None:
-            pairs += [pair for pair in ids.items() if not fields or pair[0] not in fields]
+            pairs += [pair for pair in ids.items() if not fields or fields.get(pair[0]) is None]
         flags, body = head[0], head[1] + _messages.tail(payload, pairs)
         if len(body) > pipe.long_body_max:
             pipe.count_dropped(is_oversize=True)
@@ -270,7 +280,7 @@ class Client:
         return self._value(name, value, "h", rate, tags)
 
     def set(self, name: str, member: Any, rate: float = 1.0, tags: Optional[Tags] = None) -> Outcome:
-        """Adds a member to a set. The listener counts distinct members."""
+        """Adds a member to a set. The listener counts distinct members. ``None`` is no member, and is filtered."""
         return self._value(name, member, "s", rate, tags)
 
     def timer(self, name: str, rate: float = 1.0, tags: Optional[Tags] = None) -> Timer:
@@ -297,6 +307,9 @@ class Client:
                 if not self._is_timed(name):
                     return OFF
                 value = round(value.total_seconds() * 1_000, 6) if hasattr(value, "total_seconds") else value
+            if value is None and kind == "s":
+                pipe.count_filtered()
+                return FILTERED
             text = _lines.clean_member(value) if kind == "s" else _lines.number(value)
             if text is None:
                 pipe.count_dropped()

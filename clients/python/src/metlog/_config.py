@@ -25,7 +25,6 @@ TIMEOUTS = ("flush_timeout_ms", "exit_timeout_ms", "send_timeout_ms", "sampling_
 FALSE_WORDS = ("false", "f", "off", "no", "0")
 PORT_METLOG = 5565
 PORT_STATSD = 8125
-_LOCAL_HOSTS = ("127.0.0.1", "::1", "localhost")
 #: Bytes of a datagram that header and signature must leave for messages.
 _BODY_BYTES_MIN = 128
 
@@ -60,8 +59,6 @@ class Settings(NamedTuple):
     statsd_destination: Optional[Destination]
     #: The configuration does not say ``statsd``, so the process-wide setting decides.
     follows_switch: bool
-    #: Messages go to another host, while statsd values stay here only because no option moves them.
-    leaves_statsd_behind: bool
     #: Empty, or ends in a dot.
     statsd_prefix: str
     statsd_datagram_bytes: int
@@ -115,15 +112,13 @@ def settings(given: Mapping[str, Any]) -> Settings:
     datagram_bytes = _datagram("datagram_bytes", get("datagram_bytes"))
     host = _name("host", get("host") or "").strip()
     destinations = _destinations(given["destinations"] if "destinations" in given else _on_host(host, PORT_METLOG))
-    is_remote = any(one.host and one.host not in _LOCAL_HOSTS and not one.is_jaeger for one in destinations)
     statsd_destination = None
     if statsd_on:
-        where = given["statsd_destination"] if "statsd_destination" in given else _on_host(host, PORT_STATSD)
+        where = given["statsd_destination"] if "statsd_destination" in given else _statsd_default(host, destinations)
         statsd_destination = _destination("statsd_destination", where)
     result = Settings(
         destinations=destinations,
         statsd_destination=statsd_destination,
-        leaves_statsd_behind=is_remote and statsd_on and not host and "statsd_destination" not in given,
         follows_switch="statsd" not in given,
         statsd_prefix=_prefix(get("statsd_prefix", "")),
         statsd_datagram_bytes=_datagram("statsd_datagram_bytes", get("statsd_datagram_bytes")),
@@ -364,6 +359,12 @@ def _on_host(host: str, port: int) -> Tuple[str, int]:
     except ValueError:
         advice = "for other ports, set `destinations` and `statsd_destination`"
         raise _wrong("host", host, f"a name or IP address without a port; {advice}") from None
+
+
+def _statsd_default(host: str, destinations: List[Destination]) -> Tuple[str, int]:
+    """The statsd port of the option ``host``, or else of the first host that gets the messages."""
+    first = next((one.host for one in destinations if not one.is_jaeger), None)
+    return (first, PORT_STATSD) if first and not host else _on_host(host, PORT_STATSD)
 
 
 def _destinations(value: Any) -> List[Destination]:

@@ -47,9 +47,10 @@ def clean_member(member: Any) -> str:
 
 
 def tag_section(tags: Any) -> str:
-    """Formats tags as DogStatsD's section of a line, ``|#key:value,key:value``. Without tags, the section is empty."""
+    """Formats tags as DogStatsD's section of a line, ``|#key:value,key:value``. Without tags, the section is empty.
+    A tag whose value is ``None`` is left out."""
     items = tags.items() if isinstance(tags, abc.Mapping) else [tags] if isinstance(tags, str) else tags
-    text = ",".join(map(_tag, items))
+    text = ",".join(filter(None, map(_tag, items)))
     return f"|#{text}" if text else ""
 
 
@@ -57,6 +58,8 @@ def _tag(tag: Any) -> str:
     """Formats a pair, or a whole tag such as ``region:eu``."""
     if isinstance(tag, (tuple, list)):
         key, value = tag
+        if value is None:
+            return ""
         return f"{_SPECIAL_IN_TAG_KEY.sub('_', as_text(key))}:{_SPECIAL_IN_TAG.sub('_', as_text(value))}"
     return _SPECIAL_IN_TAG.sub("_", as_text(tag))
 

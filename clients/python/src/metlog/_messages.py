@@ -56,7 +56,7 @@ def head(
 def tail(payload: Any, fields: Iterable[Tuple[str, str]]) -> str:
     """Encodes a message's payload and its flattened fields."""
     pairs = [(keys.get(key) or _wire.remember(keys, key, text(key))) + text(value) for key, value in fields]
-    return text(_values.as_text(payload)) + varint(len(pairs)) + "".join(pairs)
+    return text(_values.payload_text(payload)) + varint(len(pairs)) + "".join(pairs)
 
 
 def field_counts(version: str) -> List[str]:

@@ -33,6 +33,10 @@ class Captured:
     def __init__(self) -> None:
         self.datagrams: "List[bytes]" = []
 
+    def __reduce__(self) -> Tuple[Any, ...]:
+        """A spawned worker inherits an empty one: a test's subclass may not be picklable."""
+        return Captured, ()
+
     def clear(self) -> None:
         """Discards the captured datagrams."""
         self.datagrams.clear()
@@ -85,6 +89,26 @@ def _port(text: str, where: Any) -> int:
     return int(text)
 
 
+def usable(found: List[Tuple[int, Any]], has_route: Callable[[int, Any], bool]) -> List[Tuple[int, Any]]:
+    """A name's IPv4 addresses, on which listeners wait by default, or its IPv6 addresses if only those have a route."""
+    four = [one for one in found if one[0] == _socket.AF_INET]
+    six = [one for one in found if one[0] != _socket.AF_INET]
+    if four and six:
+        for addresses in (four, six):
+            if has_route(*addresses[0]):
+                return addresses
+    return four + six
+
+
+def _has_route(family: int, address: Any) -> bool:
+    """Connecting a UDP socket sends nothing."""
+    try:
+        connected(family, _socket.SOCK_DGRAM, address, 0.0).close()
+    except OSError:
+        return False
+    return True
+
+
 class LookUp:
     """Resolves a hostname on its own thread, so that a slow resolver blocks nothing else."""
 
@@ -108,9 +132,7 @@ class LookUp:
     def _run(self, host: str, port: int) -> None:
         try:
             found = _socket.getaddrinfo(host, port, self._family, _socket.SOCK_DGRAM)
-            # Prefer IPv4, like the other clients.
-            found.sort(key=lambda one: one[0] != _socket.AF_INET)
-            self.addresses = [(one[0], one[4]) for one in found]
+            self.addresses = usable([(one[0], one[4]) for one in found], _has_route)
         except (OSError, TypeError, ValueError):
             pass
         finally:

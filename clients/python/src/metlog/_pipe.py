@@ -23,7 +23,7 @@ from ._frames import FRAME_OVERHEAD, Frames
 from ._moves import Moves
 from ._outlet import NEVER, Destination, Outlet, is_numeric_udp
 from ._statsd import Lines
-from ._stderr import complain, warn_of_drops, warn_once
+from ._stderr import complain, warn_of_drops
 from ._values import as_text
 
 if TYPE_CHECKING:
@@ -118,11 +118,6 @@ class Pipe:
         self._next_heartbeat: Optional[Tuple[float, int]] = None
         if settings.follows_switch:
             _switch.follow(self)
-        if settings.leaves_statsd_behind and self.values_limit:
-            warn_once(
-                "`destinations` moves only messages, so statsd values still go to 127.0.0.1:8125; "
-                "set `host` to move both, or `statsd_destination`, or `statsd = false`"
-            )
 
     def _agent(self, where: Destination) -> Agent:
         from ._jaeger import Agent

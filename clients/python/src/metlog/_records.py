@@ -40,7 +40,7 @@ def send(
         return
     names = (_wire.name(_values.as_text(name)) for name in (type_name, logger))
     room = pipe.long_body_max - _RESERVED_BYTES - sum(map(len, names)) - len(pipe.field_counts[0])
-    text, flat = _fit(_values.as_text(payload), dict(_values.flat(fields)), room)
+    text, flat = _fit(_values.payload_text(payload), dict(_values.flat(fields)), room)
     client.message(text, type=type_name, logger=logger, severity=severity, fields=flat, timestamp=timestamp)
 
 

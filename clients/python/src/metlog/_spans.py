@@ -142,6 +142,8 @@ class Span:
         pairs: "List[Tuple[str, Any]]" = []
         try:
             for key, value in attributes.items():
+                if value is None:
+                    continue
                 if len(pairs) >= room:
                     self._leave_out(0)
                 else:

@@ -36,6 +36,11 @@ def turn(source: str, on: Optional[bool]) -> None:
         pipe.allow_statsd(is_on())
 
 
+def sources() -> Dict[str, bool]:
+    """Returns the setting of each source that has one."""
+    return dict(_settings)
+
+
 def follow(pipe: Any) -> None:
     """From now on, the pipe takes statsd values only while the switch is on."""
     _pipes.add(pipe)

@@ -20,15 +20,18 @@ _SCALARS = frozenset((str, int, float, bool, bytes, type(None)))
 
 #: Set by :func:`prepare`.
 _format_exception: Optional[Callable[..., List[str]]] = None
+_encode_json: Callable[[Any], str] = repr
 
 
 def prepare() -> None:
     """Imports what calls may need. A call cannot do that: in a signal handler, during interpreter shutdown or without
     a free file descriptor, an import may fail."""
-    global _format_exception
+    global _encode_json, _format_exception
     import tokenize  # noqa: F401 - from Python 3.13 on, `traceback` would import it for its first line of source
+    from json import JSONEncoder
     from traceback import format_exception
 
+    _encode_json = JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_for_json).encode
     _format_exception = format_exception
 
 
@@ -56,6 +59,36 @@ def as_text(value: Any) -> str:
         return str.__str__(value if issubclass(type(value), str) else str(value))
     except Exception:  # noqa: BLE001 - whatever a caller's __str__ raises is not the application's problem
         return "<" + type(value).__name__ + ">"
+
+
+def payload_text(value: Any) -> str:
+    """Like :func:`as_text`, but a collection becomes JSON."""
+    if type(value) in _SCALARS:
+        return as_text(value)
+    try:
+        if not isinstance(value, (dict, list, tuple, set, frozenset, Mapping)):
+            return as_text(value)
+        try:
+            return _encode_json(value)
+        except (RecursionError, TypeError, ValueError):  # a cycle, a NaN, or a key that JSON does not allow
+            return _encode_json(_finite(snapshot(value)))
+    except Exception:  # noqa: BLE001 - it cannot be read, so it is sent as text
+        return as_text(value)
+
+
+def _for_json(value: Any) -> Any:
+    """Stands in for a value of a type that JSON lacks."""
+    contents = _container(value)
+    return as_text(value) if contents is None else contents
+
+
+def _finite(value: Any) -> Any:
+    """Replaces NaN and the infinities in a snapshot by null, as JavaScript does in JSON."""
+    if isinstance(value, list):
+        return [_finite(item) for item in value]
+    if isinstance(value, dict):
+        return {key: _finite(item) for key, item in value.items()}
+    return None if isinstance(value, float) and not math.isfinite(value) else value
 
 
 def _attributes(value: Any) -> Optional[Dict[str, Any]]:
@@ -117,27 +150,31 @@ def decimal(value: float) -> str:
 
 
 def flat(fields: Mapping[Any, Any]) -> "List[Tuple[str, str]]":
-    """Flattens a message's fields: nested mappings become dotted keys, and list items ``key[0]``."""
+    """Flattens a message's fields: nested mappings become dotted keys, and list items ``key[0]``. ``None`` gives no
+    field."""
     out = []
     # Once it is spent, each further field still gets one item, so that a shortened record can keep it.
     budget = ITEMS_MAX
     for key, value in islice(fields.items(), ITEMS_MAX):
+        if value is None:
+            continue
         if type(value) in _SCALARS:
             out.append((key if type(key) is str else as_text(key), value if type(value) is str else as_text(value)))
         else:
-            before = len(out)
-            out.extend(islice(_flat(as_text(key), value, (id(fields),)), budget))
-            budget = max(budget - (len(out) - before), 1)
+            items = list(islice(_flat(as_text(key), value, (id(fields),)), budget))
+            out += [(name, text) for name, text in items if text is not None]
+            budget = max(budget - len(items), 1)
     return out
 
 
-def _flat(key: str, value: Any, ancestors: Tuple[int, ...]) -> Iterator[Tuple[str, str]]:
+def _flat(key: str, value: Any, ancestors: Tuple[int, ...]) -> Iterator[Tuple[str, Optional[str]]]:
+    """Yields ``None`` too, so that it counts towards the limit on the traversal."""
     if id(value) in ancestors:
         yield key, CYCLE
         return
     contents = None if type(value) in _SCALARS or len(ancestors) > DEPTH_MAX else _container(value)
     if contents is None:
-        yield key, as_text(value)
+        yield key, None if value is None else as_text(value)
         if isinstance(value, BaseException) and (value.__traceback__ or value.__cause__):
             yield key + ".stacktrace", _stack(value, None)
     elif not contents:

@@ -109,7 +109,9 @@ class Handler(logging.Handler):
                 return self.format(record)
             event = _structlog_event(record)
             if event is not None:
-                return _values.as_text(event.get("event", ""))
+                return _values.payload_text(event.get("event", ""))
+            if isinstance(record.msg, (dict, list)) and not record.args:
+                return _values.payload_text(record.msg)
             return record.getMessage()
         except Exception:  # noqa: BLE001 - arguments that do not fit the text
             return _values.as_text(record.msg)
