@@ -120,23 +120,21 @@ class Client:
             # Fast path: a head and keys seen before, with short ASCII values. Anything else falls through.
             try:
                 flags, head = pipe.heads[type, tokens, severity, logger]
-                pairs = ""
                 if not fields:
-                    before = pipe.field_counts[0]
+                    pairs = pipe.field_counts[0]
                 else:
-                    count = len(fields)
+                    counts = VARINTS if VERSION in fields and fields[VERSION] is not None else pipe.field_counts
+                    pairs = counts[count := len(fields)]
                     for key in fields:
                         value = fields[key]
                         if _type(value) is not str:
                             if value is None:
+                                pairs = counts[count - 1] + pairs[len(counts[count]) :]
                                 count -= 1
                                 continue
                             value = f"{value}" if _type(value) is int else _values.SCALAR_TEXT[_type(value)](value)
                         pairs = f"{pairs}{_keys[key]}{VARINTS[len(value)]}{value}"
-                    before = (VARINTS if VERSION in fields and fields[VERSION] is not None else pipe.field_counts)[
-                        count
-                    ]
-                body = f"{head}{VARINTS[len(payload)]}{payload}{before}{pairs}"
+                body = f"{head}{VARINTS[len(payload)]}{payload}{pairs}"
             except Exception:  # noqa: BLE001 - the general path deals with it
                 pass
             else:
