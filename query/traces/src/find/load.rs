@@ -7,7 +7,7 @@
 //! Two loads that reserve page by page could deadlock: each could take half of the server's memory for results, and
 //! then wait for the other half. So a load that needs several reads first takes a lock, with `take_turn`, and only one
 //! such load runs at a time.
-use super::{Columns, SPANS_A_PAGE, SPANS_MAX, SpanScan, Traces, sql, text};
+use super::{Columns, SPANS_A_PAGE, SPANS_MAX, SpanScan, Traces, sql, text, undated};
 use crate::adjust::Adjustments;
 use crate::error::{Error, ErrorKind};
 use crate::output::{Batches, batch_bytes};
@@ -35,6 +35,12 @@ pub(super) fn join_halves(trace: &mut Trace) {
     if trace.spans.iter().any(|span| span.source == IN_HALVES) {
         halves::join(trace, |span| span.source == IN_HALVES);
     }
+}
+
+/// Makes the changes that every reader sees: joins halves, and gives undated spans a place.
+pub(super) fn settle_times(trace: &mut Trace) {
+    join_halves(trace);
+    undated::place(trace);
 }
 
 /// The loaded rows of some traces, which can be converted to spans, traces or OTLP.
@@ -275,7 +281,7 @@ impl Found {
         spans
     }
 
-    /// Returns the traces in the order requested, with span halves joined.
+    /// Returns the traces in the order requested, with span halves joined and undated spans placed.
     pub fn traces(&self) -> Vec<Trace> {
         let mut shared = SharedParts::default();
         let spans = self.rows.iter().flat_map(Spans::iter).map(|span| shared.span(span)).collect();
@@ -283,18 +289,20 @@ impl Found {
             Trace::assemble(spans).into_iter().map(|trace| (trace.id, trace)).collect();
         let mut ordered: Vec<Trace> = self.order.iter().filter_map(|id| traces.remove(id)).collect();
         ordered.iter_mut().for_each(|trace| trace.spans.sort_by_key(|span| (span.start, span.span_id)));
-        ordered.iter_mut().for_each(join_halves);
+        ordered.iter_mut().for_each(settle_times);
         ordered
     }
 
-    fn has_halves(&self) -> bool {
-        self.rows.iter().flat_map(Spans::iter).any(|span| span.source() == IN_HALVES)
+    /// True if OTLP can show the spans as they are stored: none is a half, or has its time of receipt for a start.
+    fn is_as_sent(&self) -> bool {
+        let has_no_start = |span: read::Span<'_>| undated::EXTRAS.iter().any(|key| span.extra(key).is_some());
+        !self.rows.iter().flat_map(Spans::iter).any(|span| span.source() == IN_HALVES || has_no_start(span))
     }
 
     /// Converts the traces to OTLP, after joining halves and applying `adjustments`, such as the removal of duplicates.
     /// Without adjustments or halves, the spans are exactly as they were sent.
     pub fn otlp(&self, adjustments: Adjustments) -> TracesData {
-        if adjustments == Adjustments::NONE && !self.has_halves() {
+        if adjustments == Adjustments::NONE && self.is_as_sent() {
             return metlog_model::span::otlp::traces(self.rows.iter().flat_map(Spans::iter));
         }
         let mut traces = self.traces();
@@ -304,7 +312,7 @@ impl Found {
 
     /// Like [`Found::otlp`], but returns chunks that each hold at most `spans_max` spans of one trace.
     pub(crate) fn otlp_in_pieces(&self, adjustments: Adjustments, spans_max: usize) -> Vec<TracesData> {
-        if adjustments == Adjustments::NONE && !self.has_halves() {
+        if adjustments == Adjustments::NONE && self.is_as_sent() {
             let mut by_trace: HashMap<TraceId, Vec<read::Span<'_>>> = HashMap::new();
             for span in self.rows.iter().flat_map(Spans::iter) {
                 by_trace.entry(TraceId::parse(span.trace_id()).unwrap_or_default()).or_default().push(span);

@@ -14,6 +14,7 @@ mod sql;
 mod summary;
 mod tag_condition;
 mod tags;
+mod undated;
 
 pub use load::Found;
 pub use outline::Outline;

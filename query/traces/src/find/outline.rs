@@ -1,7 +1,7 @@
 //! Loads trace outlines, which have only the span fields that a *waterfall chart*, with one bar per span, draws. This
 //! lets a trace with a hundred thousand spans be laid out immediately. A span is loaded in full when the user views it.
-use super::load::join_halves;
-use super::{Columns, Found, Traces, sql, text};
+use super::load::{join_halves, settle_times};
+use super::{Columns, Found, Traces, sql, text, undated};
 use crate::adjust::Adjustments;
 use crate::error::Error;
 use crate::output::batch_bytes;
@@ -39,9 +39,10 @@ impl Traces {
     pub async fn outline(&self, id: TraceId) -> Result<Option<Outline>, Error> {
         let of = sql::of_traces(&[id]);
         let hosts = HOSTS.map(|key| format!("resource_attributes['{key}'] as \"{key}\"")).join(", ");
+        let extras = undated::EXTRAS.map(|key| format!("extras['{key}'] as \"{key}\"")).join(", ");
         let query = format!(
             "select span_id, parent_span_id, service, name, kind, status, start_unix_nanos, source, \
-               coalesce(duration_nanos, 0) as duration_nanos, {hosts} \
+               coalesce(duration_nanos, 0) as duration_nanos, {hosts}, {extras} \
              from spans where {of} order by start_unix_nanos, span_id limit {OUTLINE_MAX}"
         );
         let rows = self.sql(query).await?;
@@ -61,7 +62,7 @@ impl Traces {
                 outline.total = Columns(batch).numbers("total")?.first().map_or(0, |total| total.unsigned_abs());
             }
         }
-        outline.shorten(join_halves);
+        outline.shorten(settle_times);
         Ok((!outline.trace.spans.is_empty()).then_some(outline))
     }
 }
@@ -95,6 +96,8 @@ impl Outline {
         let durations = columns.numbers("duration_nanos")?;
         let [host_ids, ips, host_names] = HOSTS.map(|key| columns.texts(key));
         let hosts = [host_ids?, ips?, host_names?];
+        let [zipkin, milo] = undated::EXTRAS.map(|key| columns.texts(key));
+        let extras = [zipkin?, milo?];
         let mut resources = HashMap::new();
         let blank = Span::default();
         for row in 0..rows {
@@ -106,6 +109,8 @@ impl Outline {
             });
             let span_id = SpanId::parse(text(&ids, row)).unwrap_or_default();
             let start = starts[row].cast_unsigned();
+            let extras = undated::EXTRAS.into_iter().zip(extras.each_ref().map(|column| text(column, row)));
+            let extras = extras.filter(|(_, value)| !value.is_empty());
             self.trace.spans.push(Span {
                 trace_id: self.trace.id,
                 span_id,
@@ -118,6 +123,7 @@ impl Outline {
                 end: start.saturating_add_signed(durations[row].max(0)),
                 resource: Arc::clone(resource),
                 source: text(&sources, row).to_owned(),
+                extras: extras.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
                 ..blank.clone()
             });
         }
@@ -144,6 +150,11 @@ impl Outline {
         let mut trace = Trace { id: self.trace.id, spans: found.plain() };
         trace.spans.sort_by_key(|span| span.start);
         join_halves(&mut trace);
+        for span in trace.spans.iter_mut().filter(|span| undated::is_undated(span)) {
+            if let Some(at) = self.ids.iter().position(|id| *id == span.span_id) {
+                undated::move_to(span, self.trace.spans[at].start);
+            }
+        }
         Ok(trace.spans)
     }
 }

@@ -1,6 +1,7 @@
 //! Builds SQL fragments for queries on `spans`. Texts from users are inserted only as escaped literals.
 use super::load::IN_HALVES;
 use super::services::NO_SERVICE;
+use super::undated;
 use crate::trace::TraceId;
 pub use metlog_model::sql::string as literal;
 use metlog_model::time::rfc3339;
@@ -40,7 +41,7 @@ pub(super) fn of_traces(ids: &[TraceId]) -> String {
 /// its halves are joined into one span.
 ///
 /// A joined span takes the client's times, if the client has any. A half with neither a kind nor a duration is ignored,
-/// because its only time is when it was received.
+/// because its only time is when it was received. So is any other undated span.
 ///
 /// `times` in `halves.rs` has the same rule for the spans of a loaded trace. Change both together.
 pub(super) fn joined_summaries(condition: &str) -> String {
@@ -51,12 +52,15 @@ pub(super) fn joined_summaries(condition: &str) -> String {
              {extreme}(case when not {is_half} or kind in ('client', 'server') or duration_nanos > 0 then {column} end))"
         )
     };
+    let start = undated::start_sql();
+    let end =
+        format!("case when ({start}) is not null then start_unix_nanos + greatest(coalesce(duration_nanos, 0), 0) end");
     format!(
         "select trace_id, {} as start_unix_nanos, {} as end_unix_nanos, count(*) as spans, \
          sum(case when status = 'error' then 1 else 0 end) as errors \
          from spans where {condition} group by trace_id, case when {is_half} then span_id else '' end",
-        time("min", "start_unix_nanos"),
-        time("max", "start_unix_nanos + greatest(coalesce(duration_nanos, 0), 0)"),
+        time("min", &start),
+        time("max", &end),
     )
 }
 

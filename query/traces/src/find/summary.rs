@@ -1,6 +1,6 @@
 //! Computes the one-line summaries that a list of traces shows, without loading whole traces.
 use super::load::IN_HALVES;
-use super::{Columns, SpanScan, Traces, sql, text};
+use super::{Columns, SpanScan, Traces, sql, text, undated};
 use crate::error::{Error, ErrorKind};
 use crate::trace::TraceId;
 use metlog_runtime::boxed;
@@ -60,9 +60,9 @@ struct Share {
     end: u64,
     /// The start and the name of the earliest root among these spans.
     root: Option<(i64, String)>,
-    /// True if some of these spans are halves. The two hosts' clocks may differ, so [`Traces::join_times`] must then
-    /// correct the trace's start and end.
-    has_halves: bool,
+    /// True if some of these spans are halves, whose hosts' clocks may differ, or may be undated. [`Traces::join_times`]
+    /// must then correct the trace's start and end.
+    has_doubtful_times: bool,
 }
 
 impl Share {
@@ -120,17 +120,17 @@ impl Traces {
             Some(shares) => shares,
             None => self.shares_by_service(ids).await?,
         };
-        let mut with_halves = Vec::new();
+        let mut doubtful = Vec::new();
         for share in shares {
             let Share { id, start, end, .. } = share;
-            with_halves.extend(share.has_halves.then_some(id));
+            doubtful.extend(share.has_doubtful_times.then_some(id));
             let new = || (Summary { id, start, end, ..Summary::default() }, i64::MAX);
             let (summary, root_start) = to.entry(id).or_insert_with(new);
             share.add_to(summary, root_start);
         }
-        with_halves.sort_unstable();
-        with_halves.dedup();
-        if with_halves.is_empty() { Ok(()) } else { self.join_times(&with_halves, to).await }
+        doubtful.sort_unstable();
+        doubtful.dedup();
+        if doubtful.is_empty() { Ok(()) } else { self.join_times(&doubtful, to).await }
     }
 
     /// Returns one share per span, without planning a query, or `None` if there are too many traces or spans.
@@ -138,8 +138,17 @@ impl Traces {
         if ids.len() > FEW_TRACES_MAX {
             return Ok(None);
         }
-        let names =
-            ["trace_id", "parent_span_id", "service", "name", "status", "source", "start_unix_nanos", "duration_nanos"];
+        let names = [
+            "trace_id",
+            "parent_span_id",
+            "service",
+            "name",
+            "status",
+            "source",
+            "start_unix_nanos",
+            "duration_nanos",
+            "received_at",
+        ];
         let columns = Some(names.map(str::to_owned).into());
         let scan = SpanScan { columns, conditions: vec![sql::of_traces(ids)], limit: FEW_SPANS_MAX + 1 };
         let found = match self.scan(scan).await {
@@ -157,6 +166,7 @@ impl Traces {
             let statuses = columns.texts("status")?;
             let sources = columns.texts("source")?;
             let durations = columns.numbers("duration_nanos")?;
+            let received = columns.numbers("received_at")?;
             for (row, start) in columns.numbers("start_unix_nanos")?.into_iter().enumerate() {
                 let Some(id) = TraceId::parse(text(&ids, row)) else { continue };
                 let errors = u64::from(text(&statuses, row) == "error");
@@ -167,7 +177,7 @@ impl Traces {
                     start: start.cast_unsigned(),
                     end: start.saturating_add(durations[row].max(0)).cast_unsigned(),
                     root: (text(&parents, row).is_empty() && !name.is_empty()).then(|| (start, name.to_owned())),
-                    has_halves: text(&sources, row) == IN_HALVES,
+                    has_doubtful_times: text(&sources, row) == IN_HALVES || undated::is_possible(start, received[row]),
                 });
             }
         }
@@ -181,7 +191,8 @@ impl Traces {
                min(start_unix_nanos) as first, max(start_unix_nanos + greatest(coalesce(duration_nanos, 0), 0)) as last, \
                min(case when parent_span_id = '' then start_unix_nanos end) as root_start, \
                arg_min(name, case when parent_span_id = '' then start_unix_nanos end) as root_name, \
-               sum(case when source = '{IN_HALVES}' then 1 else 0 end) as halves \
+               sum(case when source = '{IN_HALVES}' or start_unix_nanos = 0 or timestamp = received_at \
+                 then 1 else 0 end) as doubtful \
              from spans where {} group by trace_id, service",
             sql::of_traces(ids)
         );
@@ -194,7 +205,7 @@ impl Traces {
             let [spans, errors, first, last] =
                 ["spans", "errors", "first", "last"].map(|name| columns.numbers(name).unwrap_or_default());
             let root_starts = columns.numbers("root_start")?;
-            let halves = columns.numbers("halves")?;
+            let doubtful = columns.numbers("doubtful")?;
             for row in 0..batch.num_rows() {
                 let Some(id) = TraceId::parse(text(&ids, row)) else { continue };
                 let name = text(&names, row);
@@ -208,14 +219,15 @@ impl Traces {
                     start: first[row].cast_unsigned(),
                     end: last[row].cast_unsigned(),
                     root: (!name.is_empty()).then(|| (root_starts[row], name.to_owned())),
-                    has_halves: halves[row] > 0,
+                    has_doubtful_times: doubtful[row] > 0,
                 });
             }
         }
         Ok(shares)
     }
 
-    /// Recomputes the start and end of these traces' summaries, with each pair of halves joined into one span.
+    /// Recomputes the start and end of these traces' summaries, with each pair of halves joined into one span, and
+    /// without undated spans.
     async fn join_times(&self, ids: &[TraceId], to: &mut HashMap<TraceId, (Summary, i64)>) -> Result<(), Error> {
         let query = format!(
             "select trace_id, min(start_unix_nanos) as first, max(end_unix_nanos) as last from ({}) \
