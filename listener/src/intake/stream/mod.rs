@@ -1,7 +1,7 @@
 //! Lines and syslog messages over TCP and Unix stream sockets, for senders that cannot afford loss: if the journal is
 //! full, reading pauses and the senders wait.
 //!
-//! A port has one of two modes. In *line mode*, all that has arrived up to the last newline is journaled as one piece.
+//! A port has one of two modes. In *line mode*, a `LineFramer` finds runs of whole lines, each journaled as one piece.
 //! In *syslog mode*, a `Framer` splits the input into single messages, and the port's `Collector` parses them
 //! into batches. The pipeline (`Ingest`) calls each such piece a *datagram*.
 //!
@@ -13,10 +13,13 @@
 //!
 //! A thread checks both flags *before* it reads. Only a read that began after the signal proves, by finding nothing,
 //! that no earlier input is left.
+mod lines;
+
 use super::ending::Ending;
 use super::submit::TOO_LONG;
 use super::syslog::Collector;
 use crate::pipeline::{Ingest, IngestOutcome, Inlet, Source, Trust};
+use lines::{LINE_BYTES_MAX, LineFramer};
 use metlog_formats::syslog::{Flow, Frame, Framer};
 use metlog_net::{Limits, Tls, TurnedAway};
 use metlog_runtime::budget::{Reservation, Use};
@@ -32,8 +35,6 @@ use std::time::{Duration, Instant};
 const IDLE: Duration = Duration::from_secs(600);
 /// The idle timeout for all connections, including syslog, while more than half of the allowed number are open.
 const IDLE_WHEN_MANY: Duration = Duration::from_secs(30);
-/// A line longer than this is refused and ends its connection.
-const LINE_BYTES_MAX: usize = 64 * 1024;
 /// The initial size of the read buffer. Under heavy traffic, the buffer grows to twice the maximum line length.
 const BUFFER_BYTES_MIN: usize = 4 * 1024;
 /// The stack size of a connection's thread. Privacy rules recurse into JSON using at most half of the stack: see
@@ -46,6 +47,9 @@ const BATCH_BYTES: usize = 64 * 1024;
 /// This many connections are not charged to the memory budget, so that a flood on the HTTP ports, which share the
 /// budget, does not lock senders out.
 const GUARANTEED: usize = 64;
+/// The reasons for rejecting a line.
+const LINE_TOO_LONG: &str = "line_too_long";
+const CUT_OFF: &str = "line_cut_off";
 const READ_TIMEOUT: Duration = Duration::from_millis(100);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// At shutdown, data the kernel has already received is still read, for at most this long if the sender never pauses.
@@ -161,15 +165,17 @@ impl Port {
     }
 }
 
-/// What a connection needs in syslog mode: the framer that finds its messages, and the port's collector. An
-/// `Option` of this is `None` in line mode.
-type SyslogState<'p> = (Framer, &'p Mutex<Collector>);
+/// A connection's framer, and in syslog mode the port's collector.
+enum Mode<'p> {
+    Lines(LineFramer),
+    Syslog(Framer, &'p Mutex<Collector>),
+}
 
 /// True if a pause of length `idle` ends the syslog message in `pending`. A message may have several lines, so a
 /// newline alone need not end it. A pause can do so only after a newline: in the middle of a line, more input is sure
 /// to come.
-fn pause_ends_message(syslog: Option<&SyslogState<'_>>, idle: Duration, pending: &[u8]) -> bool {
-    let Some((framer, _)) = syslog else { return false };
+fn pause_ends_message(mode: &Mode<'_>, idle: Duration, pending: &[u8]) -> bool {
+    let Mode::Syslog(framer, _) = mode else { return false };
     idle >= framer.pause() && pending.ends_with(b"\n")
 }
 
@@ -254,7 +260,10 @@ impl Connection<'_> {
     /// different value. Lines that the journal does not accept are retried before anything more is read.
     fn read(&mut self, mut stream: impl Read) -> io::Result<()> {
         let port = self.port;
-        let mut syslog = port.collector.as_ref().map(|collector| (Framer::default(), collector));
+        let mut mode = match &port.collector {
+            Some(collector) => Mode::Syslog(Framer::default(), collector),
+            None => Mode::Lines(LineFramer::default()),
+        };
         let mut buffer = Buffer::new();
         let mut give_up_at = None;
         let mut last_read = Instant::now();
@@ -269,7 +278,7 @@ impl Connection<'_> {
             // Read once. `flow` says what ends the last pending message: with `Running`, more of it may follow; with
             // `Paused`, a final newline ends it; with `Closed`, it is complete even without a newline.
             let flow = match buffer.read_from(&mut stream) {
-                Ok(0) => return self.finish(buffer.pending(), syslog.as_mut(), Flow::Closed),
+                Ok(0) => return self.finish(buffer.pending(), &mut mode, Flow::Closed),
                 Ok(_) => Flow::Running,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {
@@ -280,74 +289,79 @@ impl Connection<'_> {
                     }
                     let idle = last_read.elapsed();
                     if must_close || port.has_timed_out(idle) {
-                        return self.finish(buffer.pending(), syslog.as_mut(), Flow::Paused);
+                        return self.finish(buffer.pending(), &mut mode, Flow::Paused);
                     }
-                    if !pause_ends_message(syslog.as_ref(), idle, buffer.pending()) {
+                    if !pause_ends_message(&mode, idle, buffer.pending()) {
                         continue;
                     }
                     Flow::Paused
                 }
                 Err(error) => {
                     // The error may have cut a line short, so use `Paused`, which accepts only whole lines.
-                    self.finish(buffer.pending(), syslog.as_mut(), Flow::Paused)?;
+                    self.finish(buffer.pending(), &mut mode, Flow::Paused)?;
                     return Err(error);
                 }
             };
             // Journal what is complete, and keep the rest for the next read.
-            let consumed = self.journal_complete_lines(buffer.pending(), syslog.as_mut(), flow);
+            let consumed = self.journal_complete_lines(buffer.pending(), &mut mode, flow);
             if flow == Flow::Running {
                 // Restart the idle timer after journaling, since waiting for a full journal is not the sender's
                 // idleness.
                 last_read = Instant::now();
             }
             buffer.consume(consumed);
-            // Syslog needs no check here, since its framer skips messages that are too long.
-            if buffer.pending().len() > LINE_BYTES_MAX && syslog.is_none() {
-                return self.refuse(buffer.pending(), "line_too_long");
-            }
             if is_past_deadline {
-                return self.finish(buffer.pending(), syslog.as_mut(), Flow::Paused);
+                return self.finish(buffer.pending(), &mut mode, Flow::Paused);
             }
         }
     }
 
     /// At the end of a connection, journals the complete lines or messages, and rejects the rest. `flow` is `Closed` if
     /// the sender closed the connection, and `Paused` for any other end: a stop, idleness or an error.
-    fn finish(&self, bytes: &[u8], syslog: Option<&mut SyslogState<'_>>, flow: Flow) -> io::Result<()> {
-        let consumed = self.journal_complete_lines(bytes, syslog, flow);
-        self.refuse(&bytes[consumed..], "line_cut_off")
-    }
-
-    /// Counts an incomplete line as rejected, and returns an error that ends the connection. An empty line is ignored.
-    fn refuse(&self, line: &[u8], reason: &'static str) -> io::Result<()> {
-        if line.is_empty() {
+    fn finish(&self, bytes: &[u8], mode: &mut Mode<'_>, flow: Flow) -> io::Result<()> {
+        let rest = &bytes[self.journal_complete_lines(bytes, mode, flow)..];
+        if rest.is_empty() {
             return Ok(());
         }
-        self.port.ingest.reject(reason, 1, self.source, line);
-        Err(io::Error::new(io::ErrorKind::InvalidData, reason))
+        self.port.ingest.reject(CUT_OFF, 1, self.source, rest);
+        Err(io::Error::new(io::ErrorKind::InvalidData, CUT_OFF))
     }
 
-    /// Journals the complete lines or messages at the start of `bytes`, and returns their length.
-    fn journal_complete_lines(&self, bytes: &[u8], syslog: Option<&mut SyslogState<'_>>, flow: Flow) -> usize {
-        // In line mode, all complete lines become one datagram.
-        let Some((framer, collector)) = syslog else {
-            let is_end = flow == Flow::Closed;
-            let consumed = if is_end { bytes.len() } else { memchr::memrchr(b'\n', bytes).map_or(0, |at| at + 1) };
-            let lines = || std::iter::once((&bytes[..consumed], self.source));
-            let offer = || self.port.ingest.offer(self.port.inlet, self.port.code, lines(), Trust::Signature);
-            if consumed > 0 && !self.offer_until_stop(offer) {
-                self.port.ingest.take(self.port.inlet, self.port.code, lines());
-            }
-            return consumed;
-        };
-        // In syslog mode, fill and journal batches until no complete message is left. The framer removes each message
-        // from the start of `rest`.
+    /// Journals the complete lines or messages at the start of `bytes`, and returns their length. That includes what is
+    /// skipped as too long.
+    fn journal_complete_lines(&self, bytes: &[u8], mode: &mut Mode<'_>, flow: Flow) -> usize {
         let mut rest = bytes;
+        match mode {
+            Mode::Lines(framer) => self.journal_lines(framer, &mut rest, flow),
+            Mode::Syslog(framer, collector) => self.journal_syslog(framer, collector, &mut rest, flow),
+        }
+        bytes.len() - rest.len()
+    }
+
+    /// Journals each run of lines as a datagram, and removes it from the start of `rest`.
+    fn journal_lines(&self, framer: &mut LineFramer, rest: &mut &[u8], flow: Flow) {
+        let Port { ingest, inlet, code, .. } = self.port;
+        while let Some(frame) = framer.take(rest, flow) {
+            match frame {
+                Frame::Message(lines) => {
+                    let datagram = || std::iter::once((lines, self.source));
+                    if !self.offer_until_stop(|| ingest.offer(*inlet, *code, datagram(), Trust::Signature)) {
+                        ingest.take(*inlet, *code, datagram());
+                    }
+                }
+                Frame::TooLong(start) => ingest.reject(LINE_TOO_LONG, 1, self.source, start),
+                Frame::Skipped => (),
+            }
+        }
+    }
+
+    /// Fills and journals batches until no complete message is left at the start of `rest`.
+    fn journal_syslog(&self, framer: &mut Framer, collector: &Mutex<Collector>, rest: &mut &[u8], flow: Flow) {
         let now = crate::clock::wall();
         loop {
             let mut collector = collector.lock();
             while collector.bytes() < BATCH_BYTES
-                && let Some(frame) = framer.take(&mut rest, flow)
+                && let Some(frame) = framer.take(rest, flow)
             {
                 match frame {
                     Frame::Message(message) => collector.push(message, self.source, now, &self.port.ingest),
@@ -355,7 +369,7 @@ impl Connection<'_> {
                     Frame::Skipped => (),
                 }
             }
-            let Some(batch) = collector.take(self.source) else { return bytes.len() - rest.len() };
+            let Some(batch) = collector.take(self.source) else { return };
             drop(collector);
             if !self.offer_until_stop(|| batch.offer(&self.port.ingest, self.port.inlet)) {
                 batch.journal_or_drop(&self.port.ingest, self.port.inlet);
