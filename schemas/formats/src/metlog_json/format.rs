@@ -55,6 +55,7 @@ impl Format for MetlogJson {
     }
 
     fn decode(datagram: &[u8], entry: Entry, scratch: &mut crate::Scratch, out: &mut Decoded) {
+        scratch.metlog_json.decoder.revision = scratch.revision;
         for object in objects(datagram) {
             let row = match scratch.metlog_json.decoder.decode(object, out.rows.of::<MessageRows>()) {
                 Ok(row) => row,
@@ -95,7 +96,7 @@ impl Format for MetlogJson {
 /// Weighs the messages of a datagram by decoding one at a time, because flattening decides the size of their fields.
 fn weigh_exactly(datagram: &[u8], scale: &mut Scale<'_>) {
     let mut rows = std::mem::take(&mut scale.rows);
-    let mut decoder = Decoder::default();
+    let mut decoder = Decoder { revision: scale.revision, ..Decoder::default() };
     for object in objects(datagram) {
         // No row is committed, so the builder holds only this message.
         let mut bytes = object.len();

@@ -14,9 +14,10 @@
 //! | any other key | as if it were in `fields` | |
 //!
 //! `fields` is flattened: `{"headers": {"path": "/"}, "list": [1, {"a": 2}]}` yields the keys `headers.path`,
-//! `list[0]`, `list[1].a`. Numbers, `true`, `false` and `null` are kept verbatim, as are `{}` and `[]` inside `fields`.
-//! If `fields` is not an object, it yields `fields` (a scalar) or `fields[0]`… (an array); null, `{}` and `[]` yield no
-//! field. Within `fields` a duplicate key gets `#2` (see [`Row::field`]); for other keys the last one wins.
+//! `list[0]`, `list[1].a`. Numbers, `true` and `false` are kept verbatim, as are `{}` and `[]` inside `fields`. A null
+//! gives no field. If `fields` is not an object, it yields `fields` (a scalar) or `fields[0]`… (an array); null, `{}`
+//! and `[]` yield no field. Within `fields` a duplicate key gets `#2` (see [`Row::field`]); for other keys the last one
+//! wins.
 //!
 //! Flattening is limited, so that a short message cannot expand into a long row. To lose nothing, these values are kept
 //! as JSON text under their own key:
@@ -29,10 +30,14 @@
 //!
 //! `NaN`, `Infinity` and `-Infinity`, which Python writes, are read as numbers. A lone surrogate, which JavaScript
 //! writes for a truncated string, is read as U+FFFD.
+//!
+//! Logstash's events are read too: see `logstash.rs`. Before [`Revision::Sixth`] they had no rules of their own, and a
+//! null gave a field with the text `null`.
 mod format;
 mod lexer;
 #[cfg(test)]
 mod lexer_oracle;
+mod logstash;
 pub mod nested;
 mod reading;
 mod redact;
@@ -48,6 +53,7 @@ pub use statistic::{Statistic, kind_of, statistic};
 pub(super) use surrogates::replace_surrogates;
 pub use surrogates::replaced as without_lone_surrogates;
 
+use crate::Revision;
 use jiter::Jiter;
 use lexer::{Invalid, Lexer};
 use memchr::memchr;
@@ -227,6 +233,8 @@ pub struct Decoder {
     open: Vec<bool>,
     rest: String,
     payloads: usize,
+    has_nulls: bool,
+    revision: Revision,
 }
 
 impl Decoder {
@@ -240,6 +248,9 @@ impl Decoder {
         // `repaired` is a copy with each lone surrogate replaced, or `None` if the text has no lone surrogate.
         let repaired = surrogates::replaced(text);
         let text = repaired.as_deref().unwrap_or(text);
+        let is_current = self.revision >= Revision::Sixth;
+        let translated = if is_current { logstash::to_metlog(text) } else { None };
+        let text = translated.as_deref().unwrap_or(text);
         let mut row = rows.begin();
         self.path.clear();
         self.rest.clear();
@@ -260,9 +271,12 @@ impl Decoder {
             bytes_max: 0,
             is_over_budget: false,
             payloads: 0,
+            skips_nulls: is_current,
+            has_nulls: false,
         };
         reading.message()?;
         self.payloads = reading.payloads;
+        self.has_nulls = reading.has_nulls;
         Ok(row)
     }
 }

@@ -41,6 +41,10 @@ pub(super) struct Reading<'t, 'b, 'r> {
     pub is_over_budget: bool,
     /// How many members have the key `payload`. Only the last is in the row.
     pub payloads: usize,
+    /// True if a null gives no field.
+    pub skips_nulls: bool,
+    /// True once a null has given no field.
+    pub has_nulls: bool,
 }
 
 /// The top-level keys of a message that map to columns. `Other` is any other key.
@@ -322,6 +326,10 @@ impl Reading<'_, '_, '_> {
         let may_flatten = depth < DEPTH_MAX && self.path.len() <= PATH_BYTES_MAX;
         match peek {
             Peek::String => self.row.field(self.path, self.lexer.known_str()?),
+            Peek::Null if self.skips_nulls => {
+                self.has_nulls = true;
+                self.lexer.known_null()?;
+            }
             Peek::Object if may_flatten => {
                 let length = self.path.len();
                 let Some(key) = self.lexer.known_object()? else {

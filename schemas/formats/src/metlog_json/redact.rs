@@ -27,8 +27,9 @@ fn redact_with(datagram: &[u8], rules: &dyn Redactor, decoder: &mut Decoder, row
     let mut lines = Vec::with_capacity(datagram.len() + 1);
     for object in objects(datagram) {
         let written = match decoder.decode(object, rows) {
-            // Of several payloads, the rules see only the last, so the others must not be copied.
-            Ok(row) if decoder.payloads <= 1 && !may_change(&row, rules) => {
+            // Of several payloads, the rules see only the last, so the others must not be copied. Nor do they see the
+            // key of a null.
+            Ok(row) if decoder.payloads <= 1 && !decoder.has_nulls && !may_change(&row, rules) => {
                 lines.extend_from_slice(object);
                 Ok(())
             }

@@ -91,15 +91,7 @@ fn columns_accept_loosely_typed_values() {
 fn fields_of_any_shape_become_flat() {
     check_fields(
         r#""fields":{"a":1,"b":{"c":{"d":"x"}},"e":[true,null,{"f":1.0},[2,[3]]]}"#,
-        &[
-            ("a", "1"),
-            ("b.c.d", "x"),
-            ("e[0]", "true"),
-            ("e[1]", "null"),
-            ("e[2].f", "1.0"),
-            ("e[3][0]", "2"),
-            ("e[3][1][0]", "3"),
-        ],
+        &[("a", "1"), ("b.c.d", "x"), ("e[0]", "true"), ("e[2].f", "1.0"), ("e[3][0]", "2"), ("e[3][1][0]", "3")],
     );
     check_fields(
         r#""fields":{"":{"":1},"a":{"":2},"b.c":3,"b":{"c":4}}"#,
@@ -110,10 +102,7 @@ fn fields_of_any_shape_become_flat() {
     check_fields(r#""fields":"x""#, &[("fields", "x")]);
     check_fields(r#""fields":-1"#, &[("fields", "-1")]);
     check_fields(r#""fields":[{"a":1},[2]]"#, &[("fields[0].a", "1"), ("fields[1][0]", "2")]);
-    check_fields(
-        r#""new":{"key":[1]},"fields":{"a":1},"other":null"#,
-        &[("new.key[0]", "1"), ("a", "1"), ("other", "null")],
-    );
+    check_fields(r#""new":{"key":[1]},"fields":{"a":1},"other":null"#, &[("new.key[0]", "1"), ("a", "1")]);
     let list = (0..12).map(|n| n.to_string()).collect::<Vec<_>>().join(",");
     let message = decode(&format!(r#"{{"type":"t","fields":{{"l":[{list}]}}}}"#)).unwrap();
     assert_eq!(message.fields[11], ("l[11]".to_owned(), "11".to_owned()));
@@ -246,4 +235,53 @@ proptest::proptest! {
         }
         super::lexer_oracle::compare(&text);
     }
+}
+
+#[test]
+fn logstash_events_are_read() {
+    // Each case has an event's other members, and its type, logger, host, pid, severity, payload and fields.
+    let cases = [
+        (
+            r#""@version":"1","message":"a","host":"h","type":"logstash","level":"ERROR","logger_name":"l","tags":["x"]"#,
+            "logstash|l|h|0|3|a|tags[0]=x",
+        ),
+        (
+            r#""@version":1,"message":"a","level":"WARN","level_value":30000,"HOSTNAME":"h""#,
+            "log||h|0|4|a|level_value=30000",
+        ),
+        (
+            r#""@message":"a","@source_host":"h","@type":"t","@fields":{"levelname":"CRITICAL","logger":"l","n":1}"#,
+            "t|l|h|0|2|a|n=1",
+        ),
+        (
+            r#""message":"a","host":{"name":"h"},"log":{"level":"debug"},"process":{"pid":7}"#,
+            "log||h|7|7|a|host.name=h log.level=debug process.pid=7",
+        ),
+        (
+            r#""severity":"loud","timestamp":"Mar  4","pid":"-","type":[1],"fields":{"message":"b"},"user":null"#,
+            "log|||0|6||severity=loud timestamp=Mar  4 pid=- type[0]=1 message=b",
+        ),
+    ];
+    for (members, expected) in cases {
+        let message = decode(&format!(r#"{{{members}, "@timestamp" : "1970-01-01T00:00:01.5Z"}}"#)).unwrap();
+        let Message { r#type, logger, hostname, pid, payload, .. } = &message;
+        let fields: Vec<String> = message.fields.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        let (severity, fields) = (message.severity.number(), fields.join(" "));
+        assert_eq!(format!("{type}|{logger}|{hostname}|{pid}|{severity}|{payload}|{fields}"), expected);
+        assert_eq!(message.timestamp, 1_500_000, "{members}");
+    }
+
+    check_refused(r#"{"@timestamp":"yesterday","message":"a"}"#, Refusal::BadTimestamp);
+    check_refused(r#"{"@version":"1","message":"a""#, Refusal::NotJson);
+    check_fields(r#""payload":"p","message":"a","@version":"1""#, &[("message", "a"), ("@version", "1")]);
+    check_fields(r#""message":"a","fields":{"@version":"1"}"#, &[("message", "a"), ("@version", "1")]);
+}
+
+#[test]
+fn an_earlier_journal_keeps_its_nulls_and_has_no_logstash_events() {
+    let datagram = br#"{"type":"t","@version":"1","message":"a","user":null}"#;
+    let mut rows = MessageRows::default();
+    let mut decoder = Decoder { revision: Revision::Fifth, ..Decoder::default() };
+    let row = decoder.decode(datagram, &mut rows).unwrap();
+    assert_eq!(row.pairs().collect::<Vec<_>>(), [("@version", "1"), ("message", "a"), ("user", "null")]);
 }

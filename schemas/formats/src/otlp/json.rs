@@ -2,7 +2,8 @@
 //!
 //! Parsing is as lenient as the specification requires: names in lowerCamelCase or as in the `.proto` files, 64-bit
 //! integers as strings or numbers, enums as numbers or names, ids in hexadecimal, other bytes in base64, `null` as
-//! absent, unknown names skipped.
+//! absent, unknown names skipped. But a request is not acknowledged if its content was skipped, as that of another
+//! signal would be.
 //!
 //! One unusual value must not cause the loss of a whole request. Half a surrogate pair becomes U+FFFD, and an
 //! `intValue` or `asInt` that does not fit a 64-bit integer is kept as a string or a double.
@@ -26,6 +27,15 @@ use std::ops::RangeInclusive;
 /// Bytes that are neither a protobuf message nor UTF-8, written to make the decoder reject a spoilt part.
 const INVALID_BYTES: &[u8] = b"\xff";
 
+/// The names of the only field of each signal's request, and the signal's path.
+const SIGNALS: [([&str; 2], &str); 3] = [
+    (["resourceSpans", "resource_spans"], "/v1/traces"),
+    (["resourceLogs", "resource_logs"], "/v1/logs"),
+    (["resourceMetrics", "resource_metrics"], "/v1/metrics"),
+];
+/// An error shows this much of an unknown key.
+const KEY_CHARS_SHOWN: usize = 64;
+
 /// An error message for the sender of an invalid request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Invalid(pub String);
@@ -39,19 +49,26 @@ impl std::fmt::Display for Invalid {
 /// Rewrites a request as protobuf.
 ///
 /// # Errors
-/// If the request is not JSON, has the wrong outer structure, or has an invalid value and no valid item.
+/// If the request is not JSON, has the wrong outer structure, or has an invalid or unknown part and no valid item.
 pub fn to_protobuf(message: &'static Message, json: &[u8]) -> Result<Vec<u8>, Invalid> {
     let repaired = replace_surrogates(json);
     let text = repaired.as_deref().unwrap_or(json);
-    let mut reader =
-        Reader { text, offset: 0, json: parser(text), first_error: None, invalid_count: 0, valid_items: 0 };
+    let mut reader = Reader {
+        text,
+        offset: 0,
+        json: parser(text),
+        first_error: None,
+        first_unknown: None,
+        invalid_count: 0,
+        valid_items: 0,
+    };
     let mut bytes = Vec::with_capacity(json.len() / 2);
     let read = reader.message(message, 0, &mut bytes);
     let read = read.and_then(|()| reader.json.finish().map_err(|error| reader.error(&error)));
     // A request with a spoilt part succeeds, unless the request has no valid item at all.
     let error = match read {
         Err(error) => Some(error),
-        Ok(()) if reader.valid_items == 0 => reader.first_error,
+        Ok(()) if reader.valid_items == 0 => reader.first_error.or(reader.first_unknown),
         Ok(()) => None,
     };
     match error {
@@ -80,6 +97,8 @@ struct Reader<'j> {
     json: Jiter<'j>,
     /// The first invalid value that was skipped, which is reported if no item is valid.
     first_error: Option<Error>,
+    /// The first unknown key that may have held items, which is reported if there is no item and no invalid value.
+    first_unknown: Option<Error>,
     /// The number of invalid values found inside the innermost item, metric, scope or resource that is being read. If
     /// the number is above 0 when that part ends, the part is written as spoilt.
     invalid_count: usize,
@@ -130,20 +149,40 @@ impl Reader<'_> {
                 is_fatal: false,
             });
         }
-        // The loop runs once per key. `field` is `None` for an unknown key, whose value is skipped.
-        let find = |key: &str| message.fields.iter().find(|field| field.name == key || field.original == key);
+        // The loop runs once per key. `field` is an error with the key if that is unknown.
+        let find = |key: &str| {
+            let known = message.fields.iter().find(|field| field.name == key || field.original == key);
+            known.ok_or_else(|| key.chars().take(KEY_CHARS_SHOWN).collect::<String>())
+        };
         let mut next = self.json.next_object().map(|key| key.map(find));
         while let Some(field) = next.map_err(|error| self.error(&error))? {
             match field {
-                None => self.json.next_skip().map_err(|error| self.error(&error))?,
+                Err(key) => self.unknown(&key, depth)?,
                 // After an invalid field, a metric's other fields are still read, so that the metric's points are
                 // counted.
-                Some(field) if has_points(message) => {
+                Ok(field) if has_points(message) => {
                     self.recovering(to, |reader, to| reader.field(field, depth, to))?;
                 }
-                Some(field) => self.field(field, depth, to)?,
+                Ok(field) => self.field(field, depth, to)?,
             }
             next = self.json.next_key().map(|key| key.map(find));
+        }
+        Ok(())
+    }
+
+    /// Skips the value of an unknown key. If it has an object with members, it may hold the items that the sender meant.
+    fn unknown(&mut self, key: &str, depth: usize) -> Result<(), Error> {
+        let peek = self.json.peek().map_err(|error| self.error(&error))?;
+        let index = self.index();
+        self.json.known_skip(peek).map_err(|error| self.error(&error))?;
+        let has_members = matches!(peek, Peek::Array | Peek::Object) && self.text[index..self.index()].contains(&b':');
+
+        let error = |message| Error { message, index, is_fatal: false };
+        if let Some((_, path)) = SIGNALS.iter().find(|(keys, _)| depth == 0 && has_members && keys.contains(&key)) {
+            return Err(error(format!("`{key}` must be sent to {path}; found it")));
+        }
+        if (has_members || depth == 0) && self.first_unknown.is_none() {
+            self.first_unknown = Some(error(format!("nothing to store, but the unknown key `{key}`")));
         }
         Ok(())
     }
