@@ -13,6 +13,7 @@
 //!
 //! A statsd value counts as one message. `Totals` and `Receipts` hold the counts that the pipeline updates, and
 //! `Ledger` is the summary that users see.
+use crate::senders::News;
 use metlog_formats::Counts;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::borrow::Cow;
@@ -44,6 +45,17 @@ pub struct Totals {
     pub corrupt_records: u64,
     /// Journal records from a newer program; each counts as one message received and set aside.
     pub unknown_records: u64,
+    /// Datagrams that the kernel dropped at the listener's sockets. They are not among those received.
+    pub dropped_by_kernel: u64,
+}
+
+/// The content of a journal record of counts: what no record of datagrams shows.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Unrecorded {
+    #[serde(flatten)]
+    pub totals: Totals,
+    #[serde(default)]
+    pub news: News,
 }
 
 impl Serialize for Totals {
@@ -125,6 +137,7 @@ impl Totals {
         self.datagrams += other.datagrams;
         self.corrupt_records += other.corrupt_records;
         self.unknown_records += other.unknown_records;
+        self.dropped_by_kernel += other.dropped_by_kernel;
     }
 
     /// Adds the counts of a format's decoder.
@@ -201,5 +214,8 @@ mod tests {
         assert_eq!(totals, expected);
         assert_eq!((totals.rejected(), totals.filtered()), (2, 3));
         assert_eq!(json!(totals)["rejected"], stored);
+
+        let of_earlier_release = serde_json::from_value(json!({"received": 5, "rejected": stored}));
+        assert_eq!(of_earlier_release.ok(), Some(Unrecorded { totals, news: News::default() }));
     }
 }

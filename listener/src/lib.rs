@@ -206,6 +206,11 @@ impl Listener {
         self.inner.losses.lack_of_room()
     }
 
+    /// Notes whether the warehouse has other listeners, to which a new sender's earlier datagrams may have gone.
+    pub fn set_has_peers(&self, has_peers: bool) {
+        self.inner.pipeline.ingest.set_has_peers(has_peers);
+    }
+
     /// The ledger as it was when this listener started.
     pub fn ledger_at_start(&self) -> &ledger::Ledger {
         &self.inner.ledger_at_start

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// How often the ledger is looked at while nobody asks for it.
@@ -27,8 +28,8 @@ const ROOM_IS_BACK_AFTER: i64 = 5 * MINUTE;
 pub(crate) struct Losses {
     pipeline: Arc<Pipeline>,
     prometheus: Arc<ActiveSeries>,
-    /// The kernel's drops in earlier processes, which the ledger does not count.
-    earlier_kernel_drops: u64,
+    /// The total of [`Kind::Restarts`], including the start of this process.
+    restarts: u64,
     /// Held while the ledger is read, so that the totals are seen in order.
     seen: Mutex<Seen>,
     /// Has its own lock, so that a slow disk delays no reader.
@@ -55,6 +56,8 @@ struct Record {
     kinds: BTreeMap<String, History>,
     /// Why values last found no room; empty if that is unknown.
     no_room_cause: String,
+    /// True if the process that wrote the file had senders whose losses go unseen while the listener is down.
+    has_unnumbered_senders: bool,
 }
 
 /// How the total of one kind of loss has grown.
@@ -93,10 +96,14 @@ impl Losses {
     pub(crate) fn new(pipeline: Arc<Pipeline>, prometheus: Arc<ActiveSeries>) -> Losses {
         let path = pipeline.config.data.join("losses.json");
         let record = read(&path);
+        let total = |kind: Kind| record.kinds.get(kind.name()).map_or(0, |history| history.total);
+        // Earlier releases kept the kernel's drops only in this file.
+        let journaled = pipeline.counters.totals().dropped_by_kernel;
+        pipeline.ingest.count_kernel_drops(total(Kind::DroppedByKernel).saturating_sub(journaled));
         Losses {
             pipeline,
             prometheus,
-            earlier_kernel_drops: record.kinds.get(Kind::DroppedByKernel.name()).map_or(0, |history| history.total),
+            restarts: total(Kind::Restarts) + u64::from(record.has_unnumbered_senders),
             seen: Mutex::new(Seen { record: record.clone(), lack_of_room: Outage::default() }),
             file: Mutex::new(SavedFile { path, record, looked_at: None, outage: Outage::default() }),
         }
@@ -107,9 +114,9 @@ impl Losses {
         let mut seen = self.seen.lock();
         let mut ledger = self.pipeline.ledger();
         let now = clock::wall();
+        seen.record.has_unnumbered_senders = self.pipeline.counters.has_unnumbered_senders.load(Ordering::Relaxed);
         for kind in Kind::ALL {
-            let earlier = if kind == Kind::DroppedByKernel { self.earlier_kernel_drops } else { 0 };
-            let total = kind.total(&ledger).saturating_add(earlier);
+            let total = if kind == Kind::Restarts { self.restarts } else { kind.total(&ledger) };
             if total == 0 {
                 seen.record.kinds.remove(kind.name());
                 continue;

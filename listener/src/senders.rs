@@ -13,20 +13,25 @@
 //! A *sender* is one client in one process. Its data can go missing in two ways, which are counted separately:
 //!
 //! - *Lost* datagrams were sent, but never arrived. A gap shows only when a later number arrives, so an idle sender
-//!   sends heartbeats.
+//!   sends heartbeats. `own_drops` finds the gaps that the listener's host has caused, and `coverage` judges the gap
+//!   before a sender's first datagram.
 //! - *Dropped* messages were never sent, for example because the sender's queue was full. Each datagram's header has
-//!   the sender's running total of these.
+//!   the sender's running total of these, and a heartbeat their causes.
+mod coverage;
+mod own_drops;
+
+use coverage::Coverage;
 use metlog_formats::Verdict;
 use metlog_model::time::SECOND;
-use metlog_model::wire::v1::{Header, Heartbeat};
+use metlog_model::wire::v1::{Drops, Header, Heartbeat, Report};
+use own_drops::OwnDrops;
 use serde::{Deserialize, Serialize};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 pub use metlog_model::status::SenderRow;
 
-/// How many sequence numbers are remembered for each sender. A sender that is first seen at a higher number probably
-/// predates this listener, so its earlier numbers are not reported as lost.
+/// How many sequence numbers are remembered for each sender.
 const SEEN: u64 = 1_024;
 /// The number of 64-bit words in a bitmap of `SEEN` bits.
 pub(crate) const WORDS: usize = (SEEN / 64) as usize;
@@ -41,6 +46,9 @@ const SEQUENCE_END: u64 = 1 << 62;
 const SENDERS_MAX: usize = 10_000;
 /// How many of the longest-silent senders are forgotten when there is no room for another.
 const SENDERS_FORGOTTEN: usize = SENDERS_MAX / 16;
+
+/// The cause of the drops for which a sender gives none.
+const UNREPORTED: &str = "unreported";
 
 /// The change in a sender's counts, as `[lost datagrams, dropped messages]`. A late datagram lowers the first count by
 /// one.
@@ -72,6 +80,85 @@ pub(crate) struct Sender {
     pub last_seen: i64,
     /// Datagrams with an implausible sequence number.
     pub implausible: u64,
+    /// Has its own section in the state file.
+    #[serde(skip)]
+    pub account: Account,
+}
+
+/// The causes of one sender's losses.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Account {
+    /// The part of [`Sender::lost`] that has claimed [`OwnDrops`].
+    lost_at_listener: u64,
+    /// The sender's [mark](OwnDrops::mark) from when it was last heard.
+    mark: u64,
+    /// The sequence number at which the sender was first heard.
+    first_heard: u64,
+    /// The datagrams before `first_heard` that are [unknown](coverage).
+    unknown: u64,
+    /// The datagrams before `first_heard` that count as lost or as unknown only until the sender tells its age.
+    undecided: u64,
+    /// True until the first count of drops from a sender that has long run elsewhere. Those drops are not new.
+    has_old_drops: bool,
+    /// The causes of [`Sender::dropped`], in the order of [`Drops::CAUSES`].
+    drops: [u64; Drops::CAUSES.len()],
+}
+
+impl Account {
+    /// Adds the counts of another sender.
+    fn add(&mut self, other: &Account) {
+        self.lost_at_listener = self.lost_at_listener.saturating_add(other.lost_at_listener);
+        self.unknown = self.unknown.saturating_add(other.unknown);
+        for (sum, count) in self.drops.iter_mut().zip(other.drops) {
+            *sum = sum.saturating_add(count);
+        }
+    }
+}
+
+/// What the listener knows, beyond any one sender, about the causes of losses.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Causes {
+    /// `None` while a segment of an earlier release is replayed, which must give the rows that it gave then. There, a
+    /// sender that was first heard below [`SEEN`] had lost its earlier datagrams, and any other had not.
+    coverage: Option<Coverage>,
+    own_drops: OwnDrops,
+    /// The sum of the senders that have been forgotten.
+    forgotten: Account,
+}
+
+/// The stored form of [`Causes`], and of each sender's [`Account`].
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct StoredCauses {
+    causes: Causes,
+    accounts: Vec<(u64, Account)>,
+}
+
+/// What a listener learns beside the senders' datagrams, and journals so that a replay judges their gaps alike.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct News {
+    /// Datagrams that the kernel or the listener has dropped, and that may have had sequence numbers.
+    pub own_drops: u64,
+    /// Whether the warehouse has other listeners, if that has changed.
+    pub has_peers: Option<bool>,
+}
+
+/// The rules for the datagrams of a segment.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Terms {
+    /// Guards against replayed traffic, in µs. An unknown sender has no remembered numbers that would reveal a duplicate,
+    /// so its datagram is [`Verdict::Stale`] if the sender began to fill it longer ago than this.
+    pub replay_window: Option<i64>,
+    /// True if a sequence number that no sender can have reached is [`Verdict::Implausible`].
+    pub must_be_plausible: bool,
+    /// False for a sender that may stay unheard for any time.
+    pub has_heartbeats: bool,
+}
+
+impl Terms {
+    fn is_stale(self, header: &Header<'_>, received_at: i64) -> bool {
+        self.replay_window.is_some_and(|window| header.opened_at < received_at.saturating_sub(window))
+    }
 }
 
 /// All known senders, and the other state of inputs that depends on journal order.
@@ -81,6 +168,9 @@ pub struct Senders {
     /// The lost datagrams and dropped messages of senders that have been forgotten.
     pub(crate) forgotten_lost: u64,
     pub(crate) forgotten_dropped: u64,
+    /// Has its own section in the state file.
+    #[serde(skip)]
+    pub(crate) causes: Causes,
     /// Running totals of cumulative series. They have their own section in the state file.
     #[serde(skip)]
     pub(crate) totals: crate::aggregate::cumulative::Totals,
@@ -93,12 +183,30 @@ pub struct Senders {
 }
 
 impl Senders {
+    /// Notes that the listener starts at `now`, in µs since 1970.
+    pub(crate) fn start(&mut self, now: i64) {
+        match &mut self.causes.coverage {
+            Some(coverage) => coverage.restart(now),
+            None => self.causes.coverage = Some(Coverage::new(now)),
+        }
+    }
+
+    /// Takes news that was journaled at `now`.
+    pub(crate) fn learn(&mut self, news: News, now: i64) {
+        if news.own_drops > 0 {
+            self.causes.own_drops.add(news.own_drops, now);
+        }
+        if let (Some(coverage), Some(has_peers)) = (&mut self.causes.coverage, news.has_peers) {
+            coverage.has_peers = has_peers;
+        }
+    }
+
+    /// True if the warehouse had other listeners, according to the last [`News`].
+    pub(crate) fn has_peers(&self) -> bool {
+        self.causes.coverage.is_some_and(|coverage| coverage.has_peers)
+    }
+
     /// Records a datagram that arrived at `received_at` (µs since 1970), and decides whether to accept it.
-    ///
-    /// `replay_window` (µs) guards against replayed traffic. An unknown sender has no remembered numbers that would
-    /// reveal a duplicate, so its datagram is [`Verdict::Stale`] if the sender began to fill it (`header.opened_at`)
-    /// longer ago than that. With `must_be_plausible`, a sequence number that no sender can have reached is
-    /// [`Verdict::Implausible`].
     ///
     /// If the sender's counts of lost datagrams or dropped messages change, calls `observe` with the sender's logger
     /// (its service's name) and the change.
@@ -106,87 +214,117 @@ impl Senders {
         &mut self,
         header: &Header<'_>,
         received_at: i64,
-        replay_window: Option<i64>,
-        must_be_plausible: bool,
+        terms: Terms,
         observe: impl FnOnce(&str, LossChange),
     ) -> Verdict {
-        if !self.senders.contains_key(&header.sender) {
-            if replay_window.is_some_and(|window| header.opened_at < received_at.saturating_sub(window)) {
+        let is_new = !self.senders.contains_key(&header.sender);
+        if is_new {
+            if terms.is_stale(header, received_at) {
                 return Verdict::Stale;
             }
-            if must_be_plausible && header.sequence >= SEQUENCE_END {
+            if terms.must_be_plausible && header.sequence >= SEQUENCE_END {
                 return Verdict::Implausible;
             }
-            self.make_room();
-            self.senders.insert(header.sender, Sender::new(header, received_at));
+            self.add_sender(header, received_at, terms);
         }
         let Some(sender) = self.senders.get_mut(&header.sender) else { return Verdict::New };
-        if must_be_plausible && !sender.is_plausible(header.sequence, received_at) {
+        if terms.must_be_plausible && !sender.is_plausible(header.sequence, received_at) {
             sender.implausible += 1;
             return Verdict::Implausible;
         }
+
+        let mut before = if is_new { [0; 2] } else { sender.losses() };
         sender.last_seen = received_at;
-        let before = sender.losses();
-        let verdict = sender.record_arrival(header.sequence);
+        let verdict = sender.record_arrival(header.sequence, &mut self.causes.own_drops);
         if verdict != Verdict::Duplicate {
             sender.datagrams += 1;
-            sender.dropped = sender.dropped.max(header.dropped);
+            sender.record_drops(header.dropped, &mut before);
         }
         sender.report_change(before, observe);
         verdict
     }
 
     /// Records a heartbeat, in which a sender reports how many datagrams it has sent. Datagrams not yet received count
-    /// as lost, unless they arrive late. Repeating a heartbeat has no effect. An unknown sender's heartbeat is ignored
-    /// if it is older than `replay_window` (µs).
-    pub fn heartbeat(
+    /// as lost, unless they arrive late. Repeating a heartbeat has no effect. Calls `observe` as [`Senders::enter`] does.
+    pub(crate) fn heartbeat(
         &mut self,
         header: &Header<'_>,
-        heartbeat: &Heartbeat,
+        (heartbeat, report): (Heartbeat, Option<Report>),
         received_at: i64,
-        replay_window: Option<i64>,
-    ) {
-        self.heartbeat_observed(header, heartbeat, received_at, replay_window, |_, _| ());
-    }
-
-    /// Records a heartbeat, which is the work of [`Senders::heartbeat`]. If the sender's counts of lost datagrams or
-    /// dropped messages change, calls `observe` with the sender's logger and the change.
-    pub(crate) fn heartbeat_observed(
-        &mut self,
-        header: &Header<'_>,
-        heartbeat: &Heartbeat,
-        received_at: i64,
-        replay_window: Option<i64>,
+        terms: Terms,
         observe: impl FnOnce(&str, LossChange),
     ) {
-        let Heartbeat { sender: id, next, dropped } = *heartbeat;
+        let Heartbeat { sender: id, next, dropped } = heartbeat;
         // A sender that has used another listener's address for a while sends a special heartbeat on its return. That
         // heartbeat reuses the header's `dropped` for the first sequence number that went elsewhere, plus one. In an
         // ordinary heartbeat the field is 0, so `left_at` is `None`.
         let left_at = header.dropped.checked_sub(1).filter(|left_at| *left_at <= next);
-        if !self.senders.contains_key(&id) {
-            // An unknown sender is tracked from sequence number 0, but only if it has sent at most `SEEN` datagrams.
-            let stale = replay_window.is_some_and(|window| header.opened_at < received_at.saturating_sub(window));
-            if stale || !(1..=SEEN).contains(&next) {
+        let is_new = !self.senders.contains_key(&id);
+        if is_new {
+            let is_covered = self.causes.coverage.is_some();
+            let next_max = if is_covered { SEQUENCE_END - 1 } else { SEEN };
+            if terms.is_stale(header, received_at) || !(1..=next_max).contains(&next) {
                 return;
             }
-            self.make_room();
-            let new = Sender::new(&Header { sender: id, sequence: 0, dropped, ..*header }, received_at);
-            self.senders.insert(id, new);
+            let sequence = if is_covered { left_at.unwrap_or(next) } else { 0 };
+            self.add_sender(&Header { sender: id, sequence, ..*header }, received_at, terms);
         }
         let Some(sender) = self.senders.get_mut(&id) else { return };
-        if sender.is_plausible(next, received_at) {
-            let before = sender.losses();
-            sender.last_seen = received_at;
-            sender.dropped = sender.dropped.max(dropped.min(SEQUENCE_END));
-            if let Some(left_at) = left_at {
-                sender.resume_after_absence(left_at, next);
-            }
-            if next > sender.next {
-                sender.skip_to(next);
-            }
-            sender.report_change(before, observe);
+        if !is_new && !sender.is_plausible(next, received_at) {
+            return;
         }
+
+        let mut before = if is_new { [0; 2] } else { sender.losses() };
+        sender.last_seen = received_at;
+        let own_drops = &mut self.causes.own_drops;
+        if let Some(left_at) = left_at {
+            sender.account.has_old_drops |= is_new && next > SEEN;
+            sender.resume_after_absence(left_at, next, own_drops);
+        }
+        // The notice of a move has no count of drops.
+        if left_at.is_none() || dropped > 0 {
+            sender.record_drops(dropped.min(SEQUENCE_END), &mut before);
+        }
+        if next >= sender.next {
+            sender.lose_until(next, own_drops);
+        }
+        if let (Some(report), Some(coverage)) = (report, &self.causes.coverage) {
+            let age = header.opened_at.saturating_sub(report.first_sent_at);
+            sender.record_report(report.drops, coverage.covers(Some(age), received_at));
+        }
+        sender.report_change(before, observe);
+    }
+
+    /// Begins to track a sender at the header's sequence number, and accounts for the datagrams before it.
+    fn add_sender(&mut self, header: &Header<'_>, received_at: i64, terms: Terms) {
+        self.make_room();
+        let Causes { coverage, own_drops, .. } = &mut self.causes;
+        let mut sender = Sender::new(header, received_at);
+        let is_long_running = header.sequence >= SEEN;
+        match coverage {
+            Some(coverage) => {
+                sender.account.first_heard = header.sequence;
+                sender.account.mark = own_drops.first_mark(received_at);
+                sender.lose_until(header.sequence, own_drops);
+                let rest = sender.lost_in_transit();
+                let may_be_covered = terms.has_heartbeats && rest < sent_at_most(coverage.length(received_at));
+                if may_be_covered {
+                    sender.account.undecided = rest;
+                }
+                if !(may_be_covered && coverage.covers(None, received_at)) {
+                    sender.lost -= rest;
+                    sender.account.unknown = rest;
+                    sender.account.has_old_drops = is_long_running && rest > 0;
+                }
+            }
+            None if is_long_running => {
+                sender.first = header.sequence;
+                sender.next = header.sequence;
+                sender.account.has_old_drops = true;
+            }
+            None => (),
+        }
+        self.senders.insert(header.sender, sender);
     }
 
     /// Forgets the senders that have been silent longest, if there is no room for another.
@@ -201,6 +339,10 @@ impl Senders {
             if let Some(evicted) = self.senders.remove(id) {
                 self.forgotten_lost = self.forgotten_lost.saturating_add(evicted.lost);
                 self.forgotten_dropped = self.forgotten_dropped.saturating_add(evicted.dropped);
+                self.causes.forgotten.add(&evicted.account);
+                if let Some(coverage) = &mut self.causes.coverage {
+                    coverage.forget(evicted.last_seen);
+                }
             }
         }
     }
@@ -210,14 +352,39 @@ impl Senders {
         self.senders.len()
     }
 
-    /// Datagrams lost, across all senders ever seen.
-    pub fn lost(&self) -> u64 {
-        self.senders.values().fold(self.forgotten_lost, |sum, sender| sum.saturating_add(sender.lost))
+    /// The losses of all senders ever seen.
+    pub(crate) fn losses(&self) -> SendersLosses {
+        let mut account = self.causes.forgotten;
+        let mut lost = self.forgotten_lost.saturating_sub(account.lost_at_listener);
+        let mut dropped = self.forgotten_dropped;
+        for sender in self.senders.values() {
+            account.add(&sender.account);
+            lost = lost.saturating_add(sender.lost_in_transit());
+            dropped = dropped.saturating_add(sender.dropped);
+        }
+
+        let unreported = account.drops.into_iter().fold(dropped, u64::saturating_sub);
+        let causes = Drops::CAUSES.into_iter().zip(account.drops).chain([(UNREPORTED, unreported)]);
+        let dropped_by_cause = causes.filter(|(_, count)| *count > 0).map(|(cause, count)| (cause.to_owned(), count));
+        SendersLosses { lost, unknown: account.unknown, dropped, dropped_by_cause: dropped_by_cause.collect() }
     }
 
-    /// Messages dropped by clients, across all senders ever seen.
-    pub fn dropped(&self) -> u64 {
-        self.senders.values().fold(self.forgotten_dropped, |sum, sender| sum.saturating_add(sender.dropped))
+    /// The content of the state file's section on causes; `None` if an earlier release would have had this state.
+    pub(crate) fn stored_causes(&self) -> Option<StoredCauses> {
+        self.causes.coverage?;
+        let accounts = self.senders.values().filter(|sender| sender.account != Account::default());
+        let accounts = accounts.map(|sender| (sender.id, sender.account)).collect();
+        Some(StoredCauses { causes: self.causes.clone(), accounts })
+    }
+
+    /// The reverse of [`Senders::stored_causes`].
+    pub(crate) fn restore_causes(&mut self, StoredCauses { causes, accounts }: StoredCauses) {
+        self.causes = causes;
+        for (id, account) in accounts {
+            if let Some(sender) = self.senders.get_mut(&id) {
+                sender.account = account;
+            }
+        }
     }
 
     /// The sequence numbers that were accepted from a sender, starting at `from`, as far as they are remembered.
@@ -235,33 +402,81 @@ impl Senders {
     }
 }
 
+/// The senders' part of the ledger.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct SendersLosses {
+    /// Datagrams that were lost in transit.
+    pub lost: u64,
+    /// Datagrams that are [unknown](coverage).
+    pub unknown: u64,
+    /// Messages that clients have dropped.
+    pub dropped: u64,
+    pub dropped_by_cause: BTreeMap<String, u64>,
+}
+
+/// More datagrams than a sender can send in this many µs.
+fn sent_at_most(micros: i64) -> u64 {
+    let seconds = u64::try_from(micros / SECOND).unwrap_or(0) + 1;
+    JUMP_MAX.saturating_add(seconds.saturating_mul(DATAGRAMS_PER_SECOND_MAX))
+}
+
 /// The index of the word, and the mask of the bit, that stand for a sequence number in [`Sender::seen`].
 fn seen_bit(sequence: u64) -> (usize, u64) {
     ((sequence % SEEN / 64) as usize, 1 << (sequence % 64))
 }
 
 impl Sender {
-    /// Starts tracking a sender. If the header's sequence number is below `SEEN`, tracking starts at 0, and earlier
-    /// datagrams count as lost. Otherwise the sender predates the listener, and tracking starts at that number; the
-    /// messages that the sender has dropped so far are in the total, but are not reported as a change.
+    /// A sender of which nothing has arrived yet.
     fn new(header: &Header<'_>, received_at: i64) -> Sender {
-        let first = if header.sequence < SEEN { 0 } else { header.sequence };
         Sender {
             id: header.sender,
             hostname: header.hostname.into(),
             logger: header.logger.into(),
             pid: header.pid,
-            first,
-            next: first,
+            first: 0,
+            next: 0,
             seen: [0; WORDS],
             datagrams: 0,
             lost: 0,
             late: 0,
             duplicates: 0,
-            dropped: if first == 0 { 0 } else { header.dropped },
+            dropped: 0,
             first_seen: received_at,
             last_seen: received_at,
             implausible: 0,
+            account: Account::default(),
+        }
+    }
+
+    fn lost_in_transit(&self) -> u64 {
+        self.lost.saturating_sub(self.account.lost_at_listener)
+    }
+
+    /// Takes the sender's total of dropped messages. Old drops are added to `before` too, so that they are no change.
+    fn record_drops(&mut self, total: u64, [_, dropped_before]: &mut [u64; 2]) {
+        self.dropped = self.dropped.max(total);
+        if std::mem::take(&mut self.account.has_old_drops) {
+            *dropped_before = self.dropped;
+        }
+    }
+
+    /// Takes the causes of the sender's drops, and what its age [says](Coverage::covers) of its first datagrams.
+    fn record_report(&mut self, drops: Drops, is_covered: bool) {
+        // Heartbeats may arrive out of order, and a broken sender's causes may exceed its total.
+        let known = self.account.drops.into_iter().fold(0, u64::saturating_add);
+        if (known..=self.dropped).contains(&drops.total()) {
+            self.account.drops = drops.counts();
+        }
+
+        let undecided = std::mem::take(&mut self.account.undecided);
+        if undecided == 0 {
+            return;
+        }
+        if is_covered {
+            self.lost = self.lost.saturating_add(std::mem::take(&mut self.account.unknown));
+        } else if self.account.unknown == 0 {
+            self.account.unknown = undecided.min(self.lost_in_transit());
+            self.lost -= self.account.unknown;
         }
     }
 
@@ -286,14 +501,21 @@ impl Sender {
 
     /// True if the sender could plausibly have reached `sequence` in the time since its last datagram.
     fn is_plausible(&self, sequence: u64, received_at: i64) -> bool {
-        let seconds = u64::try_from(received_at.saturating_sub(self.last_seen) / SECOND).unwrap_or(0) + 1;
-        let limit = self.next.saturating_add(JUMP_MAX).saturating_add(seconds.saturating_mul(DATAGRAMS_PER_SECOND_MAX));
+        let limit = self.next.saturating_add(sent_at_most(received_at.saturating_sub(self.last_seen)));
         sequence < limit.min(SEQUENCE_END)
     }
 
     /// Counts the numbers before `sequence` as lost. `sequence` must not be below the next expected number.
+    fn lose_until(&mut self, sequence: u64, own_drops: &mut OwnDrops) {
+        let gap = sequence - self.next;
+        self.lost = self.lost.saturating_add(gap);
+        self.account.lost_at_listener += own_drops.claim(gap, self.account.mark);
+        self.account.mark = own_drops.mark();
+        self.skip_to(sequence);
+    }
+
+    /// Makes `sequence` the next expected number, which must not be lower than now.
     fn skip_to(&mut self, sequence: u64) {
-        self.lost = self.lost.saturating_add(sequence - self.next);
         // The bitmap is a ring, so clear the bits that the skipped numbers take over from older ones.
         for passed in self.next.max(sequence.saturating_sub(SEEN))..sequence {
             let (word, bit) = seen_bit(passed);
@@ -305,22 +527,19 @@ impl Sender {
     /// Skips the numbers from `left_at` up to `next`, which the sender sent to other addresses, without counting them
     /// as lost. If this listener has seen any of those numbers, the other address also led to this listener, so nothing
     /// is skipped and the missing numbers count as lost.
-    fn resume_after_absence(&mut self, left_at: u64, next: u64) {
+    fn resume_after_absence(&mut self, left_at: u64, next: u64, own_drops: &mut OwnDrops) {
         if self.next <= left_at {
-            self.skip_to(left_at);
-            // `skip_to` counts the skipped numbers as lost, so restore the count afterwards.
-            let lost = self.lost;
+            self.lose_until(left_at, own_drops);
             self.skip_to(next);
-            self.lost = lost;
             self.first = next;
         }
     }
 
     /// Records the arrival of a sequence number, and decides whether its datagram is new, late or a duplicate.
-    fn record_arrival(&mut self, sequence: u64) -> Verdict {
+    fn record_arrival(&mut self, sequence: u64, own_drops: &mut OwnDrops) -> Verdict {
         let (word, bit) = seen_bit(sequence);
         if sequence >= self.next {
-            self.skip_to(sequence);
+            self.lose_until(sequence, own_drops);
             self.seen[word] |= bit;
             self.next = sequence.saturating_add(1);
             return Verdict::New;
@@ -333,10 +552,24 @@ impl Sender {
         self.late += 1;
         // Datagrams sent before tracking began, or while the sender was absent, were never counted as lost. A gap from
         // before an absence cannot be told from those, so it stays counted.
-        if sequence >= self.first && self.lost > 0 {
-            self.lost -= 1;
+        if sequence >= self.first {
+            self.take_back(sequence);
         }
         Verdict::Late
+    }
+
+    /// Takes a datagram that has arrived late off the count that its gap went into.
+    fn take_back(&mut self, sequence: u64) {
+        let account = &mut self.account;
+        if sequence < account.first_heard {
+            account.undecided = account.undecided.saturating_sub(1);
+            if account.unknown > 0 {
+                account.unknown -= 1;
+                return;
+            }
+        }
+        self.lost = self.lost.saturating_sub(1);
+        account.lost_at_listener = account.lost_at_listener.min(self.lost);
     }
 
     fn row(&self) -> SenderRow {
@@ -353,6 +586,8 @@ impl Sender {
             first_seen: self.first_seen,
             last_seen: self.last_seen,
             implausible: self.implausible,
+            lost_at_listener: self.account.lost_at_listener,
+            unknown: self.account.unknown,
         }
     }
 }

@@ -190,6 +190,8 @@ impl Inner {
         let sampling_task = runtime.spawn(sampling.follow(move || active.subscribe()));
         let problems = Arc::<Problems>::default();
         let inputs = Inputs::new(options, workers.for_logs, pipeline.memory.label_cache.clone());
+        // This may add to the ledger, so it comes before `ledger_at_start`.
+        let losses = Arc::new(Losses::new(pipeline.clone(), inputs.series.clone()));
         Inner {
             sockets: Vec::new(),
             addresses: sources.iter().map(|source| (source.socket.key.to_owned(), source.address.clone())).collect(),
@@ -199,7 +201,7 @@ impl Inner {
             problems,
             damage,
             ledger_at_start: pipeline.ledger(),
-            losses: Arc::new(Losses::new(pipeline.clone(), inputs.series.clone())),
+            losses,
             barrier: Barrier::default(),
             submit,
             intake,

@@ -113,3 +113,21 @@ fn heartbeats_are_signed_like_messages() {
         assert_eq!((datagram.heartbeat.is_some(), datagram.verify(b"secret")), (is_heartbeat, Ok(())));
     }
 }
+
+#[test]
+fn heartbeats_give_the_causes_of_drops() {
+    let (socket, config) = listener();
+    let statsd = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let client = Client::new(config.statsd(true).statsd_destination(statsd.local_addr().unwrap())).unwrap();
+    assert_eq!(client.send(["a"], "x".repeat(70_000)), Outcome::Oversize);
+    assert_eq!([client.gauge("a", f64::NAN), client.gauge("b", f64::NAN)], [Outcome::Dropped; 2]);
+    assert!(client.flush());
+
+    let mut bytes = [0; 2_048];
+    let mut next_report = || {
+        let length = socket.recv(&mut bytes).unwrap();
+        Datagram::decode(&bytes[..length]).unwrap().report
+    };
+    assert_eq!(next_report(), None, "the datagram with the total comes first");
+    assert_eq!(next_report().unwrap().drops.counts(), [0, 1, 2, 0]);
+}

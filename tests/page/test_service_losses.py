@@ -35,6 +35,9 @@ def numbers(metlog, path):
 
 def test_losses_have_a_history(binary, start_metlog):
     metlog = start_metlog(flush="200ms")
+    # In a new data directory, the datagrams before a sender's first would not count as lost.
+    metlog.stop()
+    metlog.start()
     before = [datagram("shop", 1, 0), datagram("shop", 1, 3, dropped=5), datagram("other", 2, 40)]
     metlog.send(metlog.metlog, before)
     until("the first losses", lambda: metlog.one(LOST) == 42)

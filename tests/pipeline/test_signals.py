@@ -1,6 +1,7 @@
 """A signal turns red for every kind of loss and green a day later, and an outage takes few lines of the log."""
 
 import gzip
+import hashlib
 import json
 import signal
 import socket
@@ -54,7 +55,7 @@ def fill_the_series(metlog):
 def signals(metlog):
     """Whether `status`, `status --fleet` and the overview show a loss."""
     fails = [status(metlog, *options).returncode == 1 for options in ([], ["--fleet"])]
-    return [*fails, "nothing was lost" not in metlog.get("/").decode()]
+    return [*fails, "needs attention" in (page := metlog.get("/").decode()) or "are being lost" in page]
 
 
 @pytest.mark.parametrize(
@@ -79,8 +80,12 @@ def test_a_loss_shows_for_a_day_across_restarts(start_metlog, clock, lose):
 
     clock.set(lost_at + 25 * HOUR)
     assert signals(metlog) == [False] * 3
-    assert "nothing was lost in the last day" in status(metlog).stdout
     assert [metlog.ledger()[key] for key in ("lost", "rejected")] == [before["lost"], before["rejected"]]
+
+    # The restart, which may have cost statsd values, is a day old too.
+    clock.set(lost_at + 48 * HOUR)
+    assert "nothing was lost in the last day" in status(metlog).stdout
+    assert "nothing was lost in the last day" in metlog.get("/").decode()
 
     lose_datagrams(metlog, 2)
     assert status(metlog).stderr.strip().endswith("data was lost in transit: 4 lost")
@@ -162,7 +167,7 @@ def test_the_limit_of_prometheus_series_names_the_prefix_that_fills_it(start_met
 @pytest.mark.parametrize(
     ("size", "words"), [(21 << 20, "1 request refused as too large"), (2, "1 request refused as unreadable")]
 )
-def test_status_warns_of_a_request_that_cannot_be_repeated(start_metlog, clock, size, words):
+def test_a_request_that_cannot_be_repeated_fails_status(start_metlog, clock, size, words):
     port = free_port()
     metlog = start_metlog(listener=f'otlp_http = "127.0.0.1:{port}"\n')
     headers = {"Content-Type": "application/x-protobuf", "Content-Encoding": "gzip"}
@@ -171,9 +176,25 @@ def test_status_warns_of_a_request_that_cannot_be_repeated(start_metlog, clock, 
     )
     assert response.status_code in (400, 413), response.text
     for done in status(metlog), status(metlog, "--fleet"):
-        assert done.returncode == 0 and words in done.stdout and "nothing was lost" not in done.stdout, done.stdout
+        assert done.returncode == 1 and words in done.stdout and "nothing was lost" not in done.stdout, done.stdout
+    assert words in metlog.get("/").decode()
     clock.set(clock.now() + 25 * HOUR)
     assert words not in status(metlog).stdout
+
+
+def test_an_expired_token_fails_status_and_a_stranger_does_not(start_metlog):
+    port = free_port()
+    token = f'name = "old"\nsha256 = "{hashlib.sha256(b"old").hexdigest()}"\nloggers = ["*"]\nexpires = "2020-01-01"\n'
+    metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"\n', extra=f"[[listener.submit.tokens]]\n{token}")
+
+    def post(path, **headers):
+        return requests.post(f"http://127.0.0.1:{port}{path}", b"{}", headers=headers, timeout=60).status_code
+
+    assert [post("/api/messages"), post("/api/messages", Authorization="Bearer x"), post("/login")] == [403, 403, 404]
+    assert signals(metlog) == [False] * 3
+    assert "- 3 requests refused for a wrong path, token or origin" in status(metlog).stdout
+    assert post("/api/messages", Authorization="Bearer old") == 403
+    assert signals(metlog) == [True] * 3
 
 
 @pytest.mark.parametrize("sink", ["graphite", "http", "parquet"])

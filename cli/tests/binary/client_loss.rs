@@ -76,6 +76,8 @@ fn a_full_queue_and_what_is_too_large() {
     assert!(of(Outcome::Dropped) > 0, "the queue was never full");
     until("it adds up", || counted(&listener).iter().sum::<u64>() == 2_004);
     assert_eq!(counted(&listener)[2], dropped);
+    let causes = json!({"queue_full": dropped - 2, "too_large": 2});
+    until("the causes are reported", || listener.ledger()["dropped_by_clients_by_reason"] == causes);
 }
 
 /// The child process that gets killed; does nothing unless spawned for that purpose.

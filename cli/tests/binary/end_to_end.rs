@@ -95,6 +95,8 @@ fn senders_has_the_columns_of_its_document() {
         "first_seen",
         "last_seen",
         "implausible",
+        "lost_at_listener",
+        "unknown",
     ];
     assert_eq!(columns, expected);
     let document = std::fs::read_to_string("../schemas/tables.md").unwrap();

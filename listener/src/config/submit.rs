@@ -69,8 +69,10 @@ pub enum Denied {
     UnknownLogger,
     /// A token is needed.
     NoToken,
-    /// The token is unknown, or not valid for this logger.
+    /// The token is unknown.
     WrongToken,
+    /// The token is for other loggers.
+    WrongLogger,
     /// The token has expired.
     Expired,
     /// Pages from this origin may not post.
@@ -83,7 +85,7 @@ impl Denied {
         match self {
             Denied::UnknownLogger => "no such logger: it is not listed in [listener.submit]",
             Denied::NoToken => "a token is required: Authorization: Bearer TOKEN, or as the password of Basic",
-            Denied::WrongToken => "this token is not valid here",
+            Denied::WrongToken | Denied::WrongLogger => "this token is not valid here",
             Denied::Expired => "this token has expired",
             Denied::Origin => "this origin is not allowed: see `origins` in [listener.submit]",
         }
@@ -157,7 +159,7 @@ impl SubmitConfig {
         let hash: [u8; 32] = Sha256::digest(token(authorization).ok_or(Denied::WrongToken)?).into();
         let known = self.tokens.iter().find(|known| known.sha256 == hash).ok_or(Denied::WrongToken)?;
         if !grants(&known.loggers) {
-            return Err(Denied::WrongToken);
+            return Err(Denied::WrongLogger);
         }
         if known.expires.is_some_and(|expires| expires <= now) {
             return Err(Denied::Expired);
@@ -211,7 +213,7 @@ mod tests {
             ("demo2", &none, Err(Denied::NoToken)),
             ("sync", &none, Err(Denied::NoToken)),
             ("sync", &bearer("s"), Ok(())),
-            ("syn", &bearer("s"), Err(Denied::WrongToken)),
+            ("syn", &bearer("s"), Err(Denied::WrongLogger)),
             ("sync", &bearer("S"), Err(Denied::WrongToken)),
             ("sync", &bearer("old"), Err(Denied::Expired)),
             ("anything", &bearer("all"), Ok(())),
@@ -227,7 +229,7 @@ mod tests {
             assert_eq!(config.allow(logger, headers, 10), expected, "{logger} {headers:?}");
         }
         assert_eq!(config.allow_any(&none, 0), Err(Denied::NoToken));
-        assert_eq!(config.allow_any(&bearer("s"), 0), Err(Denied::WrongToken));
+        assert_eq!(config.allow_any(&bearer("s"), 0), Err(Denied::WrongLogger));
         assert_eq!(config.allow_any(&bearer("all"), 0), Ok(()));
         assert_eq!(SubmitConfig::default().allow_any(&headers(&[(header::ORIGIN, "null")]), 0), Ok(()));
         let closed = SubmitConfig { loggers: patterns(&["a"]), ..SubmitConfig::default() };

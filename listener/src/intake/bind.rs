@@ -32,14 +32,30 @@ pub(crate) struct Bound {
     pub is_patient: bool,
     /// The kernel's drop count that earlier processes have already reported: see [`note_counted`].
     pub counted_drops: u32,
+    /// True if the socket stays open during a restart.
+    pub is_inherited: bool,
 }
 
-/// The sockets for a UDP address: the inherited sockets, or else a new one for each worker.
+impl Bound {
+    fn inherited(self) -> Bound {
+        Bound { is_inherited: true, ..self }
+    }
+}
+
+/// The sockets for a UDP address: the inherited sockets, or else a new one for each worker. `all` are the addresses of
+/// its input. As for TCP, `[::]` takes IPv4 too, unless one of those is an IPv4 address with the same port.
 ///
 /// # Errors
 /// Kernel errors, with the address.
-pub(crate) fn udp(mut address: SocketAddr, workers: usize, receive_buffer: usize) -> io::Result<Vec<Bound>> {
-    let take_over = |socket: io::Result<Socket>| socket.and_then(|socket| finish_udp(socket, receive_buffer));
+pub(crate) fn udp(
+    mut address: SocketAddr,
+    all: &[SocketAddr],
+    workers: usize,
+    receive_buffer: usize,
+) -> io::Result<Vec<Bound>> {
+    let is_ipv6_only = address.is_ipv6() && all.iter().any(|other| other.is_ipv4() && other.port() == address.port());
+    let take_over =
+        |socket: io::Result<Socket>| socket.and_then(|socket| finish_udp(socket, receive_buffer)).map(Bound::inherited);
     let mut sockets: Vec<Bound> = inherited::at(Type::DGRAM, address).map(take_over).collect::<io::Result<_>>()?;
     if !sockets.is_empty() {
         if sockets.len() < workers {
@@ -50,14 +66,14 @@ pub(crate) fn udp(mut address: SocketAddr, workers: usize, receive_buffer: usize
     }
     // The packaged systemd socket unit listens on the default addresses. Take those sockets over too, so that they do
     // not prevent binding a wildcard address with the same port.
-    let narrower: Vec<Bound> = inherited::within(address).map(take_over).collect::<io::Result<_>>()?;
+    let narrower: Vec<Bound> = inherited::within(address, is_ipv6_only).map(take_over).collect::<io::Result<_>>()?;
     for Bound { address: held, .. } in &narrower {
         tracing::warn!("UDP {address}: systemd holds only {held}, so other datagrams are lost during a restart");
     }
     for _ in 0..workers {
         let is_shared = workers > 1;
         let overlaps = !narrower.is_empty();
-        let bound = new_udp(address, is_shared, overlaps, receive_buffer);
+        let bound = new_udp(address, is_ipv6_only, is_shared, overlaps, receive_buffer);
         let bound = bound.inspect_err(|error| inherited::explain(error, Type::DGRAM, address))?;
         // If the configured port was 0, the other workers share the port that the kernel chose.
         address = bound.address.parse().unwrap_or(address);
@@ -69,11 +85,17 @@ pub(crate) fn udp(mut address: SocketAddr, workers: usize, receive_buffer: usize
 
 /// Binds a new UDP socket. `is_shared` lets several sockets share the address. `overlaps` means that another socket
 /// already has the port on one interface.
-fn new_udp(address: SocketAddr, is_shared: bool, overlaps: bool, receive_buffer: usize) -> io::Result<Bound> {
+fn new_udp(
+    address: SocketAddr,
+    is_ipv6_only: bool,
+    is_shared: bool,
+    overlaps: bool,
+    receive_buffer: usize,
+) -> io::Result<Bound> {
     let bind = || {
         let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
         if address.is_ipv6() {
-            socket.set_only_v6(true)?;
+            socket.set_only_v6(is_ipv6_only)?;
         }
         socket.set_reuse_address(overlaps)?;
         // With `SO_REUSEPORT` already set, port 0 may yield a port that other sockets share.
@@ -99,11 +121,11 @@ fn finish_udp(socket: Socket, receive_buffer: usize) -> io::Result<Bound> {
 /// Kernel errors, with the path.
 pub(crate) fn unix(path: &Path, permissions: &UnixPermissions, receive_buffer: usize) -> io::Result<Bound> {
     let bind = || {
-        let socket = match inherited::at_path(Type::DGRAM, path)? {
-            Some(socket) => socket,
-            None => new_unix(Type::DGRAM, path, permissions)?,
-        };
-        finish(socket, format!("unix:{}", path.display()), receive_buffer)
+        let finish = |socket| finish(socket, format!("unix:{}", path.display()), receive_buffer);
+        match inherited::at_path(Type::DGRAM, path)? {
+            Some(socket) => finish(socket).map(Bound::inherited),
+            None => finish(new_unix(Type::DGRAM, path, permissions)?),
+        }
     };
     bind().map_err(|error| with_context(&format!("unix socket {}", path.display()), &error))
 }
@@ -176,7 +198,7 @@ fn finish(socket: Socket, address: String, receive_buffer: usize) -> io::Result<
     let receive_buffer = socket.recv_buffer_size()?;
     // A Unix socket queues few datagrams, regardless of size, and its senders block.
     let is_patient = !address.starts_with("unix:") && receive_buffer >= PAUSABLE_BUFFER_BYTES;
-    Ok(Bound { socket, address, receive_buffer, is_patient, counted_drops })
+    Ok(Bound { socket, address, receive_buffer, is_patient, counted_drops, is_inherited: false })
 }
 
 /// Makes the kernel record when each datagram arrives. Returning the timestamps with each read takes time, so the
@@ -233,7 +255,7 @@ mod tests {
 
     #[test]
     fn the_next_owner_of_a_socket_knows_what_was_counted() {
-        let bound = udp("127.0.0.1:0".parse().unwrap(), 1, 4_096).unwrap().remove(0);
+        let bound = udp("127.0.0.1:0".parse().unwrap(), &[], 1, 4_096).unwrap().remove(0);
         assert_eq!(bound.counted_drops, 0);
         for drops in [1, 70_001, u32::MAX, 0] {
             note_counted(&bound.socket, drops);
@@ -243,12 +265,26 @@ mod tests {
 
     #[test]
     fn drops_are_counted_without_a_datagram() {
-        let bound = udp("127.0.0.1:0".parse().unwrap(), 1, 4_096).unwrap().remove(0);
+        let bound = udp("127.0.0.1:0".parse().unwrap(), &[], 1, 4_096).unwrap().remove(0);
         assert_eq!(kernel_drops(&bound.socket), Some(0));
         let sender = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
         for _ in 0..1_000 {
             sender.send_to(&[0; 1_000], &bound.address).unwrap();
         }
         assert!(kernel_drops(&bound.socket).is_some_and(|drops| drops > 0 && drops < 1_000));
+    }
+
+    #[test]
+    fn all_addresses_of_ipv6_include_ipv4_unless_that_has_its_own_socket() {
+        let Ok(mut both) = udp("[::]:0".parse().unwrap(), &[], 1, 4_096) else { return }; // a host without IPv6
+        let both = std::net::UdpSocket::from(both.remove(0).socket);
+        let sender = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+        sender.send_to(b"a", ("127.0.0.1", both.local_addr().unwrap().port())).unwrap();
+        both.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        assert_eq!(both.recv(&mut [0; 8]).unwrap(), 1);
+
+        let ipv4 = sender.local_addr().unwrap();
+        let ipv6 = SocketAddr::new("::".parse().unwrap(), ipv4.port());
+        assert!(udp(ipv6, &[ipv4, ipv6], 1, 4_096).unwrap()[0].socket.only_v6().unwrap());
     }
 }

@@ -49,6 +49,9 @@ pub(crate) enum Failure {
     Unsigned,
     #[error("{0}")]
     NotFound(&'static str),
+    /// The path does not exist, but the content type is an exporter's.
+    #[error("{0}")]
+    Misdirected(&'static str),
     #[error("{}: nothing was accepted, retry later", cause(.0))]
     Unavailable(Unavailable),
     /// Requests are acknowledged only once they are stored, and the store is failing.
@@ -80,6 +83,7 @@ impl From<Denied> for Failure {
             Denied::UnknownLogger => return Failure::NotFound(message),
             Denied::NoToken => "no_token",
             Denied::WrongToken => "wrong_token",
+            Denied::WrongLogger => "wrong_logger",
             Denied::Expired => "expired_token",
             Denied::Origin => WRONG_ORIGIN,
         };
@@ -107,7 +111,7 @@ impl Failure {
             Failure::Invalid(_) | Failure::Empty | Failure::CutOff(_) => StatusCode::BAD_REQUEST,
             Failure::Unsupported(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Failure::Forbidden { .. } | Failure::Unsigned => StatusCode::FORBIDDEN,
-            Failure::NotFound(_) => StatusCode::NOT_FOUND,
+            Failure::NotFound(_) | Failure::Misdirected(_) => StatusCode::NOT_FOUND,
             Failure::Unavailable(_) | Failure::NotStoring | Failure::NotSynced => StatusCode::SERVICE_UNAVAILABLE,
         }
     }
@@ -131,6 +135,7 @@ impl Failure {
             Failure::Forbidden { reason, .. } => reason,
             Failure::Unsigned => "unsigned",
             Failure::NotFound(_) => "wrong_path",
+            Failure::Misdirected(_) => "misdirected",
             Failure::Unavailable(Unavailable::Busy(_)) => "busy",
             Failure::Unavailable(Unavailable::Full(_)) => "journal_full",
             Failure::Unavailable(Unavailable::Stopping) => "stopping",

@@ -19,7 +19,7 @@ use crate::config::scale::scaled;
 use crate::pipeline::{Ingest, Inlet, Source};
 use nix::cmsg_space;
 use nix::errno::Errno;
-use nix::sys::socket::{ControlMessageOwned, MsgFlags, MultiHeaders, SockaddrStorage, recvmmsg};
+use nix::sys::socket::{ControlMessageOwned, MsgFlags, MultiHeaders, SockaddrStorage, recv, recvmmsg};
 use nix::sys::time::{TimeVal, TimeValLike};
 use std::io::IoSliceMut;
 use std::net::SocketAddr;
@@ -77,6 +77,8 @@ struct FilledSlot {
     is_truncated: bool,
     /// The arrival time in µs since 1970, if the kernel reported it.
     arrived_at: Option<i64>,
+    /// The number of datagrams that the kernel dropped just before this part.
+    dropped_before: u64,
 }
 
 impl FilledSlot {
@@ -163,10 +165,10 @@ pub(super) fn receive(
         let late_reader = late_reading.as_mut().and_then(|late_reading| late_reading.check(ingest, bound));
         let must_not_block = must_close || must_catch_up || late_reader.is_some();
         match fill(bound, &mut memory[..slots * STRIDE_BYTES], &mut parts, state, must_not_block) {
-            Ok(dropped) => ingest.kernel_dropped(&state.address, dropped),
+            Ok(()) => (),
             // The socket is empty.
             Err(Errno::EAGAIN) => {
-                count_trailing_drops(ingest, bound, state);
+                count_trailing_drops(ingest, code, bound, state);
                 wait_for_window(ingest, late_reader, None);
                 if must_close {
                     return;
@@ -184,11 +186,16 @@ pub(super) fn receive(
                 continue;
             }
         }
-        reject_truncated(ingest, code, &mut parts, &memory);
-        // Unless the thread reads late, only size splits the batch into records.
-        let may_share_record =
-            |a: &FilledSlot, b: &FilledSlot| late_reader.is_none() || a.arrival_step() == b.arrival_step();
+        reject_truncated(ingest, code, &mut parts, &memory, state);
+        if !bound.is_inherited {
+            ingest.watch_for_unnumbered(code, parts.iter().map(|part| part.content(&memory)));
+        }
+        // The kernel's drops are journaled in their place between the datagrams, to be matched with their gaps.
+        let may_share_record = |a: &FilledSlot, b: &FilledSlot| {
+            b.dropped_before == 0 && (late_reader.is_none() || a.arrival_step() == b.arrival_step())
+        };
         for record in parts.chunk_by(may_share_record).flat_map(records) {
+            ingest.kernel_dropped(&state.address, code, record[0].dropped_before);
             wait_for_window(ingest, late_reader, record[0].arrived_at);
             journal_record(ingest, inlet, code, record, &memory, syslog.as_mut());
         }
@@ -209,15 +216,18 @@ fn wait_for_window(ingest: &Ingest, late_reader: Option<usize>, arrived_at: Opti
 
 /// Counts the datagrams that the kernel dropped after the last one that was received. Unless it is asked, the kernel
 /// reports drops only along with the next datagram.
-fn count_trailing_drops(ingest: &Ingest, bound: &Bound, state: &SocketState) {
-    if let Some(total) = bind::kernel_drops(&bound.socket) {
-        ingest.kernel_dropped(&state.address, newly_dropped(bound, state, total));
+fn count_trailing_drops(ingest: &Ingest, code: u8, bound: &Bound, state: &SocketState) {
+    // Datagrams that have arrived meanwhile may precede the drops, and must be journaled first.
+    let is_empty = || recv(bound.socket.as_raw_fd(), &mut [], MsgFlags::MSG_PEEK | MsgFlags::MSG_DONTWAIT).is_err();
+    if let Some(total) = bind::kernel_drops(&bound.socket).filter(|_| is_empty()) {
+        ingest.kernel_dropped(&state.address, code, newly_dropped(bound, state, total));
     }
 }
 
 /// Counts the messages of truncated datagrams as rejected, and removes those datagrams from `parts`.
-fn reject_truncated(ingest: &Ingest, code: u8, parts: &mut Vec<FilledSlot>, memory: &[u8]) {
+fn reject_truncated(ingest: &Ingest, code: u8, parts: &mut Vec<FilledSlot>, memory: &[u8], state: &SocketState) {
     for part in parts.iter().filter(|part| part.is_truncated) {
+        ingest.kernel_dropped(&state.address, code, part.dropped_before);
         let bytes = part.content(memory);
         ingest.reject("datagram_too_long", metlog_formats::count(code, bytes), part.source, bytes);
     }
@@ -249,14 +259,14 @@ fn journal_record(
 }
 
 /// Receives one batch with one system call, into the slots of `memory`, and adds a part to `parts` for each filled
-/// slot. Returns the number of datagrams that the kernel dropped since the last call.
+/// slot.
 fn fill(
     bound: &Bound,
     memory: &mut [u8],
     parts: &mut Vec<FilledSlot>,
     state: &SocketState,
     must_not_block: bool,
-) -> Result<u64, Errno> {
+) -> Result<(), Errno> {
     let mut slices: Vec<[IoSliceMut<'_>; 1]> =
         memory.chunks_mut(STRIDE_BYTES).map(|chunk| [IoSliceMut::new(&mut chunk[..DATAGRAM_BYTES])]).collect();
     // The headers are rebuilt for each call, since the kernel shortens the control buffers to what it wrote. Each
@@ -264,13 +274,13 @@ fn fill(
     let mut headers = MultiHeaders::<SockaddrStorage>::preallocate(slices.len(), Some(cmsg_space!(u32, i32, TimeVal)));
     let flags = if must_not_block { MsgFlags::MSG_DONTWAIT } else { MsgFlags::MSG_WAITFORONE };
     let received = recvmmsg(bound.socket.as_raw_fd(), &mut headers, slices.iter_mut(), flags, None)?;
-    let mut dropped = 0;
     for (slot, message) in received.enumerate() {
+        let mut dropped_before = 0;
         let mut segment = 0;
         let mut arrived_at = None;
         for control in message.cmsgs()? {
             match control {
-                ControlMessageOwned::RxqOvfl(total) => dropped += newly_dropped(bound, state, total),
+                ControlMessageOwned::RxqOvfl(total) => dropped_before = newly_dropped(bound, state, total),
                 ControlMessageOwned::UdpGroSegments(bytes) => segment = usize::try_from(bytes).unwrap_or_default(),
                 ControlMessageOwned::ScmTimestamp(time) => arrived_at = Some(time.num_microseconds()),
                 _ => (),
@@ -285,9 +295,10 @@ fn fill(
             source,
             is_truncated,
             arrived_at,
+            dropped_before,
         });
     }
-    Ok(dropped)
+    Ok(())
 }
 
 fn socket_address(address: &SockaddrStorage) -> Source {
@@ -370,6 +381,7 @@ mod tests {
                     source: None,
                     is_truncated: false,
                     arrived_at: None,
+                    dropped_before: 0,
                 })
                 .collect();
             records(&parts).map(<[FilledSlot]>::len).collect()

@@ -11,14 +11,14 @@ use crate::aggregate::Aggregator;
 use crate::journal::begin::{Begin, Context};
 use crate::journal::record::{Opened, Record};
 use crate::ledger::{Receipts, Totals};
-use crate::senders::Senders;
+use crate::senders::{Senders, Terms};
 use metlog_formats::statsd::Sample;
 use metlog_formats::{Decoded, Delta, Entry, InOrder, Revision, Scratch, SeriesId, Total, Verdict, oslo_metrics};
 use metlog_model::rows::MessageRows;
 use metlog_model::sent::TimerTypes;
 use metlog_model::span::SpanRows;
 use metlog_model::table::metrics::MetricRows;
-use metlog_model::wire::v1::{Header, Heartbeat};
+use metlog_model::wire::v1::{Header, Heartbeat, Report};
 
 /// The state to which records must be applied in journal order, both live and in a replay.
 #[derive(Debug)]
@@ -46,21 +46,38 @@ impl Ordered {
             receipts,
         }
     }
+
+    fn terms(&self, has_heartbeats: bool) -> Terms {
+        Terms { replay_window: self.context.replay_window, must_be_plausible: !self.is_v1, has_heartbeats }
+    }
+
+    /// Checks a datagram's sequence number against its sender's. A change in the number of datagrams that the sender
+    /// has lost is added to the loss counters of its logger.
+    fn enter_sender(&mut self, header: &Header<'_>, received_at: i64, terms: Terms) -> Verdict {
+        let add_losses = |logger: &str, change| self.aggregator.add_losses(self.context.revision, logger, change);
+        self.senders.enter(header, received_at, terms, add_losses)
+    }
 }
 
 /// The callbacks through which a decoder reads and changes the ordered state. An error is a rejection reason.
 impl InOrder for Ordered {
-    /// Checks a datagram's sequence number against its sender's. A change in the number of datagrams that the sender
-    /// has lost is added to the loss counters of its logger.
     fn sender(&mut self, header: &Header<'_>, received_at: i64) -> Verdict {
-        let add_losses = |logger: &str, change| self.aggregator.add_losses(self.context.revision, logger, change);
-        self.senders.enter(header, received_at, self.context.replay_window, !self.is_v1, add_losses)
+        self.enter_sender(header, received_at, self.terms(true))
+    }
+
+    fn sender_without_heartbeats(&mut self, header: &Header<'_>, received_at: i64) -> Verdict {
+        self.enter_sender(header, received_at, self.terms(false))
+    }
+
+    fn heartbeat(&mut self, header: &Header<'_>, heartbeat: &Heartbeat, received_at: i64) {
+        self.report(header, heartbeat, None, received_at);
     }
 
     /// Records how many datagrams a sender says that it has sent, which may reveal further losses.
-    fn heartbeat(&mut self, header: &Header<'_>, heartbeat: &Heartbeat, received_at: i64) {
+    fn report(&mut self, header: &Header<'_>, heartbeat: &Heartbeat, report: Option<Report>, received_at: i64) {
+        let terms = self.terms(true);
         let add_losses = |logger: &str, change| self.aggregator.add_losses(self.context.revision, logger, change);
-        self.senders.heartbeat_observed(header, heartbeat, received_at, self.context.replay_window, add_losses);
+        self.senders.heartbeat(header, (*heartbeat, report), received_at, terms, add_losses);
     }
 
     fn add(&mut self, sample: &Sample<'_>) -> Result<(), &'static str> {

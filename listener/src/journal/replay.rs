@@ -24,7 +24,7 @@ use crate::journal::reader::{Entry, Reader};
 use crate::journal::record::{Builder, Framing, Opened, Record, code, digest, fields, input, is_fatal};
 use crate::journal::state_file::{self, StateAt};
 use crate::journal::{self, v01};
-use crate::ledger::Totals;
+use crate::ledger::{Totals, Unrecorded};
 use crate::retries::Note;
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
@@ -383,7 +383,11 @@ impl<'k> Reading<'k> {
                 Ok(Note { request }) => {
                     self.replayed.ordered.senders.requests.insert(request, None, record.received_at, ALREADY_ON_DISK)
                 }
-                Err(_) => self.counted.add(&serde_json::from_slice(record.payload).unwrap_or_default()),
+                Err(_) => {
+                    let Unrecorded { totals, news } = serde_json::from_slice(record.payload).unwrap_or_default();
+                    self.counted.add(&totals);
+                    self.replayed.ordered.senders.learn(news, record.received_at);
+                }
             },
             code::WINDOW => {
                 let Some((end, rest)) = record.payload.split_first_chunk() else { return Ok(()) };

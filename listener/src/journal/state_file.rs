@@ -13,7 +13,7 @@
 use crate::aggregate::cumulative::{Histories, Totals};
 use crate::aggregate::{Gauges, State};
 use crate::positions::Positions;
-use crate::senders::Senders;
+use crate::senders::{Senders, StoredCauses};
 use metlog_model::sent::TimerTypes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -27,6 +27,7 @@ const MAGIC: [u8; 8] = *b"METLOGS1";
 // The name and version of each section.
 const AGGREGATE: (&str, u32) = ("aggregate", 1);
 const SENDERS: (&str, u32) = ("senders", 1);
+const CAUSES: (&str, u32) = ("causes", 1);
 const TOTALS: (&str, u32) = ("totals", 1);
 const HISTORIES: (&str, u32) = ("histories", 2);
 const TIMER_TYPES: (&str, u32) = ("timer_types", 1);
@@ -71,6 +72,9 @@ pub(crate) fn encode(state: &StateAt) -> io::Result<Vec<u8>> {
     push_serialized(&mut bytes, SENDERS, senders)?;
     // The other sections hold fields that the encodings of `aggregate` and `senders` leave out. These sections are
     // optional, and are omitted if they would be empty.
+    if let Some(causes) = senders.stored_causes() {
+        push_serialized(&mut bytes, CAUSES, &causes)?;
+    }
     if !senders.totals.is_empty() {
         push_serialized(&mut bytes, TOTALS, &senders.totals)?;
     }
@@ -112,6 +116,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<StateAt> {
     // with their default. Only `requests` may also be invalid, and is then empty.
     let mut aggregate = None::<State>;
     let mut senders = None::<Senders>;
+    let mut causes = Some(StoredCauses::default());
     let mut totals = Some(Totals::default());
     let mut histories = Some(Histories::default());
     let mut timer_types = Some(Vec::<TimerTypes>::new());
@@ -126,6 +131,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<StateAt> {
         match (str::from_utf8(name).unwrap_or_default(), version) {
             AGGREGATE => aggregate = deserialize(content),
             SENDERS => senders = deserialize(content),
+            CAUSES => causes = deserialize(content),
             TOTALS => totals = deserialize(content),
             HISTORIES => histories = deserialize(content),
             TIMER_TYPES => timer_types = deserialize(content),
@@ -147,7 +153,8 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<StateAt> {
     aggregate.gauges.relative = relative_gauges?;
     let mut totals = totals?;
     totals.histories = histories?.into();
-    let senders = Senders { totals, requests: requests.unwrap_or_default(), positions: positions?, ..senders? };
+    let mut senders = Senders { totals, requests: requests.unwrap_or_default(), positions: positions?, ..senders? };
+    senders.restore_causes(causes?);
     Some(StateAt { aggregate, senders })
 }
 

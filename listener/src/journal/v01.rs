@@ -136,6 +136,7 @@ impl From<Tally> for Totals {
             datagrams: old.datagrams,
             corrupt_records: old.corrupt_records,
             unknown_records: 0,
+            dropped_by_kernel: 0,
         }
     }
 }
@@ -169,6 +170,7 @@ impl From<Sender> for senders::Sender {
             first_seen: old.first_seen,
             last_seen: old.last_seen,
             implausible: 0,
+            account: senders::Account::default(),
         }
     }
 }

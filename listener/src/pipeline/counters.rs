@@ -4,8 +4,10 @@ use super::lock::{Rank, Ranked};
 use super::rejects::{Rejected, Rejects};
 use crate::clock::Clock;
 use crate::ledger::Totals;
+use crate::senders::News;
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// How long a loss counts as recent, in µs.
 const RECENT_MICROS: i64 = 10_000_000;
@@ -17,16 +19,21 @@ pub(crate) struct Counters {
     pub(super) totals: Ranked<Totals>,
     /// The part of `totals` that the journal does not have yet.
     pub(super) unjournaled: Ranked<Totals>,
+    /// The news that the journal does not have yet. No other lock is taken while this one is held.
+    news: Mutex<News>,
+    /// True if there is such news. Cleared only under the journal's lock.
+    has_news: AtomicBool,
+    /// True once a datagram without a sequence number has arrived at a socket that closes with this process.
+    pub has_unnumbered_senders: AtomicBool,
     pub(super) rejects: Rejects,
     kernel: Mutex<KernelDrops>,
     pub activity: Activity,
     clock: Arc<dyn Clock>,
 }
 
-/// Datagrams that the kernel dropped.
+/// The datagrams that the kernel dropped last.
 #[derive(Debug, Default)]
 struct KernelDrops {
-    total: u64,
     /// The number of datagrams in the latest run of drops.
     recent: u64,
     /// The socket at which the latest run of drops started.
@@ -46,6 +53,9 @@ impl Counters {
         Counters {
             totals: Ranked::new(Rank::Totals, totals),
             unjournaled: Ranked::new(Rank::Unjournaled, Totals::default()),
+            news: Mutex::default(),
+            has_news: AtomicBool::new(false),
+            has_unnumbered_senders: AtomicBool::new(false),
             rejects: Rejects::default(),
             kernel: Mutex::default(),
             activity: Activity::default(),
@@ -66,6 +76,27 @@ impl Counters {
         }
     }
 
+    /// Keeps news for the journal, which gets it before the next record of datagrams.
+    pub(super) fn add_news(&self, more: News) {
+        let mut news = self.news.lock();
+        news.own_drops += more.own_drops;
+        news.has_peers = more.has_peers.or(news.has_peers);
+        self.has_news.store(*news != News::default(), Ordering::SeqCst);
+        drop(news);
+        self.activity.note();
+    }
+
+    pub(super) fn has_news(&self) -> bool {
+        self.has_news.load(Ordering::SeqCst)
+    }
+
+    /// Takes the news. The caller must hold the journal's lock, so that no later record can overtake it.
+    pub(super) fn take_news(&self) -> News {
+        let mut news = self.news.lock();
+        self.has_news.store(false, Ordering::SeqCst);
+        std::mem::take(&mut *news)
+    }
+
     /// The current counts.
     pub(crate) fn totals(&self) -> Totals {
         self.totals.lock().clone()
@@ -76,7 +107,8 @@ impl Counters {
         self.rejects.kept()
     }
 
-    pub(super) fn add_kernel_drops(&self, socket: &str, datagrams: u64) {
+    /// Makes the kernel's drops a current problem.
+    pub(super) fn note_kernel_drops(&self, socket: &str, datagrams: u64) {
         let steady = self.clock.now().steady;
         let mut drops = self.kernel.lock();
         if !drops.is_recent(steady) {
@@ -84,14 +116,8 @@ impl Counters {
             drops.socket = socket.to_owned();
             tracing::error!("the kernel dropped {datagrams} datagrams at {socket}: its receive buffer was full");
         }
-        drops.total += datagrams;
         drops.recent += datagrams;
         drops.last_at = Some(steady);
-    }
-
-    /// Datagrams that the kernel dropped since the start.
-    pub(super) fn kernel_drops(&self) -> u64 {
-        self.kernel.lock().total
     }
 
     /// Describes what the kernel dropped recently, if anything.

@@ -16,6 +16,7 @@
 mod append;
 mod charge;
 mod outcome;
+mod unrecorded;
 
 pub(crate) use outcome::Contents;
 pub(crate) use outcome::IngestOutcome;
@@ -29,8 +30,7 @@ use super::rejects::Source;
 use super::sync::Syncer;
 use super::writer::Writer;
 use crate::config::Config;
-use crate::journal::Refused;
-use crate::journal::record::{Builder, code};
+use crate::journal::record::code;
 use crate::ledger::Totals;
 use crate::positions::Positions;
 use crate::retries::Digest;
@@ -232,13 +232,6 @@ impl Ingest {
         self.counters.add(&mut Totals::default(), &unrecorded);
     }
 
-    /// Records more datagrams dropped by the kernel at one of our sockets.
-    pub(crate) fn kernel_dropped(&self, socket: &str, datagrams: u64) {
-        if datagrams > 0 {
-            self.counters.add_kernel_drops(socket, datagrams);
-        }
-    }
-
     /// Checks, journals and applies one batch. With `items`, the outcome reports each rejected item.
     fn ingest<'d>(
         &self,
@@ -420,7 +413,7 @@ impl Ingest {
     }
 
     /// Checks whether the journal accepts records again, and clears the failure if so. The check appends a record of
-    /// empty counts.
+    /// counts.
     pub(super) fn probe(&self) -> bool {
         // The reserve is a file that is deleted to make room on a full disk. No message may be journaled until the file
         // exists again.
@@ -431,31 +424,10 @@ impl Ingest {
             return false;
         }
         let _gate = self.active.gate.shared();
-        let is_writable = self.append_counts(&Totals::default()).is_ok();
+        let is_writable = self.append_unrecorded();
         if is_writable {
             self.writer.failure.ended();
         }
         is_writable
-    }
-
-    /// Journals counts of input that never reached a record, so that they survive a kill.
-    pub(crate) fn journal_counts(&self) {
-        // Take the counts under the gate: a segment that started before the append would count them twice.
-        let _gate = self.active.gate.shared();
-        let counts = std::mem::take(&mut *self.counters.unjournaled.lock());
-        if counts.is_empty() {
-            return;
-        }
-        if self.append_counts(&counts).is_err() {
-            self.counters.unjournaled.lock().add(&counts);
-        }
-    }
-
-    /// Appends a record of counts. The caller must hold the gate.
-    fn append_counts(&self, counts: &Totals) -> Result<(), Refused> {
-        let payload = serde_json::to_vec(counts).map_err(|error| Refused::Io(error.into()))?;
-        let mut builder = Builder::of(code::COUNTS, &payload);
-        let now = self.active.clock.now().wall;
-        self.writer.journal.lock().append(&mut builder, now)
     }
 }

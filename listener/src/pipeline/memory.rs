@@ -38,7 +38,7 @@ const BEHIND_MILLISECONDS_MAX: u32 = 1_000;
 const CACHE_FRACTION: u64 = 8;
 const CACHE_BYTES_MAX: u64 = 48 << 20;
 /// Approximate memory per sender.
-const SENDER_BYTES: u64 = 512;
+const SENDER_BYTES: u64 = 640;
 /// How long a refusal is reported as a problem, in µs.
 const RECENT_MICROS: i64 = 10_000_000;
 

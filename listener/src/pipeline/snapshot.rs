@@ -54,6 +54,7 @@ impl Pipeline {
         let rejected_later = segments.receipts.rejected();
         let reasons = totals.rejected.iter().map(|(reason, n)| (reason.to_string(), *n));
         let later_reason = (rejected_later > 0).then(|| ("invalid_when_recovered".to_owned(), rejected_later));
+        let senders = ordered.senders.losses();
         Ledger {
             received: totals.received + segments.receipts.recovered_more,
             rejected: totals.rejected() + rejected_later,
@@ -66,9 +67,11 @@ impl Pipeline {
             held: segments.held() + rows as u64 + ordered.aggregator.open_values(),
             rejected_by_reason: reasons.chain(later_reason).collect(),
             filtered_by_rule: totals.filtered.clone(),
-            lost: ordered.senders.lost(),
-            dropped_by_clients: ordered.senders.dropped(),
-            dropped_by_kernel: self.counters.kernel_drops(),
+            lost: senders.lost,
+            unknown: senders.unknown,
+            dropped_by_clients: senders.dropped,
+            dropped_by_clients_by_reason: senders.dropped_by_cause,
+            dropped_by_kernel: totals.dropped_by_kernel,
             recent_losses: BTreeMap::new(),
         }
     }

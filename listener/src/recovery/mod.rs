@@ -179,6 +179,7 @@ struct StartState {
 impl StartState {
     /// Resumes from `state` with the current configuration. An open window with values keeps its original settings.
     fn new(config: &Config, options: &Options, mut state: StateAt, totals: Totals, now: i64) -> StartState {
+        state.senders.start(now);
         state.aggregate.gauges.repeats = options.repeats_gauges;
         let context = Context::new(config);
         if let Some(former) = state.aggregate.host_of_gauges()

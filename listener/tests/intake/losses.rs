@@ -9,10 +9,8 @@ async fn a_clean_stop_stores_the_losses_of_the_last_window() {
     // The window is long, so that it is still open when the listener stops.
     config.statsd_windows.flush_interval = Duration::from_secs(3);
     let listener = start(config, &store);
-    // The sender's first datagram to arrive has the number 3, so the datagrams 0 to 2 are lost.
     let sender = 1;
-    let sequence = 3;
-    send(&address(&listener, "metlog"), [wire(sender, sequence, "p", None)]);
+    send(&address(&listener, "metlog"), [0, 4].map(|sequence| wire(sender, sequence, "p", None)));
     until("the gap is seen", || listener.ledger().lost == 3).await;
     assert_eq!(stop(&listener).await, 0);
     assert_eq!(store.count_of("metlog_lost_datagrams"), 3.0);

@@ -111,7 +111,7 @@ async fn every_http_route_counts_each_final_refusal_once() {
         send_and_close(&to, half.as_bytes());
         server.assert_one_more("request_cut_off");
         assert_eq!(post(&to, &format!("/wrong{path}"), content_type, b"x").0, 404, "{path}");
-        server.assert_one_more("wrong_path");
+        server.assert_one_more(if content_type.contains("application/x-") { "misdirected" } else { "wrong_path" });
     }
     assert_eq!(post(&server.address("jaeger_http"), "/api/traces", JSON, b"{}").0, 400);
     server.assert_one_more("jaeger_unreadable");
@@ -139,10 +139,11 @@ async fn grpc_and_scribe_count_each_final_refusal_once() {
         server.assert_one_more(unreadable);
         assert_eq!(grpc_at(&to, "/grpc.health.v1.Health/Check", "gzip", b"").await, "12", "{key}");
         assert_eq!(grpc_at(&to, "/other.Collector/Export", "gzip", b"").await, "12", "{key}");
-        server.assert_one_more("wrong_path");
+        server.assert_one_more("misdirected");
     }
     for (bytes, reason) in [
-        (u32::MAX.to_be_bytes().to_vec(), "request_too_long"),
+        (b"GET / HTTP/1.0\r\n\r\n".to_vec(), "wrong_path"),
+        ((100_u32 << 20).to_be_bytes().to_vec(), "request_too_long"),
         (scribe_call(&vec![0; OVER_BUDGET_BYTES]), "request_too_long"),
         (scribe_call(b"\0"), "scribe_unreadable"),
         (scribe_call(b"half of it")[..20].to_vec(), "request_cut_off"),

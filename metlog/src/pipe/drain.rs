@@ -25,7 +25,7 @@ use super::{Control, Lifecycle, Pipe, State, TICK};
 use crate::config::Settings;
 use crate::origin::{self, Origin};
 use crate::outcome::Stats;
-use metlog_wire::v1::Encoder;
+use metlog_wire::v1::{Encoder, Report};
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -204,7 +204,8 @@ impl Sender {
                     self.heartbeats.after_traffic(now);
                 }
                 let is_due = self.heartbeats.take_due(now);
-                if is_due {
+                // Only a heartbeat has the causes of drops, and a busy client may never become idle.
+                if is_due || drain.output.announced_dropped > drain.output.reported_dropped {
                     drain.send_heartbeat(pipe);
                 }
             }
@@ -271,12 +272,17 @@ struct Drain<D> {
 }
 
 /// Numbers datagrams and hands them to each destination.
+#[derive(Default)]
 struct Output {
     outlets: Vec<Outlet>,
     /// The sequence number of the next datagram.
     sequence: u64,
     /// The count of dropped messages that the last datagram carried.
     announced_dropped: u64,
+    /// The count of dropped messages whose causes the last heartbeat gave.
+    reported_dropped: u64,
+    /// When the first datagram was sent, in µs since 1970 UTC.
+    first_sent_at: i64,
     /// Refused sends that have not yet been added to the pipe's [`Stats`].
     send_errors: u64,
     /// How many statsd values were in datagrams that a socket refused. Those datagrams have no sequence number that
@@ -287,6 +293,9 @@ struct Output {
 impl Output {
     /// Numbers a datagram, sends it to every outlet, and empties it. `dropped` is the drop count for its header.
     fn send<D: Traffic>(&mut self, datagram: &mut D, dropped: u64) {
+        if self.sequence == 0 {
+            self.first_sent_at = origin::now();
+        }
         let bytes = datagram.seal(self.sequence, dropped);
         let mut refused = 0;
         for outlet in &mut self.outlets {
@@ -307,7 +316,7 @@ impl<D: Traffic> Drain<D> {
         for outlet in &mut outlets {
             outlet.blocked = blocked.clone();
         }
-        let output = Output { outlets, sequence: 0, announced_dropped: 0, send_errors: 0, refused_values: 0 };
+        let output = Output { outlets, ..Output::default() };
         Drain { spare, batch: Vec::with_capacity(BATCH_DATAGRAMS), output }
     }
 
@@ -361,7 +370,9 @@ impl<D: Traffic> Drain<D> {
         let stats = &mut state.control.stats;
         *D::sent(stats) += datagrams as u64;
         stats.send_errors += std::mem::take(&mut self.output.send_errors);
-        stats.dropped += std::mem::take(&mut self.output.refused_values);
+        let refused = std::mem::take(&mut self.output.refused_values);
+        stats.dropped += refused;
+        state.control.refused += refused;
     }
 }
 
@@ -373,8 +384,9 @@ impl Drain<Encoder> {
 
     /// Sends a heartbeat to every destination. Heartbeats count as neither datagrams nor send errors.
     fn send_heartbeat(&mut self, pipe: &Pipe) {
-        let dropped = pipe.lock().control.stats.dropped;
-        let bytes = self.spare.heartbeat(origin::now(), self.output.sequence, dropped);
+        let report = Report { first_sent_at: self.output.first_sent_at, drops: pipe.lock().control.drops() };
+        self.output.reported_dropped = report.drops.total();
+        let bytes = self.spare.report(origin::now(), self.output.sequence, report);
         for outlet in &mut self.output.outlets {
             outlet.send_heartbeat(&bytes);
         }

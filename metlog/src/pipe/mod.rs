@@ -30,7 +30,7 @@ use crate::origin::{self, Origin};
 use crate::outcome::{Outcome, Stats};
 use lane::{Datagram, Lane, Lines};
 use metlog_wire::short::truncated;
-use metlog_wire::v1::{DoesNotFit, Draft, Encoder, Ping, Probe, SpanDraft};
+use metlog_wire::v1::{DoesNotFit, Draft, Drops, Encoder, Ping, Probe, SpanDraft};
 use send::Blocked;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -71,6 +71,10 @@ struct Control {
     /// How many of the requested flushes the sender thread has completed.
     flush_done: u64,
     stats: Stats,
+    /// How many of the dropped items could not be encoded.
+    invalid: u64,
+    /// How many of the dropped items were statsd values that a socket refused.
+    refused: u64,
 }
 
 /// Everything that the pipe's mutex protects.
@@ -108,7 +112,16 @@ impl Control {
             flush_wanted: 0,
             flush_done: 0,
             stats: Stats::default(),
+            invalid: 0,
+            refused: 0,
         }
+    }
+
+    /// The dropped items by cause.
+    fn drops(&self) -> Drops {
+        let Control { stats, invalid, refused, .. } = *self;
+        let queue_full = stats.dropped - stats.oversize - invalid - refused;
+        Drops { queue_full, too_large: stats.oversize, invalid, refused }
     }
 
     /// Whether a caller that found the pool full at `since` should pause again.
@@ -312,7 +325,9 @@ impl Pipe {
 
     /// Counts an item as dropped before it reached the queue, such as a number that statsd cannot represent.
     pub(crate) fn count_dropped(&self) -> Outcome {
-        self.lock().control.drop_one(Outcome::Dropped)
+        let control = &mut self.lock().control;
+        control.invalid += 1;
+        control.drop_one(Outcome::Dropped)
     }
 
     pub(crate) fn stats(&self) -> Stats {

@@ -14,7 +14,7 @@ use crate::sample::{Sample, Value};
 use metlog_model::sent::TimerTypes;
 use metlog_model::table::Builders;
 use metlog_model::window::MetricKind;
-use metlog_wire::v1::{Header, Heartbeat};
+use metlog_wire::v1::{Header, Heartbeat, Report};
 
 /// How many examples of refused input are kept until the listener takes them.
 pub(crate) const REJECTS_MAX: usize = 8;
@@ -92,8 +92,18 @@ pub trait InOrder {
     /// Records a datagram from a sender.
     fn sender(&mut self, header: &Header<'_>, received_at: i64) -> Verdict;
 
+    /// Records a datagram from a sender that sends no heartbeats, and so may stay unheard for any time.
+    fn sender_without_heartbeats(&mut self, header: &Header<'_>, received_at: i64) -> Verdict {
+        self.sender(header, received_at)
+    }
+
     /// Records how many datagrams a sender has sent.
     fn heartbeat(&mut self, header: &Header<'_>, heartbeat: &Heartbeat, received_at: i64);
+
+    /// Records a heartbeat that may come with a report.
+    fn report(&mut self, header: &Header<'_>, heartbeat: &Heartbeat, _report: Option<Report>, received_at: i64) {
+        self.heartbeat(header, heartbeat, received_at);
+    }
 
     /// Adds a value to the open window.
     ///

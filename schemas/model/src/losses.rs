@@ -9,10 +9,23 @@ pub use crate::status::Run;
 /// The reasons for rejecting a valid value that finds no room. They stay among the rejections, where programs look for
 /// them.
 const NO_ROOM: [&str; 3] = ["too_many_series", "too_many_tags", "window_full"];
-/// The reasons for refusing a request before its body is read.
-const NOT_ADMITTED: [&str; 5] = ["wrong_path", "no_token", "wrong_token", "expired_token", "wrong_origin"];
+/// The reasons for refusing a request that shows by its token or its content type that a real sender has made it.
+const OF_SENDERS: [&str; 3] = ["expired_token", "wrong_logger", "misdirected"];
+/// The reasons for refusing a request that anybody who reaches the port can make.
+const OF_STRANGERS: [&str; 4] = ["wrong_path", "no_token", "wrong_token", "wrong_origin"];
 
-/// A way in which data fails to reach the store.
+/// What a count of some [`Kind`] proves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Finding {
+    /// Data was lost.
+    Loss,
+    /// The listener cannot know whether data was lost, so it must claim neither.
+    Doubt,
+    /// Nothing of the listener's own senders was lost, unless one of them is misconfigured.
+    Stranger,
+}
+
+/// A way in which data fails, or may fail, to reach the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// [`Ledger::lost`].
@@ -31,13 +44,20 @@ pub enum Kind {
     SetAside,
     /// Requests and messages that were rejected for their size, so that sending them again cannot help.
     TooLarge,
-    /// Requests that were unreadable, misdirected or not allowed, so that sending them again cannot help either.
+    /// Senders' requests that were unreadable, misdirected or not allowed, so that sending them again cannot help.
     Refused,
+    /// Requests without a valid token, or for a path that does not exist.
+    Strangers,
+    /// [`Ledger::unknown`].
+    Unknown,
+    /// Restarts that closed a socket to which datagrams without sequence numbers were being sent. Only their [`Run`]
+    /// counts them.
+    Restarts,
 }
 
 impl Kind {
     /// All kinds, in the order of the data's way.
-    pub const ALL: [Kind; 9] = [
+    pub const ALL: [Kind; 12] = [
         Kind::Lost,
         Kind::DroppedByClients,
         Kind::DroppedByKernel,
@@ -47,7 +67,19 @@ impl Kind {
         Kind::NoRoom,
         Kind::Missing,
         Kind::SetAside,
+        Kind::Unknown,
+        Kind::Restarts,
+        Kind::Strangers,
     ];
+
+    /// What a count of this kind proves.
+    pub const fn finding(self) -> Finding {
+        match self {
+            Kind::Unknown | Kind::Restarts => Finding::Doubt,
+            Kind::Strangers => Finding::Stranger,
+            _ => Finding::Loss,
+        }
+    }
 
     /// The kind's name in JSON.
     pub const fn name(self) -> &'static str {
@@ -61,6 +93,9 @@ impl Kind {
             Kind::SetAside => "set_aside",
             Kind::TooLarge => "too_large",
             Kind::Refused => "refused",
+            Kind::Strangers => "strangers",
+            Kind::Unknown => "unknown",
+            Kind::Restarts => "restarts",
         }
     }
 
@@ -72,9 +107,12 @@ impl Kind {
         if reason.contains("too_long") || reason.contains("too_large") {
             return Some(Kind::TooLarge);
         }
+        if OF_STRANGERS.contains(&reason) {
+            return Some(Kind::Strangers);
+        }
         // Each protocol has its own reason for an unreadable request. That of the privacy rules is about one message.
         let is_unreadable = reason.ends_with("_unreadable") && reason != "privacy_unreadable";
-        (is_unreadable || NOT_ADMITTED.contains(&reason)).then_some(Kind::Refused)
+        (is_unreadable || OF_SENDERS.contains(&reason)).then_some(Kind::Refused)
     }
 
     /// A ledger's whole count of this kind.
@@ -86,7 +124,9 @@ impl Kind {
             Kind::Dropped => ledger.dropped,
             Kind::Missing => ledger.missing,
             Kind::SetAside => ledger.set_aside.saturating_sub(ledger.missing),
-            Kind::NoRoom | Kind::TooLarge | Kind::Refused => {
+            Kind::Unknown => ledger.unknown,
+            Kind::Restarts => 0,
+            Kind::NoRoom | Kind::TooLarge | Kind::Refused | Kind::Strangers => {
                 let of_kind =
                     ledger.rejected_by_reason.iter().filter(|(reason, _)| Kind::from_reason(reason) == Some(self));
                 of_kind.fold(0, |sum, (_, count)| sum.saturating_add(*count))
@@ -96,7 +136,7 @@ impl Kind {
 
     /// True if a ledger shows such a loss, of any age.
     pub fn has_happened(self, ledger: &Ledger) -> bool {
-        // Only its run tells of the kernel's drops in an earlier process.
+        // Only their run tells of restarts.
         self.total(ledger) > 0 || ledger.recent_losses.contains_key(self.name())
     }
 
@@ -114,6 +154,15 @@ impl Kind {
             Kind::Refused => {
                 ("request", "refused as unreadable, misdirected or not allowed, which senders do not repeat")
             }
+            Kind::Strangers => ("request", "refused for a wrong path, token or origin, as a stranger's"),
+            Kind::Unknown => (
+                "datagram",
+                "sent before this listener first heard their senders: unknown whether lost, or received by another",
+            ),
+            Kind::Restarts => (
+                "restart",
+                "under traffic without sequence numbers, such as statsd's: unknown how much was sent meanwhile",
+            ),
         }
     }
 }
@@ -155,10 +204,27 @@ pub fn is_recent(at: i64, now: i64) -> bool {
 /// The losses that were recent when a listener reported this ledger, by the listener's own clock.
 pub fn recent(ledger: &Ledger) -> Vec<Loss> {
     let loss = |kind: Kind| match ledger.recent_losses.get(kind.name()) {
+        // An earlier release has strangers' requests in this run too.
+        Some(run) if kind == Kind::Refused => {
+            Loss { kind, count: run.count.min(kind.total(ledger)), last_at: Some(run.last_at) }
+        }
         Some(run) => Loss { kind, count: run.count, last_at: Some(run.last_at) },
         None => Loss { kind, count: kind.total(ledger), last_at: None },
     };
     Kind::ALL.into_iter().map(loss).filter(|loss| loss.count > 0).collect()
+}
+
+/// Says why clients have dropped messages, such as `3 too large, 1 invalid`; `None` if none has.
+pub fn causes_of_drops(ledger: &Ledger) -> Option<String> {
+    let describe = |(cause, count): (&String, &u64)| match cause.as_str() {
+        "queue_full" => format!("{count} for a full queue"),
+        "too_large" => format!("{count} too large for a datagram"),
+        "invalid" => format!("{count} invalid"),
+        "refused" => format!("{count} refused by statsd's socket"),
+        _ => format!("{count} for a cause that was not reported"),
+    };
+    let causes = Vec::from_iter(ledger.dropped_by_clients_by_reason.iter().map(describe));
+    (!causes.is_empty()).then(|| causes.join(", "))
 }
 
 /// The recent losses of a fleet, each with its listener's name. `now` is in µs since 1970 UTC.
@@ -200,7 +266,14 @@ mod tests {
         let reasons = json!({"too_many_series": 1, "window_full": 2, "otlp_too_long": 4, "not_json": 8, "loki_unreadable": 32, "wrong_path": 64, "privacy_unreadable": 128});
         let found = recent(&ledger(json!({"rejected_by_reason": reasons, "filtered_by_rule": {"too_long": 16}})));
         let counts = Vec::from_iter(found.iter().map(|loss| (loss.kind, loss.count)));
-        assert_eq!(counts, [(Kind::TooLarge, 4), (Kind::Refused, 96), (Kind::NoRoom, 3)]);
+        assert_eq!(counts, [(Kind::TooLarge, 4), (Kind::Refused, 32), (Kind::NoRoom, 3), (Kind::Strangers, 64)]);
+    }
+
+    #[test]
+    fn strangers_at_a_listener_of_an_earlier_release_are_no_loss() {
+        let runs = json!({"refused": {"count": 5, "last_at": 7}});
+        let found = recent(&ledger(json!({"rejected_by_reason": {"no_token": 5}, "recent_losses": runs})));
+        assert_eq!(Vec::from_iter(found.iter().map(|loss| loss.kind)), [Kind::Strangers]);
     }
 
     #[test]

@@ -64,11 +64,17 @@ pub struct Ledger {
     pub rejected_by_reason: BTreeMap<String, u64>,
     /// The counts of `filtered`, by the name of the rule.
     pub filtered_by_rule: BTreeMap<String, u64>,
-    /// Datagrams that never arrived, according to the senders' sequence numbers.
+    /// Datagrams that never arrived, according to the senders' sequence numbers. Those that the kernel or the listener
+    /// has dropped count only there.
     pub lost: u64,
+    /// Datagrams that were sent before their senders were first heard, and may have gone to another listener.
+    pub unknown: u64,
     /// Messages that clients dropped before sending.
     pub dropped_by_clients: u64,
-    /// Datagrams that the kernel dropped at our sockets since the process started.
+    /// The counts of `dropped_by_clients`, by the cause that the clients give, or else as `unreported`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub dropped_by_clients_by_reason: BTreeMap<String, u64>,
+    /// Datagrams that the kernel dropped at our sockets.
     pub dropped_by_kernel: u64,
     /// The [`Run`] of each kind of loss, by the kind's name. Only a ledger that is reported to other processes or the
     /// web UI has them.
@@ -105,6 +111,7 @@ impl Ledger {
         add(&mut self.missing, other.missing);
         add(&mut self.held, other.held);
         add(&mut self.lost, other.lost);
+        add(&mut self.unknown, other.unknown);
         add(&mut self.dropped_by_clients, other.dropped_by_clients);
         add(&mut self.dropped_by_kernel, other.dropped_by_kernel);
         for (reason, count) in &other.rejected_by_reason {
@@ -113,12 +120,9 @@ impl Ledger {
         for (rule, count) in &other.filtered_by_rule {
             add(self.filtered_by_rule.entry(rule.clone()).or_default(), *count);
         }
-    }
-
-    /// The counts of data that was sent or accepted but will not reach the store. In order: `dropped_by_kernel`,
-    /// `lost`, `dropped`, `dropped_by_clients` and `set_aside`.
-    pub fn losses(&self) -> [u64; 5] {
-        [self.dropped_by_kernel, self.lost, self.dropped, self.dropped_by_clients, self.set_aside]
+        for (reason, count) in &other.dropped_by_clients_by_reason {
+            add(self.dropped_by_clients_by_reason.entry(reason.clone()).or_default(), *count);
+        }
     }
 }
 
@@ -171,7 +175,7 @@ pub struct SenderRow {
     pub pid: u32,
     /// Datagrams accepted.
     pub datagrams: u64,
-    /// Datagrams that never arrived.
+    /// Datagrams that never reached the journal.
     pub lost: u64,
     /// Datagrams that arrived out of order.
     pub late: u64,
@@ -185,6 +189,10 @@ pub struct SenderRow {
     pub last_seen: i64,
     /// Datagrams rejected for an implausible sequence number.
     pub implausible: u64,
+    /// The part of `lost` that the listener or its kernel has dropped.
+    pub lost_at_listener: u64,
+    /// Datagrams from before the sender was first heard, which may have gone to another listener.
+    pub unknown: u64,
 }
 
 impl SenderRow {
@@ -215,6 +223,8 @@ impl SenderRow {
             ("first_seen", time(|row| row.first_seen)),
             ("last_seen", time(|row| row.last_seen)),
             ("implausible", number(|row| row.implausible)),
+            ("lost_at_listener", number(|row| row.lost_at_listener)),
+            ("unknown", number(|row| row.unknown)),
         ];
         RecordBatch::try_from_iter_with_nullable(columns.map(|(name, column)| (name, column, true)))
     }

@@ -36,7 +36,7 @@ mod span;
 mod span_draft;
 
 pub use encoder::{DoesNotFit, Draft, Encoder};
-pub use heartbeat::{HEARTBEAT_SENDER, Heartbeat};
+pub use heartbeat::{Drops, HEARTBEAT_SENDER, Heartbeat, Report};
 pub use ping::{Pair, Ping, Probe};
 pub use span::{Attributes, EventView, Events, LinkView, Links, SpanView};
 pub use span_draft::{Encoded, SpanDraft};
@@ -189,6 +189,8 @@ pub struct Datagram<'a> {
     pub header: Header<'a>,
     /// Set if the datagram has no messages and no sequence number, but says how many datagrams its sender has sent.
     pub heartbeat: Option<Heartbeat>,
+    /// Set if the datagram is a heartbeat that also says why its sender has dropped messages.
+    pub report: Option<Report>,
     /// The bytes that the signature covers.
     signed: &'a [u8],
     /// The signature; empty if the datagram is unsigned.
@@ -220,9 +222,11 @@ impl<'a> Datagram<'a> {
         let mut reader = Reader::new(bytes[..body_end].get(PREAMBLE_BYTES..header_end).ok_or(Refusal::Truncated)?);
         let header = read_header(&mut reader, signed)?;
         let frames = &bytes[header_end..body_end];
+        let heartbeat = Heartbeat::read(&header, &mut reader, frames);
         Ok(Datagram {
             header,
-            heartbeat: Heartbeat::read(&header, reader, frames),
+            heartbeat,
+            report: heartbeat.and_then(|_| Report::read(reader)),
             signed: &bytes[..body_end],
             mac: &bytes[body_end..],
             frames,

@@ -5,7 +5,8 @@ use metlog_wire::limits::{DATAGRAM_BYTES_MAX, NAME_BYTES_MAX};
 use metlog_wire::message::ENV_VERSION_WIRE;
 use metlog_wire::span::{SpanKind, Status, Value};
 use metlog_wire::v1::{
-    Datagram, Draft, Encoded, Encoder, Frame, HEARTBEAT_SENDER, Header, Heartbeat, Refusal, SigningKey, SpanDraft,
+    Datagram, Draft, Drops, Encoded, Encoder, Frame, HEARTBEAT_SENDER, Header, Heartbeat, Refusal, Report, SigningKey,
+    SpanDraft,
 };
 use metlog_wire::{Message, Severity};
 use proptest::prelude::*;
@@ -150,6 +151,11 @@ proptest! {
         if let Some(key) = &sender.key {
             prop_assert_eq!(datagram.verify(&key.secret), Ok(()));
         }
+        let report = Report { first_sent_at: sender.opened_at, drops: Drops { invalid: dropped, ..Drops::default() } };
+        let with_report = encoder.report(sender.opened_at, next, report);
+        let reported = Datagram::decode(&with_report).unwrap();
+        prop_assert_eq!((datagram.report, reported.report), (None, Some(report)));
+        prop_assert_eq!((reported.header, reported.heartbeat), (header, datagram.heartbeat));
         prop_assert_eq!(encoder.finish(ordinary_sequence, ordinary_dropped), before);
     }
 

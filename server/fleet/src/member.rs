@@ -24,6 +24,8 @@ pub trait Local: Hot {
     fn flush(&self, includes_window: bool) -> BoxFuture<'_, ()>;
     /// The length of a window of metrics.
     fn window_length(&self) -> Duration;
+    /// Learns whether the warehouse has other listeners. This call can block for a few ms.
+    fn set_has_peers(&self, _has_peers: bool) {}
 }
 
 /// This process's listener, with the identity under which it is announced.

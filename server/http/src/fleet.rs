@@ -171,6 +171,10 @@ impl Local for HotListener {
         self.0.flush(includes_window).boxed()
     }
 
+    fn set_has_peers(&self, has_peers: bool) {
+        self.0.set_has_peers(has_peers);
+    }
+
     fn window_length(&self) -> Duration {
         self.0.window_length()
     }

@@ -14,7 +14,7 @@ use crate::output::plural::grouped;
 use crate::output::warehouse::describe;
 use crate::output::{fleet, losses};
 use metlog_model::fleet::{FleetStatus, ServersStatus, State};
-use metlog_model::losses::{Kind, Loss, recent, recent_in_fleet};
+use metlog_model::losses::{Finding, Kind, Loss, recent, recent_in_fleet};
 use metlog_model::merge_status::MergeStatus;
 use metlog_model::status::Ledger;
 use reqwest::StatusCode;
@@ -38,10 +38,11 @@ const SAMPLE_MAX: usize = 5;
 const SAMPLE_CHARACTERS_MAX: usize = 80;
 
 /// The ledger keys that count data lost before it arrived, each with its meaning.
-const LOSSES: [(&str, &str); 3] = [
-    ("lost", "numbered datagrams that never arrived"),
+const LOSSES: [(&str, &str); 4] = [
+    ("lost", "numbered datagrams that never reached this listener's socket"),
     ("dropped_by_clients", "messages that clients dropped before sending, as reported by them"),
-    ("dropped_by_kernel", "datagrams that overflowed a receive buffer since the server started"),
+    ("dropped_by_kernel", "datagrams that overflowed a receive buffer"),
+    ("unknown", "datagrams from before their senders were first heard; another listener may have them"),
 ];
 
 const NO_LEDGER: &str =
@@ -228,17 +229,23 @@ fn in_words(address: &str, health: &Value, ledger: &Value) -> String {
         format!("metlog at {address} {}\n", if is_fine { "is accepting messages." } else { "is NOT healthy." });
     text += &notices(health);
     text.push('\n');
-    let number = |key: &str| grouped(ledger[key].as_u64().unwrap_or(0));
     for (key, sign, meaning) in COLUMNS {
-        let _ = writeln!(text, "{sign} {key:<18} {:>15}  {meaning}", number(key));
-        let parts = ["reason", "rule"].into_iter().filter_map(|part| ledger[format!("{key}_by_{part}")].as_object());
-        for (name, count) in parts.flatten() {
-            let _ = writeln!(text, "      {name:<30} {:>15}", grouped(count.as_u64().unwrap_or(0)));
-        }
+        text += &count_in_words(ledger, sign, key, meaning);
     }
     text.push('\n');
     for (key, meaning) in LOSSES {
-        let _ = writeln!(text, "  {key:<18} {:>15}  {meaning}", number(key));
+        text += &count_in_words(ledger, " ", key, meaning);
+    }
+    text
+}
+
+/// The line of one of the ledger's counts, followed by its parts.
+fn count_in_words(ledger: &Value, sign: &str, key: &str, meaning: &str) -> String {
+    let number = |count: &Value| grouped(count.as_u64().unwrap_or(0));
+    let mut text = format!("{sign} {key:<18} {:>15}  {meaning}\n", number(&ledger[key]));
+    let parts = ["reason", "rule"].into_iter().filter_map(|part| ledger[format!("{key}_by_{part}")].as_object());
+    for (name, count) in parts.flatten() {
+        let _ = writeln!(text, "      {name:<30} {:>15}", number(count));
     }
     text
 }
@@ -250,6 +257,9 @@ fn verdict(health: &Value, ledger: &Value, counts: &Ledger) -> String {
     let balance = match losses::places(&lost) {
         _ if !balances(ledger) => "The ledger does NOT balance.".to_owned(),
         Some(places) => format!("The ledger balances for what arrived, but data was LOST {places}."),
+        None if lost.iter().any(|loss| loss.kind.finding() == Finding::Doubt) => {
+            "The ledger balances for what arrived, but metlog cannot know whether everything arrived.".to_owned()
+        }
         None if !lost.is_empty() => {
             "The ledger balances, but requests were REFUSED, and their data is not stored.".to_owned()
         }
@@ -322,12 +332,18 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_was_too_large_is_a_warning() {
+    fn a_senders_refused_request_fails_and_a_strangers_does_not() {
         let healthy = json!({"ok": true});
-        let ledger = json!({"received": 2, "rejected": 2, "rejected_by_reason": {"otlp_too_long": 2}});
-        assert_eq!(wrong(&healthy, &ledger, &recent(&counts(&ledger))), None);
-        let text = in_words("a:1", &healthy, &ledger);
-        assert!(text.contains("  - 2 requests refused as too large") && !text.contains("nothing was lost"), "{text}");
+        for (reason, fault, line) in [
+            ("otlp_too_long", Some("data was lost in requests: 2 too_large"), "  ! 2 requests refused as too large"),
+            ("expired_token", Some("data was lost in requests: 2 refused"), "  ! 2 requests refused as unreadable"),
+            ("wrong_token", None, "  - 2 requests refused for a wrong path"),
+        ] {
+            let ledger = json!({"received": 2, "rejected": 2, "rejected_by_reason": {reason: 2}});
+            assert_eq!(wrong(&healthy, &ledger, &recent(&counts(&ledger))).as_deref(), fault);
+            let text = in_words("a:1", &healthy, &ledger);
+            assert!(text.contains(line) && !text.contains("nothing was lost"), "{text}");
+        }
     }
 
     #[test]

@@ -1,11 +1,11 @@
 //! Puts recent losses into words, for `metlog status`.
 use super::plural::{counted, grouped};
-use metlog_model::losses::{Kind, Loss};
+use metlog_model::losses::{Finding, Kind, Loss};
 
-/// The kinds of loss that fail the command, by where they happen. A refused request only warns: its sender
-/// was told, and anybody who reaches the port can send one.
-const PLACES: [(&str, &[Kind]); 2] = [
+/// The kinds of loss that fail the command, by where they happen.
+const PLACES: [(&str, &[Kind]); 3] = [
     ("in transit", &[Kind::Lost, Kind::DroppedByClients, Kind::DroppedByKernel]),
+    ("in requests", &[Kind::TooLarge, Kind::Refused]),
     ("in the listener", &[Kind::Dropped, Kind::NoRoom, Kind::Missing, Kind::SetAside]),
 ];
 
@@ -25,9 +25,13 @@ pub fn places(lost: &[Loss]) -> Option<String> {
     (!places.is_empty()).then(|| places.join("; and "))
 }
 
-/// The sign before a loss's line: that of a problem, or of a warning.
+/// The sign before a loss's line: that of a problem, a doubt or a warning.
 pub fn sign(loss: &Loss) -> char {
-    if PLACES.iter().any(|(_, kinds)| kinds.contains(&loss.kind)) { '!' } else { '-' }
+    match loss.kind.finding() {
+        Finding::Loss => '!',
+        Finding::Doubt => '?',
+        Finding::Stranger => '-',
+    }
 }
 
 /// Says what was lost, and when.

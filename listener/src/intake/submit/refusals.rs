@@ -8,7 +8,7 @@ use crate::intake::failure::{Failure, Reasons};
 use crate::intake::peer::peer_of;
 use crate::pipeline::Source;
 use axum::extract::Request;
-use axum::http::Method;
+use axum::http::{Method, header};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -19,6 +19,9 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const LOGGED_CHARS_MAX: usize = 200;
 /// The start of the paths of gRPC's own services, such as health checks, which carry no data.
 const GRPC_SERVICES: &str = "/grpc.";
+/// How the content types begin that exporters send, and scanners do not.
+const EXPORTERS_TYPES: [&str; 4] =
+    ["application/x-protobuf", "application/grpc", "application/x-thrift", "application/x-ndjson"];
 
 /// The refusals since the start, by reason.
 #[derive(Debug, Default)]
@@ -68,7 +71,10 @@ impl Submit {
     pub(in crate::intake) fn note_wrong_path(&self, request: &Request, advice: &'static str) {
         let path = request.uri().path();
         if matches!(*request.method(), Method::POST | Method::PUT) && !path.starts_with(GRPC_SERVICES) {
-            self.note_refusal(Reasons::GENERAL, peer_of(request), path, &Failure::NotFound(advice));
+            let content_type = request.headers().get(header::CONTENT_TYPE).map_or(&[][..], |value| value.as_bytes());
+            let is_exporter = EXPORTERS_TYPES.iter().any(|start| content_type.starts_with(start.as_bytes()));
+            let failure = if is_exporter { Failure::Misdirected(advice) } else { Failure::NotFound(advice) };
+            self.note_refusal(Reasons::GENERAL, peer_of(request), path, &failure);
         }
     }
 

@@ -100,6 +100,9 @@ async fn serve(mut stream: Stream, peer: SocketAddr, submit: Submit) -> std::io:
     }
 }
 
+/// A frame is not this long, so its sender speaks another protocol.
+const OTHER_PROTOCOL_BYTES_MIN: usize = 0x0A00_0000;
+
 /// A call that can be answered.
 struct Taken {
     /// At least the call's header.
@@ -109,6 +112,10 @@ struct Taken {
 
 /// Reads a call whose frame has this length, and journals its entries. An error ends the connection without a reply.
 async fn take_call(stream: &mut Stream, length: usize, peer: SocketAddr, submit: &Submit) -> Result<Taken, Failure> {
+    // The first bytes of TLS, and of any text such as HTTP's, read as such a length.
+    if length >= OTHER_PROTOCOL_BYTES_MIN {
+        return Err(Failure::NotFound("this address takes only Scribe's framed Thrift"));
+    }
     if length > REQUEST_BYTES_MAX {
         return Err(Failure::TooLong(REQUEST_BYTES_MAX));
     }

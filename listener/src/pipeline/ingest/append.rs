@@ -34,7 +34,12 @@ impl Ingest {
                     // Ask for a retry only if nothing is journaled yet. Otherwise a retry would repeat the first part.
                     None if position.is_none() && retry != Retry::Never => return Appended::Refused,
                     // The record is lost, so count its messages as dropped.
-                    None => unrecorded.drop(slot.messages()),
+                    None => {
+                        unrecorded.drop(slot.messages());
+                        if let Some(record) = slot.builder.record() {
+                            self.note_dropped_record(&record);
+                        }
+                    }
                 }
             }
             let Some((code, message)) = moved.next() else { break };
@@ -118,6 +123,10 @@ impl Ingest {
         }
         if !self.memory.admits_rows() {
             return None;
+        }
+        // The record's gaps may be those of the drops before it.
+        if self.counters.has_news() {
+            self.append_unrecorded();
         }
         // Both digests are `None` unless retries of the batch are recognised. Rules can turn two different requests
         // into the same record, so a record digest is remembered together with a short form of the request digest.

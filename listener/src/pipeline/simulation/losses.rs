@@ -12,6 +12,7 @@ use metlog_formats::metlog_json::RECORD_CODE;
 use metlog_model::table::Table;
 use metlog_model::time::SECOND;
 use metlog_model::window::MetricData;
+use metlog_model::wire::v1::{Draft, Encoder};
 
 /// The numbers that a sender reports about itself.
 struct Report {
@@ -51,6 +52,12 @@ fn encode(logger: &str, report: Report, more: &[u64]) -> Vec<u8> {
     bytes
 }
 
+/// A pipeline whose data directory is not new, so that the datagrams before a sender's first are lost.
+fn reopened(data: &std::path::Path, clock: &std::sync::Arc<SimulatedClock>) -> Pipeline {
+    drop(open(data, clock));
+    open(data, clock)
+}
+
 /// Passes datagrams to the first worker, and checks that they are journaled.
 fn take(pipeline: &Pipeline, datagrams: &[Vec<u8>]) {
     let outcome = pipeline.ingest.take(0, RECORD_CODE, datagrams.iter().map(|bytes| (bytes.as_slice(), None)));
@@ -88,7 +95,7 @@ fn store(pipeline: &Pipeline) -> Vec<String> {
 fn losses_are_counted_by_logger_and_window_across_a_kill() {
     let folder = tempfile::tempdir().unwrap();
     let clock = SimulatedClock::start();
-    let pipeline = open(folder.path(), &clock);
+    let pipeline = reopened(folder.path(), &clock);
     take(
         &pipeline,
         &[
@@ -134,7 +141,7 @@ fn losses_are_counted_by_logger_and_window_across_a_kill() {
 fn a_window_with_only_losses_keeps_its_time_across_restarts() {
     let folder = tempfile::tempdir().unwrap();
     let clock = SimulatedClock::start();
-    let pipeline = open(folder.path(), &clock);
+    let pipeline = reopened(folder.path(), &clock);
     take(&pipeline, &[datagram("a", Report { sender: 1, sequence: 3, dropped: 0 })]);
     drop(pipeline);
     clock.set_wall(1_010 * SECOND);
@@ -151,14 +158,14 @@ fn a_window_with_only_losses_keeps_its_time_across_restarts() {
 fn drops_that_predate_the_listener_are_only_in_the_ledger() {
     let folder = tempfile::tempdir().unwrap();
     let clock = SimulatedClock::start();
-    let pipeline = open(folder.path(), &clock);
+    let pipeline = reopened(folder.path(), &clock);
     take(
         &pipeline,
         &[
             // Sender 1 has run for long before the listener hears of it, so only its last two drops get a row.
-            heartbeat("old", Report { sender: 1, sequence: 5_000, dropped: 700 }),
-            datagram("old", Report { sender: 1, sequence: 5_000, dropped: 700 }),
-            datagram("old", Report { sender: 1, sequence: 5_001, dropped: 702 }),
+            heartbeat("old", Report { sender: 1, sequence: 5_000_000, dropped: 700 }),
+            datagram("old", Report { sender: 1, sequence: 5_000_000, dropped: 700 }),
+            datagram("old", Report { sender: 1, sequence: 5_000_001, dropped: 702 }),
             // Senders 2 and 3 have just started, and the first datagram of each is lost.
             datagram("new", Report { sender: 2, sequence: 1, dropped: 4 }),
             heartbeat("quiet", Report { sender: 3, sequence: 1, dropped: 9 }),
@@ -178,4 +185,46 @@ fn drops_that_predate_the_listener_are_only_in_the_ledger() {
         ]
     );
     assert_eq!(pipeline.ledger().dropped_by_clients, 702 + 4 + 9);
+}
+
+#[test]
+fn a_dropped_datagram_is_not_also_lost_across_kills_and_seals() {
+    let folder = tempfile::tempdir().unwrap();
+    let clock = SimulatedClock::start();
+    let mut pipeline = open(folder.path(), &clock);
+    take(&pipeline, &[datagram("a", Report { sender: 1, sequence: 0, dropped: 0 })]);
+    // In each round, the kernel drops five datagrams and the network one. The last rounds seal a segment.
+    for round in 1..=5 {
+        pipeline.ingest.kernel_dropped("metlog", RECORD_CODE, 5);
+        pipeline.ingest.kernel_dropped("statsd", super::STATSD, 100);
+        pass_seconds(round as i64, &clock, &pipeline);
+        drop(pipeline);
+        pipeline = open(folder.path(), &clock);
+        take(&pipeline, &[datagram("a", Report { sender: 1, sequence: 7 * round, dropped: 0 })]);
+        let ledger = pipeline.ledger();
+        assert_eq!((ledger.lost, ledger.dropped_by_kernel), (round, 105 * round));
+    }
+}
+
+#[test]
+fn a_datagram_that_the_listener_drops_is_not_also_lost() {
+    let folder = tempfile::tempdir().unwrap();
+    let clock = SimulatedClock::start();
+    let pipeline = open(folder.path(), &clock);
+    let numbered = |sequence| {
+        let mut encoder = Encoder::new(1_432, 1, 7, "host", "a", None);
+        encoder.push(0, &Draft { r#type: "t", ..Draft::default() }, [].into_iter(), [].into_iter()).unwrap();
+        encoder.finish(sequence, 0).to_vec()
+    };
+    take(&pipeline, &[numbered(0)]);
+
+    let budget = pipeline.writer.budget_bytes();
+    pipeline.writer.journal.lock().added(budget);
+    let refused = [numbered(1), numbered(2), heartbeat("a", Report { sender: 1, sequence: 3, dropped: 0 })];
+    pipeline.ingest.take(0, RECORD_CODE, refused.iter().map(|bytes| (bytes.as_slice(), None)));
+    pipeline.writer.journal.lock().removed(budget);
+
+    take(&pipeline, &[numbered(4)]);
+    let ledger = pipeline.ledger();
+    assert_eq!((ledger.dropped, ledger.lost), (2, 1));
 }

@@ -47,7 +47,7 @@ pub(super) fn report_sequence<'a, P: Protocol<'a>>(datagram: &'a [u8], entry: En
         logger: fields.service,
         key_id: None,
     };
-    state.sender(&header, entry.received_at);
+    state.sender_without_heartbeats(&header, entry.received_at);
 }
 
 /// Writes a batch with the datagram's sender and sequence number, but no spans; `None` if the datagram has no number.

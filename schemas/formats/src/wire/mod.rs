@@ -120,8 +120,8 @@ impl Format for Wire {
 
     fn enter(datagram: &[u8], entry: Entry, scratch: &mut super::Scratch, state: &mut impl InOrder, _: &mut Decoded) {
         let verdict = match Datagram::decode(datagram) {
-            Ok(Datagram { header, heartbeat: Some(heartbeat), .. }) => {
-                state.heartbeat(&header, &heartbeat, entry.received_at);
+            Ok(Datagram { header, heartbeat: Some(heartbeat), report, .. }) => {
+                state.report(&header, &heartbeat, report, entry.received_at);
                 Verdict::New
             }
             Ok(datagram) => state.sender(&datagram.header, entry.received_at),

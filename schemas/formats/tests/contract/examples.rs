@@ -132,6 +132,10 @@ fn good_wire_examples_are_decoded() {
             .map(|heartbeat| json!({"sender": heartbeat.sender, "next": heartbeat.next, "dropped": heartbeat.dropped}));
         assert_eq!(found_header, expected["header"], "{name}");
         assert_eq!(found_heartbeat.unwrap_or_default(), expected["heartbeat"], "{name}");
+        let report = datagram
+            .report
+            .map(|report| json!({"first_sent_at": report.first_sent_at, "drops": report.drops.counts()}));
+        assert_eq!(report.unwrap_or_default(), expected["report"], "{name}");
         assert_eq!(Json::Array(found), expected["messages"], "{name}");
         if let Some(secret) = expected["secret"].as_str() {
             assert_eq!(datagram.verify(secret.as_bytes()), Ok(()), "{name}");

@@ -16,7 +16,7 @@
 //! whole frame fits does `body_end` move past it, so a frame that does not fit needs no undoing.
 use super::{
     FLAG_SIGNED, HEARTBEAT_SENDER, Heartbeat, MAGIC, MESSAGE_ENV_VERSION, MESSAGE_LOGGER, MESSAGE_ORIGIN,
-    PREAMBLE_BYTES, Ping, Probe, SigningKey, SpanDraft, VERSION, mac_of, zigzag,
+    PREAMBLE_BYTES, Ping, Probe, Report, SigningKey, SpanDraft, VERSION, mac_of, zigzag,
 };
 use crate::limits::{MAC_BYTES, NAME_BYTES_MAX};
 use crate::message::Severity;
@@ -307,18 +307,23 @@ impl Encoder {
     /// listener notices the loss of the last ones. The datagram in progress is untouched. `next` is the next datagram's
     /// sequence number; `now` is in µs since 1970 UTC. Allocates.
     pub fn heartbeat(&self, now: i64, next: u64, dropped: u64) -> Vec<u8> {
-        self.marked_heartbeat(now, next, dropped, 0)
+        self.marked_heartbeat(now, next, dropped, 0, None)
+    }
+
+    /// Builds a [heartbeat](Encoder::heartbeat) with a [`Report`], whose drops add up to the heartbeat's.
+    pub fn report(&self, now: i64, next: u64, report: Report) -> Vec<u8> {
+        self.marked_heartbeat(now, next, report.drops.total(), 0, Some(report))
     }
 
     /// Builds a *move notice*, a heartbeat for when the destination's name has resolved to a new address. The notice
     /// tells the listener there that the datagrams from `left_at` up to `next` went to other addresses, and so are not
     /// lost.
     pub fn move_notice(&self, now: i64, next: u64, left_at: u64) -> Vec<u8> {
-        self.marked_heartbeat(now, next, 0, left_at.saturating_add(1))
+        self.marked_heartbeat(now, next, 0, left_at.saturating_add(1), None)
     }
 
     /// Builds a heartbeat with `mark` in its header's `dropped` field: 0 normally, and `left_at + 1` in a move notice.
-    fn marked_heartbeat(&self, now: i64, next: u64, dropped: u64, mark: u64) -> Vec<u8> {
+    fn marked_heartbeat(&self, now: i64, next: u64, dropped: u64, mark: u64, report: Option<Report>) -> Vec<u8> {
         let mut bytes = self.bytes[..self.header_end].to_vec();
         let mut sender = [0; 8];
         sender.copy_from_slice(&bytes[SENDER_AT..SEQUENCE_AT]);
@@ -328,6 +333,9 @@ impl Encoder {
             bytes[SENDER_AT + 8 * i..SENDER_AT + 8 * (i + 1)].copy_from_slice(&value.to_le_bytes());
         }
         Heartbeat { sender: u64::from_le_bytes(sender), next, dropped }.write(&mut bytes);
+        if let Some(report) = report {
+            report.write(&mut bytes);
+        }
         put_header_length(&mut bytes);
         if let Some(key) = &self.key {
             let signature = signature(key, &bytes);

@@ -37,7 +37,7 @@ pub struct Heartbeat {
 
 impl Heartbeat {
     /// Reads what follows the last value of a header; `None` if the datagram is an ordinary one.
-    pub(super) fn read(header: &Header<'_>, mut rest: Reader<'_>, frames: &[u8]) -> Option<Heartbeat> {
+    pub(super) fn read(header: &Header<'_>, rest: &mut Reader<'_>, frames: &[u8]) -> Option<Heartbeat> {
         if header.sender != HEARTBEAT_SENDER || header.sequence != 0 || !frames.is_empty() {
             return None;
         }
@@ -51,6 +51,61 @@ impl Heartbeat {
     pub(super) fn write(self, header: &mut Vec<u8>) {
         for value in [self.sender, self.next, self.dropped] {
             header.extend_from_slice(&value.to_le_bytes());
+        }
+    }
+}
+
+/// What a client adds to a [`Heartbeat`], so that a listener can give each loss its cause. Older readers skip it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Report {
+    /// When the sender sent its datagram 0, in µs since 1970 UTC by the same clock as the header's `opened_at`.
+    pub first_sent_at: i64,
+    /// The parts of [`Heartbeat::dropped`].
+    pub drops: Drops,
+}
+
+/// The messages and statsd values that a sender has dropped since it started, by cause.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Drops {
+    /// The queue had no room.
+    pub queue_full: u64,
+    /// They fit no datagram.
+    pub too_large: u64,
+    /// They could not be encoded, like a timing that is no number.
+    pub invalid: u64,
+    /// They were statsd values in a datagram that the socket refused.
+    pub refused: u64,
+}
+
+impl Drops {
+    /// The names of the causes, in the order of [`Drops::counts`].
+    pub const CAUSES: [&str; 4] = ["queue_full", "too_large", "invalid", "refused"];
+
+    /// The counts, in their order on the wire.
+    pub const fn counts(self) -> [u64; 4] {
+        [self.queue_full, self.too_large, self.invalid, self.refused]
+    }
+
+    /// The sum of all causes.
+    pub fn total(self) -> u64 {
+        self.counts().into_iter().fold(0, u64::saturating_add)
+    }
+}
+
+impl Report {
+    /// Reads what follows a heartbeat's three values; `None` if the sender makes no report.
+    pub(super) fn read(mut rest: Reader<'_>) -> Option<Report> {
+        let mut next = || rest.u64().ok();
+        let first_sent_at = next()? as i64;
+        let drops = Drops { queue_full: next()?, too_large: next()?, invalid: next()?, refused: next()? };
+        Some(Report { first_sent_at, drops })
+    }
+
+    /// Appends the report to the header of a heartbeat.
+    pub(super) fn write(self, header: &mut Vec<u8>) {
+        header.extend_from_slice(&self.first_sent_at.to_le_bytes());
+        for count in self.drops.counts() {
+            header.extend_from_slice(&count.to_le_bytes());
         }
     }
 }

@@ -7,6 +7,7 @@ use crate::part::block;
 use crate::part::flow::{Loss, Stage, flow};
 use crate::request::RequestContext;
 use maud::{Html, html};
+use metlog_model::losses::{Kind, causes_of_drops};
 use metlog_reports::number::counted;
 
 /// Renders the card "Where every message is".
@@ -17,17 +18,18 @@ pub(super) fn card(request: &RequestContext, status: &Snapshot) -> Html {
     // Messages that leave the flow without being lost, because they are waiting or were filtered out on purpose.
     let wait = |name, count, meaning, link| Loss { is_wait: true, ..loss(name, count, "messages", meaning, link) };
     let accepted = ledger.received.saturating_sub(ledger.rejected + ledger.filtered + ledger.dropped);
+    let uncounted = [Kind::Lost, Kind::DroppedByKernel, Kind::Unknown, Kind::Restarts];
+    let has_all_arrived = !uncounted.iter().any(|kind| kind.has_happened(ledger));
     let stages = [
         Stage {
             name: "Created",
             // The number of messages in a datagram that never arrived is unknown, so show a total only if every
             // datagram arrived.
-            count: (ledger.lost == 0 && ledger.dropped_by_kernel == 0)
-                .then_some(ledger.received + ledger.dropped_by_clients),
+            count: has_all_arrived.then_some(ledger.received + ledger.dropped_by_clients),
             meaning: "as reported by clients",
             losses: vec![
-                loss("dropped by clients", ledger.dropped_by_clients, "messages", "their queue was full", senders()),
-                loss("lost in transit", ledger.lost, "datagrams", "gaps in the senders' sequence numbers", senders()),
+                loss("dropped by clients", ledger.dropped_by_clients, "messages", "never sent", senders()),
+                loss("lost in transit", ledger.lost, "datagrams", "never reached the socket", senders()),
                 loss(
                     "dropped by the kernel",
                     ledger.dropped_by_kernel,
@@ -35,6 +37,10 @@ pub(super) fn card(request: &RequestContext, status: &Snapshot) -> Html {
                     "a receive buffer was full",
                     "#ledger".to_owned(),
                 ),
+                Loss {
+                    unit: "datagrams",
+                    ..wait("unknown", ledger.unknown, "lost, or received by another listener", senders())
+                },
             ],
         },
         Stage {
@@ -82,8 +88,11 @@ pub(super) fn card(request: &RequestContext, status: &Snapshot) -> Html {
     ];
     let body = html! {
         (flow(&stages))
+        @if let Some(causes) = causes_of_drops(ledger) {
+            p.note { "Dropped by clients: " (causes) }
+        }
         @for (address, count) in &status.kernel_drops {
-            p.note { "Dropped by the kernel at " code { (address) } ": " (counted(*count, "datagram")) }
+            p.note { "Dropped by the kernel at " code { (address) } " since the server started: " (counted(*count, "datagram")) }
         }
     };
     block::card("ledger", "Where every message is", "since the data directory was created", body)

@@ -11,7 +11,7 @@ use crate::text::visible;
 use maud::{Html, html};
 use metlog_alerts::{Phase, Seen};
 use metlog_model::fleet::FleetStatus;
-use metlog_model::losses::{self, Kind, Loss};
+use metlog_model::losses::{self, Finding, Kind, Loss};
 use metlog_reports::number::counted;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -76,40 +76,34 @@ fn missing(fleet: &FleetStatus) -> Vec<Wrong> {
     warnings.into_iter().map(in_fleet).collect()
 }
 
-/// The kinds of loss that the banner shows. Any scanner of ports causes refusals, which would keep it from ever saying
-/// "Good".
-fn shown_kinds() -> impl Iterator<Item = Kind> {
-    Kind::ALL.into_iter().filter(|kind| *kind != Kind::Refused)
-}
-
 fn describe(loss: &Loss) -> String {
     let (unit, what) = loss.kind.words();
     format!("{} {what} ({})", counted(loss.count, unit), loss.when())
 }
 
-/// Returns one problem for each kind of recent loss: the fleet's sum if other listeners have such losses too, and
-/// otherwise this listener's count.
-fn lost(request: &RequestContext, status: &Snapshot, fleet: &FleetStatus) -> Vec<Wrong> {
+/// Returns one line for each recent kind of loss with this finding: the fleet's sum if other listeners have such losses
+/// too, and otherwise this listener's count.
+fn recent(finding: Finding, request: &RequestContext, status: &Snapshot, fleet: &FleetStatus) -> Vec<Wrong> {
     let own = losses::recent(&status.ledger);
     let has_peers = fleet.listeners.len() > usize::from(request.site.live.is_some());
     let all = if has_peers { losses::recent_in_fleet(fleet, request.now) } else { Vec::new() };
     let mut wrong = Vec::new();
-    for kind in shown_kinds() {
+    for kind in Kind::ALL.into_iter().filter(|kind| kind.finding() == finding) {
         let own = own.iter().find(|loss| loss.kind == kind);
         let sum = all.iter().map(|(_, loss)| *loss).filter(|loss| loss.kind == kind).reduce(Loss::plus);
         if let Some(sum) = sum.filter(|sum| sum.count > own.map_or(0, |own| own.count)) {
             wrong.push(in_fleet(format!("across all listeners, {}", describe(&sum))));
         } else if let Some(own) = own {
             let read = match kind {
-                Kind::Lost | Kind::DroppedByClients => ("#senders", "Senders"),
+                Kind::Lost | Kind::DroppedByClients | Kind::Unknown => ("#senders", "Senders"),
                 Kind::Dropped => ("#journal", "Journal"),
                 _ => LEDGER,
             };
-            wrong.push(Wrong { what: describe(own), since: None, read });
+            let causes = losses::causes_of_drops(&status.ledger).filter(|_| kind == Kind::DroppedByClients);
+            let what = describe(own) + &causes.map(|causes| format!("; so far {causes}")).unwrap_or_default();
+            wrong.push(Wrong { what, since: None, read });
         }
     }
-    let cause = request.site.live.as_ref().and_then(|live| live.lack_of_room());
-    wrong.extend(cause.map(|what| Wrong { what, since: None, read: LEDGER }));
     wrong
 }
 
@@ -125,7 +119,9 @@ fn judge(request: &RequestContext, status: &Snapshot, fleet: &FleetStatus) -> (S
     let of_warehouse = |what| Wrong { what, since: None, read: ("#warehouse", "Warehouse") };
     wrong.extend(request.site.warehouse_status.borrow().warnings().into_iter().map(of_warehouse));
     wrong.extend(request.site.merge_status.borrow().loss_warning().map(of_warehouse));
-    wrong.extend(lost(request, status, fleet));
+    wrong.extend(recent(Finding::Loss, request, status, fleet));
+    let cause = request.site.live.as_ref().and_then(|live| live.lack_of_room());
+    wrong.extend(cause.map(|what| Wrong { what, since: None, read: LEDGER }));
     if let Some(alerts) = &request.site.alerts {
         wrong.extend(firing(&alerts.unsilenced(), alerts.webhook_error().as_deref()));
     }
@@ -154,7 +150,9 @@ pub(super) struct Banner {
     /// `None` if there is no listener to report on, and nothing else is wrong. No banner is shown then.
     state: Option<State>,
     wrong: Vec<Wrong>,
-    /// True if any listener has ever lost data.
+    /// What may have been lost, without the listeners being able to tell.
+    doubts: Vec<Wrong>,
+    /// True if any listener has ever lost data, or may have.
     has_had_losses: bool,
 }
 
@@ -174,9 +172,11 @@ impl Banner {
         let fleet = fleet.unwrap_or_else(|_| late());
         let (state, wrong) = judge(&request, &status, &fleet);
         let is_known = request.site.live.is_some() || !fleet.listeners.is_empty() || !wrong.is_empty();
-        let has_had_losses =
-            shown_kinds().any(|kind| kind.has_happened(&status.ledger) || kind.has_happened(&fleet.total));
-        Banner { request, state: is_known.then_some(state), wrong, has_had_losses }
+        let doubts = recent(Finding::Doubt, &request, &status, &fleet);
+        // Any scanner of ports makes a stranger's requests, which would keep the banner from ever saying "Good".
+        let mut kinds = Kind::ALL.into_iter().filter(|kind| kind.finding() != Finding::Stranger);
+        let has_had_losses = kinds.any(|kind| kind.has_happened(&status.ledger) || kind.has_happened(&fleet.total));
+        Banner { request, state: is_known.then_some(state), wrong, doubts, has_had_losses }
     }
 
     /// Returns true if something is wrong with the pipeline itself, and not only with alerts.
@@ -187,19 +187,20 @@ impl Banner {
     /// Renders the banner, which says "Good" only if the services are healthy too. If only the pipeline is known to be
     /// healthy, the word is "Intake".
     pub(super) fn show(&self, are_services_well: bool) -> Html {
-        let Banner { request, state: Some(state), wrong, has_had_losses } = self else { return html! {} };
+        let Banner { request, state: Some(state), wrong, doubts, has_had_losses } = self else { return html! {} };
         let link = |place: &str| request.link(if place == ALERTS { "/alerts" } else { super::PIPELINE }, &[]) + place;
         let is_overview = request.path != super::PIPELINE;
         // The overview has the card of active alerts, so the banner need not list alerts there.
         let wrong: &[Wrong] = if is_overview && !self.is_urgent() { &[] } else { wrong };
         let nothing_lost = match has_had_losses {
+            _ if !doubts.is_empty() => "All that arrived is accounted for, but metlog cannot know whether all did:",
             true => "Every message is accounted for, and nothing was lost in the last day.",
             false => "Every message is accounted for, and nothing was lost.",
         };
         let (class, word, sentence) = match state {
-            State::Good if are_services_well => ("state good", "Good", nothing_lost),
+            State::Good if are_services_well && doubts.is_empty() => ("state good", "Good", nothing_lost),
             State::Good => ("state", "Intake", nothing_lost),
-            State::Attention if self.is_urgent() => {
+            State::Attention if self.is_urgent() || (!is_overview && !doubts.is_empty()) => {
                 ("state warn", "Attention", "Messages are being accepted, but something needs attention:")
             }
             State::Attention if is_overview => ("state", "Intake", nothing_lost),
@@ -217,8 +218,8 @@ impl Banner {
                         (sentence)
                         @if is_overview { " " a.pipeline href=(link("")) { "Pipeline" } }
                     }
-                    @if !wrong.is_empty() {
-                        ul { @for Wrong { what, since, read } in wrong {
+                    @if !wrong.is_empty() || !doubts.is_empty() {
+                        ul { @for Wrong { what, since, read } in wrong.iter().chain(doubts) {
                             li {
                                 (visible(what))
                                 @if let Some(since) = since {
