@@ -58,12 +58,12 @@ def vector(url, query):
 
 
 def scraping(targets, **more):
-    labels = {"env": "prod", "scraped_by": "both"}
+    labels = {"env": "prod", "instance": "both"}
     return {"scrape_interval": "2s", "static_configs": [{"targets": targets, "labels": labels}], **more}
 
 
 def job(name, target, more=""):
-    settings = f'interval = "2s"\nfields = {{ env = "prod", scraped_by = "both" }}\n{more}\n'
+    settings = f'interval = "2s"\nfields = {{ env = "prod", instance = "both" }}\n{more}\n'
     return f'[[listener.scrape]]\njob = "{name}"\ntargets = ["{target}"]\n{settings}'
 
 

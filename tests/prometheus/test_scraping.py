@@ -15,10 +15,15 @@ from reloading import reload
 from remote_write import api, url_of
 
 TEXT = {"content-type": "text/plain; version=0.0.4"}
+HOST = 'hostname = "web-1"\n'
 
 
 def job(name, target, more="", interval="1s"):
     return f'[[listener.scrape]]\njob = "{name}"\ntargets = ["{target}"]\ninterval = "{interval}"\n{more}\n'
+
+
+def instance(stub):
+    return f"web-1:{stub.server_port}"
 
 
 def serving(text):
@@ -42,8 +47,8 @@ def problems(metlog):
 def test_series_end_with_their_page_and_outlast_a_kill(start_metlog):
     with Stub(serving("# HELP a The a.\n# TYPE a gauge\na 1\nb 2\nc_debug 3\nd 4\n")) as stub:
         settings = 'keep = ["a", "b", "c*"]\ndrop = ["*_debug"]\nfields = { env = "prod" }'
-        metlog = start_metlog(extra=job("j", stub.address, settings), roll="1h")
-        query = f'{{__name__=~"[a-d].*|up", job="j", env="prod", instance="{stub.address}"}}'
+        metlog = start_metlog(extra=job("j", stub.address, settings), listener=HOST, roll="1h")
+        query = f'{{__name__=~"[a-d].*|up", job="j", env="prod", instance="{instance(stub)}"}}'
         wait_for(metlog, query, {"a": 1, "b": 2, "up": 1}, "__name__")
         assert api(url_of(metlog), "metadata") == {"a": [{"type": "gauge", "help": "The a.", "unit": ""}]}
         stub.respond = serving("a 5\n")
@@ -82,7 +87,7 @@ def test_a_bad_page_fails_only_its_scrape_and_says_why(start_metlog):
 
     with Stub(respond) as stub:
         jobs = [job(path[1:], stub.address + path, 'page_max = "1MiB"', "2s") for path in responses]
-        metlog = start_metlog(extra="".join(jobs) + job("closed", f"127.0.0.1:{free_port()}"))
+        metlog = start_metlog(extra="".join(jobs) + job("closed", f"127.0.0.1:{free_port()}"), listener=HOST)
         causes = {
             "slow": "the page did not arrive within `timeout`",
             "huge": "the page exceeds `page_max`, 1048576 bytes",
@@ -93,7 +98,7 @@ def test_a_bad_page_fails_only_its_scrape_and_says_why(start_metlog):
         }
         wait_for(metlog, "up", {"good": 1, "members": 1, "moved": 1, "closed": 0} | dict.fromkeys(causes, 0))
         wait_for(metlog, "a", {"good": 1, "members": 12345, "moved": 1})
-        lines = [f"listener.scrape: {name} at {stub.address}: {cause}" for name, cause in causes.items()]
+        lines = [f"listener.scrape: {name} at {instance(stub)}: {cause}" for name, cause in causes.items()]
         until("each cause is named", lambda: all(line in problems(metlog) for line in lines), 60)
         assert metlog.health()["ok"] and "Connection refused" in problems(metlog) and "secret" not in metlog.log()
         command = [metlog.binary, "status", "--server", f"127.0.0.1:{metlog.http}"]
@@ -145,9 +150,10 @@ def test_a_small_agent_refuses_a_page_beyond_its_memory(agent_binary, tmp_path):
     large = "".join(f'a{{n="{n}",path="{"x" * 200}"}} 1\n' for n in range(15_000)) + "b 1\n"
     with Stub(serving(large)) as stub:
         jobs = job("all", stub.address, interval="5s") + job("few", stub.address, 'keep = ["b"]', "5s")
-        agent = Metlog(agent_binary, tmp_path, command="listen", extra='[limits]\nmemory = "64MiB"\n' + jobs)
+        extra = '[limits]\nmemory = "64MiB"\n' + jobs
+        agent = Metlog(agent_binary, tmp_path, command="listen", listener=HOST, extra=extra)
         try:
-            expected = f"listener.scrape: all at {stub.address}: the page needs more memory than `limits.memory`"
+            expected = f"listener.scrape: all at {instance(stub)}: the page needs more memory than `limits.memory`"
             until("the cause is named", lambda: expected in problems(agent), 90)
 
             def names():
@@ -245,9 +251,9 @@ def test_a_connection_that_closes_when_it_is_used_again_fails_no_scrape(start_me
 def test_patterns_that_leave_nothing_are_reported_and_local_series_name_their_listener(start_metlog):
     with Stub(serving("node_a 1\ngo_a 2\n")) as stub:
         jobs = job("some", stub.address, 'keep = ["node_.*"]') + job("none", stub.address, 'keep = ["node"]')
-        metlog = start_metlog(extra=jobs, name="web_1")
+        metlog = start_metlog(extra=jobs, listener=HOST, name="web_1")
         wait_for(
-            metlog, f'{{__name__=~".*_a", instance="{stub.address}", scraped_by="web_1"}}', {"node_a": 1}, "__name__"
+            metlog, f'{{__name__=~".*_a", instance="{instance(stub)}", scraped_by="web_1"}}', {"node_a": 1}, "__name__"
         )
-        warning = f"listener.scrape: none at {stub.address}: `keep` and `drop` leave none of the page's metrics"
+        warning = f"listener.scrape: none at {instance(stub)}: `keep` and `drop` leave none of the page's metrics"
         until("a warning", lambda: [it for it in metlog.health()["warnings"] if "scrape" in it] == [warning], 60)

@@ -2,6 +2,7 @@
 
 import json
 import random
+import re
 
 from http_stub import Stub
 from metlog_process import Metlog, free_port, until
@@ -9,6 +10,7 @@ from reloading import command, reload
 from remote_write import api, prometheus, server, url_of
 
 TEXT = {"content-type": "text/plain; version=0.0.4"}
+HOST = 'hostname = "web-1"\n'
 
 
 def echo(request):
@@ -31,6 +33,12 @@ def replace(path, text):
 def series(url, query):
     found = api(url, "query", query=query)["result"]
     return sorted((sorted(it["metric"].items() - {("scraped_by", "a")}), it["value"][1]) for it in found)
+
+
+def named_by_host(found):
+    """Prometheus's series, with the one intended difference: a local address is this host."""
+    local = re.compile("^(127.0.0.1|LocalHost)(?=:)")
+    return sorted(([(name, local.sub("web-1", text)) for name, text in labels], value) for labels, value in found)
 
 
 def values(metlog, query, label="instance"):
@@ -85,11 +93,11 @@ def test_same_series_as_prometheus_from_the_same_files(start_metlog, tmp_path):
         theirs = series(real.url, query)
         expected = {it["labels"]["group"]: "0" if "__scheme__" in it["labels"] else "1" for it in groups}
         ups = {dict(labels)["group"]: value for labels, value in theirs if ("__name__", "up") in labels}
-        return ups == expected and series(url_of(metlog), query) == theirs
+        return ups == expected and series(url_of(metlog), query) == named_by_host(theirs)
 
     with Stub(echo) as stub:
         groups = write("first")
-        metlog = start_metlog(name="a", extra=job(tmp_path, 'params = { all = "1" }'))
+        metlog = start_metlog(name="a", listener=HOST, extra=job(tmp_path, 'params = { all = "1" }'))
         with prometheus("prometheus", tmp_path, {"scrape_configs": [settings]}) as real:
             until("both have the first targets", lambda: agree(groups), 90)
             groups = write("second")
@@ -139,20 +147,21 @@ def test_one_job_probes_many_addresses(start_metlog, tmp_path):
         replace(tmp_path / "t1.yml", f"- targets: ['{site.address}', '{closed}']\n  labels: {{__param_module: tcp}}")
         keys = f'exporter = "{exporter.url}/probe"\nparams = {{ module = "http_2xx" }}\ntargets = ["{good}"]\n'
         keys += f'[[listener.scrape.groups]]\ntargets = ["{bad}"]\nlabels = {{ team = "shop" }}'
-        metlog = start_metlog(extra=job(tmp_path, keys, "2s"))
-        expected = {good: "1", bad: "0", site.address: "1", closed: "0"}
+        metlog = start_metlog(listener=HOST, extra=job(tmp_path, keys, "2s"))
+        results = {good: "1", bad: "0", site.address: "1", closed: "0"}
+        expected = {f"web-1/{target}": result for target, result in results.items()}
         until("each has its own result", lambda: values(metlog, "probe_success") == expected, 90)
-        assert values(metlog, 'probe_http_status_code{team="shop"}') == {bad: "500"}
+        assert values(metlog, 'probe_http_status_code{team="shop"}') == {f"web-1/{bad}": "500"}
         metlog.stop()
 
 
-def test_the_agent_reads_files_and_check_warns_of_a_shared_instance(agent_binary, tmp_path):
+def test_the_agent_reads_files_and_check_counts_their_targets(agent_binary, tmp_path):
     with Stub(echo) as stub:
         replace(tmp_path / "t1.yml", f"- targets: ['{stub.address}']")
         agent = Metlog(agent_binary, tmp_path, extra=job(tmp_path), command="listen")
         try:
             checked = command(agent, "check", "--config", str(agent.config))
-            assert "1 target" in checked.stdout and f"the instance {stub.address} on every host" in checked.stderr
+            assert "1 target" in checked.stdout and "instance" not in checked.stderr
             until("it scrapes", lambda: stub.requests, 60)
             replace(tmp_path / "t1.yml", f"- targets: ['{stub.address}']\n  labels: {{__metrics_path__: /new}}")
             until("it follows the file", lambda: stub.requests[-1].path == "/new", 60)

@@ -38,21 +38,16 @@ pub fn run(
     if let Some(problem) = config.logger_pattern_problem() {
         return Err(Failure::usage(problem));
     }
+    metlog_sink::kafka::check_properties(&config.sinks.kafka)
+        .map_err(|why| Failure::usage(format!("sink.kafka: {why}")))?;
     let rules = check_rules(&config)?;
     let mut files = crate::config::scrape::TargetFiles::default();
     files.read_new(&config.scrape);
     let (targets, problems) = files.targets(&config.scrape);
     print(&format!("{}: fine\n{}{rules}", options.config.display(), summary(&config, targets.count())))?;
-    problems.into_iter().chain(targets.local_instance_warning()).for_each(|warning| tracing::warn!("{warning}"));
+    problems.iter().for_each(|warning| tracing::warn!("{warning}"));
     print(&older_rows_note(&config).unwrap_or_default())?;
     config.warn_of_unused();
-    // Nothing shows whether `/render` is in use. A start and `status` then stay quiet about its paths, but a check is
-    // asked for.
-    if !config.sinks.graphite.is_in_use()
-        && let Some(warning) = config.sinks.graphite.fields_warning(&config.intake.rules)
-    {
-        tracing::warn!("{warning}");
-    }
     if let Some(warning) = config.query_token_warning(&config.query).filter(|_| program == Program::Metlog) {
         tracing::warn!("{warning}");
     }
@@ -155,36 +150,17 @@ fn online(config: &Config, mut broken: Vec<String>) -> Result<(), Failure> {
             Err(error) => broken.push(format!("sink.{name}: {error}")),
         }
     }
-    if let Some(warning) = runtime.block_on(overwriting(config, &warehouse)) {
-        tracing::warn!("{warning}");
-    }
+    broken.extend(runtime.block_on(overwriting(config, &warehouse)));
     if broken.is_empty() { Ok(()) } else { Err(Failure::failed(broken.join("; "))) }
 }
 
-/// Returns a warning if this listener would send the same metric paths to carbon as a running listener. If that cannot
-/// be found out, logs why. Nothing is logged if the paths contain the host name, since they then differ from those of
-/// other hosts.
+/// Returns the problem if this listener would send the same metric paths to carbon as a running listener.
 async fn overwriting(config: &Config, warehouse: &Store) -> Option<String> {
     let profile = fleet::profile(config);
     profile.carbon.as_ref()?;
-    let predicted = match fleet::open(config, warehouse, None) {
-        _ if config.sinks.forward.is_some() => Err(Failure::failed("only `status --fleet` at a gateway sees them")),
-        Ok(Some(fleet)) => fleet.predict_overwriting(&config.listener.name, profile).await.map_err(Failure::failed),
-        Ok(None) => Err(Failure::failed("the fleet is turned off")),
-        Err(failure) => Err(failure),
-    };
-    match predicted {
-        Ok(problem) => Some(format!("sink.graphite: this listener {}", metlog_read::escape(&problem?))),
-        Err(why) => {
-            if !config.sinks.naming.names_hosts() {
-                tracing::warn!(
-                    "sink.graphite: not checked whether other listeners have the same paths: {why}. If several hosts \
-                     send to this carbon, put {{hostname}} into `sink.graphite.prefix`"
-                );
-            }
-            None
-        }
-    }
+    let fleet = fleet::open(config, warehouse, None).ok()??;
+    let problem = fleet.predict_overwriting(&config.listener.name, profile).await?;
+    Some(format!("sink.graphite: this listener {}", metlog_read::escape(&problem)))
 }
 
 /// Describes where a socket listens.

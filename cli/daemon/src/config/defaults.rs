@@ -93,9 +93,13 @@ impl Defaults {
     /// data to a gateway (another server that stores the data): its token for the gateway is valid for the old name
     /// only.
     pub(crate) fn listener_name(&self, hostname: &str, data: &Path) -> Option<String> {
-        let is_id = hostname.len() == CONTAINER_ID_DIGITS && hostname.bytes().all(|byte| byte.is_ascii_hexdigit());
-        self.name.clone().filter(|name| is_id || Owner::has_name(data, name))
+        self.name.clone().filter(|name| is_container_id(hostname) || Owner::has_name(data, name))
     }
+}
+
+/// Whether a host name is the ID of a container, which changes with every container.
+pub(super) fn is_container_id(hostname: &str) -> bool {
+    hostname.len() == CONTAINER_ID_DIGITS && hostname.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 fn has_data(directory: &Path) -> bool {

@@ -73,7 +73,7 @@ pub(super) fn read(
         section.problem("metlog", "nothing to listen on: give metlog, statsd or statsd_tcp an address");
     }
     let mut options = super::intake::read(&mut section);
-    let scrape = super::scrape::read(&mut section, &config.name);
+    let scrape = super::scrape::read(&mut section, &config);
     options.stop_timeout =
         section.read("stop_timeout", values::duration(Duration::ZERO..=DAY)).or(defaults.stop_timeout);
     // `METLOG_UNIX_MODE` gives the default permissions of the Unix sockets, and may open them to all users. Ignore it

@@ -1,8 +1,10 @@
-//! Fetches the page of a scrape target, within the job's timeout and size limit, and within the memory for requests.
+//! Fetches the page of a scrape target, within the job's timeout and size limit.
 //!
-//! The page's memory is reserved as a `Room`, which `Submit` grants from the same pool as for incoming requests.
+//! A page on its way has a [`Slot`]. Only once it is whole does it take a `Room`, from the memory for requests.
+use super::lookups::Lookups;
 use super::names::Names;
 use super::tls;
+use super::transit::{Shortage, Slot};
 use crate::config::ScrapeJob;
 use crate::intake::failure::{Failure, Unavailable};
 use crate::intake::inflate::Encoding;
@@ -14,6 +16,7 @@ use reqwest::redirect::{Attempt, Policy};
 use reqwest::{Client, ClientBuilder, RequestBuilder, Response, StatusCode, Url, header};
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use tokio::sync::Mutex;
 
 /// The accepted formats in Prometheus's order of preference, so that an exporter gives metlog and Prometheus the same
@@ -40,10 +43,21 @@ pub(super) enum Error {
     Timeout,
     #[error("the page exceeds `page_max`, {0} bytes")]
     TooLong(usize),
+    #[error("the scrape could not go on: {0}")]
+    Shortage(#[from] Shortage),
+    #[error("the scrape was given up: {0}")]
+    Evicted(Shortage),
     #[error(transparent)]
     Page(#[from] scrape::Error),
     #[error("{}", explain(.0))]
     Intake(#[from] Failure),
+}
+
+impl Error {
+    /// Whether others are using what the scrape needs, so that another attempt may succeed.
+    pub(super) fn is_busy(&self) -> bool {
+        matches!(self, Error::Shortage(_) | Error::Intake(Failure::Unavailable(Unavailable::Busy(_))))
+    }
 }
 
 /// The message for a page that the listener itself could not take.
@@ -69,6 +83,8 @@ pub(super) struct Fetcher {
     pub job: ScrapeJob,
     /// True if the targets use HTTPS. The system's certificates are not loaded otherwise.
     pub has_tls: bool,
+    /// True if connections stay open between scrapes.
+    pub keeps_connections: bool,
     /// Decides which metrics the job keeps, by their names.
     pub names: Names,
     /// The HTTP clients, with the contents of the TLS files that they were built from.
@@ -113,8 +129,8 @@ fn tls_files(job: &ScrapeJob) -> Result<tls::Files, Error> {
 }
 
 impl Fetcher {
-    pub(super) fn new(job: ScrapeJob, has_tls: bool) -> Fetcher {
-        Fetcher { names: Names::new(&job), job, has_tls, clients: Mutex::default() }
+    pub(super) fn new(job: ScrapeJob, has_tls: bool, keeps_connections: bool) -> Fetcher {
+        Fetcher { names: Names::new(&job), job, has_tls, keeps_connections, clients: Mutex::default() }
     }
 
     /// The job's HTTP clients, which are rebuilt if a TLS file has changed.
@@ -126,8 +142,8 @@ impl Fetcher {
         {
             return Ok(clients.clone());
         }
-        let pooled = self.builder(&files)?.build()?;
         let without_pool = self.builder(&files)?.pool_max_idle_per_host(0).build()?;
+        let pooled = if self.keeps_connections { self.builder(&files)?.build()? } else { without_pool.clone() };
         let clients = Clients { pooled, without_pool };
         *built = Some((files, clients.clone()));
         Ok(clients)
@@ -141,6 +157,7 @@ impl Fetcher {
         };
         let builder = Client::builder()
             .no_proxy()
+            .dns_resolver(Arc::new(Lookups))
             // reqwest's gzip decoder stops after the first member of a multi-member stream.
             .no_gzip()
             .redirect(Policy::custom(follow))
@@ -150,8 +167,13 @@ impl Fetcher {
     }
 
     /// Fetches and decompresses the page at `url`, within the job's timeout.
-    pub(super) async fn fetch(&self, url: &Url, submit: &Submit) -> Result<Fetched, Error> {
-        tokio::time::timeout(self.job.timeout, self.get(url, submit)).await.map_err(|_| Error::Timeout)?
+    pub(super) async fn fetch(&self, url: &Url, slot: Slot<'_>, submit: &Submit) -> Result<Fetched, Error> {
+        tokio::select! {
+            biased;
+            shortage = slot.evicted() => Err(Error::Evicted(shortage)),
+            fetched = self.get(url, &slot, submit) => fetched,
+            () = tokio::time::sleep(self.job.timeout) => Err(Error::Timeout),
+        }
     }
 
     fn request(&self, client: &Client, url: &Url, token: Option<&str>) -> RequestBuilder {
@@ -182,7 +204,7 @@ impl Fetcher {
     }
 
     /// Does the work of `fetch`, without the timeout: sends the request, and reads the body piece by piece.
-    async fn get(&self, url: &Url, submit: &Submit) -> Result<Fetched, Error> {
+    async fn get(&self, url: &Url, slot: &Slot<'_>, submit: &Submit) -> Result<Fetched, Error> {
         let mut response = self.send(url).await?;
         if response.status() != StatusCode::OK {
             return Err(Error::Status(response.status()));
@@ -191,10 +213,9 @@ impl Fetcher {
         let is_open_metrics = kind.is_some_and(|kind| kind.starts_with(b"application/openmetrics-text"));
         let syntax = if is_open_metrics { Syntax::OpenMetrics } else { Syntax::Text };
         let is_gzip = Encoding::from_headers(response.headers()) == Some(Encoding::Gzip);
-        // The reservation starts empty, and `append` grows it with the page.
-        let mut room = submit.begin(0).map_err(Failure::from)?;
+
         let mut text = Vec::new();
-        let mut append = |piece: &[u8]| self.append(piece, &mut text, &mut room, submit);
+        let mut append = |piece: &[u8]| self.append(piece, &mut text, slot, submit);
         let mut gzip = is_gzip.then(|| MultiGzDecoder::new(Vec::new()));
         while let Some(chunk) = response.chunk().await? {
             let Some(gzip) = &mut gzip else {
@@ -215,11 +236,14 @@ impl Fetcher {
         if let Some(gzip) = gzip {
             append(&gzip.finish().map_err(|_| Error::Gzip)?)?;
         }
+
+        let mut room = submit.begin(0).map_err(Failure::from)?;
+        room.grow(text.capacity())?;
         Ok(Fetched { text, syntax, room })
     }
 
     /// Appends a piece to the `text` of a page, within the size limits, and reserves the memory for it.
-    fn append(&self, piece: &[u8], text: &mut Vec<u8>, room: &mut Room, submit: &Submit) -> Result<(), Error> {
+    fn append(&self, piece: &[u8], text: &mut Vec<u8>, slot: &Slot<'_>, submit: &Submit) -> Result<(), Error> {
         let page_bytes_max = self.job.page_bytes_max;
         let needed = text.len() + piece.len();
         if needed > page_bytes_max {
@@ -231,7 +255,7 @@ impl Fetcher {
         }
         if needed > text.capacity() {
             let capacity = (2 * needed).min(page_bytes_max).min(submit.body_bytes_max());
-            room.grow(capacity)?;
+            slot.grow(capacity as u64)?;
             text.reserve_exact(capacity - text.len());
         }
         text.extend_from_slice(piece);

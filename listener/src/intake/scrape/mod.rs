@@ -7,9 +7,11 @@
 //! latest `Order`: scrape with these settings, or end the series and stop. After each scrape, the task reports its
 //! `Findings`, a list of failures and warnings.
 mod fetch;
+mod lookups;
 mod names;
 mod target;
 mod tls;
+mod transit;
 
 pub use fetch::check_files;
 pub use names::as_regex;
@@ -23,10 +25,12 @@ use metlog_runtime::budget::{Budget, Use};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use target::{Findings, Order, Plan, Scraper};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use transit::Transit;
 
 /// The previous page of each target is kept to compute staleness markers. These pages take at most this fraction of the
 /// memory budget.
@@ -43,25 +47,16 @@ pub(crate) struct Scrapers {
     /// The memory for the previous pages of all targets.
     quota: Budget,
     runtime: Handle,
-    targets: Arc<Targets>,
+    transit: Arc<Transit>,
+    problems: Arc<Problems>,
+    /// The channel to the task of each target, by the target's labels.
+    running: Mutex<BTreeMap<Labels, watch::Sender<Order>>>,
+    /// The number of tasks so far. Each reports its problems under its own number.
+    started: AtomicU64,
     /// The fetchers in use, which outlast a change of targets.
     fetchers: Mutex<Vec<Arc<Fetcher>>>,
     /// `None` once the listener stops.
     tasks: Mutex<Option<JoinSet<()>>>,
-}
-
-/// The running targets by their labels, and the list in which their problems are published.
-#[derive(Debug)]
-struct Targets {
-    running: Mutex<BTreeMap<Labels, Running>>,
-    problems: Arc<Problems>,
-}
-
-/// The channel to a target's task, and the problems of the target's last scrape.
-#[derive(Debug)]
-struct Running {
-    orders: watch::Sender<Order>,
-    findings: Findings,
 }
 
 impl Scrapers {
@@ -74,9 +69,12 @@ impl Scrapers {
         Scrapers {
             active,
             quota: Budget::new(submit.ingest.budget().bytes_max() / MEMORY_FRACTION),
+            transit: Arc::new(Transit::new(submit.ingest.budget(), metlog_net::descriptor_limit())),
             submit,
             runtime: runtime.clone(),
-            targets: Arc::new(Targets { running: Mutex::default(), problems }),
+            problems,
+            running: Mutex::default(),
+            started: AtomicU64::new(0),
             fetchers: Mutex::default(),
             tasks: Mutex::new(Some(JoinSet::new())),
         }
@@ -91,13 +89,15 @@ impl Scrapers {
         while let Some(ended) = tasks.try_join_next() {
             drop(ended);
         }
-        let mut running = self.targets.running.lock();
+
+        let keeps_connections = self.transit.has_connections_for(jobs.iter().map(|job| job.targets.len()).sum());
+        let mut running = self.running.lock();
         let mut previous = std::mem::take(&mut *running);
         self.fetchers.lock().retain(|fetcher| Arc::strong_count(fetcher) > 1);
         for mut job in jobs {
             let targets = std::mem::take(&mut job.targets);
             for (url, target) in targets {
-                let fetcher = self.fetcher(&job, url.scheme() == "https");
+                let fetcher = self.fetcher(&job, url.scheme() == "https", keeps_connections);
                 let plan = Plan { fetcher, url, target: target.clone() };
                 let order = Order::Scrape(Arc::new(plan));
                 // A target that is configured twice is in `running` already.
@@ -107,69 +107,56 @@ impl Scrapers {
                     None => self.start(&target.labels, order.clone(), tasks),
                 };
                 // An order interrupts the wait for the next scrape, which could then be missed.
-                let is_unchanged = *known.orders.borrow() == order;
+                let is_unchanged = *known.borrow() == order;
                 if !is_unchanged {
-                    known.orders.send_replace(order);
+                    known.send_replace(order);
                 }
                 running.insert(target.labels, known);
             }
         }
+
         for removed in previous.into_values() {
-            removed.orders.send_replace(Order::End(target::now()));
+            removed.send_replace(Order::End(target::now()));
         }
-        self.targets.publish(&running);
     }
 
-    fn fetcher(&self, job: &ScrapeJob, has_tls: bool) -> Arc<Fetcher> {
+    fn fetcher(&self, job: &ScrapeJob, has_tls: bool, keeps_connections: bool) -> Arc<Fetcher> {
         let mut fetchers = self.fetchers.lock();
-        if let Some(known) = fetchers.iter().find(|known| known.job == *job && known.has_tls == has_tls) {
+        let fits = |known: &&Arc<Fetcher>| {
+            known.job == *job && known.has_tls == has_tls && known.keeps_connections == keeps_connections
+        };
+        if let Some(known) = fetchers.iter().find(fits) {
             return Arc::clone(known);
         }
-        let new = Arc::new(Fetcher::new(job.clone(), has_tls));
+        let new = Arc::new(Fetcher::new(job.clone(), has_tls, keeps_connections));
         fetchers.push(Arc::clone(&new));
         new
     }
 
     /// Spawns the task of a new target, whose share of `quota` starts at 0 bytes.
-    fn start(&self, labels: &Labels, order: Order, tasks: &mut JoinSet<()>) -> Running {
+    fn start(&self, labels: &Labels, order: Order, tasks: &mut JoinSet<()>) -> watch::Sender<Order> {
+        let [job, instance] = ["job", "instance"].map(|name| labels.get(name).map_or("", String::as_str));
+        let prefix = format!("listener.scrape: {job} at {instance}");
+        let number = self.started.fetch_add(1, Ordering::Relaxed);
+        let problems = Arc::clone(&self.problems);
+        let report = move |findings: Findings| {
+            for level in [Level::Failure, Level::Warning] {
+                let found = findings.iter().filter(|(found_level, _)| *found_level == level);
+                problems.set_of_item((level, "scrape"), number, found.map(|(_, text)| format!("{prefix}: {text}")));
+            }
+        };
+
         let (orders, received) = watch::channel(order);
-        let targets = Arc::clone(&self.targets);
-        let labels = labels.clone();
-        let scraper = Scraper::new(self.submit.clone(), Arc::clone(&self.active), self.quota.charge(Use::Requests, 0));
-        tasks.spawn_on(scraper.run(received, move |findings| targets.report(&labels, findings)), &self.runtime);
-        Running { orders, findings: Findings::new() }
+        let quota = self.quota.charge(Use::Requests, 0);
+        let scraper = Scraper::new(self.submit.clone(), Arc::clone(&self.active), Arc::clone(&self.transit), quota);
+        tasks.spawn_on(scraper.run(received, report), &self.runtime);
+        orders
     }
 
     /// Abandons the scrapes in progress. No staleness markers are written, since the series continue after a restart.
     pub(crate) fn stop(&self) {
         // Dropping a `JoinSet` aborts its tasks.
         self.tasks.lock().take();
-    }
-}
-
-impl Targets {
-    /// Records the findings of a target's last scrape, and publishes them if they have changed.
-    fn report(&self, labels: &Labels, findings: Findings) {
-        let mut running = self.running.lock();
-        if let Some(target) = running.get_mut(labels)
-            && target.findings != findings
-        {
-            target.findings = findings;
-            self.publish(&running);
-        }
-    }
-
-    /// Replaces the listener's scrape problems by the findings of all running targets.
-    fn publish(&self, running: &BTreeMap<Labels, Running>) {
-        for level in [Level::Failure, Level::Warning] {
-            let mut problems = Vec::new();
-            for (labels, target) in running {
-                let [job, instance] = ["job", "instance"].map(|name| labels.get(name).map_or("", String::as_str));
-                let found = target.findings.iter().filter(|(found_level, _)| *found_level == level);
-                problems.extend(found.map(|(_, text)| format!("listener.scrape: {job} at {instance}: {text}")));
-            }
-            self.problems.set((level, "scrape"), problems);
-        }
     }
 }
 

@@ -5,11 +5,12 @@
 //! Each scrape also stores a `Report` about itself: whether the target was up, and how long the scrape took. Times are
 //! in ms since 1970.
 //!
-//! Memory is counted in three ways:
-//! - A `Room` covers one scrape, from fetching the page until its samples are on disk.
+//! Memory is counted in three ways, once a page has [arrived](super::transit):
+//! - A `Room` covers one scrape until its samples are on disk.
 //! - `Previous` charges the kept page to the process's budget between scrapes.
 //! - `Scraper::quota` counts the same page against a smaller limit, which the kept pages of all targets share.
 use super::fetch::{Error, Fetched, Fetcher};
+use super::transit::{Record, Transit};
 use crate::intake::failure::{Failure, Unavailable};
 use crate::intake::remote_write::{ActiveSeries, Admission, explain, journal_metadata};
 use crate::intake::submit::{Room, Submit};
@@ -32,7 +33,7 @@ const NOT_JOURNALED: &str = "scrape_not_stored";
 const COPIES: usize = 5;
 /// The number of copies to reserve for the staleness markers of the previous page: a record, rows and a margin.
 const MARKER_COPIES: usize = 3;
-/// The mean wait before another attempt, if other requests are using the memory.
+/// The mean wait before another attempt, if others are using the memory or the connections.
 const BUSY_WAIT: Duration = Duration::from_millis(250);
 /// A scrape that is late by less than this fraction of its interval is stamped with its planned time, since regular
 /// times compress better.
@@ -82,6 +83,8 @@ pub(super) struct Scraper {
     submit: Submit,
     /// The listener's active series, whose number is limited.
     active: Arc<ActiveSeries>,
+    transit: Arc<Transit>,
+    record: Record,
     previous: Arc<Previous>,
     /// This target's share of the memory for the previous pages of all targets.
     quota: Reservation,
@@ -107,10 +110,10 @@ impl Plan {
     fn next_due(&self, last: Option<i64>) -> i64 {
         let current = now();
         match last {
-            // A timer may fire just before the wall clock reaches the planned time, and that time must not be planned
-            // twice.
-            Some(last) if (current..current + self.interval()).contains(&last) => self.next_after(last),
-            // The last scrape is in the past, or the clock was set back by an interval or more.
+            // A time that passed during the last scrape is due at once, so a hanging target is tried in each interval.
+            // A timer may also fire just before the wall clock reaches its time, which must not be planned twice.
+            Some(last) if last < current + self.interval() => self.next_after(last.max(current - self.interval())),
+            // This is the first scrape, or the clock was set back by an interval or more.
             _ => self.next_after(current),
         }
     }
@@ -139,8 +142,8 @@ impl Plan {
 }
 
 impl Scraper {
-    pub(super) fn new(submit: Submit, active: Arc<ActiveSeries>, quota: Reservation) -> Scraper {
-        Scraper { submit, active, previous: Arc::default(), quota, last: None }
+    pub(super) fn new(submit: Submit, active: Arc<ActiveSeries>, transit: Arc<Transit>, quota: Reservation) -> Scraper {
+        Scraper { submit, active, transit, record: Record::Untried, previous: Arc::default(), quota, last: None }
     }
 
     /// Scrapes the target until an order ends its series. `report` gets the problems found by each scrape.
@@ -149,10 +152,14 @@ impl Scraper {
             let order = orders.borrow_and_update().clone();
             let plan = match order {
                 Order::Scrape(plan) => plan,
-                Order::End(time) => return self.end(time).await,
+                Order::End(time) => {
+                    report(Findings::new());
+                    return self.end(time).await;
+                }
             };
             let due = plan.next_due(self.last);
             tokio::select! {
+                biased;
                 changed = orders.changed() => if changed.is_err() {
                     return;
                 },
@@ -184,13 +191,14 @@ impl Scraper {
             Err(unavailable) => Err(unavailable.into()),
         };
         // Count a rejection only if the sample `up = 0` could not be stored, since that sample would show the failure.
-        if stored.is_err() {
+        // A scrape that a stop cuts short is like one that was not due yet.
+        if stored.is_err_and(|failure| !matches!(failure, Failure::Unavailable(Unavailable::Stopping))) {
             self.submit.refuse(NOT_JOURNALED, None, b"");
         }
         vec![(Level::Failure, failure.to_string())]
     }
 
-    /// Repeats [`Scraper::attempt`] while other requests use the memory, within the job's timeout. Returns the
+    /// Repeats [`Scraper::attempt`] while others use what it needs, within the job's timeout. Returns the
     /// timestamp and the outcome of the last attempt.
     async fn attempt_with_retries(
         &mut self,
@@ -204,7 +212,7 @@ impl Scraper {
             let time = if is_punctual { due } else { actual };
             self.last = Some(time);
             let outcome = self.attempt(plan, time).await;
-            let is_busy = matches!(outcome, Err(Error::Intake(Failure::Unavailable(Unavailable::Busy(_)))));
+            let is_busy = outcome.as_ref().is_err_and(Error::is_busy);
             let has_time = started.elapsed() + 2 * BUSY_WAIT < plan.fetcher.job.timeout;
             if !is_busy || !has_time {
                 return (time, outcome);
@@ -217,7 +225,15 @@ impl Scraper {
     /// Fetches and parses the page once, and journals its samples with the timestamp `time`.
     async fn attempt(&mut self, plan: &Arc<Plan>, time: i64) -> Result<Findings, Error> {
         let started = Instant::now();
-        let fetched = plan.fetcher.fetch(&plan.url, &self.submit).await?;
+        let fetched = plan.fetcher.fetch(&plan.url, self.transit.begin(self.record)?, &self.submit).await;
+        match &fetched {
+            Ok(_) => self.record = Record::Answered,
+            // That is not the target's fault.
+            Err(error) if error.is_busy() => (),
+            Err(_) => self.record = Record::Failed,
+        }
+
+        let fetched = fetched?;
         let shared_plan = Arc::clone(plan);
         let parsed = tokio::task::spawn_blocking(move || shared_plan.parse(fetched)).await;
         let ParsedPage { page, room, is_filtered_out } = parsed.map_err(|_| Failure::from(Unavailable::Stopping))??;

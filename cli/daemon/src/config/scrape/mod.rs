@@ -6,10 +6,10 @@ pub(crate) use target_files::TargetFiles;
 pub(crate) use targets::Job;
 
 use super::document::{Section, ValueError};
-use super::{files, values};
+use super::{defaults, files, values};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use metlog_document::value::{list, scalar};
-use metlog_listener::config::ScrapeJob;
+use metlog_listener::config::{Config, ScrapeJob};
 use metlog_logs::files::Pattern;
 use reqwest::header::HeaderValue;
 use std::time::Duration;
@@ -19,21 +19,24 @@ use toml::de::DeValue;
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const INTERVAL_MAX: Duration = Duration::from_secs(86_400);
 
-/// Reads all scrape jobs from `[listener]`. `name` is the listener's name.
-pub(crate) fn read(listener: &mut Section<'_>, name: &str) -> Vec<Job> {
+/// Reads all scrape jobs from `[listener]`. `config` is what has been read of that section.
+pub(crate) fn read(listener: &mut Section<'_>, config: &Config) -> Vec<Job> {
     let mut known = Targets::default();
-    listener.sections("scrape").into_iter().map(|section| job(section, name, &mut known)).collect()
+    listener.sections("scrape").into_iter().map(|section| job(section, config, &mut known)).collect()
 }
 
 /// Reads one job. `known` has the earlier targets, to detect targets that would produce the same series.
-fn job(mut section: Section<'_>, listener: &str, known: &mut Targets) -> Job {
+fn job(mut section: Section<'_>, listener: &Config, known: &mut Targets) -> Job {
+    // A container's ID would start new series with each container.
+    let host = if defaults::is_container_id(&listener.hostname) { &listener.name } else { &listener.hostname };
     let mut job = Job {
         labels: labels(&mut section),
         settings: settings(&mut section),
         parameters: section.read("params", parameters).unwrap_or_default(),
         exporter: section.read("exporter", exporter),
         honors_labels: section.read("honor_labels", values::boolean).unwrap_or_default(),
-        listener: listener.to_owned(),
+        listener: listener.name.clone(),
+        host: host.clone(),
         files: section.read("target_files", |value| list(value, target_files::pattern)).unwrap_or_default(),
         groups: Vec::new(),
     };
@@ -198,28 +201,32 @@ mod tests {
     }
 
     #[test]
-    fn only_an_instance_that_every_host_has_is_warned_of() {
-        for (keys, is_warned) in [
-            ("targets = ['a:1', 'localhost:1']", true),
-            ("targets = ['localhost:1']\nfields.instance = 'web_1'", false),
-            ("targets = ['a:1']", false),
-            ("targets = ['a:1']\nexporter = 'localhost:1'", false),
+    fn an_instance_that_every_host_has_gets_this_hosts_name() {
+        for (hostname, keys, expected) in [
+            ("web-1", "targets = ['a:1', 'LocalHost:1', '127.0.0.1:2', '[::1]:3']", "a:1 web-1:1 web-1:2 web-1:3"),
+            ("web-1", "targets = ['127.0.0.2:1', 'a.localhost:1']", "web-1/127.0.0.2:1 web-1/a.localhost:1"),
+            ("web-1", "targets = ['localhost:1']\nfields.instance = 'own'", "own"),
+            ("web-1", "targets = ['a:1', 'http://localhost']\nexporter = 'localhost:1'", "a:1 web-1/http://localhost"),
+            ("web-1", "targets = ['localhost:1']\nexporter = 'prober:1'", "localhost:1"),
+            ("3f9c0a7be412", "targets = ['localhost:1']", "shop:1"),
         ] {
-            let warning = targets(&format!("[[listener.scrape]]\njob = 'j'\n{keys}")).local_instance_warning();
-            assert_eq!(warning.is_some(), is_warned, "{keys}");
+            let text = format!("[listener]\nname = 'shop'\nhostname = '{hostname}'\n[[listener.scrape]]\njob = 'j'\n");
+            let job = targets(&(text + keys)).jobs.remove(0);
+            let instances = Vec::from_iter(job.targets.iter().map(|(_, target)| target.labels["instance"].as_str()));
+            assert_eq!(instances.join(" "), expected, "{keys}");
         }
     }
 
     #[test]
     fn a_target_is_an_address_or_a_url() {
         let text = "[[listener.scrape]]\njob = 'j'\ninterval = '2s'\nuser = 'ann'\npassword = 'MARKER-1'\n\
-            targets = ['a:9100', 'https://b', 'http://[::1]:1/', 'c:2/probe?target=http://d']";
+            targets = ['a:9100', 'https://b', 'http://[2001:db8::1]:1/', 'c:2/probe?target=http://d']";
         let job = targets(text).jobs.remove(0);
         let found = job.targets.iter().map(|(url, target)| [url.as_str(), &target.labels["instance"]]);
         let expected = [
             ["http://a:9100/metrics", "a:9100"],
             ["https://b/metrics", "b:443"],
-            ["http://[::1]:1/", "[::1]:1"],
+            ["http://[2001:db8::1]:1/", "[2001:db8::1]:1"],
             ["http://c:2/probe?target=http://d", "c:2"],
         ];
         assert_eq!(Vec::from_iter(found), expected);

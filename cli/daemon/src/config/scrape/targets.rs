@@ -16,6 +16,8 @@ pub(crate) type Labels = BTreeMap<String, String>;
 /// The label with the listener's name, which keeps series apart when several listeners each scrape the same local
 /// address on their own host. `host` and `hostname` are unsuitable, because exporters use those labels themselves.
 const SCRAPED_BY: &str = "scraped_by";
+/// The usual ways to write "this host". Any other local address may be one of several with the same port.
+const USUAL_LOCAL_HOSTS: [&str; 5] = ["127.0.0.1", "localhost", "[::1]", "0.0.0.0", "[::]"];
 pub(super) const SCHEME: &str = "__scheme__";
 pub(super) const METRICS_PATH: &str = "__metrics_path__";
 
@@ -31,6 +33,8 @@ pub struct Job {
     pub(super) exporter: Option<String>,
     pub(super) honors_labels: bool,
     pub(super) listener: String,
+    /// The name that the targets on this host get.
+    pub(super) host: String,
     /// The groups in the configuration itself.
     pub(super) groups: Vec<Group>,
     /// The paths or patterns of files with more groups.
@@ -95,18 +99,6 @@ impl Targets {
     pub(crate) fn count(&self) -> usize {
         self.urls.len()
     }
-
-    /// Returns a warning if some target has an `instance` that would be the same on every host.
-    pub(crate) fn local_instance_warning(&self) -> Option<String> {
-        let is_alike = |labels: &&Labels| url(&labels["instance"], &Labels::new()).is_some_and(|url| is_local(&url));
-        let labels = self.urls.keys().filter(|labels| labels.contains_key(SCRAPED_BY)).find(is_alike)?;
-        Some(format!(
-            "listener.scrape: the job {} has the instance {} on every host with this configuration, so dashboards and \
-             rules take the hosts for one. If there are several, name each with `fields = {{ instance = \
-             \"${{file:/etc/hostname}}\" }}`, which starts new series",
-            labels["job"], labels["instance"]
-        ))
-    }
 }
 
 impl Job {
@@ -137,14 +129,28 @@ impl Job {
         let mut target = Target { honors_labels: self.honors_labels, ..Target::default() };
         target.labels.extend(labels.clone().into_iter().filter(|(name, _)| !name.starts_with("__")));
         if !labels.contains_key("instance") {
-            let is_as_written = self.exporter.is_some() || (is_from_file && !address.contains(['/', '?']));
-            let host_and_port = format!("{}:{}", url.host_str()?, url.port_or_known_default()?);
-            target.labels.insert("instance".to_owned(), if is_as_written { address.to_owned() } else { host_and_port });
+            target.labels.insert("instance".to_owned(), self.instance(address, &url, is_from_file)?);
             if is_local(&url) {
                 target.labels.entry(SCRAPED_BY.to_owned()).or_insert_with(|| self.listener.clone());
             }
         }
         Some((url, target))
+    }
+
+    /// Returns the default `instance` of a target that is scraped at `scraped`. An address that is the same on every
+    /// host gets this host's name, so that dashboards and rules keep the hosts apart.
+    fn instance(&self, address: &str, scraped: &Url, is_from_file: bool) -> Option<String> {
+        let is_probed = self.exporter.is_some();
+        let is_as_written = is_probed || (is_from_file && !address.contains(['/', '?']));
+        let (host, port) = (scraped.host_str()?, scraped.port_or_known_default()?);
+        let plain = if is_as_written { address.to_owned() } else { format!("{host}:{port}") };
+
+        let is_here = is_local(scraped) && url(address, &Labels::new()).is_some_and(|own| is_local(&own));
+        Some(match is_here {
+            false => plain,
+            true if !is_probed && USUAL_LOCAL_HOSTS.contains(&host) => format!("{}:{port}", self.host),
+            true => format!("{}/{plain}", self.host),
+        })
     }
 }
 
