@@ -122,6 +122,7 @@ pub(crate) async fn deliver(outbox: Arc<Outbox>, syncer: Arc<Syncer>, sink: AnyS
 async fn from_journal(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: AnySink, states: SinkStates) {
     let mut progress = outbox.watch();
     let mut cursor = WindowCursor::default();
+    let mut origins = store::Origins::new(syncer.clone());
     let mut probe = Probe::new();
     let mut disk_outage = Outage::default();
     // An idle store regularly looks for a twin: see `store`.
@@ -142,7 +143,7 @@ async fn from_journal(outbox: Arc<Outbox>, syncer: Arc<Syncer>, mut sink: AnySin
 
         // Mark the signal as seen before looking for work, so that work which arrives later ends the wait below.
         progress.borrow_and_update();
-        let delivery = deliver_next(&outbox, &syncer, &mut sink, &states, &mut cursor).await;
+        let delivery = deliver_next(&outbox, &syncer, &mut sink, &states, &mut cursor, &mut origins).await;
         if delivery.is_ok() {
             disk_outage.end(format_args!("{}: the data directory works again", sink.name()));
         }
@@ -179,6 +180,7 @@ async fn deliver_next(
     sink: &mut AnySink,
     states: &SinkStates,
     cursor: &mut WindowCursor,
+    origins: &mut store::Origins,
 ) -> std::io::Result<Delivery> {
     let name = sink.name();
     let role = sink.role();
@@ -188,7 +190,7 @@ async fn deliver_next(
         AnySink::Graphite(graphite) => deliver_windows(outbox, &mut **graphite, states, cursor).await,
         AnySink::Other(other) if role == Role::Windows => deliver_windows(outbox, &mut **other, states, cursor).await,
         AnySink::Other(other) => deliver_segment(segments, Writer::Batches(&mut **other)).await,
-        AnySink::Parquet(store) => deliver_segment(segments, Writer::Warehouse(store, syncer)).await,
+        AnySink::Parquet(store) => deliver_segment(segments, Writer::Warehouse(store, origins)).await,
     }
 }
 
@@ -203,7 +205,7 @@ struct Segments<'s> {
 
 /// What takes a segment's rows.
 enum Writer<'w> {
-    Warehouse(&'w mut Parquet, &'w Arc<Syncer>),
+    Warehouse(&'w mut Parquet, &'w mut store::Origins),
     Batches(&'w mut dyn Sink),
 }
 
@@ -231,7 +233,10 @@ async fn deliver_segment(segments: Segments<'_>, writer: Writer<'_>) -> std::io:
     let charged = outbox.config().budget.charge(Use::Sinks, bytes);
     let began = Instant::now();
     let written = match writer {
-        Writer::Warehouse(store, syncer) => store::write(outbox, syncer, store, &batch, states).await,
+        Writer::Warehouse(store, origins) => {
+            let origin = origins.of(outbox, &batch).await?;
+            store::write(outbox, store, &batch, origin, states).await
+        }
         Writer::Batches(sink) => write(sink, &batch, states).await,
     };
     if let Ok(Receipt { written, set_aside }) = &written {
@@ -331,7 +336,7 @@ async fn handle_read_error(
     number: u64,
     error: std::io::Error,
 ) -> std::io::Result<Delivery> {
-    if !matches!(error.kind(), std::io::ErrorKind::InvalidData | std::io::ErrorKind::NotFound) {
+    if !is_damage(&error) {
         return Err(error);
     }
     let work = move |outbox: &Outbox| {
@@ -342,6 +347,11 @@ async fn handle_read_error(
     };
     blocking(outbox, work).await?;
     Ok(Delivery::Progressed)
+}
+
+/// Whether an error in reading a segment means that its file is corrupt or missing, so that waiting does not help.
+fn is_damage(error: &std::io::Error) -> bool {
+    matches!(error.kind(), std::io::ErrorKind::InvalidData | std::io::ErrorKind::NotFound)
 }
 
 /// Fails if a segment that is not in `set_aside` yet does not fit there.

@@ -3,7 +3,7 @@
 //! The data directory may turn out to be restored, reverted or cloned. Another copy of the directory, its **twin**, has
 //! then stored different rows under the same listener name and segment numbers. The listener continues under a new
 //! name, so that the twin's rows are not overwritten.
-use super::{BACKOFF, SinkStates, blocking, record_attempt, wait};
+use super::{BACKOFF, SinkStates, blocking, is_damage, record_attempt, wait};
 use crate::pipeline::{Outbox, Syncer};
 use metlog_model::table::Table;
 use metlog_sink::parquet::{History, Origin, Owner, Parquet, Unstored};
@@ -19,29 +19,60 @@ const REMOTE_INTERVAL: Duration = Duration::from_secs(120);
 /// The longest that looking for a twin can delay the next segment.
 const TWIN_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Retries a segment until the store has it; an error means a permanent refusal.
-pub(crate) async fn write(
-    outbox: &Arc<Outbox>,
-    syncer: &Arc<Syncer>,
-    store: &mut Parquet,
-    batch: &Batch,
-    states: &SinkStates,
-) -> Result<Receipt, SinkError> {
-    // A segment without rows writes no objects, so it needs no origin (the fingerprint of its file).
-    if Table::ALL.into_iter().all(|table| batch.row_count(table) == 0) {
-        return super::write(store, batch, states).await;
+/// Finds the origins of the segments that are to be stored.
+///
+/// Every attempt to store a segment must have the same origin, or it would take an earlier attempt for a twin's.
+pub(super) struct Origins {
+    syncer: Arc<Syncer>,
+    /// The segment that was asked for last, and its origin.
+    last: Option<(u64, Origin)>,
+}
+
+impl Origins {
+    pub(super) fn new(syncer: Arc<Syncer>) -> Origins {
+        Origins { syncer, last: None }
     }
-    let number = batch.segment;
-    let messages = batch.fact_rows() + batch.value_count();
-    let syncer = syncer.clone();
-    let origin = match blocking(outbox, move |outbox| origin(outbox, &syncer, number, messages)).await {
+
+    /// Returns the origin of a batch; `None` if it has no rows, and so writes no objects.
+    ///
+    /// # Errors
+    /// If the segment's file cannot be read for now, as for lack of descriptors.
+    pub(super) async fn of(&mut self, outbox: &Arc<Outbox>, batch: &Batch) -> io::Result<Option<Origin>> {
+        if Table::ALL.into_iter().all(|table| batch.row_count(table) == 0) {
+            return Ok(None);
+        }
+        let number = batch.segment;
+        let messages = batch.fact_rows() + batch.value_count();
+        let syncer = self.syncer.clone();
+        let read = blocking(outbox, move |outbox| origin(outbox, &syncer, number, messages)).await;
+        settle(&mut self.last, number, read).map(Some)
+    }
+}
+
+/// Returns the origin of the segment `number`, given the result of reading it, and remembers it in `last`.
+fn settle(last: &mut Option<(u64, Origin)>, number: u64, read: io::Result<Origin>) -> io::Result<Origin> {
+    let origin = match read {
         Ok(origin) => origin,
-        Err(error) => {
+        Err(error) if is_damage(&error) || error.raw_os_error() == Some(libc::EIO) => {
             // The rows are still in memory, and would be lost if they were not stored now.
             tracing::error!("segment {number} cannot be read back, and is stored all the same: {error}");
-            Origin::unique()
+            last.take().filter(|(earlier, _)| *earlier == number).map_or_else(Origin::unique, |(_, origin)| origin)
         }
+        Err(error) => return Err(error),
     };
+    *last = Some((number, origin.clone()));
+    Ok(origin)
+}
+
+/// Retries a segment until the store has it; an error means a permanent refusal.
+pub(super) async fn write(
+    outbox: &Outbox,
+    store: &mut Parquet,
+    batch: &Batch,
+    origin: Option<Origin>,
+    states: &SinkStates,
+) -> Result<Receipt, SinkError> {
+    let Some(origin) = origin else { return super::write(store, batch, states).await };
     let mut backoff = BACKOFF;
     loop {
         let result = attempt(outbox, store, batch, &origin).await;
@@ -112,5 +143,26 @@ pub(crate) async fn look_for_twin(outbox: &Outbox, store: &mut Parquet) {
             Ok(name) => outbox.rename(name),
             Err(error) => tracing::error!("parquet: cannot take a new name: {error}"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_attempt_at_a_segment_has_one_origin_whether_or_not_its_file_can_be_read() {
+        let failing = |code| Err(io::Error::from_raw_os_error(code));
+        let mut last = None;
+        let mut fingerprint = |number, read| settle(&mut last, number, read).ok().map(|origin| origin.fingerprint);
+
+        assert_eq!(fingerprint(1, failing(libc::EMFILE)), None, "the file will be read later");
+        let real = Origin::unique();
+        assert_eq!(fingerprint(1, Ok(real.clone())), Some(real.fingerprint));
+        assert_eq!(fingerprint(1, failing(libc::ENOENT)), Some(real.fingerprint));
+
+        let made_up = fingerprint(2, failing(libc::EIO));
+        assert!(made_up.is_some_and(|it| it != real.fingerprint));
+        assert_eq!(fingerprint(2, failing(libc::ENOENT)), made_up);
     }
 }
