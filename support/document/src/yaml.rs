@@ -1,7 +1,7 @@
 //! Reads YAML into a tree with line numbers, and resolves aliases and `<<`. A scalar stays as written, as in
 //! Prometheus: `1.10` is not `1.1`.
 use crate::Problem;
-use saphyr_parser::{Event, Parser, ScalarStyle};
+use granit_parser::{Event, Parser, ScalarStyle};
 use std::collections::BTreeMap;
 
 const DEPTH_MAX: usize = 32;
@@ -107,24 +107,26 @@ pub fn documents(text: &str) -> Result<Vec<Node>, Problem> {
         let bytes_before = bytes;
         bytes += size_of::<Node>();
         let (node, anchor, bytes_before) = match event {
-            Event::Scalar(text, style, anchor, _) => {
+            Event::Scalar { value: text, style, anchor_id: anchor, .. } => {
                 bytes += text.len();
-                let is_null = style == ScalarStyle::Plain && matches!(&*text, "~" | "null" | "Null" | "NULL");
+                let is_plain = matches!(style, ScalarStyle::Plain { .. });
+                let is_null = is_plain && matches!(&*text, "~" | "null" | "Null" | "NULL");
                 let text = if is_null { String::new() } else { text.into_owned() };
                 (Node { line, content: Content::Text(text) }, anchor, bytes_before)
             }
-            Event::Alias(anchor) => {
+            Event::Alias { anchor_id: anchor, .. } => {
                 let (node, size) = anchors.get(&anchor).ok_or_else(|| problem(line, "the alias contains itself"))?;
                 bytes += size;
                 (node.clone(), 0, bytes_before)
             }
-            Event::MappingStart(anchor, ..) | Event::SequenceStart(anchor, ..) => {
+            Event::MappingStart { anchor_id: anchor, .. } | Event::SequenceStart { anchor_id: anchor, .. } => {
                 open.push(Open { line, anchor, bytes_before, children: Vec::new() });
                 continue;
             }
-            Event::MappingEnd | Event::SequenceEnd => {
+            Event::MappingEnd { .. } | Event::SequenceEnd { .. } => {
                 let Some(Open { line, anchor, bytes_before, children }) = open.pop() else { continue };
-                let content = if event == Event::MappingEnd { map(children)? } else { Content::List(children) };
+                let is_map = matches!(event, Event::MappingEnd { .. });
+                let content = if is_map { map(children)? } else { Content::List(children) };
                 (Node { line, content }, anchor, bytes_before)
             }
             _ => continue,

@@ -1,5 +1,5 @@
 //! Reads targets from files in Prometheus's `file_sd` format, and keeps the last targets of a file that is broken.
-use super::targets::{Group, Job, Labels, Targets};
+use super::targets::{Group, Job, Targets};
 use crate::config::document::ValueError;
 use crate::config::values;
 use metlog_document::Problem;
@@ -136,16 +136,16 @@ fn groups(path: &Path, text: &str) -> Result<Vec<Group>, String> {
 }
 
 fn from_json(text: &str) -> serde_json::Result<Vec<Group>> {
-    /// Programs in Go write `null` for an empty list or map.
+    /// Programs in Go write `null` for an empty list or map. They read it as the empty text, which is no label.
     #[derive(serde::Deserialize)]
     #[serde(deny_unknown_fields, expecting = "an object with `targets` and `labels`")]
     struct Written {
         targets: Option<Vec<String>>,
-        labels: Option<Labels>,
+        labels: Option<BTreeMap<String, Option<String>>>,
     }
     let group = |Written { targets, labels }| Group {
         addresses: targets.unwrap_or_default(),
-        labels: labels.unwrap_or_default(),
+        labels: labels.into_iter().flatten().filter_map(|(name, value)| Some((name, value?))).collect(),
         is_from_file: true,
     };
     Ok(serde_json::from_str::<Option<Vec<Written>>>(text)?.into_iter().flatten().map(group).collect())
@@ -226,6 +226,18 @@ mod tests {
             }
             assert_eq!(folder.after(name, "[]", 2), (String::new(), String::new()));
             assert!(!folder.files.refresh());
+        }
+    }
+
+    #[test]
+    fn files_that_prometheus_accepts_are_read() {
+        for (name, text) in [
+            ("a.yml", "- targets: [\n    a,\n    b\n  ]\n"),
+            ("a.yml", "- labels: {\nrack: null\n}\n  targets: [\n'a',\nb]\n"),
+            ("a.yml", "- targets: [a, b]\n  labels:\n    note: \"two\n  lines\"\n    rack:\n"),
+            ("a.json", r#"[{"targets": ["a"], "labels": {"rack": null}}, {"targets": ["b"]}]"#),
+        ] {
+            assert_eq!(Folder::new().after(name, text, 1), ("a b".to_owned(), String::new()), "{text}");
         }
     }
 
