@@ -6,7 +6,7 @@ mod config;
 mod producer;
 
 pub use config::{Config, Format, Topic, check_name};
-pub use producer::{check_property, open};
+pub use producer::{check_properties, check_property, open};
 
 #[cfg(not(feature = "kafka"))]
 mod producer {
@@ -16,6 +16,12 @@ mod producer {
     /// Always: this build has no Kafka client.
     pub fn open(_: super::Config) -> Result<Box<dyn crate::Sink>, String> {
         Err(MISSING.to_owned())
+    }
+
+    /// # Errors
+    /// Never: [`check_property`] has refused each property.
+    pub fn check_properties(_: &super::Config) -> Result<(), String> {
+        Ok(())
     }
 
     /// # Errors

@@ -38,7 +38,7 @@ const NO_TRANSACTIONS: &str = "cannot start transactions (fewer than 3 brokers n
 
 /// What librdkafka reports through callbacks.
 #[derive(Default)]
-struct Events {
+pub(super) struct Events {
     /// The last error that librdkafka reported, such as a wrong password. The calls themselves only fail with a
     /// timeout.
     cause: Mutex<Option<String>>,

@@ -12,7 +12,7 @@ mod properties;
 mod records;
 mod redeliver;
 
-pub use properties::check_property;
+pub use properties::{check_properties, check_property};
 
 use super::{Config, Topic};
 use crate::set_aside::{Redelivery, set_aside};
@@ -38,8 +38,9 @@ type Job = Box<dyn FnOnce(&mut Worker) + Send>;
 /// Creates the sink, which connects on first use.
 ///
 /// # Errors
-/// If the producer's thread cannot be started.
+/// If no producer can have these properties, or its thread cannot be started.
 pub fn open(config: Config) -> Result<Box<dyn Sink>, String> {
+    check_properties(&config)?;
     let (jobs, queue) = mpsc::channel();
     let work = move || Worker { config, connection: None, progress: HashMap::new() }.run(&queue);
     // Use a plain thread: with Tokio's blocking pool, the runtime would wait for a dead broker before exiting.

@@ -1,8 +1,10 @@
 //! librdkafka's properties: our defaults, the user's own, and those that the delivery guarantee depends on.
+use super::connection::Events;
 use crate::kafka::Config;
 use metlog_store::secret::{redact, register_option};
 use rdkafka::ClientConfig;
 use rdkafka::error::KafkaError;
+use rdkafka::producer::BaseProducer;
 
 /// Properties that users may not set, each with the key of `[sink.kafka]` that controls it.
 const RESERVED: [(&str, &str); 13] = [
@@ -31,6 +33,21 @@ pub fn check_property(name: &str, value: &str) -> Result<(), String> {
         return Err(format!("is set by metlog: see `{key}` in [sink.kafka]"));
     }
     ClientConfig::new().set(name, value).create_native_config().map(drop).map_err(|error| describe(&error))
+}
+
+/// Checks the users' properties together with ours. librdkafka does that only when it creates a producer, so this creates
+/// one that knows no broker.
+///
+/// # Errors
+/// If no producer can have them, as with `retries = 0`, which rules out idempotence.
+pub fn check_properties(config: &Config) -> Result<(), String> {
+    if config.properties.is_empty() {
+        return Ok(());
+    }
+    let mut client = producer(config, &config.group);
+    client.remove("bootstrap.servers");
+    let created = client.create_with_context::<_, BaseProducer<Events>>(Events::default());
+    created.map(drop).map_err(|error| format!("no producer can have these `properties`: {}", describe(&error)))
 }
 
 /// Describes an error without the value of any property, which may be a password.
@@ -87,6 +104,17 @@ pub(super) fn consumer(config: &Config, id: &str) -> ClientConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn properties_that_rule_out_our_own_are_refused() {
+        let mut config = Config::new("unused".into());
+        for (name, good, bad) in [("retries", "5", "0"), ("max.in.flight", "5", "6"), ("linger.ms", "5", "800000")] {
+            config.properties = vec![(name.to_owned(), good.to_owned())];
+            assert_eq!(check_properties(&config), Ok(()), "{name}");
+            config.properties = vec![(name.to_owned(), bad.to_owned())];
+            assert!(check_properties(&config).is_err_and(|why| why.contains(name)), "{name}");
+        }
+    }
 
     #[test]
     fn the_default_partitioner_yields_to_the_users_under_either_name() {
