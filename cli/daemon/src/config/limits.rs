@@ -100,17 +100,17 @@ fn memory_bytes(root: &Path) -> Option<u64> {
     total.trim().strip_suffix("kB")?.trim().parse::<u64>().ok().map(|kilobytes| kilobytes << 10)
 }
 
-/// The lowest limit among this process's cgroups, v1 and v2.
+/// The lowest limit among this process's cgroups, v1 and v2. Beyond `memory.high`, the kernel throttles a process.
 fn cgroup_bytes(root: &Path) -> Option<u64> {
     let text = std::fs::read_to_string(root.join("proc/self/cgroup")).ok()?;
     let mut least = None;
     for line in text.lines() {
         let mut parts = line.splitn(3, ':').skip(1);
         let (Some(controllers), Some(path)) = (parts.next(), parts.next()) else { continue };
-        let (folder, file) = match controllers {
-            "" => ("sys/fs/cgroup", "memory.max"),
+        let (folder, files): (_, &[&str]) = match controllers {
+            "" => ("sys/fs/cgroup", &["memory.max", "memory.high"]),
             controllers if controllers.split(',').any(|name| name == "memory") => {
-                ("sys/fs/cgroup/memory", "memory.limit_in_bytes")
+                ("sys/fs/cgroup/memory", &["memory.limit_in_bytes"])
             }
             _ => continue,
         };
@@ -118,10 +118,8 @@ fn cgroup_bytes(root: &Path) -> Option<u64> {
         // root matters in a container: `path` may be the group's path on the host, while the container sees that group
         // at the root.
         let folders = Path::new(path).ancestors().map(|path| path.strip_prefix("/").unwrap_or(path));
-        let limits = folders.filter_map(|path| {
-            let text = std::fs::read_to_string(root.join(folder).join(path).join(file)).ok()?;
-            text.trim().parse::<u64>().ok()
-        });
+        let paths = folders.flat_map(|path| files.iter().map(move |file| root.join(folder).join(path).join(file)));
+        let limits = paths.filter_map(|path| std::fs::read_to_string(path).ok()?.trim().parse::<u64>().ok());
         least = least.into_iter().chain(limits).min();
     }
     least
@@ -152,6 +150,8 @@ mod tests {
         assert_eq!(available_bytes(root.path()), 2 << 30);
         write("sys/fs/cgroup/memory/docker/abc/memory.limit_in_bytes", "1073741824\n");
         assert_eq!(available_bytes(root.path()), 1 << 30);
+        write("sys/fs/cgroup/a/memory.high", "536870912\n");
+        assert_eq!(available_bytes(root.path()), 512 << 20);
         write("sys/fs/cgroup/a/b/memory.max", "1048576\n");
         assert_eq!(available_bytes(root.path()), 1 << 20);
     }
