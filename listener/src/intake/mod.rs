@@ -122,7 +122,7 @@ fn bind_one(
         }
         (At::Addresses(addresses), _) => {
             for address in addresses {
-                for bound in bind::udp(*address, config.workers.max(1), config.receive_buffer)? {
+                for bound in bind::udp(*address, addresses, config.workers.max(1), config.receive_buffer)? {
                     add(bound.address.clone(), SourceKind::Datagrams(bound));
                 }
             }

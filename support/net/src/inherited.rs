@@ -90,10 +90,12 @@ pub fn at(kind: Type, address: SocketAddr) -> impl Iterator<Item = io::Result<So
     take(kind, move |inherited| inherited.is_bound_to(address))
 }
 
-/// If `address` is a wildcard address, the inherited UDP sockets that have its port on a single interface.
-pub fn within(address: SocketAddr) -> impl Iterator<Item = io::Result<Socket>> {
+/// If `address` is a wildcard address, the inherited UDP sockets that have its port on a single interface. `[::]` covers
+/// IPv4 too, unless `is_ipv6_only`.
+pub fn within(address: SocketAddr, is_ipv6_only: bool) -> impl Iterator<Item = io::Result<Socket>> {
     let covers = move |bound: SocketAddr| {
-        address.ip().is_unspecified() && bound.port() == address.port() && bound.is_ipv4() == address.is_ipv4()
+        let has_family = if bound.is_ipv4() { !is_ipv6_only } else { address.is_ipv6() };
+        address.ip().is_unspecified() && bound.port() == address.port() && has_family
     };
     take(Type::DGRAM, move |inherited| inherited.address.as_socket().is_some_and(covers))
 }
