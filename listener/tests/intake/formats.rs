@@ -148,8 +148,8 @@ async fn unix_datagrams_that_are_too_long_are_counted() {
     assert!(store.messages().is_empty() && listener.ledger().is_balanced());
 }
 
-/// Scenario: a secret arrives in JSON that is nested too deeply, in broken JSON, in a statsd line whose tags cannot be
-/// read, and in a repeated tag. The store is down, so the journal keeps its files.
+/// Scenario: a secret arrives in JSON that is nested too deeply, in broken JSON, in a statsd line with malformed
+/// tags, and in a repeated tag. The store is down, so the journal keeps its files.
 /// Guarantees: the secret is neither on disk nor in the samples of rejected input.
 #[tokio::test(flavor = "multi_thread")]
 async fn input_that_privacy_rules_cannot_read_is_rejected_without_a_sample() {
@@ -167,7 +167,7 @@ async fn input_that_privacy_rules_cannot_read_is_rejected_without_a_sample() {
     send(&address(&listener, "statsd"), lines);
     until("all input is received", || listener.ledger().received == 4).await;
     let ledger = listener.ledger();
-    assert_eq!(ledger.rejected_by_reason.get("privacy_unreadable"), Some(&2), "{ledger:?}");
+    assert_eq!(ledger.rejected_by_reason.get("privacy_unreadable"), Some(&1), "{ledger:?}");
     assert!(listener.rejected().iter().all(|reject| reject.text.is_empty()));
     until("a segment is sealed", || segments(&data).len() > 1).await;
     assert!(files_below(&data).iter().all(|(_, bytes)| !holds(bytes, SECRET)));

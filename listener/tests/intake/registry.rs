@@ -22,9 +22,6 @@ impl Redactor for NoRules {
         Ok(())
     }
     fn tags(&self, _: metlog_formats::SeriesInfo<'_>, _: &mut Vec<(String, String)>) {}
-    fn covers_tag(&self, _: &str) -> bool {
-        false
-    }
 }
 
 /// Converts an OTLP request from JSON to protobuf.

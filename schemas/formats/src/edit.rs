@@ -69,9 +69,6 @@ pub fn convert(code: u8, datagram: &[u8]) -> Redacted {
             Ok(())
         }
         fn tags(&self, _: crate::SeriesInfo<'_>, _: &mut Vec<(String, String)>) {}
-        fn covers_tag(&self, _: &str) -> bool {
-            false
-        }
     }
     crate::redact(code, datagram, &NoRules)
 }

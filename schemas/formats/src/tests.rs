@@ -245,10 +245,6 @@ impl Redactor for Hide {
         if message.r#type == "secret" { Err(DROPPED) } else { Ok(()) }
     }
 
-    fn covers_tag(&self, key: &str) -> bool {
-        key == "email"
-    }
-
     fn tags(&self, _: crate::SeriesInfo<'_>, tags: &mut Vec<(String, String)>) {
         for (_, value) in tags.iter_mut().filter(|(key, _)| key == "email") {
             *value = "hidden".into();

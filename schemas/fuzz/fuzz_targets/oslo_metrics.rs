@@ -14,9 +14,6 @@ impl Redactor for NoRules {
         Ok(())
     }
     fn tags(&self, _: metlog_formats::SeriesInfo<'_>, _: &mut Vec<(String, String)>) {}
-    fn covers_tag(&self, _: &str) -> bool {
-        false
-    }
 }
 
 fn decoded(bytes: &[u8]) -> Decoded {

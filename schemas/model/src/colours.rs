@@ -2,20 +2,37 @@
 //! UI shows.
 use std::borrow::Cow;
 
+/// How every colour code begins.
+const START: &str = "\u{1b}[";
+
 /// Removes the ANSI escape sequences that set colours. Other sequences, such as cursor movements, stay in the text.
 pub fn without_colours(text: &str) -> Cow<'_, str> {
     // Few lines have an escape sequence, and searching for one character is faster than searching for two.
     if memchr::memchr(0x1b, text.as_bytes()).is_none() {
         return Cow::Borrowed(text);
     }
-    let Some((first, rest)) = text.split_once("\u{1b}[") else { return Cow::Borrowed(text) };
+    let Some((first, rest)) = text.split_once(START) else { return Cow::Borrowed(text) };
     let mut plain = first.to_owned();
-    for part in rest.split("\u{1b}[") {
-        // grep and gcc follow each colour with `K`, which clears the rest of the line.
-        match part.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';' || c == ':').strip_prefix(['m', 'K']) {
+    for part in rest.split(START) {
+        match after_parameters(part) {
             Some(after) => plain.push_str(after),
-            None => plain.extend(["\u{1b}[", part]),
+            None => plain.extend([START, part]),
         }
     }
     Cow::Owned(plain)
+}
+
+/// A text without the colour codes at its start.
+#[inline]
+pub fn after_colours(mut text: &str) -> &str {
+    while let Some(after) = text.strip_prefix(START).and_then(after_parameters) {
+        text = after;
+    }
+    text
+}
+
+/// What follows a colour code, given the text after its [`START`]; `None` for any other escape sequence.
+fn after_parameters(text: &str) -> Option<&str> {
+    // grep and gcc follow each colour with `K`, which clears the rest of the line.
+    text.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';' || c == ':').strip_prefix(['m', 'K'])
 }

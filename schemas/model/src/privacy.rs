@@ -24,6 +24,15 @@ pub struct SeriesInfo<'s> {
     pub is_additive: bool,
 }
 
+/// A value that a rule has found in a row, and whose copies the rule covers too.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Found {
+    /// The rule's index in its [`Redactor`].
+    pub rule: usize,
+    /// The value as it was sent.
+    pub value: String,
+}
+
 /// Rules that strip from a message whatever must not reach disk.
 pub trait Redactor {
     /// Rewrites a message.
@@ -34,11 +43,21 @@ pub trait Redactor {
 
     /// Rewrites a message that only stands in for a span or an OTLP log record. `stored_type` is the type that the row
     /// will have. The message's own type may differ from it: that of an OTLP span is its name.
+    /// Returns the values to pass to [`Redactor::copies`].
     ///
     /// # Errors
     /// Same as [`Redactor::message`].
-    fn stand_in(&self, message: &mut Message, _stored_type: &str) -> Result<(), &'static str> {
-        self.message(message)
+    fn stand_in(&self, message: &mut Message, _stored_type: &str) -> Result<Vec<Found>, &'static str> {
+        self.message(message).map(|()| Vec::new())
+    }
+
+    /// Rewrites the copies of values in fields that several rows share, such as the attributes of a resource. The rules
+    /// must have been applied to these fields already. No field is added or removed.
+    ///
+    /// # Errors
+    /// [`UNREADABLE`].
+    fn copies(&self, _found: &[Found], _shared: &mut Vec<(String, String)>) -> Result<(), &'static str> {
+        Ok(())
     }
 
     /// Rewrites the tags of a series. The remaining tags keep their order, and a new tag comes last.
@@ -46,7 +65,9 @@ pub trait Redactor {
 
     /// True if a rule for all rows names a tag with this very key. A format that must refuse a value in order to hide a
     /// tag does so only for these keys, although [`Redactor::tags`] may rewrite more.
-    fn covers_tag(&self, key: &str) -> bool;
+    fn covers_tag(&self, key: &str) -> bool {
+        self.may_change_field(key, "")
+    }
 
     /// False if no rule drops a message because of this type and logger.
     fn may_drop(&self, _type: &str, _logger: &str) -> bool {

@@ -13,15 +13,16 @@
 //!
 //! - By key: for the `pairs` and the `members` with a covered key.
 //! - By value: for all values that the rule has found in the message, here `ann@example.org`. A short value such as
-//!   `42` could occur by chance, so it is removed only from a text that looks like a copy (see `is_copy`). A single
-//!   character is never searched for.
+//!   `ann` could occur by chance, so it is removed only from a text that looks like a copy (see `is_copy`). One as short
+//!   as `ok` or `200` is never searched for.
 use super::finder::{Finder, has_word, is_word};
 use super::members::{self, Place, unescaped};
-use super::pairs::{has_separator, pairs_in, quoted_length};
+use super::pairs::{has_separator, pairs_in, quoted_length, without_framing};
 use super::pattern::{Key, NAMES};
 use super::values::OF_STATISTIC;
-use super::{Inside, JSON_IN_STRINGS_MAX, Replacer, is_json, texts_of};
+use super::{Hashes, Inside, JSON_IN_STRINGS_MAX, Replacer, Rules, is_json, texts_of};
 use metlog_formats::metlog_json::nested::{self, Unreadable};
+use metlog_model::privacy::Found;
 use metlog_model::wire::Message;
 use std::borrow::Cow;
 use std::cell::LazyCell;
@@ -31,6 +32,9 @@ use std::ops::Range;
 pub(crate) const LINE_TYPE: &str = "line";
 /// The length from which a value is removed wherever it occurs. A shorter one may be there by chance.
 const DISTINCT_BYTES_MIN: usize = 6;
+/// The shortest word and the shortest number that are searched for at all. Logs are full of small numbers.
+const WORD_BYTES_MIN: usize = 3;
+const NUMBER_DIGITS_MIN: usize = 4;
 /// The most fields that `is_copy` compares a text with, and the length from which one of them shows a copy.
 const PARTS_MAX: usize = 100;
 const PART_BYTES_MIN: usize = 3;
@@ -51,11 +55,30 @@ pub(super) enum Within<'r> {
     Tokens,
 }
 
-/// Applies a rule's action to the copies of the covered values in a message's fields, payload and tokens.
-pub(super) fn redact(message: &mut Message, covered: CoveredValues<'_>) -> Result<(), Unreadable> {
+impl Rules {
+    /// See [`metlog_formats::Redactor::copies`].
+    pub(super) fn cover_shared(&self, found: &[Found], shared: &mut Vec<(String, String)>) -> Result<(), Unreadable> {
+        let mut found = Vec::from_iter(found);
+        found.sort_by_key(|it| it.rule);
+
+        let mut message = Message { fields: shared.clone(), ..Message::default() };
+        let hashes = Hashes::default();
+        for of_rule in found.chunk_by(|one, other| one.rule == other.rule) {
+            let replacer = Replacer::new(&self.rules[of_rule[0].rule].rule.action, &hashes);
+            let values = of_rule.iter().map(|it| it.value.clone()).collect();
+            redact(&mut message, CoveredValues { values, within: Within::Tokens, replacer })?;
+        }
+        *shared = message.fields;
+        Ok(())
+    }
+}
+
+/// Applies a rule's action to the copies of the covered values in a message's fields, payload and tokens. Returns the
+/// values that it has searched for.
+pub(super) fn redact(message: &mut Message, covered: CoveredValues<'_>) -> Result<Vec<String>, Unreadable> {
     let CoveredValues { values, within, replacer } = covered;
     if values.is_empty() {
-        return Ok(());
+        return Ok(values);
     }
     let values = searchable(values);
     let text_bytes_max = texts_of(message).chain(message.tokens.iter().map(String::as_str)).map(str::len).max();
@@ -90,25 +113,35 @@ pub(super) fn redact(message: &mut Message, covered: CoveredValues<'_>) -> Resul
     for (at, text) in fields {
         message.fields[at].1 = text;
     }
-    Ok(())
+    Ok(values)
 }
 
-/// The values to search for, sorted. Those of JSON are joined by their strings and numbers.
+/// The values to search for, sorted. Those of JSON are joined by their strings and numbers, and others by their
+/// form [`without_framing`].
 fn searchable(mut values: Vec<String>) -> Vec<String> {
     let mut parts = Vec::new();
     for json in values.iter().filter(|value| is_json(value)) {
         parts.extend(strings_in(json).map(|(_, string)| string.into_owned()));
         parts.extend(numbers_in(json).into_iter().map(|range| json[range].to_owned()));
     }
+    for value in &values {
+        parts.extend(Some(without_framing(value)).filter(|bare| bare.len() < value.len()).map(str::to_owned));
+    }
     values.append(&mut parts);
 
-    // Punctuation, single characters and JSON's constants reveal nothing, and would match all over a line.
-    values.retain(|value| {
-        value.len() > 1 && value.contains(char::is_alphanumeric) && !matches!(value.as_str(), "true" | "false" | "null")
-    });
+    values.retain(|value| is_searchable(value));
     values.sort_unstable();
     values.dedup();
     values
+}
+
+/// False for a value that any text may have by chance, even a copy of the line.
+fn is_searchable(value: &str) -> bool {
+    if value.contains(char::is_alphabetic) {
+        value.len() >= WORD_BYTES_MIN && !matches!(value, "true" | "false" | "null")
+    } else {
+        value.matches(char::is_numeric).count() >= NUMBER_DIGITS_MIN
+    }
 }
 
 /// Whether a message is a counter or a timer, which becomes a metric's value instead of a row.
@@ -192,7 +225,7 @@ impl CopySearch<'_> {
     }
 
     /// True if the text is probably a copy of the line: it contains the payload, or the value of a field that the rule
-    /// does not cover, as a whole word. For example, `login bob 42` is a copy if the message has the field `user` =
+    /// does not cover, as a whole word. For example, `login bob 4711` is a copy if the message has the field `user` =
     /// `bob`.
     fn is_copy(&self, text: &str, depth: usize) -> bool {
         let Message { payload, fields, .. } = self.message;

@@ -79,10 +79,6 @@ pub(super) fn find<'t>(
                 let Some(name) = key_before(&text[..at - 1], is_in_object) else { continue };
                 let start = text.len() - text[at..].trim_ascii_start().len();
                 let rest = &text[start..];
-                // A sentence such as `invalid "email": too long` has no value.
-                if !is_in_object && !starts_with_value(rest) {
-                    continue;
-                }
                 path.push(name);
                 if is_too_long(&path) {
                     return Err(Unreadable);
@@ -107,11 +103,6 @@ pub(super) fn find<'t>(
         }
     }
     Ok(places)
-}
-
-/// Whether `text` starts like a string, an object, an array or a number.
-fn starts_with_value(text: &str) -> bool {
-    Quote::opening(text).is_some() || text.starts_with(|c: char| "{[-0123456789".contains(c))
 }
 
 /// Whether a path exceeds the limit on its keys or its bytes.

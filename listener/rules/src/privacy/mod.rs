@@ -5,7 +5,7 @@
 //! loggers, types and metric names are not fields, so no rule changes them.
 //!
 //! The submodules apply the rules to other places where covered data can appear: `copies` to the copies of a value,
-//! which `finder` searches for, `pairs` to keys in free text, `members` to broken JSON, `unpacked` to the parts of a
+//! which `finder` searches for, `pairs` and `markup` to keys in free text, `members` to broken JSON, `unpacked` to the parts of a
 //! line, `series` to tags, and `written` to the fields that intake rules write. `values` applies a pattern to every
 //! value, `scan` applies the rules to log files that a query reads, and `selection` says which messages a rule is for.
 //! `precheck` finds the rows that need none of this.
@@ -15,8 +15,10 @@
 //! is not a JSON object or array.
 //!
 //! An error of the type `&'static str` is the reason under which a refused message is counted.
+mod cache;
 mod copies;
 mod finder;
+mod markup;
 mod members;
 mod pairs;
 mod pattern;
@@ -35,7 +37,7 @@ use copies::{CoveredValues, Within};
 use hmac::{Hmac, KeyInit, Mac};
 use metlog_formats::metlog_json::nested;
 use metlog_formats::{DROPPED, Redactor, SeriesInfo, UNREADABLE};
-use metlog_model::privacy::may_change_message;
+use metlog_model::privacy::{Found, may_change_message};
 use metlog_model::wire::Message;
 use pattern::{FullMatch, Key, KeyTest};
 use precheck::Precheck;
@@ -123,6 +125,8 @@ impl std::fmt::Debug for Rules {
 /// A rule together with the matcher that was built for its target.
 #[derive(Debug)]
 struct CompiledRule {
+    /// The rule's place among the compiled rules.
+    index: usize,
     rule: Rule,
     matcher: Matcher,
     reach: Reach,
@@ -171,18 +175,16 @@ impl Redactor for Rules {
         self.for_input(None, None).message(message)
     }
 
-    fn stand_in(&self, message: &mut Message, stored_type: &str) -> Result<(), &'static str> {
+    fn stand_in(&self, message: &mut Message, stored_type: &str) -> Result<Vec<Found>, &'static str> {
         self.for_input(None, None).stand_in(message, stored_type)
+    }
+
+    fn copies(&self, found: &[Found], shared: &mut Vec<(String, String)>) -> Result<(), &'static str> {
+        self.cover_shared(found, shared).map_err(|_| UNREADABLE)
     }
 
     fn tags(&self, series: SeriesInfo<'_>, tags: &mut Vec<(String, String)>) {
         self.apply_to_series(series, None, None, tags);
-    }
-
-    fn covers_tag(&self, name: &str) -> bool {
-        let mut for_all_rows = self.rules.iter().filter(|it| it.rule.r#type.is_none() && it.rule.owner().is_none());
-        self.may_cover_key(name)
-            && for_all_rows.any(|compiled| matches!(&compiled.matcher, Matcher::Fields(key) if key.names_tag(name)))
     }
 
     fn may_drop(&self, r#type: &str, logger: &str) -> bool {
@@ -210,11 +212,11 @@ struct InputRules<'r> {
 }
 
 impl InputRules<'_> {
-    fn apply(&self, message: &mut Message, stored_type: Option<&str>) -> Result<(), &'static str> {
+    fn apply(&self, message: &mut Message, stored_type: Option<&str>) -> Result<Vec<Found>, &'static str> {
         let texts = [&message.r#type, &message.logger, &message.payload].map(String::as_str);
         let fields = message.fields.iter().map(|(key, value)| (key.as_str(), value.as_str()));
         if !may_change_message(self, texts, message.tokens.iter().map(String::as_str), fields) {
-            return Ok(());
+            return Ok(Vec::new());
         }
         // This also handles messages that were never unpacked from a line, and calls `CompiledRule::apply`.
         self.rules.apply_to_unpacked(message, self.constant_service, stored_type)
@@ -223,19 +225,19 @@ impl InputRules<'_> {
 
 impl Redactor for InputRules<'_> {
     fn message(&self, message: &mut Message) -> Result<(), &'static str> {
-        self.apply(message, None)
+        self.apply(message, None).map(drop)
     }
 
-    fn stand_in(&self, message: &mut Message, stored_type: &str) -> Result<(), &'static str> {
+    fn stand_in(&self, message: &mut Message, stored_type: &str) -> Result<Vec<Found>, &'static str> {
         self.apply(message, Some(stored_type))
+    }
+
+    fn copies(&self, found: &[Found], shared: &mut Vec<(String, String)>) -> Result<(), &'static str> {
+        self.rules.copies(found, shared)
     }
 
     fn tags(&self, series: SeriesInfo<'_>, tags: &mut Vec<(String, String)>) {
         self.rules.apply_to_series(series, self.constant_service, self.series_key, tags);
-    }
-
-    fn covers_tag(&self, name: &str) -> bool {
-        self.rules.covers_tag(name)
     }
 
     fn may_drop(&self, r#type: &str, logger: &str) -> bool {
@@ -290,18 +292,19 @@ impl<'r> Replacer<'r> {
 }
 
 impl CompiledRule {
-    fn new(rule: Rule, reach: Reach) -> CompiledRule {
+    fn new(index: usize, rule: Rule, reach: Reach) -> CompiledRule {
         let matcher = match &rule.target {
             Target::Tokens(pattern) => Matcher::Tokens(FullMatch::new(pattern)),
             Target::Fields(pattern) => Matcher::Fields(Key::new(pattern)),
             Target::Payload(pattern) => Matcher::Payload(pattern.clone()),
             Target::Message => Matcher::Message,
         };
-        CompiledRule { rule, matcher, reach }
+        CompiledRule { index, rule, matcher, reach }
     }
 
-    /// Applies the rule to a message. An error is the reason why the message is rejected.
-    fn apply(&self, message: &mut Message, replacer: Replacer<'_>) -> Result<(), &'static str> {
+    /// Applies the rule to a message. Returns the values that a field rule has found, or the reason why the message is
+    /// rejected.
+    fn apply(&self, message: &mut Message, replacer: Replacer<'_>) -> Result<Vec<String>, &'static str> {
         let CompiledRule { rule, matcher, .. } = self;
         match matcher {
             Matcher::Message => {
@@ -328,16 +331,16 @@ impl CompiledRule {
                 let found = CoveredValues { values, within: Within::Tokens, replacer };
                 copies::redact(message, found).map_err(|_| UNREADABLE)?;
             }
-            Matcher::Fields(key) => redact_fields(message, key, replacer)?,
+            Matcher::Fields(key) => return redact_fields(message, key, replacer),
             Matcher::Payload(pattern) => values::redact(message, pattern, replacer)?,
         }
-        Ok(())
+        Ok(Vec::new())
     }
 }
 
 /// Applies a field rule in three steps: to the fields whose keys match, to matching members of JSON inside any text,
-/// and to the pairs and the copies of all covered values.
-fn redact_fields(message: &mut Message, key: &Key, replacer: Replacer<'_>) -> Result<(), &'static str> {
+/// and to the pairs and the copies of all covered values. Returns the values that it has searched for.
+fn redact_fields(message: &mut Message, key: &Key, replacer: Replacer<'_>) -> Result<Vec<String>, &'static str> {
     let inside = Inside::new(key, replacer);
     inside.values.replace(rewrite(&mut message.fields, |name| key.matches(name), replacer));
 

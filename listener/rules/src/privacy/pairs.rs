@@ -4,59 +4,104 @@
 //! level=info password="a b"          Login(password='x', user='ann')     {"password"=>"x"}
 //! /login?next=1&password=x           /go?to=%2Flogin%3Fpassword%3Dx      where password = 'x'
 //! Login(password: x)                 {User:ann Password:x}               with password: "x"
+//! refused password: x                [('password', 'x')]                 login --password x
 //! ```
 //!
-//! A colon is also punctuation, as in `cannot send email: timeout`. So a colon that a space and a bare word follow
-//! makes a pair only after a bracket or a comma, or if the word is one of HTTP's [`SCHEMES`]. `members` finds the keys
-//! in quotes before a colon. A terminal's colour codes may stand around the key, the separator and the value.
+//! A colon is also punctuation, as in `cannot send email: timeout`. Nothing tells that from a pair, so the word after the
+//! colon is covered too. `members` finds the keys in quotes before a colon, and `markup` those of XML. A terminal's colour
+//! codes may stand around the key, the separator and the value.
+use super::markup;
 use super::members::{Place, nested_length, unescaped};
 use super::pattern::KeyTest;
+use metlog_model::colours::after_colours;
 use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
+use std::ops::Range;
 
 /// The quotes around a value. An escaped quote opens a value inside another, as in `raw="password=\"x\""`.
 const QUOTES: [&str; 3] = ["\"", "\\\"", "'"];
 
 /// The words that precede the credentials in an `Authorization` header. The value includes the word after them.
 const SCHEMES: [&str; 3] = ["bearer ", "basic ", "negotiate "];
-/// How a colour code begins. Digits and semicolons follow, and then an `m`.
-const COLOUR_START: &str = "\x1b[";
 
-/// True if a text has a character that may separate a key from its value.
+/// The first byte of a colour code.
+const ESCAPE: u8 = 0x1b;
+/// Whether a byte may separate a key from its value, or begin an option, a tag of XML or a colour code.
+static MAY_SEPARATE: [bool; 256] = {
+    let mut table = [false; 256];
+    let mut byte = 0;
+    while byte < table.len() {
+        table[byte] = matches!(byte as u8, b'=' | b':' | b'%' | b',' | b'-' | b'<' | ESCAPE);
+        byte += 1;
+    }
+    table
+};
+
+/// False if a text cannot have a pair.
 #[inline]
 pub(super) fn has_separator(text: &str) -> bool {
-    next_separator(text).is_some()
+    next_separator(text, 0).is_some()
 }
 
 #[inline]
-fn next_separator(text: &str) -> Option<usize> {
-    memchr::memchr3(b'=', b':', b'%', text.as_bytes())
+fn next_separator(text: &str, mut from: usize) -> Option<usize> {
+    let bytes = text.as_bytes();
+    loop {
+        let at = from + bytes[from..].iter().position(|byte| MAY_SEPARATE[usize::from(*byte)])?;
+        let is_separator = match bytes[at] {
+            b',' => matches!(bytes[..at], [.., b'"' | b'\'']),
+            b'-' => bytes.get(at + 1) == Some(&b'-'),
+            _ => true,
+        };
+        if is_separator {
+            return Some(at);
+        }
+        from = at + 1;
+    }
 }
 
 /// Finds the values of the text's pairs that have a covered key.
 pub(super) fn pairs_in<'t>(text: &'t str, is_covered: KeyTest<'_>) -> Vec<Place<'t>> {
-    let mut places = Vec::new();
+    let mut places = markup::covered(text, is_covered);
     // The key before a `=` begins after the previous one, so that no byte is read more than twice.
     let mut after_equals_sign = 0;
+    // Where the latest colour codes end, and the text between them and the codes before.
+    let mut after_codes = 0;
+    let mut before_codes = 0..0;
     let mut from = 0;
-    while let Some(at) = next_separator(&text[from..]).map(|at| from + at) {
-        let after = after_colours(&text[at + 1..]);
-        from = text.len() - after.len();
+    while let Some(at) = next_separator(text, from) {
+        from = at + 1;
+        let before = if at == after_codes { before_codes.clone() } else { after_codes..at };
+        let after = after_colours(&text[from..]);
         let place = match text.as_bytes()[at] {
             b'=' => {
-                let key_from = std::mem::replace(&mut after_equals_sign, from);
-                value_after_equals_sign(uncoloured_key(&text[key_from..at]), after, is_covered)
+                let key_from = std::mem::replace(&mut after_equals_sign, from).clamp(before.start, before.end);
+                value_after_equals_sign(&text[key_from..before.end], after, is_covered)
             }
-            b':' => value_after_colon(uncoloured_key(&text[..at]), after, is_covered),
-            _ => value_after_percent_sign(&text[..at], after, is_covered),
+            b':' => value_after_colon(&text[before], after, is_covered),
+            b'%' => value_after_percent_sign(&text[before], after, is_covered),
+            b',' => value_in_tuple(&text[before], after, is_covered),
+            b'-' => value_of_option(&text[before], after, is_covered),
+            ESCAPE => {
+                from = from.max(text.len() - after_colours(&text[at..]).len());
+                before_codes = std::mem::replace(&mut after_codes, from)..at;
+                None
+            }
+            _ => None,
         };
 
         if let Some((range, value)) = place.filter(|(range, _)| !range.is_empty()) {
-            places.push((from + range.start..from + range.end, value));
-            from += range.end;
+            let start = text.len() - after.len();
+            places.push((start + range.start..start + range.end, value));
+            from = start + range.end;
         }
     }
     places
+}
+
+/// A value without the parts that its copies may lack: the scheme before it, and the end of a sentence after it.
+pub(super) fn without_framing(value: &str) -> &str {
+    value[scheme_length(value)..].trim_end_matches(['.', ':', '!', '?'])
 }
 
 /// The value in the text `after` a `=`, if the text `before` it ends with a covered key.
@@ -88,17 +133,65 @@ fn value_after_equals_sign<'t>(before: &str, after: &'t str, is_covered: KeyTest
 
 /// The value in the text `after` a colon, if the text `before` it ends with a covered key.
 fn value_after_colon<'t>(before: &str, after: &'t str, is_covered: KeyTest<'_>) -> Option<Place<'t>> {
-    let path = suffix(before, is_name_char);
-    let lead = &before[..before.len() - path.len()];
-    // Only the last part of a path counts, because `email.py:12` is a line of a file.
-    let name = path.rsplit('.').next().filter(|name| name.starts_with(|c: char| c.is_ascii_alphabetic()))?;
+    let before = before.trim_end_matches(' ');
+    let path = name_at_end(before);
+    let (parent, name) = path.rsplit_once('.').unwrap_or(("", path));
+    // A key that is nested in a covered one does not count, because `email.py:12` is a line of a file.
+    let is_key = || is_covered(name) || (!parent.is_empty() && is_covered(path) && !is_covered(parent));
+    if !name.starts_with(is_name_start) || !is_key() {
+        return None;
+    }
 
-    let rest = after_colours(after.trim_start_matches(' '));
-    let is_member = lead.trim_end_matches(' ').ends_with(['(', '[', '{', ',']);
-    let is_joined = rest.len() == after.len() && (lead.is_empty() || lead.ends_with(char::is_whitespace));
-    let is_quoted = QUOTES.iter().any(|quote| rest.starts_with(quote));
-    let is_pair = (is_member || is_joined || is_quoted || scheme_length(rest) > 0) && !after.starts_with([':', '/']);
-    (is_pair && is_covered(name)).then(|| value_at(after, after.len() - rest.len(), false))
+    // These are a module's path, a URL's scheme, its host, and a namespace of XML.
+    let lead = &before[..before.len() - path.len()];
+    let is_namespace = (lead.ends_with('<') || lead.ends_with("</")) && !after.starts_with(' ');
+    if lead.ends_with("::") || after.starts_with(':') || after.starts_with("//") || lead.ends_with("//") || is_namespace
+    {
+        return None;
+    }
+
+    let rest = after_colours(after.trim_start_matches([' ', '\t']));
+    let (mut range, mut value) = value_at(after, after.len() - rest.len(), false);
+    // The value of the header `Cookie` is a list of pairs.
+    while let Some(next) = after[range.end..].strip_prefix("; ").filter(|next| starts_with_key(next))
+        && starts_with_key(&value)
+    {
+        range.end = value_at(after, after.len() - next.len(), false).0.end;
+        value = Cow::Borrowed(&after[range.clone()]);
+    }
+    Some((range, value))
+}
+
+/// The value in the text `after` a comma, if that is within a tuple of a covered key in quotes and one value. A longer
+/// tuple is rather a list of names, such as the columns of a table.
+fn value_in_tuple<'t>(before: &str, after: &'t str, is_covered: KeyTest<'_>) -> Option<Place<'t>> {
+    let quoted = before.strip_suffix(['"', '\''])?.trim_end_matches('\\');
+    let name = suffix(quoted, is_name_char);
+    let lead = quoted[..quoted.len() - name.len()].strip_suffix(['"', '\''])?;
+    let is_first = lead.trim_end_matches(['\\', 'b', 'u']).trim_ascii_end().ends_with(['(', '[', '{']);
+    if !is_first || name.is_empty() || !is_covered(name) {
+        return None;
+    }
+
+    let rest = after.trim_ascii_start();
+    let start = after.len() - rest.len();
+    let range = match quoted_at(after, start) {
+        Some(range) => range,
+        None if rest.starts_with(['[', '{']) => return Some(value_at(after, start, false)),
+        None => start..start + rest.split([',', ')', ']', '}']).next()?.trim_ascii_end().len(),
+    };
+    let later = after[range.end..].trim_start_matches(['\\', '"', '\'']).trim_ascii_start();
+    (!later.starts_with(',')).then(|| (range.clone(), unescaped(&after[range])))
+}
+
+/// The value in the text `after` a dash, if that begins an option with a covered name, and a space follows the name.
+fn value_of_option<'t>(before: &str, after: &'t str, is_covered: KeyTest<'_>) -> Option<Place<'t>> {
+    let option = after.strip_prefix('-').filter(|_| !before.ends_with(is_name_char))?;
+    let spaced = option.trim_start_matches(is_name_char);
+    let name = &option[..option.len() - spaced.len()];
+    let rest = spaced.strip_prefix(' ')?.trim_start_matches(' ');
+    let is_pair = name.starts_with(is_name_start) && !rest.starts_with(['-', '=']) && is_covered(name);
+    is_pair.then(|| value_at(after, after.len() - rest.len(), false))
 }
 
 /// The value in the text `after` a `%`, if that encodes the `=` of a covered key: in a URL within another URL.
@@ -119,18 +212,17 @@ fn value_after_percent_sign<'t>(before: &str, after: &'t str, is_covered: KeyTes
 
 /// The value that begins at `start`, without its quotes or encoding.
 fn value_at(text: &str, start: usize, is_in_query: bool) -> Place<'_> {
-    let rest = &text[start..];
-    if let Some(quote) = QUOTES.into_iter().find(|quote| rest.starts_with(quote)) {
-        let start = start + quote.len();
-        let end = start + quoted_length(&text[start..], quote);
-        return (start..end, unescaped(&text[start..end]));
+    if let Some(range) = quoted_at(text, start) {
+        return (range.clone(), unescaped(&text[range]));
     }
 
     // A bare value goes on after its brackets, as the password `[a]b` does, and after its scheme.
+    let rest = &text[start..];
     let nested = if rest.starts_with(['[', '{']) && !is_in_query { nested_length(rest) } else { scheme_length(rest) };
     let is_end = |&(at, c): &(usize, char)| match c {
         ' ' | '\t' | '\r' | '\n' | '\x1b' => true,
         '&' | '"' if is_in_query => true,
+        '<' => rest[at..].starts_with("</"),
         // These may be a part of a password, unless another pair follows.
         '&' | ',' | ';' => starts_with_key(&rest[at + 1..]),
         _ => false,
@@ -144,49 +236,31 @@ fn value_at(text: &str, start: usize, is_in_query: bool) -> Place<'_> {
     (start..start + end, if is_in_query { percent_decode_str(value).decode_utf8_lossy() } else { Cow::Borrowed(value) })
 }
 
+/// The content of the quotes that open at `start`, or after the `b` or `u` of a Python string there.
+pub(super) fn quoted_at(text: &str, start: usize) -> Option<Range<usize>> {
+    let rest = &text[start..];
+    let rest = rest.strip_prefix(['b', 'u']).filter(|rest| rest.starts_with('\'')).unwrap_or(rest);
+    let quote = QUOTES.into_iter().find(|quote| rest.starts_with(quote))?;
+    let start = text.len() - rest.len() + quote.len();
+    Some(start..start + quoted_length(&text[start..], quote))
+}
+
 /// The length of the scheme with which a value begins, with its space, or else 0.
 fn scheme_length(value: &str) -> usize {
     let is_start = |scheme: &&str| value.get(..scheme.len()).is_some_and(|start| start.eq_ignore_ascii_case(scheme));
     SCHEMES.into_iter().find(is_start).map_or(0, str::len)
 }
 
-fn is_colour_parameter(c: char) -> bool {
-    c.is_ascii_digit() || c == ';'
-}
-
-/// A text without the colour codes at its start.
-fn after_colours(mut text: &str) -> &str {
-    while let Some(code) = text.strip_prefix(COLOUR_START)
-        && let Some(rest) = code.trim_start_matches(is_colour_parameter).strip_prefix('m')
-    {
-        text = rest;
-    }
-    text
-}
-
-/// The text before a separator, without the colour codes at its end. If a code precedes the key, only the key is left.
-fn uncoloured_key(mut before: &str) -> &str {
-    while let Some(code) = before.strip_suffix('m')
-        && let Some(rest) = code.trim_end_matches(is_colour_parameter).strip_suffix(COLOUR_START)
-    {
-        before = rest;
-    }
-
-    // The end of a code, as in `36mpassword`, looks like a part of the name.
-    let name = suffix(before, is_name_char);
-    let lead = before[..before.len() - name.len()].trim_end_matches(is_colour_parameter);
-    match name.trim_start_matches(is_colour_parameter).strip_prefix('m') {
-        Some(key) if lead.ends_with(COLOUR_START) => key,
-        _ => before,
-    }
-}
-
 /// True if a text begins with a name and a `=`.
 fn starts_with_key(text: &str) -> bool {
-    text.starts_with(|c: char| c.is_ascii_alphabetic()) && text.trim_start_matches(is_name_char).starts_with('=')
+    text.starts_with(is_name_start) && text.trim_start_matches(is_name_char).starts_with('=')
 }
 
-fn is_name_char(c: char) -> bool {
+pub(super) fn is_name_start(c: char) -> bool {
+    c.is_ascii_alphabetic() || c == '_'
+}
+
+pub(super) fn is_name_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.')
 }
 

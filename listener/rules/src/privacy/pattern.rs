@@ -3,6 +3,7 @@
 //! With normal regex semantics, `session-.*` stops at a newline, `a|ab` matches only the `a` of `ab`, and `^` and `$`
 //! rule out a key's prefixes and suffixes. Here a pattern applies to the whole string: `.` matches any character,
 //! anchors are removed, and every alternative is tried against the whole.
+use super::cache::Cache;
 use metlog_model::privacy::TEXT_KEY;
 use regex::{Regex, RegexBuilder};
 use regex_syntax::ParserBuilder;
@@ -11,6 +12,8 @@ use std::borrow::Cow;
 
 /// The size limit for a compiled pattern, which is higher than the limit under which the configured pattern compiled.
 const SIZE_BYTES_MAX: usize = 64 << 20;
+/// The number of slots in a pattern's cache of keys.
+const KEY_SLOTS: usize = 1 << 9;
 
 /// The fields that say whose a row is. Like a logger, they change only by a rule that names them in full, and not by
 /// one for `name`.
@@ -57,6 +60,7 @@ impl FullMatch {
 pub(super) struct Key {
     exact: FullMatch,
     exact_or_loose: FullMatch,
+    other_keys: Cache,
 }
 
 impl Key {
@@ -72,25 +76,22 @@ impl Key {
             exact_or_loose: FullMatch::build(configured, |whole, loose| {
                 format!(r"\A(?:{prefixes}(?:{whole})|{parents}(?:{loose})\]?){suffixes}")
             }),
+            other_keys: Cache::new(KEY_SLOTS),
         }
     }
 
     pub(super) fn matches(&self, key: &str) -> bool {
-        key != TEXT_KEY && matches_key(if NAMES.contains(&key) { &self.exact } else { &self.exact_or_loose }, key)
+        let check = || matches_key(if NAMES.contains(&key) { &self.exact } else { &self.exact_or_loose }, key);
+        key != TEXT_KEY && self.other_keys.check(0, key.as_bytes(), check)
     }
 
     /// Matches a metric tag, which rules may name with or without `tag.`.
     pub(super) fn matches_tag(&self, key: &str) -> bool {
         if NAMES.contains(&key) {
-            self.names_tag(key)
+            self.matches(key) || matches_key(&self.exact, &format!("tag.{key}"))
         } else {
             self.matches(key) || self.matches(&format!("tag.{key}"))
         }
-    }
-
-    /// Like [`Key::matches_tag`], but not loosely.
-    pub(super) fn names_tag(&self, key: &str) -> bool {
-        matches_key(&self.exact, key) || matches_key(&self.exact, &format!("tag.{key}"))
     }
 }
 

@@ -5,6 +5,7 @@
 //! all patterns. It ignores which rows a rule is limited to, unless the rule drops whole rows.
 //!
 //! **Invariant.** If the check passes each part of a row, the rules leave the row as it is.
+use super::cache::Cache;
 use super::pairs::{has_separator, pairs_in};
 use super::{Action, Matcher, Rule, Rules, Target, is_json, members};
 use metlog_filter::service;
@@ -14,9 +15,6 @@ use metlog_model::privacy::TEXT_KEY;
 use metlog_model::rotation::PATH_FIELD;
 use regex::RegexSet;
 use std::cell::Cell;
-use std::hash::{BuildHasher, RandomState};
-use std::sync::atomic::{AtomicU64, Ordering};
-use twox_hash::XxHash64;
 
 /// The number of slots in the caches of keys and of series. A slot takes 8 bytes.
 const KEY_SLOTS: usize = 1 << 12;
@@ -148,42 +146,5 @@ impl nested::Taken for Visitor<'_> {
 
     fn inspect(&self, text: &str) {
         self.has_key.set(self.has_key.get() || self.rules.may_have_key("", text));
-    }
-}
-
-/// Remembers the byte strings for which a check was false. It has a fixed size, and all threads share it without a
-/// lock: a slot holds the 64-bit hash of the last such string that fell into the slot. The hash has a random seed, and
-/// another string is taken for that one less than once in 10^14 lookups.
-pub(super) struct Cache {
-    slots: Box<[AtomicU64]>,
-    seed: u64,
-}
-
-impl Cache {
-    /// `slots` must be a power of two.
-    fn new(slots: usize) -> Cache {
-        Cache { slots: (0..slots).map(|_| AtomicU64::new(0)).collect(), seed: RandomState::new().hash_one(slots) }
-    }
-
-    /// The result of `check` for these bytes. Equal bytes of another `kind` are another entry.
-    #[inline]
-    pub(super) fn check(&self, kind: u8, bytes: &[u8], check: impl FnOnce() -> bool) -> bool {
-        let hash = XxHash64::oneshot(self.seed.wrapping_mul(2 * u64::from(kind) + 1), bytes);
-        let slot = &self.slots[hash as usize & (self.slots.len() - 1)];
-        if slot.load(Ordering::Relaxed) == hash {
-            return false;
-        }
-
-        let is_true = check();
-        if !is_true {
-            slot.store(hash, Ordering::Relaxed);
-        }
-        is_true
-    }
-}
-
-impl std::fmt::Debug for Cache {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Cache").finish_non_exhaustive()
     }
 }

@@ -103,10 +103,18 @@ pub(super) fn compile(rules: &[Rule]) -> Vec<CompiledRule> {
     for rule in rules {
         let rivals = || rules.iter().filter(|other| is_same(&other.target, &rule.target)).cloned().collect();
         let drops = matches!(rule.action, Action::Drop);
-        compiled.push(CompiledRule::new(rule.clone(), Reach { has_own: true, has_similar: !drops, rivals: rivals() }));
+        compiled.push(CompiledRule::new(
+            compiled.len(),
+            rule.clone(),
+            Reach { has_own: true, has_similar: !drops, rivals: rivals() },
+        ));
         if drops && rule.owner().is_some() && !matches!(rule.target, Target::Message) {
             let masking = Rule { action: Action::Mask(MASK.to_owned()), ..rule.clone() };
-            compiled.push(CompiledRule::new(masking, Reach { has_own: false, has_similar: true, rivals: rivals() }));
+            compiled.push(CompiledRule::new(
+                compiled.len(),
+                masking,
+                Reach { has_own: false, has_similar: true, rivals: rivals() },
+            ));
         }
     }
     compiled

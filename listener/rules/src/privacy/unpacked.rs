@@ -20,25 +20,26 @@ use super::selection::Origin;
 use super::{CompiledRule, Hashes, Matcher, Replacer, Rules, rewrite};
 use metlog_formats::UNREADABLE;
 use metlog_logs::parse::unpacked::{LIST_FIELD, List, ORIGINAL_FIELD, OTLP_LIST, fields_within};
+use metlog_model::privacy::Found;
 use metlog_model::wire::Message;
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
 impl Rules {
     /// Applies all rules. If the message keeps the original line that its payload was taken from, and the rules change
-    /// that line, the rewritten line becomes the payload.
+    /// that line, the rewritten line becomes the payload. Returns the values that field rules have found.
     pub(super) fn apply_to_unpacked(
         &self,
         message: &mut Message,
         constant_service: Option<&str>,
         stored_type: Option<&str>,
-    ) -> Result<(), &'static str> {
+    ) -> Result<Vec<Found>, &'static str> {
         let list = list_field(message).and_then(List::from_field);
         let origin = Origin::from_message(message, constant_service, stored_type);
         // Choose the rules first, since a rule may change the fields that select the others.
         let rules = Vec::from_iter(self.rules.iter().filter(|compiled| reaches(compiled, list, origin, message)));
         if rules.is_empty() {
-            return Ok(());
+            return Ok(Vec::new());
         }
         let rules = Selected::new(self, &rules, message);
         if let Some(at) = message.fields.iter().position(|(key, _)| key == ORIGINAL_FIELD) {
@@ -47,11 +48,11 @@ impl Rules {
             let mut unsplit = message.clone();
             unsplit.payload = unsplit.fields.remove(at).1;
             // If the rules change the line, keep this rebuilt message. Otherwise the message can stay unpacked.
-            rules.apply_to_line(&mut unsplit)?;
+            let found = rules.apply_to_line(&mut unsplit)?;
             if unsplit.payload != *line {
                 rules.cover_unpacked_text(&message.payload, line, &mut unsplit);
                 *message = unsplit;
-                return Ok(());
+                return Ok(found);
             }
         }
         rules.apply_to_line(message)
@@ -99,7 +100,7 @@ impl<'r> Selected<'r> {
     }
 
     /// Applies all rules to a message whose fields may have been taken from its payload.
-    pub(super) fn apply_to_line(&self, message: &mut Message) -> Result<(), &'static str> {
+    pub(super) fn apply_to_line(&self, message: &mut Message) -> Result<Vec<Found>, &'static str> {
         // Fields can be parsed only from JSON or logfmt. For such a payload, keep the message as it was received, to
         // find out afterwards which fields came from a part that the rules have changed.
         let may_be_line = !message.fields.is_empty() && message.payload.contains(['"', '=']);
@@ -110,18 +111,22 @@ impl<'r> Selected<'r> {
 
         let hashes = Hashes::default();
         let is_named = |name: &str| self.named_keys.contains(name);
+        let mut found = Vec::new();
         for compiled in self.rules {
             let replacer = Replacer { action: &compiled.rule.action, hashes: &hashes, is_named: &is_named };
             if let Some(list) = list {
                 cover_item(list, compiled, replacer, message)?;
             }
-            compiled.apply(message, replacer)?;
+            let values = compiled.apply(message, replacer)?;
+            // A value may be the hash that an earlier rule has made, which must not be hashed again.
+            let sent = values.into_iter().filter(|value| !hashes.borrow().contains(value));
+            found.extend(sent.map(|value| Found { rule: compiled.index, value }));
         }
 
         if let Some(received) = received.filter(|received| received.payload != message.payload) {
             self.follow_payload(&received, message);
         }
-        Ok(())
+        Ok(found)
     }
 
     /// Updates the fields that were parsed from the payload, after rules have changed the payload. Each such field gets
@@ -227,5 +232,6 @@ fn cover_item(
     }
     // A text that was made from a template contains the values too. As with tokens, they are searched without
     // keys.
-    copies::redact(item, CoveredValues { values, within: Within::Tokens, replacer }).map_err(|_| UNREADABLE)
+    copies::redact(item, CoveredValues { values, within: Within::Tokens, replacer }).map_err(|_| UNREADABLE)?;
+    Ok(())
 }

@@ -110,9 +110,6 @@ impl Redactor for MaskServer {
             *value = "***".into();
         }
     }
-    fn covers_tag(&self, key: &str) -> bool {
-        key == "server"
-    }
 }
 
 #[test]

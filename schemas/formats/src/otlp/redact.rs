@@ -24,6 +24,9 @@
 //! scope are. The first pass gives all of its values to the rules together, and keeps the results in the `Context`. The
 //! second pass writes the copy: it looks each value up in those results.
 //!
+//! The items of a group share a resource or a scope, which loses every value that the rules find in one of them. That is
+//! known only after the items, so the rare group with such a copy is written twice.
+//!
 //! In names, `pair` is an encoded `KeyValue`, `any` is an encoded `AnyValue`, and `to` is the copy. `UNREADABLE` is the
 //! refusal reason for data that the rules cannot inspect or cannot safely change.
 use super::fields::{
@@ -38,7 +41,7 @@ use super::proto::{Cursor, Malformed, Value, put_bytes, put_fixed32, put_fixed64
 use super::{Signal, count, count_in, count_in_scope, each, points, value};
 use crate::{SERIES_TAG, UNREADABLE};
 use jiter::JsonValue;
-use metlog_model::privacy::{Redacted, Redactor, SeriesInfo, TEXT_KEY};
+use metlog_model::privacy::{Found, Redacted, Redactor, SeriesInfo, TEXT_KEY};
 use metlog_model::span::proto::{AnyValue, ArrayValue, KeyValue, KeyValueList, any_value};
 use metlog_model::span::redact::{TYPE as SPAN_TYPE, redact_fields, redact_trace_state, trace_state_members};
 use metlog_wire::Message;
@@ -58,7 +61,7 @@ type Reason = &'static str;
 type Pair = (String, String);
 
 /// The result for one attribute, body or free-form text.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Outcome {
     original: Pair,
     /// `None` if the rules remove the value.
@@ -77,7 +80,7 @@ type Outcomes = HashMap<*const u8, Outcome>;
 
 /// Applies the rules to a request. Each item that the rules drop or cannot inspect is refused individually.
 pub fn redact(signal: Signal, request: &[u8], rules: &dyn Redactor) -> Redacted {
-    let mut writer = Writer { signal, rules, rejected: Vec::new(), name_bytes: Cell::new(0) };
+    let mut writer = Writer { signal, rules, rejected: Vec::new(), found: Vec::new(), name_bytes: Cell::new(0) };
     let mut bytes = Vec::with_capacity(request.len());
     let written = writer.write_fields(signal.request(), request, &Context::default(), &mut bytes);
     if let Err(reason) = written {
@@ -106,6 +109,8 @@ struct Context {
     /// The attributes of the resource and the scope that the rules have changed, as they were sent. An item may have
     /// copies of their values.
     covered_shared: Rc<[Pair]>,
+    /// The values that the rules have found in those attributes, each of which may be only a part of one.
+    found_shared: Rc<[String]>,
 }
 
 /// Writes a redacted copy of a request.
@@ -114,6 +119,8 @@ struct Writer<'r> {
     rules: &'r dyn Redactor,
     /// Each refusal so far, with the number of items that were left out.
     rejected: Vec<(Reason, u64)>,
+    /// The values that the rules have found in the current resource's group.
+    found: Vec<Found>,
     /// The request's running total for [`NAME_BYTES_MAX`].
     name_bytes: Cell<u64>,
 }
@@ -185,10 +192,7 @@ impl Writer<'_> {
 
         let start = to.len();
         let rejected_before = self.rejected.len();
-        let written = put_message(number, to, |to| {
-            let inner_context = self.inner_context(schema, bytes, context)?;
-            self.write_fields(schema, bytes, &inner_context, to)
-        });
+        let written = put_message(number, to, |to| self.write_inner(schema, bytes, context, to));
         let Err(reason) = written else { return Ok(()) };
         // Redaction failed. Count the items that are lost with this message, or pass the error up if the message is
         // neither an item nor a group of items.
@@ -212,9 +216,59 @@ impl Writer<'_> {
         Ok(())
     }
 
+    /// Appends a redacted copy of the fields of a nested protobuf message.
+    fn write_inner(
+        &mut self,
+        schema: &'static Schema,
+        bytes: &[u8],
+        outer: &Context,
+        to: &mut Vec<u8>,
+    ) -> Result<(), Reason> {
+        if is_resource_group(schema) {
+            self.found.clear();
+        }
+        let mut context = self.inner_context(schema, bytes, outer)?;
+        let start = to.len();
+        let rejected_before = self.rejected.len();
+        let found_before = self.found.len();
+        self.write_fields(schema, bytes, &context, to)?;
+
+        if (is_resource_group(schema) || is_scope_group(schema))
+            && let Some(outcomes) = self.without_copies(&context.outcomes, &self.found[found_before..])?
+        {
+            to.truncate(start);
+            self.rejected.truncate(rejected_before);
+            context.outcomes = Rc::new(outcomes);
+            self.write_fields(schema, bytes, &context, to)?;
+        }
+        Ok(())
+    }
+
+    /// The results for a resource or a scope without the copies of these values; `None` if it has no copy.
+    fn without_copies(&self, outcomes: &Outcomes, found: &[Found]) -> Result<Option<Outcomes>, Reason> {
+        if found.is_empty() || outcomes.is_empty() {
+            return Ok(None);
+        }
+        let kept = outcomes.iter().filter_map(|(at, it)| Some((*at, (it.original.0.clone(), it.redacted.clone()?))));
+        let mut kept = Vec::from_iter(kept);
+        kept.sort_unstable();
+        let (addresses, before): (Vec<_>, Vec<_>) = kept.into_iter().unzip();
+        let mut after = before.clone();
+        self.rules.copies(found, &mut after)?;
+        if after == before {
+            return Ok(None);
+        }
+
+        let mut outcomes = outcomes.clone();
+        for (address, (_, text)) in addresses.into_iter().zip(after) {
+            outcomes.entry(address).and_modify(|outcome| outcome.redacted = Some(text));
+        }
+        Ok(Some(outcomes))
+    }
+
     /// The context for the fields of a nested message. For a span, a log record, or a group of these with its resource
     /// or scope, this step also redacts all of the values in advance.
-    fn inner_context(&self, schema: &'static Schema, bytes: &[u8], outer: &Context) -> Result<Context, Reason> {
+    fn inner_context(&mut self, schema: &'static Schema, bytes: &[u8], outer: &Context) -> Result<Context, Reason> {
         let mut context = context_for(schema, bytes, outer)?;
         let mut values = Values::default();
         if is(schema, &LOG_RECORD) || is(schema, &SPAN) {
@@ -238,28 +292,35 @@ impl Writer<'_> {
         for part in parts {
             values.add_all(shared_schema, part)?;
         }
+        context.outcomes = Rc::default();
         if !values.pairs.is_empty() {
             let shared = self.copied_shared(bytes, &context)?;
+            let found_before = self.found.len();
             context.outcomes = Rc::new(self.redact_together(values, shared, &context)?);
             let changed = context.outcomes.values().filter(|it| it.is_changed()).map(|it| &it.original);
             self.charge(outer.covered_shared.iter().map(|(key, value)| key.len() + value.len()).sum())?;
             context.covered_shared = outer.covered_shared.iter().chain(changed).cloned().collect();
+            let found = self.found[found_before..].iter().map(|found| &found.value);
+            context.found_shared = outer.found_shared.iter().chain(found).cloned().collect();
         }
         Ok(context)
     }
 
-    /// The covered attributes of the resource and the scope whose values occur in these bytes.
+    /// The covered attributes of the resource and the scope, if one of their values occurs in these bytes.
     fn copied_shared(&self, bytes: &[u8], context: &Context) -> Result<Vec<Pair>, Reason> {
-        self.charge(context.covered_shared.len() * bytes.len())?;
-        let is_copied = |(_, value): &&Pair| {
-            !value.is_empty() && value.len() <= bytes.len() && memchr::memmem::find(bytes, value.as_bytes()).is_some()
-        };
-        Ok(context.covered_shared.iter().filter(is_copied).cloned().collect())
+        self.charge(context.found_shared.len() * bytes.len())?;
+        let is_copied =
+            |value: &String| value.len() <= bytes.len() && memchr::memmem::find(bytes, value.as_bytes()).is_some();
+        if !context.found_shared.iter().any(is_copied) {
+            return Ok(Vec::new());
+        }
+        self.charge(context.covered_shared.iter().map(|(key, value)| key.len() + value.len()).sum())?;
+        Ok(context.covered_shared.to_vec())
     }
 
     /// Passes the values and the `shared` attributes to the rules as the fields of one `Message`. The rules must see
     /// them together, because one may have a copy of another.
-    fn redact_together(&self, values: Values, shared: Vec<Pair>, context: &Context) -> Result<Outcomes, Reason> {
+    fn redact_together(&mut self, values: Values, shared: Vec<Pair>, context: &Context) -> Result<Outcomes, Reason> {
         let Context { r#type, logger, .. } = context;
         self.charge(r#type.len() + logger.len())?;
         let mut fields = values.pairs;
@@ -267,7 +328,8 @@ impl Writer<'_> {
         let message = Message { r#type: r#type.to_string(), logger: logger.to_string(), fields, ..Message::default() };
 
         // The results come in the order of the fields.
-        let results = redact_fields(self.rules, message, self.stored_type(context))?;
+        let stored_type = self.stored_type(context);
+        let results = redact_fields(self.rules, message, stored_type, &mut self.found)?;
         let outcomes = results.map(|(original, redacted)| Outcome { original, redacted });
         Ok(values.addresses.into_iter().zip(outcomes).collect())
     }

@@ -35,9 +35,6 @@ impl Redactor for Rules {
         Ok(())
     }
     fn tags(&self, _: crate::SeriesInfo<'_>, _: &mut Vec<(String, String)>) {}
-    fn covers_tag(&self, _: &str) -> bool {
-        false
-    }
 }
 
 fn decode(code: u8, datagram: &[u8]) -> Decoded {

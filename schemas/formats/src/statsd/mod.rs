@@ -32,6 +32,7 @@ pub(crate) mod annotation;
 mod earlier;
 mod format;
 mod gauge;
+mod hidden;
 mod line;
 mod number;
 mod redact;

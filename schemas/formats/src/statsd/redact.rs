@@ -16,10 +16,11 @@
 //!
 //! The result, a `Redacted`, has three parts: `datagram` holds the new lines, `moved` holds the events and service
 //! checks as Metlog JSON, and `rejected` counts what was refused.
-use super::series::{Parts, is_plain, parts, tag};
-use super::{Annotation, Lines, MetricKind, Reason, Sample, Statsd, Value, canonical, parse, plain_line};
-use crate::{Format, Revision, metlog_json};
-use metlog_model::privacy::{Redacted, Redactor, SeriesInfo, TEXT_KEY, UNREADABLE};
+use super::hidden::{Revealed, reveal};
+use super::series::{is_plain, parts, tag};
+use super::{Annotation, Lines, MetricKind, Reason, Sample, Statsd, Value, canonical, parse, plain_line, sanitise};
+use crate::{Format, Revision, SERIES_TAG, metlog_json};
+use metlog_model::privacy::{Redacted, Redactor, SeriesInfo, TEXT_KEY};
 use metlog_model::rows::MessageRows;
 use metlog_model::sent::TimerTypes;
 use metlog_model::time::SECOND;
@@ -77,7 +78,7 @@ fn may_change_tags(name: &[u8], tags: &[u8], rules: &dyn Redactor) -> bool {
         // A tag without a key is not stored.
         None => !value.is_empty(),
     };
-    hides_a_tag(&parts, rules)
+    reveal(&parts, rules).is_some()
         || may_change_text(parts.name.as_bytes(), rules)
         || parts.tags.iter().any(may_change)
         || utf8(tags).is_ok_and(|tags| tags.split(',').any(|tag| tag.trim_start().starts_with([':', '='])))
@@ -129,16 +130,6 @@ impl Lines for LineCheck<'_> {
     }
 }
 
-/// True if a line mixes tag syntaxes so that a tag which a rule covers is parsed as part of the name or of another
-/// tag's value. An example is `user=ann` in `hits;a=1,user=ann`. The rules could not redact such a tag.
-fn hides_a_tag(Parts { name, tags }: &Parts<'_>, rules: &dyn Redactor) -> bool {
-    let has_covered_tag = |text: &str| {
-        let mut pairs = text.split([',', ';', '#', '|', '[']).filter_map(|part| part.split_once(['=', ':']));
-        pairs.any(|(key, _)| rules.covers_tag(key))
-    };
-    has_covered_tag(name) || tags.iter().any(|(key, value)| has_covered_tag(value) && !rules.covers_tag(key))
-}
-
 /// A tag's key and value.
 type Tag = (String, String);
 
@@ -154,33 +145,21 @@ impl LineWriter<'_> {
     /// Writes a value's line, or counts the value as refused. `types` says whether a timer was sent as `ms`, `h` or
     /// `d`, and `timestamp` is in µs since 1970 UTC.
     fn write(&mut self, sample: Sample<'_>, types: TimerTypes, timestamp: Option<i64>) {
-        let parsed = canonical(sample.name, sample.tags)
-            .and_then(|(name, _)| Ok((name, parts(Revision::default(), sample.name, sample.tags)?)));
-        let (name, parts) = match parsed {
-            Ok(parsed) => parsed,
+        let (name, mut tags) = match self.series(&sample) {
+            Ok(series) => series,
             Err(reason) => return self.redacted.rejected.push((reason.reason(), 1)),
         };
-        if hides_a_tag(&parts, self.rules) {
-            return self.redacted.rejected.push((UNREADABLE, 1));
-        }
-
-        // The rules see a value as it was sent, since a pattern with a space would not match its canonical form.
-        let for_rules = |&(key, sent): &(&str, &str)| {
-            let (key, canonical) = tag(key, sent)?;
-            let value = if self.rules.may_change_field(&key, sent) { sent.trim().to_owned() } else { canonical };
-            Some((key, value))
-        };
-        let mut tags = Vec::from_iter(parts.tags.iter().filter_map(for_rules));
+        let member = self.redacted_member(&name, &tags, &sample);
 
         // Decide which tags must go in the name before the rules run. A mask may contain any character, and must not
         // change where its tag is written.
         let keys_in_name: HashSet<String> =
             tags.iter().filter(|tag| has_separator(tag)).map(|(key, _)| key.clone()).collect();
-        let is_additive = sample.kind != MetricKind::Gauge && timestamp.is_none();
+        // Two sets cannot be added up, since a member of both would count only once.
+        let is_additive = matches!(sample.kind, MetricKind::Counter | MetricKind::Timer) && timestamp.is_none();
         self.rules.tags(SeriesInfo { name: &name, service: None, is_additive }, &mut tags);
         let tags = tags.iter().filter_map(|(key, value)| tag(key, value));
 
-        let member = self.redacted_member(&name, &sample);
         let value = member.as_ref().map_or(sample.value, |member| Value::Member(member.as_bytes()));
         let sample = Sample { value, ..sample };
 
@@ -208,16 +187,52 @@ impl LineWriter<'_> {
         self.lines.push(b'\n');
     }
 
+    /// A sample's canonical name, and its tags as the rules must see them.
+    fn series(&self, sample: &Sample<'_>) -> Result<(String, Vec<Tag>), Reason> {
+        let (name, _) = canonical(sample.name, sample.tags)?;
+        let parts = parts(Revision::default(), sample.name, sample.tags)?;
+        let revealed = reveal(&parts, self.rules).and_then(|revealed| self.if_covered(&revealed));
+        Ok(revealed.unwrap_or_else(|| (name, parts.tags.iter().filter_map(|&pair| self.for_rules(pair)).collect())))
+    }
+
+    /// The name and the tags of a series with its hidden tags; `None` if the rules for that series cover none of those.
+    fn if_covered(&self, revealed: &Revealed<'_>) -> Option<(String, Vec<Tag>)> {
+        let hidden = Vec::from_iter(revealed.hidden.iter().filter_map(|&pair| self.for_rules(pair)));
+        let mut name = sanitise(&revealed.name.replace(':', "_"));
+        if name.is_empty() {
+            name = sanitise(&hidden.first()?.0);
+        }
+        let others = revealed.tags.iter().filter_map(|(key, value)| self.for_rules((key, value)));
+        let tags = Vec::from_iter(others.chain(hidden.iter().cloned()));
+
+        let mut redacted = tags.clone();
+        self.rules.tags(SeriesInfo { name: &name, service: None, is_additive: true }, &mut redacted);
+        let kept: HashSet<_> = redacted.iter().collect();
+        hidden.iter().any(|tag| !kept.contains(tag)).then_some((name, tags))
+    }
+
+    /// The rules see a value as it was sent, since a pattern with a space would not match its canonical form.
+    fn for_rules(&self, (key, sent): (&str, &str)) -> Option<Tag> {
+        let (key, canonical) = tag(key, sent)?;
+        let value = if self.rules.may_change_field(&key, sent) { sent.trim().to_owned() } else { canonical };
+        Some((key, value))
+    }
+
     /// The replacement for a member of a set, if the rules cover a part of the member. A set counts different members,
     /// so these are kept apart as the tags of a gauge are.
-    fn redacted_member(&self, name: &str, sample: &Sample<'_>) -> Option<String> {
+    fn redacted_member(&self, name: &str, tags: &[Tag], sample: &Sample<'_>) -> Option<String> {
         let Value::Member(member) = sample.value else { return None };
         let member = String::from_utf8_lossy(member);
+        // The tags may name the service, and the member may be a copy of one of them.
         let mut texts = vec![(TEXT_KEY.to_owned(), member.to_string())];
+        texts.extend_from_slice(tags);
         self.rules.tags(SeriesInfo { name, service: None, is_additive: false }, &mut texts);
+        if texts.first().is_some_and(|(_, text)| *text == member) {
+            return None;
+        }
 
-        let redacted = String::from_iter(texts.into_iter().map(|(_, text)| text));
-        (redacted != member).then(|| redacted.replace([':', '|', '\n'], "_"))
+        let parts = texts.into_iter().filter(|(key, _)| key == TEXT_KEY || key == SERIES_TAG).map(|(_, text)| text);
+        Some(String::from_iter(parts).replace([':', '|', '\n'], "_"))
     }
 }
 

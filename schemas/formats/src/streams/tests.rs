@@ -79,10 +79,6 @@ impl Redactor for Rules {
 
     fn tags(&self, _: crate::SeriesInfo<'_>, _: &mut Vec<(String, String)>) {}
 
-    fn covers_tag(&self, _: &str) -> bool {
-        false
-    }
-
     fn may_drop(&self, _: &str, _: &str) -> bool {
         false
     }

@@ -210,9 +210,6 @@ impl Redactor for NoRules {
         Ok(())
     }
     fn tags(&self, _: crate::SeriesInfo<'_>, _: &mut Vec<(String, String)>) {}
-    fn covers_tag(&self, _: &str) -> bool {
-        false
-    }
 }
 
 /// Two of the three framings that the next test draws. The third is a length before the message.

@@ -328,9 +328,6 @@ impl metlog_formats::Redactor for Rules {
     fn tags(&self, _: metlog_formats::SeriesInfo<'_>, tags: &mut Vec<(String, String)>) {
         mask_secrets(tags);
     }
-    fn covers_tag(&self, key: &str) -> bool {
-        key == "secret"
-    }
 }
 
 /// A JSON list of attributes that has the password `hunter2` under the key `secret`, inside a text, and inside a list.

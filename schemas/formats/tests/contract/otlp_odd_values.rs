@@ -16,9 +16,6 @@ impl Redactor for Permissive {
         Ok(())
     }
     fn tags(&self, _: metlog_formats::SeriesInfo<'_>, _: &mut Vec<(String, String)>) {}
-    fn covers_tag(&self, _: &str) -> bool {
-        false
-    }
 }
 
 /// The numbers of a request's accepted and rejected items.

@@ -43,10 +43,6 @@ impl Redactor for Rules {
         if message.logger == "secret" { Err(DROPPED) } else { Ok(()) }
     }
 
-    fn covers_tag(&self, _: &str) -> bool {
-        false
-    }
-
     fn tags(&self, _: metlog_formats::SeriesInfo<'_>, _: &mut Vec<(String, String)>) {}
 }
 

@@ -13,7 +13,7 @@
 //! free-form text. `SpanRules::span` does both passes for a span in OTLP.
 use super::proto::{AnyValue, KeyValue, Resource, TracesData, any_value};
 use super::{Value, probability_of_trace_state, text};
-use crate::privacy::{Redactor, TEXT_KEY, UNREADABLE};
+use crate::privacy::{Found, Redactor, TEXT_KEY, UNREADABLE};
 use crate::wire::Message;
 use prost::Message as _;
 use std::collections::HashMap;
@@ -36,7 +36,7 @@ pub enum Change {
 type RedactedValues = HashMap<(String, String), Option<String>>;
 
 /// Applies the rules to all fields of a message at once. Returns each original field in order, with its redacted value,
-/// or `None` if the field was removed.
+/// or `None` if the field was removed. The covered values are added to `found`.
 ///
 /// # Errors
 /// Why the whole message must be refused.
@@ -44,9 +44,10 @@ pub fn redact_fields(
     rules: &dyn Redactor,
     mut message: Message,
     stored_type: &str,
+    found: &mut Vec<Found>,
 ) -> Result<impl Iterator<Item = ((String, String), Option<String>)> + use<>, &'static str> {
     let original = message.fields.clone();
-    rules.stand_in(&mut message, stored_type)?;
+    found.extend(rules.stand_in(&mut message, stored_type)?);
     // Rules keep the order of fields, and remove either all fields with a given key or none.
     let mut redacted = message.fields.into_iter().peekable();
     Ok(original.into_iter().map(move |field| {
@@ -92,6 +93,8 @@ pub struct SpanRules<'r> {
     /// The attributes of the current resource and scope that the rules have changed, as they were sent. A span may have
     /// copies of their values.
     covered_shared: Vec<(String, String)>,
+    /// The values that the rules have found so far. The resource and the scope may have copies of them.
+    found: Vec<Found>,
 }
 
 impl std::fmt::Debug for SpanRules<'_> {
@@ -104,7 +107,7 @@ impl<'r> SpanRules<'r> {
     /// Creates the rules for a service's spans.
     pub fn new(rules: &'r dyn Redactor, service: &str) -> SpanRules<'r> {
         let message = Message { r#type: TYPE.to_owned(), logger: service.to_owned(), ..Message::default() };
-        SpanRules { rules, message, redacted: RedactedValues::new(), covered_shared: Vec::new() }
+        SpanRules { rules, message, redacted: RedactedValues::new(), covered_shared: Vec::new(), found: Vec::new() }
     }
 
     /// Starts a span. `texts` are its free-form texts, and `attributes` are the span's own attributes, together with
@@ -130,7 +133,7 @@ impl<'r> SpanRules<'r> {
         fields.extend(texts.map(|text| (TEXT_KEY.to_owned(), text.to_owned())));
         fields.extend_from_slice(&self.covered_shared);
         let message = Message { fields, ..self.message.clone() };
-        self.redacted = redact_fields(self.rules, message, TYPE)?.collect();
+        self.redacted = redact_fields(self.rules, message, TYPE, &mut self.found)?.collect();
         Ok(())
     }
 
@@ -147,6 +150,31 @@ impl<'r> SpanRules<'r> {
         let changed = self.redacted.iter().filter(|((_, sent), redacted)| redacted.as_ref() != Some(sent));
         self.covered_shared = changed.map(|(field, _)| field.clone()).collect();
         self.attributes(attributes)
+    }
+
+    /// Redacts the attributes of a resource or a scope once more, for copies of the values that the rules have found
+    /// since the first `known` ones. If that fails, the attributes are removed.
+    fn shared_copies(&self, attributes: &mut Vec<KeyValue>, known: usize) {
+        let found = &self.found[known..];
+        if found.is_empty() {
+            return;
+        }
+        let mut rewrite = || -> Result<(), &'static str> {
+            let fields = attributes.iter().map(|pair| Ok((pair.key.clone(), text_of_pair(pair)?)));
+            let before = fields.collect::<Result<Vec<_>, &'static str>>()?;
+            let mut after = before.clone();
+            self.rules.copies(found, &mut after)?;
+
+            for ((pair, before), after) in attributes.iter_mut().zip(before).zip(after) {
+                if after != before {
+                    pair.value = Some(AnyValue { value: Some(any_value::Value::StringValue(after.1)) });
+                }
+            }
+            Ok(())
+        };
+        if rewrite().is_err() {
+            attributes.clear();
+        }
     }
 
     /// Decides what to do with an attribute, given its value as text.
@@ -262,7 +290,9 @@ pub fn traces(rules: &dyn Redactor, data: &mut TracesData) -> Vec<(&'static str,
             None => Ok(()),
         };
         let covered_in_resource = span_rules.covered_shared.clone();
+        let found_in_resource = span_rules.found.len();
         for scope_spans in &mut resource_spans.scope_spans {
+            let found_before = span_rules.found.len();
             span_rules.covered_shared.clone_from(&covered_in_resource);
             let scope_result = match &mut scope_spans.scope {
                 Some(scope) if !scope.attributes.is_empty() => span_rules.shared_attributes(&mut scope.attributes),
@@ -277,6 +307,12 @@ pub fn traces(rules: &dyn Redactor, data: &mut TracesData) -> Vec<(&'static str,
                     false
                 }
             });
+            if let Some(scope) = &mut scope_spans.scope {
+                span_rules.shared_copies(&mut scope.attributes, found_before);
+            }
+        }
+        if let Some(resource) = &mut resource_spans.resource {
+            span_rules.shared_copies(&mut resource.attributes, found_in_resource);
         }
         // If the rules failed on the resource, it may still hold sensitive values, so the whole resource is removed.
         if resource_result.is_err() {

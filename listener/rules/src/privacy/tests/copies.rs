@@ -46,7 +46,7 @@ fn field_rule_covers_the_copy() {
         ("s3cret", "pw=s3cret", "pw=*"),
         // The shipper has parsed the line by a pattern, so the copy has no keys.
         ("s3cret", "05:06:07,ann,s3cret,s3crets", "05:06:07,ann,*,s3crets"),
-        ("42", "login of 142 with 42", "login of 142 with *"),
+        ("4711", "login of 14711 with 4711", "login of 14711 with *"),
         // The copy is JSON, or is wrapped in the log format of a container runtime.
         (
             "a\"b",
@@ -93,6 +93,29 @@ fn a_covered_key_is_found_in_any_text_and_its_value_in_the_others() {
         "Login(password: §)",
         "{User:ann Password:§}",
         r#"with password: "§""#,
+        "password: §",
+        "refused password: § for ann",
+        "refused Password :\t§, twice",
+        r#"said "password:§""#,
+        r"first\npassword: §",
+        "login --password § --user ann",
+        "Login(password=b'§')",
+        "('password', '§')",
+        "[(b'user', b'ann'), (b'password', b'§')]",
+        "sent [ 'password', § ] twice",
+        r#"log="set(\"password\", \"§\")""#,
+        "('password', '§",
+        "<login><user>ann</user><password>§</password></login>",
+        "<wsse:Password Type='a>b'>\n  <![CDATA[§]]>\n</wsse:Password>",
+        "got <password>§",
+        r#"<login user="ann" password="§"/>"#,
+        r#"<add value="§" key="password"/><add key="user" value="ann"/>"#,
+        r#"<Data Name="Password">§</Data>"#,
+        "<input name=password value=§><input name=password><p>ann</p>",
+        "<name>password</name> <value>§</value><name>user</name><value>ann</value>",
+        "<note>password: §</note>",
+        r#"{"body":"<password>§</password>"}"#,
+        "\x1b[38:5:9m\x1b[Kpassword\x1b[m\x1b[K: §",
         "<a href=\"/x?user%5Bpassword%5D=§\">",
         "/go?to=%2Flogin%3Fpassword%3D§%26a%3D1",
         r"first\npassword=§",
@@ -108,8 +131,44 @@ fn a_covered_key_is_found_in_any_text_and_its_value_in_the_others() {
         };
         assert_eq!(masked(password(), message("hunter22")), message("*"), "{form}");
     }
-    for text in ["password= user=ann", "bad password: too short", "at password.py:12", "set password = $1"] {
+    for text in [
+        "password= user=ann",
+        "at password.py:12",
+        "set password = $1",
+        "INFO shop::password: changed",
+        "GET http://password:8080/reset",
+        "usage: login <password> now",
+        "login --password --user ann",
+        "columns ('password', 'user', 'age') and (password, user)",
+        "<password/><password></password><user>ann</user>",
+    ] {
         assert_eq!(masked(password(), line(text, &[])).payload, text);
+    }
+}
+
+#[test]
+fn a_value_in_text_is_covered_whole_and_found_in_its_bare_form() {
+    for (sent, stored, bare) in [
+        ("Wrong password: hunter22. Try again", "Wrong password: * Try again", "hunter22"),
+        ("Password: Bearer abc.def", "Password: *", "abc.def"),
+        ("<password>a&amp;b two</password>", "<password>*</password>", "a&b two"),
+        ("<password><old>a</old><new>b</new></password><n/>", "<password>*</password><n/>", "*"),
+        ("Password: id=1; _token=2\nHost: shop", "Password: *\nHost: shop", "id=1; _token=2"),
+    ] {
+        assert_eq!(masked(password(), line(sent, &[("other", bare)])), line(stored, &[("other", "*")]));
+    }
+}
+
+proptest::proptest! {
+    #[test]
+    fn a_pair_is_masked_after_any_text(
+        before in r#"(password|name|value|\x1b\[|[-<>/=:%,;()\[\]'"\\ 1mé]){0,16}"#,
+        pair in "password: §|<password>§</password>|\\('password', '§'\\)",
+    ) {
+        // A covered key in the text before may take a part of the pair as its value, but must not make the rule fail.
+        masked(password(), line(&format!("{before}{pair}"), &[]));
+        let plain = format!("{}\n{}", before.replace("password", "user"), pair.replace('§', "hunter22"));
+        proptest::prop_assert!(!masked(password(), line(&plain, &[])).payload.contains("hunter22"));
     }
 }
 
@@ -155,7 +214,7 @@ fn span_with_copies(password: &str) -> Vec<u8> {
 #[test]
 fn otlp_span_loses_the_value_in_a_copy_among_its_attributes_and_events() {
     let rules = Rules::new(vec![rule(password(), Action::Mask("*".into()))]);
-    for secret in ["hunter22", "42"] {
+    for secret in ["hunter22", "4711"] {
         let redacted = otlp::redact(Signal::Traces, &span_with_copies(secret), &rules);
         assert_eq!(redacted.datagram, Some(span_with_copies("*")));
     }
@@ -180,6 +239,30 @@ fn otlp_span_loses_the_value_in_its_name_status_and_event_names() {
     let rules = Rules::new(vec![rule(password(), Action::Mask("*".into()))]);
     let redacted = otlp::redact(Signal::Traces, &spans_with_password_in_names("hunter22"), &rules);
     assert_eq!(redacted.datagram, Some(spans_with_password_in_names("*")));
+}
+
+#[test]
+fn a_resource_and_a_scope_lose_the_values_of_their_items_and_the_reverse() {
+    let request = |signal: Signal, of_item: &str, of_resource: &str| {
+        let command = attribute("command", &format!("run {of_item} --password={of_resource}"));
+        let resource = json!({"attributes": [attribute("service.name", "shop"), command]});
+        let scope = json!({"attributes": [attribute("last", of_item)]});
+        let items = [attribute("note", &format!("as {of_resource}")), attribute("password", of_item)];
+        let items = items.map(|attribute| json!({"attributes": [attribute]}));
+        let [resources, scopes, list] = match signal {
+            Signal::Traces => ["resourceSpans", "scopeSpans", "spans"],
+            _ => ["resourceLogs", "scopeLogs", "logRecords"],
+        };
+        let request = json!({resources: [{"resource": resource, scopes: [{"scope": scope, list: items}]}]});
+        to_protobuf(signal.request(), request.to_string().as_bytes()).unwrap()
+    };
+    let hash = Action::Hash(b"k".to_vec());
+    let rules = Rules::new(vec![rule(password(), hash.clone())]);
+    let [of_item, of_resource] = ["hunter22", "swordfish"].map(|secret| hash.replacement(secret).unwrap());
+    for signal in [Signal::Traces, Signal::Logs] {
+        let redacted = otlp::redact(signal, &request(signal, "hunter22", "swordfish"), &rules);
+        assert_eq!(redacted.datagram, Some(request(signal, &of_item, &of_resource)));
+    }
 }
 
 #[test]
@@ -246,9 +329,12 @@ fn text_that_is_not_a_copy_stays() {
     let others = [("n", "25"), ("note", "old_password=a password b"), ("json", r#"{"25": 25, "a": "=\u0041"}"#)];
     let message = line("took 25 ms", &[&[("password", "25")], &others[..]].concat());
     assert_eq!(masked(password(), message), line("took 25 ms", &[&[("password", "*")], &others[..]].concat()));
-    // A single character is never searched for, even in a text that repeats another field.
-    let sent = |password| line("ann tried 1 of 3", &[("password", password), ("user", "ann"), ("n", "1")]);
-    assert_eq!(masked(password(), sent("1")), sent("*"));
+    // A shorter one is never searched for, even in a text that repeats another field.
+    for short in ["1", "12", "200", "1.5", "ok"] {
+        let payload = format!("ann took {short} ms");
+        let sent = |password| line(&payload, &[("password", password), ("user", "ann"), ("n", short)]);
+        assert_eq!(masked(password(), sent(short)), sent("*"));
+    }
     // A counter's name stays.
     let counter = Message { r#type: "counter".into(), ..line("1", &[("name", "a.s3cret"), ("password", "s3cret")]) };
     let found = masked(password(), counter);

@@ -34,6 +34,7 @@ fn members_are_masked_and_the_rest_stays() {
         (r#"INFO can't save {"email":"x"} now"#, r#"INFO can't save {"email":"*"} now"#),
         (r#"{"log":"{\"email\":\"a\\\"b\",\"n\":1"#, r#"{"log":"{\"email\":\"*\",\"n\":1"#),
         (r#"{"log":"{\"email\":\"x\",\"n"}"#, r#"{"log":"{\"email\":\"*\",\"n"}"#),
+        (r#"invalid "email": x, again"#, r#"invalid "email": *, again"#),
         ("{'email': 'x', 'n': 1}", "{'email': '*', 'n': 1}"),
         ("{ n: 1, email: 'x' }", "{ n: 1, email: '*' }"),
         (r#"{"msg":"hi ann@a.org","email":"ann@a.org","#, r#"{"msg":"hi *","email":"*","#),
@@ -45,7 +46,7 @@ fn members_are_masked_and_the_rest_stays() {
         assert_eq!(masked(masking(r"email|headers\.cookie"), sent), expected);
     }
     // These texts mention the key, but have no member with that key.
-    for text in [r#"invalid "email": too long"#, "[a] email: sent", r#"{"emails":"a","msg":"email: sent","#] {
+    for text in [r#"invalid "email" is too long"#, r#"{"emails":"a","msg":"email","#] {
         assert_eq!(masked(masking("email"), text), text);
     }
 }

@@ -166,19 +166,33 @@ fn input_that_cannot_be_searched_is_refused() {
     }
     let payload = format!(r#"{{"type":"t","payload":{}}}"#, nested_in_objects(300, r#""\u0068unter2""#));
     check(&Target::Payload(pattern("hunter2")), METLOG, &payload, Refused);
-    // These lines have malformed tags, or mix dialects, so the secret would end up in the name or in another tag.
-    for line in [
-        "hits,email=hunter2,flag:1|c",
-        "hits#email=hunter2,flag:1|c",
-        "hits;zone=b,email=hunter2:1|c",
-        "hits;zone=b#email=hunter2:1|c",
-        "hits;zone=b[email=hunter2]:1|c",
-        "hits[email=hunter2:1|c",
-        "hits,zone=b;email=hunter2:1|c",
-        "hits:1|c|#zone:b;email=hunter2",
-        "hits:1|c|#zone:b;email:hunter2",
+}
+
+/// These lines have malformed tags, or mix notations, so the secret would end up in the name or in another tag.
+#[test]
+fn a_hidden_statsd_tag_becomes_a_tag_of_its_own_only_if_a_rule_covers_it() {
+    let masking = rule(Target::Fields(pattern(r"tag\.email")), Action::Mask("*".into()));
+    let for_another_service = Rules::new(vec![Rule { service: Some("blog".into()), ..masking.clone() }]);
+    let rules = Rules::new(vec![masking]);
+    for (sent, stored) in [
+        ("hits,email=hunter2,flag:1|c", "hitsflag;email=*:1|c"),
+        ("hits#email=hunter2,flag:1|c", "hitsflag;email=*:1|c"),
+        ("hits;zone=b,email=hunter2:1|c", "hits;zone=b;email=*:1|c"),
+        ("hits;zone=b#email=hunter2:1|c", "hits;zone=b;email=*:1|c"),
+        ("hits;zone=b[email=hunter2]:1|c", "hits;zone=b;email=*:1|c"),
+        ("hits;flag,email=hunter2:1|c", "hits;flag=true;email=*:1|c"),
+        ("hits[email=hunter2:1|c", "hits;email=*:1|c"),
+        ("email=hunter2:1|c", "email;email=*:1|c"),
+        ("hits,zone=b;email=hunter2:1|c", "hits;zone=b;email=*:1|c"),
+        ("hits:1|c|#zone:b;email=hunter2", "hits:1|c|#zone:b,email:*"),
+        ("hits:1|c|#zone:b;email:hunter2", "hits:1|c|#zone:b,email:*"),
     ] {
-        check(&target, STATSD, line, Refused);
+        for (rules, expected) in [(&rules, stored), (&for_another_service, sent)] {
+            let redacted = metlog_formats::redact(STATSD, sent.as_bytes(), rules);
+            assert_eq!(redacted.rejected, [], "{sent}");
+            let deltas = statsd::GaugeDeltas::Auto;
+            assert_eq!(interpret(&redacted.datagram.unwrap(), deltas), interpret(expected.as_bytes(), deltas));
+        }
     }
 }
 
@@ -202,6 +216,8 @@ fn a_field_rule_covers_every_form_of_a_statsd_tag() {
         ("email", "bystander:1:2:3|ms|#email:hunter2"),
         ("email", "bystander:1|c:2|g|#email:hunter2"),
         ("email", "bystander:a|s|#email:hunter2"),
+        ("email", "bystander:hunter2|s|#email:hunter2"),
+        ("email", "bystander;zone=b,email=hunter2:1|g"),
         ("email", "bystander:-1|g|#email:hunter2"),
         ("email", "bystander:1|c|#email[0]:hunter2,email.addr:hunter2"),
         ("email", "bystander:1|c|#tag.email:hunter2"),

@@ -107,7 +107,7 @@ fn random_records_give_the_wanted_parts_of_their_rewritten_messages() {
                 skipped_rewrites += 1;
             }
             let found = found.map(|message| wanted_parts(message.unwrap_or_else(|| record.to_message()), &wanted));
-            let expected = outcome.map(|()| wanted_parts(rewritten, &wanted));
+            let expected = outcome.map(|_| wanted_parts(rewritten, &wanted));
             assert_eq!(found, expected, "seed {seed}: {:?}", record.to_message());
         }
     }

@@ -111,7 +111,8 @@ fn rules_for_its_service_or_for_all_cover_a_data_point() {
 fn statsd_gauges_and_members_of_sets_stay_apart_and_counters_are_added_up() {
     for (action, counters) in [(mask(), 1), (Action::Drop, 1), (Action::Hash(b"k".to_vec()), 2)] {
         let rules = Rules::new(vec![card(action)]);
-        for (line, expected) in [("a:5|g|#card:§", 2), ("a:5|c|#card:§", counters), ("a:§|s", 2)] {
+        for (line, expected) in [("a:5|g|#card:§", 2), ("a:5|c|#card:§", counters), ("a:§|s", 2), ("a:x|s|#card:§", 2)]
+        {
             let sent = [CARD, "5500000000000004", CARD].map(|card| line.replace('§', card)).join("\n");
             let kept = metlog_formats::redact(STATSD, sent.as_bytes(), &rules).datagram.unwrap();
             let kept = String::from_utf8(kept).unwrap();
