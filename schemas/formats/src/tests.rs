@@ -201,7 +201,7 @@ fn messages_are_counted_without_being_decoded() {
         (METLOG, b"{\"type\":\"a\"}\n{}\n", 2),
         (METLOG, b"a\nb", 1),
         (METLOG, b"", 1),
-        (STATSD, b"a:1:2|c\n\nbad", 3),
+        (STATSD, b"a:1:2|ms\n\nbad", 3),
         (STATSD, b"", 1),
     ] {
         assert_eq!(count(code, datagram), expected, "{datagram:?}");
@@ -289,7 +289,7 @@ fn a_datagram_without_a_code_is_described_by_the_first_format_that_can_read_it()
     let described = |bytes: &[u8]| describe_any(bytes).map(|values| values.len());
     assert_eq!(described(&wire_datagram(0)), Ok(3));
     assert_eq!(described(b"{\"type\":\"a\"}\n{bad"), Ok(2));
-    assert_eq!(described(b"a:1:2|c\nbad"), Ok(3));
+    assert_eq!(described(b"a:1:2|ms\nbad"), Ok(3));
     for bytes in [&b"neither"[..], b"", b"\n\n"] {
         assert!(described(bytes).is_err(), "{bytes:?}");
     }
