@@ -1,5 +1,6 @@
 """Random events with secrets, sent by every route under random privacy rules, and compared with a plain model."""
 
+import base64
 import hashlib
 import hmac
 import json
@@ -13,12 +14,14 @@ from pathlib import Path
 from unittest.mock import ANY
 
 import clock
+import grpc_calls
 import pytest
 import requests
 from http_stub import Stub
 from leaks import alert_on, notified, served, written
 from metlog_process import all_stored, balanced, free_port, until
 from reloading import command
+from remote_write import message, snappy, varint
 from wire import wire_datagram
 
 EVENTS = 24
@@ -39,6 +42,11 @@ PAIRS = [
     "run --password={} now",
     "host=db;password={}",
     "sent {{'password': '{}'}} twice",
+    "refused password: {} for ann",
+    "run --password {} now",
+    "got <login><password>{}</password></login>",
+    "got <add key='password' value='{}'/>",
+    "sent ('password', '{}') twice",
 ]
 # The payload of these routes is the whole line, at least if a rule changes that.
 WRAPPED = {"syslog", "journald", "syslog-file"}
@@ -113,6 +121,13 @@ class Event:
     def fields(self):
         return dict(flattened(self.tree["d"], "d"))
 
+    def shared(self):
+        """Attributes for a resource or a scope, where nothing but the row shows that they have its passwords."""
+        return {"seen": " ".join(["by", *(secret for secret, target in self.planted.items() if target == "password")])}
+
+    def resource(self):
+        return {"attributes": attributes({"service.name": self.service, **self.shared()})}
+
     def line(self):
         return json.dumps({"msg": self.text, **self.tree})
 
@@ -153,12 +168,29 @@ def attributes(members):
     return [{"key": key, "value": any_value(value)} for key, value in members.items()]
 
 
+def sized(text):
+    return struct.pack(">i", len(text)) + (text.encode() if isinstance(text, str) else text)
+
+
+def proto_pairs(number, pairs, value_number=2):
+    """A repeated field of protobuf, whose items have a key and a text."""
+    items = ([message(1, key.encode()), message(value_number, text.encode())] for key, text in pairs.items())
+    return b"".join(message(number, *item) for item in items)
+
+
+def proto_time(number, nanos):
+    return message(number, b"\x08", varint(nanos // 10**9), b"\x10", varint(nanos % 10**9))
+
+
 def thrift(*members):
-    """A struct in Thrift's binary protocol. A member is a number and a value; a list holds structs."""
+    """A struct in Thrift's binary protocol. A member is a number and a value; a list holds structs, and bytes are one."""
     out = b""
     for number, value in members:
-        if isinstance(value, str):
-            out += struct.pack(">bhi", 11, number, len(value)) + value.encode()
+        if isinstance(value, str | bytearray):
+            out += struct.pack(">bh", 11, number) + sized(value)
+        elif isinstance(value, dict):
+            out += struct.pack(">bhbbi", 13, number, 11, 11, len(value))
+            out += b"".join(sized(key) + sized(text) for key, text in value.items())
         elif isinstance(value, list):
             out += struct.pack(">bhbi", 15, number, 12, len(value)) + b"".join(value)
         elif isinstance(value, bytes):
@@ -173,7 +205,7 @@ class Routes:
     """A server with every input. Each row names its route, in the field `route` or in its payload."""
 
     def __init__(self, start_metlog, directory, rules, webhook):
-        self.ports = {key: free_port() for key in ["http", "otlp_http", "zipkin"]}
+        self.ports = {key: free_port() for key in ["http", "otlp_http", "otlp_grpc", "jaeger_grpc", "zipkin", "scribe"]}
         self.ports |= {key: free_port(socket.SOCK_DGRAM) for key in ["syslog", "jaeger_binary"]}
         self.directory, self.entries = directory, []
         extra = alert_on(directory / "reports", webhook, "select payload as text from messages where severity = 3")
@@ -186,9 +218,16 @@ class Routes:
         self.metlog = start_metlog(listener=listener, extra=extra, roll="1h")
 
     def post(self, key, path, body):
-        data = body if isinstance(body, str) else json.dumps(body)
-        url = f"http://127.0.0.1:{self.ports[key]}{path}"
-        return requests.post(url, data, headers={"Content-Type": "application/json"}, timeout=60)
+        """Bytes are sent as protobuf, and anything else as JSON."""
+        data = body if isinstance(body, str | bytes) else json.dumps(body)
+        headers = {"Content-Type": "application/x-protobuf" if isinstance(body, bytes) else "application/json"}
+        return requests.post(f"http://127.0.0.1:{self.ports[key]}{path}", data, headers=headers, timeout=60)
+
+    def log_to_scribe(self, category, entry):
+        call = b"\x80\x01\0\x01" + sized("Log") + bytes(4) + thrift((1, [thrift((1, category), (2, entry))]))
+        with socket.create_connection(("127.0.0.1", self.ports["scribe"]), timeout=60) as connection:
+            connection.sendall(sized(call))
+            assert connection.recv(100)
 
     def send_messages(self, event):
         """The message's service comes from a field, a file's setting, `[[services]]` or the logger."""
@@ -197,25 +236,33 @@ class Routes:
         def line(route):
             return json.dumps({"level": event.level, "msg": event.text, "route": route, **event.tree})
 
-        def message(route):
+        def document(route):
             fields = {"route": route, "service.name": service, **event.tree}
             return {"type": "log", "logger": "views", "severity": severity, "payload": event.text, "fields": fields}
 
         frame = ("log", [], event.text, {"route": "wire", "service.name": service, **event.fields()})
         datagram = wire_datagram(1, event.number, now // 1000, 1, "host", "views", [frame], severity=severity)
         metlog.send(metlog.metlog, [datagram])
-        metlog.send(metlog.metlog, [json.dumps(message("udp"))])
-        self.post("http", "/api/messages", message("http"))
+        metlog.send(metlog.metlog, [json.dumps(document("udp"))])
+        self.post("http", "/api/messages", document("http"))
         self.post("http", f"/api/messages?format=json&logger={service}_web", line("lines"))
         stream = {"stream": {"service_name": service}, "values": [[str(now), line("loki")]]}
         self.post("http", "/loki/api/v1/push", {"streams": [stream]})
+        metadata = proto_pairs(3, {"route": "loki-protobuf", "level": event.level, **event.fields()})
+        entry = message(2, proto_time(1, now), message(2, event.text.encode()), metadata)
+        labels = message(1, f'{{service_name="{service}"}}'.encode())
+        self.post("http", "/loki/api/v1/push", snappy(message(1, labels, entry)))
+        self.log_to_scribe(service, json.dumps({"msg": event.text, "route": "scribe", **event.fields()}))
         self.post("http", f"/elasticsearch/{service}/_bulk", '{"create":{}}\n' + line("bulk") + "\n")
-        record = {"body": any_value(event.text), "attributes": attributes({"route": "otlp", **event.tree})}
-        record["severityNumber"] = event.otlp_severity
-        resource = {"attributes": attributes({"service.name": service})}
-        self.post(
-            "otlp_http", "/v1/logs", {"resourceLogs": [{"resource": resource, "scopeLogs": [{"logRecords": [record]}]}]}
-        )
+
+        def otlp(route):
+            record = {"body": any_value(event.text), "attributes": attributes({"route": route, **event.tree})}
+            record["severityNumber"] = event.otlp_severity
+            scope = {"scope": {"attributes": attributes(event.shared())}, "logRecords": [record]}
+            return {"resourceLogs": [{"resource": event.resource(), "scopeLogs": [scope]}]}
+
+        self.post("otlp_http", "/v1/logs", otlp("otlp"))
+        grpc_calls.export(self.ports["otlp_grpc"], "logs", otlp("otlp-grpc"))
         metlog.send(self.ports["syslog"], [f"<14>1 - host {service}_web - - - {line('syslog')}"])
         logfmt = " ".join(f'{key}="{value}"' for key, value in {"msg": event.text, **event.fields()}.items())
         for route, text in [
@@ -227,7 +274,8 @@ class Routes:
                 log.write(text + "\n")
         times = f"__REALTIME_TIMESTAMP={now // 1000}\n__MONOTONIC_TIMESTAMP={event.number + 1}\n"
         self.entries.append(f"{times}_BOOT_ID={'a' * 32}\nSYSLOG_IDENTIFIER={service}\nMESSAGE={line('journald')}\n\n")
-        return ["wire", "udp", "http", "lines", "loki", "bulk", "otlp", "json-file", "logfmt-file", *WRAPPED]
+        pushed = ["wire", "udp", "http", "lines", "loki", "loki-protobuf", "scribe", "bulk", "otlp", "otlp-grpc"]
+        return [*pushed, "json-file", "logfmt-file", *WRAPPED]
 
     def write_journal(self):
         remote = ["/lib/systemd/systemd-journal-remote", "--split-mode=none", f"--output={self.directory}/a.journal"]
@@ -235,32 +283,74 @@ class Routes:
 
     def send_spans(self, event):
         """Sends the event as a span, with its fields as attributes, and in an event where the format has those."""
-        metlog, now, fields = self.metlog, clock.now_ns(), event.fields()
-        span_id = struct.pack(">q", event.number + 1)
+        now, span_id = clock.now_ns(), struct.pack(">q", event.number + 1)
+        fields = {"route": "wire", **event.fields()}
         frame = (span_id * 2, span_id, bytes(8), event.text, now, 5, fields, [(1, "exception", fields)])
-        metlog.send(metlog.metlog, [wire_datagram(2, event.number, now // 1000, 1, "host", event.service, [], [frame])])
-        span = {"traceId": span_id.hex() * 2, "name": event.text}
-        own = {"spanId": span_id.hex(), "startTimeUnixNano": str(now), "attributes": attributes(fields)}
-        own |= {
-            "events": [{"name": "exception", "attributes": attributes(event.tree)}],
-            "status": {"message": event.text},
-        }
-        resource = {"attributes": attributes({"service.name": event.service})}
-        self.post(
-            "otlp_http",
-            "/v1/traces",
-            {"resourceSpans": [{"resource": resource, "scopeSpans": [{"spans": [span | own]}]}]},
-        )
-        own = {"id": span_id.hex(), "timestamp": now // 1000, "localEndpoint": {"serviceName": event.service}}
-        own |= {"tags": fields, "annotations": [{"timestamp": now // 1000, "value": event.text}]}
-        self.post("zipkin", "/api/v2/spans", [span | own])
-        tags = [thrift((1, key), (2, ("i", 0)), (3, value)) for key, value in fields.items()]
+        datagram = wire_datagram(2, event.number, now // 1000, 1, "host", event.service, [], [frame])
+        self.metlog.send(self.metlog.metlog, [datagram])
+        senders = [self.send_otlp_spans, self.send_zipkin_spans, self.send_jaeger_spans, self.send_scribe_spans]
+        return ["wire", *(route for send in senders for route in send(event, span_id, now))]
+
+    def send_otlp_spans(self, event, span_id, now):
+        def request(route):
+            span = {"traceId": span_id.hex() * 2, "spanId": span_id.hex(), "startTimeUnixNano": str(now)}
+            span |= {"name": event.text, "attributes": attributes({"route": route, **event.fields()})}
+            span["events"] = [{"name": "exception", "attributes": attributes(event.tree)}]
+            span["status"] = {"message": event.text}
+            scope = {"scope": {"attributes": attributes(event.shared())}, "spans": [span]}
+            return {"resourceSpans": [{"resource": event.resource(), "scopeSpans": [scope]}]}
+
+        self.post("otlp_http", "/v1/traces", request("otlp"))
+        grpc_calls.export(self.ports["otlp_grpc"], "trace", request("otlp-grpc"))
+        return ["otlp", "otlp-grpc"]
+
+    def send_zipkin_spans(self, event, span_id, now):
+        span = {"traceId": span_id.hex() * 2, "id": span_id.hex(), "name": event.text, "timestamp": now // 1000}
+        span |= {"localEndpoint": {"serviceName": event.service}, "tags": {"route": "zipkin", **event.fields()}}
+        span["annotations"] = [{"timestamp": now // 1000, "value": event.text}]
+        self.post("zipkin", "/api/v2/spans", [span])
+
+        text, micros = event.text.encode(), struct.pack("<Q", now // 1000)
+        parts = [message(1, span_id * 2), message(3, span_id), message(5, text), b"\x31", micros]
+        parts += [message(8, message(1, event.service.encode())), message(10, b"\x09", micros, message(2, text))]
+        parts += [proto_pairs(11, {"route": "zipkin-protobuf", **event.fields()})]
+        self.post("zipkin", "/api/v2/spans", message(1, *parts))
+        return ["zipkin", "zipkin-protobuf"]
+
+    def send_jaeger_spans(self, event, span_id, now):
+        def tags(pairs):
+            return [thrift((1, key), (2, ("i", 0)), (3, value)) for key, value in pairs.items()]
+
         ids = [(1, ("q", event.number + 1)), (2, ("q", 0)), (3, ("q", 1)), (4, ("q", 0))]
-        span = thrift(*ids, (5, event.text), (7, ("i", 1)), (8, ("q", now // 1000)), (9, ("q", 1)), (10, tags))
-        batch = thrift((1, thrift((1, event.service))), (2, [span]))
-        call = b"\x80\x01\0\x04" + struct.pack(">i", 9) + b"emitBatch" + bytes(4)
-        metlog.send(self.ports["jaeger_binary"], [call + thrift((1, batch))])
-        return ["metlog", "otlp", "zipkin", "jaeger"]
+        own = [(7, ("i", 1)), (8, ("q", now // 1000)), (9, ("q", 1)), (10, tags({"route": "jaeger", **event.fields()}))]
+        process = thrift((1, event.service), (2, tags(event.shared())))
+        batch = thrift((1, process), (2, [thrift(*ids, (5, event.text), *own)]))
+        call = b"\x80\x01\0\x04" + sized("emitBatch") + bytes(4)
+        self.metlog.send(self.ports["jaeger_binary"], [call + thrift((1, batch))])
+
+        parts = [message(1, span_id * 2), message(2, span_id), message(3, event.text.encode()), proto_time(6, now)]
+        parts += [proto_pairs(8, {"route": "jaeger-grpc", **event.fields()}, 3), message(12, event.text.encode())]
+        parts += [message(9, proto_time(1, now), proto_pairs(2, event.fields(), 3))]
+        process = message(2, message(1, event.service.encode()), proto_pairs(2, event.shared(), 3))
+        method = "/jaeger.api_v2.CollectorService/PostSpans"
+        grpc_calls.call(self.ports["jaeger_grpc"], method, message(1, message(1, *parts), process))
+        return ["jaeger", "jaeger-grpc"]
+
+    def send_scribe_spans(self, event, _, now):
+        number, micros = ("q", event.number + 1), ("q", now // 1000)
+        endpoint = thrift((1, ("i", 0)), (3, event.service))
+        pairs = {"route": "scribe-zipkin", **event.fields()}
+        tags = [thrift((1, key), (2, value), (3, ("i", 6)), (4, endpoint)) for key, value in pairs.items()]
+        annotation = thrift((1, micros), (2, event.text), (3, endpoint))
+        span = thrift((1, number), (3, event.text), (4, number), (6, [annotation]), (8, tags), (10, micros))
+        self.log_to_scribe("zipkin", base64.b64encode(span).decode())
+
+        # Milo names a span after its service.
+        pairs = {"route": "milo", "text": event.text, **event.fields()}
+        events = [thrift((1, micros), (2, ("i", 4)), (3, event.text))]
+        span = thrift((1, number), (2, event.service), (3, number), (7, events), (8, pairs))
+        self.log_to_scribe("Milo-Trace", bytearray(b"\x8b\xad\xf0\x0d" + sized(span)))
+        return ["scribe-zipkin", "milo"]
 
     def send_dogstatsd(self, event):
         """DogStatsD's events have no service."""
@@ -325,13 +415,18 @@ def test_random_events_give_the_same_rows_by_every_route_and_leave_no_secret(web
         found = {}
         for row in metlog.sql("select severity, payload, fields from messages"):
             fields, number = row["fields"], int(re.search(r"event (\d+)", row["payload"])[1])
+            if not fields:
+                # Scribe's entries are not parsed.
+                fields = json.loads(row["payload"])
+                row |= {"payload": fields["msg"], "severity": events[number].severity}
             route = fields.get("route") or fields["tag.route"]
             assert row["severity"] == events[number].severity, (route, row)
             text = expected["messages", route, number][0]
             payload = text if route in WRAPPED and text in row["payload"] else row["payload"]
             found["messages", route, number] = payload, leaves(fields, "tag." if route == "dogstatsd" else "")
-        for row in metlog.sql("select source, name, attributes from spans"):
-            found["spans", row["source"], int(row["name"].split()[1])] = row["name"], leaves(row["attributes"])
+        for row in metlog.sql("select name, attributes from spans"):
+            text = row["attributes"].get("text", row["name"])
+            found["spans", row["attributes"]["route"], int(text.split()[1])] = text, leaves(row["attributes"])
         assert found.keys() == expected.keys()
         for place, row in expected.items():
             assert found[place] == row, (place, rules)

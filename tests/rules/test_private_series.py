@@ -8,6 +8,7 @@ import socket
 from dataclasses import dataclass
 
 import clock
+import grpc_calls
 import otlp_points
 import pytest
 import remote_write
@@ -64,20 +65,22 @@ def random_series(chance):
 
 
 def statsd_lines(series):
-    """One line for each kind of value in each notation of tags, and a member of a set."""
+    """One line for each kind of value in each notation of tags, and a secret as a member of a set."""
     pairs = [f"{key}={value}" for key, value in series.labels.items()]
-    for kind, ending in [("counter", "c"), ("gauge", "g"), ("timer", "ms")]:
-        value = f"{series.value}|{ending}"
+    for kind, ending in [("counter", "c"), ("gauge", "g"), ("timer", "ms"), ("set", "s")]:
+        value = f"{'everyone' if kind == 'set' else series.value}|{ending}"
         yield f"shop.{kind}.dog:{value}|#" + ",".join(f"{key}:{text}" for key, text in series.labels.items())
         yield f"shop.{kind}.container:{value}|#{','.join(pairs)}|c:abc"
         yield f"shop.{kind}.graphite;{';'.join(pairs)}:{value}"
         yield f"shop.{kind}.influx,{','.join(pairs)}:{value}"
         yield f"shop.{kind}.signalfx[{','.join(pairs)}]:{value}"
+        yield f"shop.{kind}.mixed;site=a,{';'.join(pairs)}:{value}"
     yield f"shop.members:{series.secret if series.secret.isdigit() else f'password={series.secret}'}|s"
 
 
-def send_otlp(url, all_series, start, turn):
-    """Sends totals that grow by each series' value in every turn, with the labels in each place that OTLP has."""
+def send_otlp(url, grpc_port, all_series, start, turn):
+    """Sends totals that grow by each series' value in every turn, with the labels in each place that OTLP has.
+    The second turn goes over gRPC."""
     time = start + turn
     for place in ["point", "resource", "scope"]:
         for series in all_series:
@@ -93,10 +96,12 @@ def send_otlp(url, all_series, start, turn):
             ]
             resource = {"attributes": otlp_points.pairs({"service.name": "shop", **labels["resource"]})}
             scopes = [{"scope": {"attributes": otlp_points.pairs(labels["scope"])}, "metrics": metrics}]
-            response = requests.post(
-                url, json={"resourceMetrics": [{"resource": resource, "scopeMetrics": scopes}]}, timeout=60
-            )
-            assert (response.status_code, response.json()) == (200, {})
+            request = {"resourceMetrics": [{"resource": resource, "scopeMetrics": scopes}]}
+            if turn == 2:
+                assert grpc_calls.export(grpc_port, "metrics", request) == b""
+            else:
+                response = requests.post(url, json=request, timeout=60)
+                assert (response.status_code, response.json()) == (200, {})
 
 
 def push(port, all_series, time):
@@ -134,7 +139,8 @@ def check_numbers(metlog, all_series):
     def total(name, column):
         return sum(row[column] or 0 for row in rows[name])
 
-    for notation in ["dog", "container", "graphite", "influx", "signalfx"]:
+    for notation in ["dog", "container", "graphite", "influx", "signalfx", "mixed"]:
+        assert total(f"shop.set.{notation}", "count") == SERIES, notation
         assert total(f"shop.counter.{notation}", "count") == sum(values), notation
         assert total(f"shop.timer.{notation}", "sum") == sum(values), notation
         assert gauges(f"shop.gauge.{notation}") == values, notation
@@ -157,18 +163,19 @@ def test_random_series_keep_their_numbers_by_every_route_and_leave_no_secret(sta
     rules = random_rules(chance)
     all_series = [*random_series(chance)]
     directory = tmp_path_factory.mktemp("series")
-    http, otlp, oslo = free_port(), free_port(), directory / "oslo"
+    http, otlp, grpc, oslo = free_port(), free_port(), free_port(), directory / "oslo"
     with Stub() as webhook, Stub(lambda _: (200, {"Content-Type": "text/plain"}, page(all_series))) as target:
         job = f'[[listener.scrape]]\njob = "shop"\ntargets = ["{target.address}"]\ninterval = "1s"\n'
         extra = rules + job + alert_on(directory / "reports", webhook, "select name || labels as text from samples")
         listener = f'http = "127.0.0.1:{http}"\notlp_http = "127.0.0.1:{otlp}"\noslo_metrics_unix = "{oslo}"\n'
+        listener += f'otlp_grpc = "127.0.0.1:{grpc}"\n'
         metlog = start_metlog(listener=listener, extra=extra + otlp_points.NO_COMPACTOR, roll="1h")
 
         metlog.send(metlog.statsd, [line for series in all_series for line in statsd_lines(series)])
         send_oslo(oslo, all_series)
         start = int(clock.now()) + 1
         for turn in [1, 2, 3]:
-            send_otlp(f"http://127.0.0.1:{otlp}/v1/metrics", all_series, start, turn)
+            send_otlp(f"http://127.0.0.1:{otlp}/v1/metrics", grpc, all_series, start, turn)
             push(http, all_series, start + turn)
             if turn == 2:
                 # A running total must go on as the same series after a restart.
