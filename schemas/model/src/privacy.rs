@@ -63,12 +63,6 @@ pub trait Redactor {
     /// Rewrites the tags of a series. The remaining tags keep their order, and a new tag comes last.
     fn tags(&self, series: SeriesInfo<'_>, tags: &mut Vec<(String, String)>);
 
-    /// True if a rule for all rows names a tag with this very key. A format that must refuse a value in order to hide a
-    /// tag does so only for these keys, although [`Redactor::tags`] may rewrite more.
-    fn covers_tag(&self, key: &str) -> bool {
-        self.may_change_field(key, "")
-    }
-
     /// False if no rule drops a message because of this type and logger.
     fn may_drop(&self, _type: &str, _logger: &str) -> bool {
         true

@@ -57,7 +57,8 @@ impl<'v> Finder<'v> {
                 add(it.range(), self.forms[it.pattern().as_usize()].1);
             }
         } else {
-            for (form, value) in self.forms.iter().filter(|(form, _)| form.len() <= text.len()) {
+            // Most texts have no match, and `contains` is quicker than a search for places.
+            for (form, value) in self.forms.iter().filter(|(form, _)| text.contains(&**form)) {
                 text.match_indices(&**form).for_each(|(at, _)| add(at..at + form.len(), value));
             }
         }

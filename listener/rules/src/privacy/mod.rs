@@ -200,7 +200,7 @@ impl Redactor for Rules {
     }
 
     fn may_change_series(&self, code: u8, encoded: &[u8], check: &mut dyn FnMut() -> bool) -> bool {
-        self.precheck.unchanged_series.check(code, encoded, check)
+        self.precheck.series_verdicts.check(code, encoded, check)
     }
 }
 

@@ -60,7 +60,7 @@ impl FullMatch {
 pub(super) struct Key {
     exact: FullMatch,
     exact_or_loose: FullMatch,
-    other_keys: Cache,
+    verdicts: Cache,
 }
 
 impl Key {
@@ -76,13 +76,13 @@ impl Key {
             exact_or_loose: FullMatch::build(configured, |whole, loose| {
                 format!(r"\A(?:{prefixes}(?:{whole})|{parents}(?:{loose})\]?){suffixes}")
             }),
-            other_keys: Cache::new(KEY_SLOTS),
+            verdicts: Cache::new(KEY_SLOTS),
         }
     }
 
     pub(super) fn matches(&self, key: &str) -> bool {
         let check = || matches_key(if NAMES.contains(&key) { &self.exact } else { &self.exact_or_loose }, key);
-        key != TEXT_KEY && self.other_keys.check(0, key.as_bytes(), check)
+        key != TEXT_KEY && self.verdicts.check(0, key.as_bytes(), check)
     }
 
     /// Matches a metric tag, which rules may name with or without `tag.`.

@@ -29,8 +29,8 @@ pub(super) struct Precheck {
     dropping: Vec<Rule>,
     has_field_rules: bool,
     has_token_rules: bool,
-    uncovered_keys: Cache,
-    pub unchanged_series: Cache,
+    key_verdicts: Cache,
+    pub series_verdicts: Cache,
 }
 
 impl Precheck {
@@ -46,8 +46,8 @@ impl Precheck {
             dropping: rules.iter().filter(drops).cloned().collect(),
             has_field_rules: rules.iter().any(|rule| matches!(rule.target, Target::Fields(_))),
             has_token_rules: rules.iter().any(|rule| matches!(rule.target, Target::Tokens(_))),
-            uncovered_keys: cache(KEY_SLOTS),
-            unchanged_series: cache(SERIES_SLOTS),
+            key_verdicts: cache(KEY_SLOTS),
+            series_verdicts: cache(SERIES_SLOTS),
         }
     }
 
@@ -76,7 +76,7 @@ impl Rules {
     pub(super) fn may_cover_key(&self, key: &str) -> bool {
         let is_covered =
             || self.rules.iter().any(|it| matches!(&it.matcher, Matcher::Fields(pattern) if pattern.matches_tag(key)));
-        self.precheck.has_field_rules && self.precheck.uncovered_keys.check(0, key.as_bytes(), is_covered)
+        self.precheck.has_field_rules && self.precheck.key_verdicts.check(0, key.as_bytes(), is_covered)
     }
 
     /// See [`metlog_formats::Redactor::may_change_field`].

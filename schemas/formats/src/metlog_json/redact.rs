@@ -4,7 +4,10 @@ use super::{Decoder, kind_of, objects};
 use metlog_model::privacy::{Redacted, Redactor, may_change_message};
 use metlog_model::rows::{MessageRows, Row, Text};
 use metlog_wire::Message;
+use serde::Serialize;
+use std::borrow::Cow;
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 
 /// Buffers that have held a larger datagram are not kept.
 const KEPT_BYTES_MAX: usize = 16 << 10;
@@ -83,33 +86,55 @@ fn own_fields_first(row: &Row<'_>, message: &mut Message) {
     }
 }
 
+/// The members of a message in Metlog JSON.
+#[derive(Serialize)]
+struct Object<'m> {
+    env_version: &'m str,
+    fields: Fields<'m>,
+    logger: &'m str,
+    metlog_hostname: &'m str,
+    metlog_pid: i64,
+    payload: &'m str,
+    severity: u8,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    timestamp: Option<String>,
+    tokens: &'m [String],
+    r#type: &'m str,
+}
+
+type Fields<'m> = BTreeMap<Cow<'m, str>, &'m str>;
+
 /// Serialises a message as Metlog JSON. `timestamp` is `None` if the message has no time of its own.
 pub fn as_json(message: &Message, timestamp: Option<i64>) -> Vec<u8> {
-    let mut fields = serde_json::Map::new();
+    let mut fields = Fields::new();
     for (index, (key, value)) in message.fields.iter().enumerate() {
-        let key = unused_key(key, index, &fields);
-        fields.insert(key, value.as_str().into());
+        fields.insert(unused_key(key, index, &fields), value);
     }
-    let mut object = serde_json::json!({
-        "type": message.r#type, "logger": message.logger, "severity": message.severity.number(),
-        "payload": message.payload, "fields": fields, "tokens": message.tokens, "env_version": message.env_version,
-        "metlog_hostname": message.hostname, "metlog_pid": message.pid,
-    });
-    if let Some(timestamp) = timestamp {
-        object["timestamp"] = metlog_model::time::rfc3339(timestamp).into();
-    }
-    object.to_string().into_bytes()
+    let object = Object {
+        env_version: &message.env_version,
+        fields,
+        logger: &message.logger,
+        metlog_hostname: &message.hostname,
+        metlog_pid: message.pid,
+        payload: &message.payload,
+        severity: message.severity.number(),
+        timestamp: timestamp.map(metlog_model::time::rfc3339),
+        tokens: &message.tokens,
+        r#type: &message.r#type,
+    };
+    // Only a map whose keys are not strings could fail.
+    serde_json::to_vec(&object).unwrap_or_default()
 }
 
 /// Returns `key`, or if `fields` already has that key, `key#2`, `key#3` and so on. After `#9`, the search jumps ahead
 /// by the field's `index`, which keeps the search short when one key is repeated many times.
-fn unused_key(key: &str, index: usize, fields: &serde_json::Map<String, serde_json::Value>) -> String {
-    let mut candidate = key.to_owned();
+fn unused_key<'k>(key: &'k str, index: usize, fields: &Fields<'_>) -> Cow<'k, str> {
+    let mut candidate = Cow::Borrowed(key);
     for number in (2..10).chain(index + 10..) {
-        if !fields.contains_key(&candidate) {
+        if !fields.contains_key(&*candidate) {
             break;
         }
-        candidate = format!("{key}#{number}");
+        candidate = format!("{key}#{number}").into();
     }
     candidate
 }

@@ -62,14 +62,20 @@ fn reject(redacted: &mut Redacted, reason: &'static str) {
 /// Redacts a decoded span, and converts it to the journaled form.
 fn redact_span(span: read::Span<'_>, rules: &dyn Redactor) -> Result<Span, &'static str> {
     let mut traces = otlp::traces(std::iter::once(span));
-    let before = traces.clone();
+    let attributes_before = attributes(&traces).count();
+    let is_repeated = |pair: &&KeyValue| REPEATED.iter().any(|(_, keys)| keys.contains(&pair.key.as_str()));
+    let repeated_before = Vec::from_iter(attributes(&traces).filter(is_repeated).cloned());
     if let Some((reason, _)) = span_redaction::traces(rules, &mut traces).first() {
         return Err(reason);
     }
     let mut span_rules = SpanRules::new(rules, span.service());
     let mut extras = Vec::new();
     for (key, value) in span.extras() {
-        if repeated_attributes(key).iter().any(|attribute| values(&before, attribute) != values(&traces, attribute)) {
+        let is_changed = |name: &&str| {
+            let is_named = |pair: &&KeyValue| pair.key == *name;
+            repeated_before.iter().filter(is_named).ne(attributes(&traces).filter(is_named))
+        };
+        if repeated_attributes(key).iter().any(is_changed) {
             continue;
         }
         let value = match span_rules.field(key, value)? {
@@ -80,7 +86,7 @@ fn redact_span(span: read::Span<'_>, rules: &dyn Redactor) -> Result<Span, &'sta
         extras.push(Extra { key: key.to_owned(), value });
     }
     // `zipkin.tags` says how many of the leading attributes are tags, which is only true if no attribute was removed.
-    if attributes(&before).count() != attributes(&traces).count() {
+    if attributes_before != attributes(&traces).count() {
         extras.retain(|extra| extra.key != "zipkin.tags");
     }
     let source = span.source().to_owned();
@@ -101,10 +107,6 @@ fn attributes(data: &TracesData) -> impl Iterator<Item = &KeyValue> {
         let spans = group.scope_spans.iter().flat_map(|scope| &scope.spans).flat_map(|span| &span.attributes);
         group.resource.iter().flat_map(|resource| &resource.attributes).chain(spans)
     })
-}
-
-fn values<'d>(data: &'d TracesData, key: &str) -> Vec<&'d KeyValue> {
-    attributes(data).filter(|pair| pair.key == key).collect()
 }
 
 /// Converts a batch of `messages` to owned messages. Only the columns that Scribe's decoder fills are read.

@@ -24,7 +24,7 @@ use metlog_model::privacy::{Redacted, Redactor, SeriesInfo, TEXT_KEY};
 use metlog_model::rows::MessageRows;
 use metlog_model::sent::TimerTypes;
 use metlog_model::time::SECOND;
-use metlog_wire::short::utf8;
+use metlog_wire::short::{find, is_byte, utf8};
 use std::collections::HashSet;
 
 /// Applies the rules to a datagram, and writes the lines that remain.
@@ -32,8 +32,9 @@ pub(super) fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
     let mut lines = LineWriter { rules, redacted: Redacted::default(), lines: Vec::with_capacity(datagram.len()) };
     let mut rest = datagram;
     while !rest.is_empty() {
-        let (length, may_change) = match plain_line(rest) {
-            Some((sample, _, length)) => (length, may_change_sample(&sample, rules)),
+        let plain = plain_line(rest).map(|(sample, _, length)| (sample, length));
+        let (length, may_change) = match plain.or_else(|| plain_set(rest)) {
+            Some((sample, length)) => (length, may_change_sample(&sample, rules)),
             None => {
                 let length = memchr::memchr(b'\n', rest).map_or(rest.len(), |end| end + 1);
                 (length, may_change_line(&rest[..length], rules))
@@ -54,6 +55,27 @@ pub(super) fn redact(datagram: &[u8], rules: &dyn Redactor) -> Redacted {
     }
     redacted.datagram = (!lines.is_empty()).then_some(lines);
     redacted
+}
+
+/// Reads the usual line of a set without the full grammar, which would double the line's cost: a plain name, a member
+/// without a colon, and perhaps tags. Returns the sample and the offset of the next line.
+#[inline]
+fn plain_set(bytes: &[u8]) -> Option<(Sample<'_>, usize)> {
+    let part_end = |bytes: &[u8]| find(bytes, |word| is_byte(word, b':') | is_byte(word, b'|') | is_byte(word, b'\n'));
+    let (name, rest) = bytes.split_at(part_end(bytes)?);
+    let rest = rest.strip_prefix(b":").filter(|_| is_plain(name))?;
+    let (member, rest) = rest.split_at(part_end(rest)?);
+    let (tags, rest) = match rest.strip_prefix(b"|s")? {
+        [b'|', b'#', text @ ..] => text.split_at(memchr::memchr2(b'|', b'\n', text).unwrap_or(text.len())),
+        rest => (&b""[..], rest),
+    };
+
+    // The full grammar trims both.
+    let is_trimmed = member.trim_ascii().len() == member.len() && !matches!(tags.last(), Some(b'\r' | 0));
+    let rest = if rest.is_empty() { rest } else { rest.strip_prefix(b"\n")? };
+    let value = Value::Member(member);
+    let sample = Sample { name, tags, kind: MetricKind::Set, value, rate: 1.0, is_dogstatsd: !tags.is_empty() };
+    is_trimmed.then_some((sample, bytes.len() - rest.len()))
 }
 
 /// False if the rules leave a sample's tags, and its member of a set, as they are.

@@ -4,7 +4,6 @@
 //! The check reads the JSON itself, and passes only the members of v2 that it knows. So a span that stays has no text
 //! that the rules have not seen.
 use super::Zipkin;
-use crate::metlog_json::array_items;
 use crate::{Redacted, Redactor};
 use jiter::{Jiter, JiterError, Peek};
 use metlog_model::privacy::TEXT_KEY;
@@ -26,20 +25,52 @@ impl From<JiterError> for MayChange {
 
 pub(super) fn redact(list: &[u8], rules: &dyn Redactor) -> Redacted {
     let may_cover_extras = OTHER_KEYS.iter().any(|key| rules.may_change_field(key, ""));
-    let spans = match array_items(list) {
-        Ok(spans) if !may_cover_extras && !spans.is_empty() => spans,
-        _ => return crate::spans::redact::<Zipkin>(list, rules),
-    };
+    let lists = if may_cover_extras { None } else { split(list, rules) };
+    let Some(Lists { unchanged, others }) = lists else { return crate::spans::redact::<Zipkin>(list, rules) };
 
-    let is_unchanged = |span: &&[u8]| Check { json: Jiter::new(span), rules, key: String::new() }.span().is_ok();
-    let (unchanged, others): (Vec<_>, Vec<_>) = spans.into_iter().partition(is_unchanged);
-    let redacted = joined(&others).map(|list| crate::spans::redact::<Zipkin>(&list, rules));
-    Redacted { datagram: joined(&unchanged), ..redacted.unwrap_or_default() }
+    let redacted = closed(others).map(|list| crate::spans::redact::<Zipkin>(&list, rules));
+    Redacted { datagram: closed(unchanged), ..redacted.unwrap_or_default() }
 }
 
-/// A JSON array of the spans; `None` if there are none.
-fn joined(spans: &[&[u8]]) -> Option<Vec<u8>> {
-    (!spans.is_empty()).then(|| [&b"["[..], &spans.join(&b','), b"]"].concat())
+/// The spans of a list, in two JSON arrays that lack their closing brackets. An array without spans has no bytes.
+struct Lists {
+    unchanged: Vec<u8>,
+    others: Vec<u8>,
+}
+
+/// Checks each span of a list; `None` if the list is empty, or is not strictly JSON.
+fn split(list: &[u8], rules: &dyn Redactor) -> Option<Lists> {
+    let mut lists = Lists { unchanged: Vec::with_capacity(list.len()), others: Vec::new() };
+    let mut rest = list.strip_prefix(b"[")?;
+    let mut check = Check { json: Jiter::new(rest), rules, key: String::new() };
+    loop {
+        // The check also finds the end of a span that passes, so that only the others are read twice.
+        check.json = Jiter::new(rest);
+        let is_unchanged = check.span().is_ok();
+        if !is_unchanged {
+            check.json = Jiter::new(rest);
+            check.json.next_skip().ok()?;
+        }
+        let (span, after) = rest.split_at(check.json.current_index());
+        let to = if is_unchanged { &mut lists.unchanged } else { &mut lists.others };
+        to.push(if to.is_empty() { b'[' } else { b',' });
+        to.extend_from_slice(span);
+
+        match after.trim_ascii() {
+            [b',', later @ ..] => rest = later,
+            b"]" => return Some(lists),
+            _ => return None,
+        }
+    }
+}
+
+/// Completes one of the [`Lists`]; `None` if it has no spans.
+fn closed(mut list: Vec<u8>) -> Option<Vec<u8>> {
+    if list.is_empty() {
+        return None;
+    }
+    list.push(b']');
+    Some(list)
 }
 
 fn unchanged_if(condition: bool) -> Result<(), MayChange> {

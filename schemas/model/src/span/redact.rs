@@ -16,6 +16,7 @@ use super::{Value, probability_of_trace_state, text};
 use crate::privacy::{Found, Redactor, TEXT_KEY, UNREADABLE};
 use crate::wire::Message;
 use prost::Message as _;
+use std::borrow::Cow;
 use std::collections::HashMap;
 
 /// The message type under which rules see a span.
@@ -32,8 +33,9 @@ pub enum Change {
     Drop,
 }
 
-/// Maps a field's key and original value to its redacted value, or to `None` if the rules remove the field.
-type RedactedValues = HashMap<(String, String), Option<String>>;
+/// The fields that the rules have changed, by key and original value, each with its redacted value or `None` if the rules
+/// remove the field.
+type RedactedValues = HashMap<String, HashMap<String, Option<String>>>;
 
 /// Applies the rules to all fields of a message at once. Returns each original field in order, with its redacted value,
 /// or `None` if the field was removed. The covered values are added to `found`.
@@ -88,7 +90,7 @@ pub struct SpanRules<'r> {
     rules: &'r dyn Redactor,
     /// The template of the messages that the rules see, with only the type and the logger set.
     message: Message,
-    /// The redacted values of the current span's attributes and texts.
+    /// The changes to the current span's attributes and texts.
     redacted: RedactedValues,
     /// The attributes of the current resource and scope that the rules have changed, as they were sent. A span may have
     /// copies of their values.
@@ -124,7 +126,7 @@ impl<'r> SpanRules<'r> {
         self.begin_with(texts, fields.collect::<Result<_, &'static str>>()?)
     }
 
-    /// Applies the rules to all of a span's texts and attributes, and remembers the result for each.
+    /// Applies the rules to all of a span's texts and attributes, and remembers the changes.
     fn begin_with<'t>(
         &mut self,
         texts: impl Iterator<Item = &'t str>,
@@ -133,13 +135,18 @@ impl<'r> SpanRules<'r> {
         fields.extend(texts.map(|text| (TEXT_KEY.to_owned(), text.to_owned())));
         fields.extend_from_slice(&self.covered_shared);
         let message = Message { fields, ..self.message.clone() };
-        self.redacted = redact_fields(self.rules, message, TYPE, &mut self.found)?.collect();
+        self.redacted.clear();
+        for ((key, sent), redacted) in redact_fields(self.rules, message, TYPE, &mut self.found)? {
+            if redacted.as_ref() != Some(&sent) {
+                self.redacted.entry(key).or_default().insert(sent, redacted);
+            }
+        }
         Ok(())
     }
 
     /// Redacts the attributes of a resource or a scope in place, and remembers those that the rules change.
     fn shared_attributes(&mut self, attributes: &mut Vec<KeyValue>) -> Result<(), &'static str> {
-        let fields = attributes.iter().map(|pair| Ok((pair.key.clone(), text_of_pair(pair)?)));
+        let fields = attributes.iter().map(|pair| Ok((pair.key.clone(), text_of_pair(pair)?.into_owned())));
         let begun =
             fields.collect::<Result<_, &'static str>>().and_then(|fields| self.begin_with(std::iter::empty(), fields));
         if begun.is_err() {
@@ -147,8 +154,8 @@ impl<'r> SpanRules<'r> {
             return begun;
         }
 
-        let changed = self.redacted.iter().filter(|((_, sent), redacted)| redacted.as_ref() != Some(sent));
-        self.covered_shared = changed.map(|(field, _)| field.clone()).collect();
+        let changed = self.redacted.iter().flat_map(|(key, values)| values.keys().map(move |sent| (key, sent)));
+        self.covered_shared = changed.map(|(key, sent)| (key.clone(), sent.clone())).collect();
         self.attributes(attributes)
     }
 
@@ -160,7 +167,7 @@ impl<'r> SpanRules<'r> {
             return;
         }
         let mut rewrite = || -> Result<(), &'static str> {
-            let fields = attributes.iter().map(|pair| Ok((pair.key.clone(), text_of_pair(pair)?)));
+            let fields = attributes.iter().map(|pair| Ok((pair.key.clone(), text_of_pair(pair)?.into_owned())));
             let before = fields.collect::<Result<Vec<_>, &'static str>>()?;
             let mut after = before.clone();
             self.rules.copies(found, &mut after)?;
@@ -182,12 +189,12 @@ impl<'r> SpanRules<'r> {
     /// # Errors
     /// Why the whole span must be refused.
     pub fn field(&mut self, key: &str, value: &str) -> Result<Change, &'static str> {
-        let field = (key.to_owned(), value.to_owned());
-        // An attribute that `begin` has not seen, such as an extra, is shown to the rules alone.
-        let redacted = match self.redacted.get(&field) {
+        let redacted = match self.redacted.get(key).and_then(|values| values.get(value)) {
             Some(redacted) => redacted.clone(),
+            None if !self.rules.may_change_field(key, value) => return Ok(Change::Keep),
+            // This may be an attribute that `begin` has not seen, such as an extra, so it is shown to the rules alone.
             None => {
-                let mut message = Message { fields: vec![field], ..self.message.clone() };
+                let mut message = Message { fields: vec![(key.to_owned(), value.to_owned())], ..self.message.clone() };
                 self.rules.stand_in(&mut message, TYPE)?;
                 message.fields.pop().map(|(_, text)| text)
             }
@@ -237,8 +244,7 @@ impl<'r> SpanRules<'r> {
 
     /// Redacts one attribute in place. Returns false if the attribute must be removed.
     fn redact_pair(&mut self, pair: &mut KeyValue) -> Result<bool, &'static str> {
-        let text = text_of_pair(pair)?;
-        match self.field(&pair.key, &text)? {
+        match self.field(&pair.key, &text_of_pair(pair)?)? {
             Change::Keep => Ok(true),
             Change::Drop => Ok(false),
             Change::Replace(text) => {
@@ -257,18 +263,19 @@ fn text_of(value: Value<'_>) -> Result<String, &'static str> {
 }
 
 /// An OTLP attribute's value as the text that the rules see; empty if there is no value.
-fn text_of_pair(pair: &KeyValue) -> Result<String, &'static str> {
+fn text_of_pair(pair: &KeyValue) -> Result<Cow<'_, str>, &'static str> {
     use any_value::Value as Any;
-    let Some(value) = &pair.value else { return Ok(String::new()) };
-    match &value.value {
-        None => Ok(String::new()),
-        Some(Any::StringValue(text)) => Ok(text.clone()),
+    let Some(value) = &pair.value else { return Ok(Cow::Borrowed("")) };
+    let text = match &value.value {
+        None => return Ok(Cow::Borrowed("")),
+        Some(Any::StringValue(text)) => return Ok(Cow::Borrowed(text)),
         Some(Any::BoolValue(value)) => text_of(Value::Bool(*value)),
         Some(Any::IntValue(number)) => text_of(Value::Int(*number)),
         Some(Any::DoubleValue(number)) => text_of(Value::Double(*number)),
         Some(Any::BytesValue(bytes)) => text_of(Value::Bytes(bytes)),
         Some(Any::ArrayValue(_) | Any::KvlistValue(_)) => text_of(Value::Nested(&value.encode_to_vec())),
-    }
+    };
+    text.map(Cow::Owned)
 }
 
 /// A resource's first `service.name` that is a string.
@@ -331,7 +338,7 @@ impl SpanRules<'_> {
         let in_events = span.events.iter().flat_map(|event| &event.attributes);
         let all_attributes =
             span.attributes.iter().chain(in_events).chain(span.links.iter().flat_map(|link| &link.attributes));
-        let fields = all_attributes.map(|pair| Ok((pair.key.clone(), text_of_pair(pair)?)));
+        let fields = all_attributes.map(|pair| Ok((pair.key.clone(), text_of_pair(pair)?.into_owned())));
         let names = span.events.iter().map(|event| &event.name).chain([&span.name]);
         let texts = names.chain(span.status.iter().map(|status| &status.message)).map(String::as_str);
         let states = span.links.iter().map(|link| link.trace_state.as_str()).chain([span.trace_state.as_str()]);
