@@ -183,7 +183,7 @@ def proto_time(number, nanos):
 
 
 def thrift(*members):
-    """A struct in Thrift's binary protocol. A member is a number and a value; a list holds structs, and bytes are one."""
+    """A struct in Thrift's binary protocol. A member is a number and a value; a list holds structs, as bytes."""
     out = b""
     for number, value in members:
         if isinstance(value, str | bytearray):

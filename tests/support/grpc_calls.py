@@ -21,7 +21,7 @@ def call(port, method, request):
 
 
 def export(port, signal, request):
-    """Sends a request that is written as OTLP's JSON. `signal` is `logs`, `metrics` or `trace`. Returns the response."""
+    """Sends a request that is written as OTLP's JSON. `signal` is `logs`, `metrics` or `trace`."""
     package = f"opentelemetry.proto.collector.{signal}.v1"
     messages = importlib.import_module(f"{package}.{signal}_service_pb2")
 
