@@ -24,7 +24,7 @@ use coverage::Coverage;
 use metlog_formats::Verdict;
 use metlog_model::time::SECOND;
 use metlog_model::wire::v1::{Drops, Header, Heartbeat, Report};
-use own_drops::OwnDrops;
+use own_drops::{Burst, OwnDrops};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -98,6 +98,8 @@ pub(crate) struct Account {
     unknown: u64,
     /// The datagrams before `first_heard` that count as lost or as unknown only until the sender tells its age.
     undecided: u64,
+    /// The drops that the datagrams before `first_heard` have claimed, until the sender tells its age.
+    first_claim: Option<Burst>,
     /// True until the first count of drops from a sender that has long run elsewhere. Those drops are not new.
     has_old_drops: bool,
     /// The causes of [`Sender::dropped`], in the order of [`Drops::CAUSES`].
@@ -290,7 +292,9 @@ impl Senders {
         }
         if let (Some(report), Some(coverage)) = (report, &self.causes.coverage) {
             let age = header.opened_at.saturating_sub(report.first_sent_at);
-            sender.record_report(report.drops, coverage.covers(Some(age), received_at));
+            sender.record_causes(report.drops);
+            sender.give_back_claim(received_at.saturating_sub(age), own_drops);
+            sender.decide(coverage.covers(Some(age), received_at));
         }
         sender.report_change(before, observe);
     }
@@ -305,7 +309,7 @@ impl Senders {
             Some(coverage) => {
                 sender.account.first_heard = header.sequence;
                 sender.account.mark = own_drops.first_mark(received_at);
-                sender.lose_until(header.sequence, own_drops);
+                sender.account.first_claim = sender.lose_until(header.sequence, own_drops);
                 let rest = sender.lost_in_transit();
                 let may_be_covered = terms.has_heartbeats && rest < sent_at_most(coverage.length(received_at));
                 if may_be_covered {
@@ -460,21 +464,33 @@ impl Sender {
         }
     }
 
-    /// Takes the causes of the sender's drops, and what its age [says](Coverage::covers) of its first datagrams.
-    fn record_report(&mut self, drops: Drops, is_covered: bool) {
+    fn record_causes(&mut self, drops: Drops) {
         // Heartbeats may arrive out of order, and a broken sender's causes may exceed its total.
         let known = self.account.drops.into_iter().fold(0, u64::saturating_add);
         if (known..=self.dropped).contains(&drops.total()) {
             self.account.drops = drops.counts();
         }
+    }
 
+    /// Gives back the drops that the sender's first gap has claimed, if they are older than its datagram 0.
+    fn give_back_claim(&mut self, first_sent_at: i64, own_drops: &mut OwnDrops) {
+        let account = &mut self.account;
+        if let Some(claim) = account.first_claim.take().filter(|claim| claim.noted_at < first_sent_at) {
+            let datagrams = claim.datagrams.min(account.lost_at_listener);
+            account.lost_at_listener -= datagrams;
+            account.undecided += datagrams;
+            own_drops.insert(claim);
+        }
+    }
+
+    /// Counts the undecided datagrams as lost or as unknown, by what the sender's age [says](Coverage::covers).
+    fn decide(&mut self, is_covered: bool) {
         let undecided = std::mem::take(&mut self.account.undecided);
         if undecided == 0 {
             return;
         }
-        if is_covered {
-            self.lost = self.lost.saturating_add(std::mem::take(&mut self.account.unknown));
-        } else if self.account.unknown == 0 {
+        self.lost = self.lost.saturating_add(std::mem::take(&mut self.account.unknown));
+        if !is_covered {
             self.account.unknown = undecided.min(self.lost_in_transit());
             self.lost -= self.account.unknown;
         }
@@ -505,13 +521,16 @@ impl Sender {
         sequence < limit.min(SEQUENCE_END)
     }
 
-    /// Counts the numbers before `sequence` as lost. `sequence` must not be below the next expected number.
-    fn lose_until(&mut self, sequence: u64, own_drops: &mut OwnDrops) {
+    /// Counts the numbers before `sequence` as lost. `sequence` must not be below the next expected number. Returns
+    /// the drops that they have claimed.
+    fn lose_until(&mut self, sequence: u64, own_drops: &mut OwnDrops) -> Option<Burst> {
         let gap = sequence - self.next;
         self.lost = self.lost.saturating_add(gap);
-        self.account.lost_at_listener += own_drops.claim(gap, self.account.mark);
+        let claim = own_drops.claim(gap, self.account.mark);
+        self.account.lost_at_listener += claim.map_or(0, |claim| claim.datagrams);
         self.account.mark = own_drops.mark();
         self.skip_to(sequence);
+        claim
     }
 
     /// Makes `sequence` the next expected number, which must not be lower than now.

@@ -28,10 +28,12 @@ fn put(client: &Client, count: usize) -> usize {
     count
 }
 
-/// Returns the ledger's counts `received`, `lost` and `dropped_by_clients`.
+/// Returns the ledger's count `received`, the senders' gaps of any cause, and the ledger's `dropped_by_clients`.
 fn counted(of: &Running) -> [u64; 3] {
     let ledger = of.ledger();
-    ["received", "lost", "dropped_by_clients"].map(|key| ledger[key].as_u64().unwrap())
+    let senders: Vec<serde_json::Value> = serde_json::from_str(&of.get("/api/senders").1).unwrap();
+    let gaps = senders.iter().map(|sender| sender["lost"].as_u64().unwrap()).sum();
+    [ledger["received"].as_u64().unwrap(), gaps, ledger["dropped_by_clients"].as_u64().unwrap()]
 }
 
 #[test]

@@ -90,7 +90,7 @@ fn the_last_losses_are_seen() {
     assert_eq!(output.status.code(), Some(1));
     let said = text_of(&output.stderr);
     assert!(said.contains("error: not everything arrived at") && said.contains("datagrams are missing"), "{said}");
-    until("the server counts its loss too", || metlog.ledger()["lost"].as_u64() > Some(0));
+    until("the server counts its loss too", || metlog.ledger()["dropped_by_kernel"].as_u64() > Some(0));
     let status = run(&["status", "--server", &metlog.http()]);
     assert_eq!(status.status.code(), Some(1), "{}", text_of(&status.stdout));
     assert!(text_of(&status.stdout).contains("LOST in transit"), "{}", text_of(&status.stdout));

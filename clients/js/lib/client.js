@@ -87,7 +87,7 @@ class Client {
         fields: withIds(withVersion(pairs, settings.serviceVersion)),
       })
     } catch {
-      return pipe.drop()
+      return pipe.dropInvalid()
     }
   }
 
@@ -120,7 +120,7 @@ class Client {
     try {
       return pipe.push(span, 'pushSpan')
     } catch {
-      return pipe.drop()
+      return pipe.dropInvalid()
     }
   }
 
@@ -226,15 +226,15 @@ class Client {
     try {
       if (isRecord(rate)) {
         // Tags that are given without their key would be lost in silence.
-        if (Object.keys(rate).some((key) => key !== 'rate' && key !== 'tags')) return pipe.drop()
+        if (Object.keys(rate).some((key) => key !== 'rate' && key !== 'tags')) return pipe.dropInvalid()
         tags = tagSection(rate.tags)
         rate = rate.rate
       }
     } catch {
-      return pipe.drop()
+      return pipe.dropInvalid()
     }
     const share = typeof rate === 'number' ? rate : Number(number(rate ?? 1))
-    if (text === undefined || Number.isNaN(share)) return pipe.drop()
+    if (text === undefined || Number.isNaN(share)) return pipe.dropInvalid()
     return share >= 1 || Math.random() < share ? this.line(make(text, share, tags)) : SAMPLED_OUT
   }
 

@@ -74,6 +74,10 @@ class Pipe {
     this.lineBytes = 0
     this.timer = undefined
     this.announced = 0
+    /** The count of drops whose causes the last heartbeat gave. */
+    this.reported = 0
+    this.invalid = 0
+    this.firstSentAt = 0
     this.beat = AFTER_TRAFFIC
     this.beatTimer = undefined
     this.isClosed = false
@@ -140,6 +144,12 @@ class Pipe {
     return outcome
   }
 
+  /** Counts an item that cannot be encoded. */
+  dropInvalid() {
+    this.invalid += 1
+    return this.drop()
+  }
+
   arm() {
     if (isEnding()) {
       this.flushNow()
@@ -163,6 +173,8 @@ class Pipe {
     // First, so that the messages' datagram tells what was dropped here.
     this.sendLines()
     this.sendMessages()
+    // Only a heartbeat has the causes of drops, and a busy client may never become idle.
+    if (this.announced > this.reported) this.sendHeartbeat()
   }
 
   sendMessages() {
@@ -172,6 +184,7 @@ class Pipe {
   }
 
   sendDatagram() {
+    if (this.stats.datagrams === 0) this.firstSentAt = now()
     this.announced = this.stats.dropped
     const bytes = this.datagram.finish(this.stats.datagrams, this.announced)
     this.stats.datagrams += 1
@@ -220,9 +233,12 @@ class Pipe {
   }
 
   sendHeartbeat() {
-    const { datagrams, dropped } = this.stats
+    const { datagrams, dropped, oversize } = this.stats
     if (datagrams === 0) return
-    const bytes = this.datagram.heartbeat(now(), datagrams, dropped)
+    this.reported = dropped
+    // The last cause stays 0, because the runtime does not say which statsd datagram a socket has refused.
+    const report = [this.firstSentAt, dropped - oversize - this.invalid, oversize, this.invalid, 0]
+    const bytes = this.datagram.heartbeat(now(), datagrams, dropped, -1, report)
     for (const outlet of this.outlets) if (!outlet.destination.captured) outlet.passOrKeep(bytes)
   }
 

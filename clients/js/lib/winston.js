@@ -87,7 +87,7 @@ class MetlogTransport extends Writable {
     } catch {
       // A format or another transport has thrown, which must not change how the process ends.
       const left = (this.parent?.readableLength ?? 0) + (this.parent?.writableLength ?? 0)
-      for (let count = 0; count < left; count += 1) this.client.pipe?.drop()
+      for (let count = 0; count < left; count += 1) this.client.pipe?.dropInvalid()
     }
   }
 
@@ -109,7 +109,7 @@ class MetlogTransport extends Writable {
       const formatted = this.format ? this.format.transform({ ...plain(info) }, this.format.options) : info
       if (formatted) sendRecord(this.client, recordOf(formatted, this.parent?.levels))
     } catch {
-      this.client.pipe?.drop()
+      this.client.pipe?.dropInvalid()
     }
     const wait = congestion(this.client)
     if (wait === undefined) {

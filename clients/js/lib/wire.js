@@ -148,18 +148,19 @@ class Datagram {
 
   /**
    * Repeats how many datagrams were sent: `next` is the sequence of the next one. With `leftAt`, it tells a new address
-   * that those from there on went elsewhere.
+   * that those from there on went elsewhere. `report` has the time of the first datagram, and the drops by cause.
    */
-  heartbeat(now, next, dropped, leftAt = -1) {
-    const header = Buffer.alloc(this.start + 24)
+  heartbeat(now, next, dropped, leftAt = -1, report = []) {
+    const header = Buffer.alloc(this.start + 24 + 8 * report.length)
     this.buffer.copy(header, 0, 0, this.start)
-    header.writeUInt16LE(this.start - 7 + 24, 5)
+    header.writeUInt16LE(header.length - 7, 5)
     header.fill(0, 7, 39)
     header.writeBigInt64LE(BigInt(now), 23)
     header.writeBigUInt64LE(BigInt(leftAt + 1), 31)
     header.writeBigUInt64LE(this.sender, this.start)
     header.writeBigUInt64LE(BigInt(next), this.start + 8)
     header.writeBigUInt64LE(BigInt(dropped), this.start + 16)
+    report.forEach((number, index) => header.writeBigInt64LE(BigInt(number), this.start + 24 + 8 * index))
     return signed(header, this.key)
   }
 

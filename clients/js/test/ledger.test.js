@@ -79,6 +79,10 @@ test('a queue that is full, and messages that are too large', WITH_BINARY, async
   assert.equal(queued + dropped, 2_007)
   assert.ok(dropped > 1_000 && oversize === 7, `${dropped} ${oversize}`)
   await check(before, 'full', { stored: queued, dropped })
+  await until('the causes', async () => {
+    const causes = (await listener.ledger()).dropped_by_clients_by_reason
+    return causes.too_large === oversize && causes.queue_full === dropped - oversize
+  })
 })
 
 test('long messages are stored whole', WITH_BINARY, async () => {

@@ -50,7 +50,8 @@ test('datagrams', () => {
     })
     let made
     if (heartbeat) {
-      made = writer.heartbeat(header.opened_at, heartbeat.next, heartbeat.dropped)
+      const report = example.report ? [example.report.first_sent_at, ...example.report.drops] : []
+      made = writer.heartbeat(header.opened_at, heartbeat.next, heartbeat.dropped, -1, report)
     } else {
       for (const message of example.messages) {
         if (message.span) {

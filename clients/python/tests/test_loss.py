@@ -124,8 +124,13 @@ def test_more_than_is_taken(listener):
     ours.close()
     dropped = outcomes.count(metlog.Outcome.DROPPED)
     assert outcomes.count(metlog.Outcome.QUEUED) + dropped == 50_000
-    received, lost, told = settled(listener, lambda received, lost, told: received + lost + told == 50_000)
-    assert told == dropped and received + lost >= 200
+
+    def gaps():
+        return listener.one("select coalesce(sum(lost), 0) from senders")
+
+    received, lost, told = settled(listener, lambda received, _, told: received + gaps() + told == 50_000)
+    assert told == dropped and received + gaps() >= 200
+    assert lost == 0 and gaps() <= listener.ledger()["dropped_by_kernel"], "loopback loses nothing"
 
 
 KILLED = """

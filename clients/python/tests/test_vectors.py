@@ -48,7 +48,9 @@ def test_datagrams():
         sender = beat["sender"] if beat else header["sender"]
         writer = _wire.Datagrams(65_507, sender, header["pid"], header["hostname"], header["logger"], key)
         if beat:
-            made = writer.heartbeat(header["opened_at"], beat["next"], beat["dropped"])
+            report = example.get("report")
+            numbers = (report["first_sent_at"], *report["drops"]) if report else ()
+            made = writer.heartbeat(header["opened_at"], beat["next"], beat["dropped"], report=numbers)
         else:
             frames = b"".join(frame(header, message) for message in example["messages"])
             made = writer.datagram(header["sequence"], header["opened_at"], header["dropped"], frames)

@@ -23,6 +23,7 @@ use crate::journal::segment::Segments;
 use crate::live::{Broadcast, Live};
 use metlog_formats::{Decoded, Scratch};
 use metlog_model::time::SECOND;
+use metlog_model::wire::v1::Datagram;
 use metlog_rules::Buffers;
 use std::sync::Arc;
 use std::time::Duration;
@@ -110,7 +111,10 @@ impl Slot {
     /// The number of messages in the record being built.
     pub(super) fn messages(&self) -> u64 {
         let Some(record) = self.builder.record().map(|record| record.open().input) else { return 0 };
-        record.datagrams().map(|datagram| metlog_formats::count(record.code, datagram)).sum()
+        // A heartbeat, for example, has none.
+        let is_empty = |datagram| Datagram::decode(datagram).is_ok_and(|datagram| datagram.frames().next().is_none());
+        let filled = record.datagrams().filter(|datagram| !is_empty(datagram));
+        filled.map(|datagram| metlog_formats::count(record.code, datagram)).sum()
     }
 }
 

@@ -10,7 +10,8 @@
 //! claimed                           2         1     so one datagram was lost in transit
 //! ```
 //!
-//! Dropped heartbeats and JSON leave no gap. Nobody can claim them once all senders have been heard again.
+//! Dropped heartbeats and JSON leave no gap. Nobody can claim them once all senders have been heard again. A new
+//! sender gives back the drops that it has claimed if its age shows that it began after them.
 use super::coverage::HEARD_WITHIN;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -29,22 +30,28 @@ pub(super) struct OwnDrops {
 
 /// Datagrams that were dropped between two that arrived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct Burst {
+pub(super) struct Burst {
     /// The burst's number, from 1.
     serial: u64,
     /// In µs since 1970.
-    noted_at: i64,
-    unclaimed: u64,
+    pub noted_at: i64,
+    /// Those that are unclaimed or, in the result of a claim, those that were claimed.
+    pub datagrams: u64,
 }
 
 impl OwnDrops {
     pub(super) fn add(&mut self, datagrams: u64, now: i64) {
         self.serial += 1;
-        self.bursts.push_back(Burst { serial: self.serial, noted_at: now, unclaimed: datagrams });
+        self.insert(Burst { serial: self.serial, noted_at: now, datagrams });
+    }
+
+    /// Makes drops claimable: new ones, or those of a claim that has proved wrong.
+    pub(super) fn insert(&mut self, burst: Burst) {
+        self.bursts.insert(self.bursts.partition_point(|other| other.serial <= burst.serial), burst);
         if self.bursts.len() > BURSTS_MAX
             && let Some(oldest) = self.bursts.pop_front()
         {
-            self.bursts[0].unclaimed = self.bursts[0].unclaimed.saturating_add(oldest.unclaimed);
+            self.bursts[0].datagrams = self.bursts[0].datagrams.saturating_add(oldest.datagrams);
         }
     }
 
@@ -59,20 +66,25 @@ impl OwnDrops {
         recent.map_or(self.serial, |burst| burst.serial - 1)
     }
 
-    /// Claims drops after `mark` for a gap, and returns how many there were. The oldest go first, because the fewest
-    /// other senders can claim those.
-    pub(super) fn claim(&mut self, gap: u64, mark: u64) -> u64 {
+    /// Claims drops after `mark` for a gap, and returns them as a part of the latest burst among them. The oldest go
+    /// first, because the fewest other senders can claim those.
+    pub(super) fn claim(&mut self, gap: u64, mark: u64) -> Option<Burst> {
         if gap == 0 || mark == self.serial {
-            return 0;
+            return None;
         }
 
+        let mut claim = None;
         let mut rest = gap;
         for burst in self.bursts.iter_mut().filter(|burst| burst.serial > mark) {
-            let claimed = rest.min(burst.unclaimed);
-            burst.unclaimed -= claimed;
+            let claimed = rest.min(burst.datagrams);
+            burst.datagrams -= claimed;
             rest -= claimed;
+            claim = Some(Burst { datagrams: gap - rest, ..*burst });
+            if rest == 0 {
+                break;
+            }
         }
-        self.bursts.retain(|burst| burst.unclaimed > 0);
-        gap - rest
+        self.bursts.retain(|burst| burst.datagrams > 0);
+        claim
     }
 }

@@ -238,3 +238,17 @@ fn drops_have_the_causes_that_their_sender_reports() {
     report(&mut senders, 0, 1, 0, Drops { too_large: 1, ..Drops::default() });
     assert_eq!(causes(&senders), serde_json::json!({"too_large": 3, "invalid": 2}));
 }
+
+#[test]
+fn a_new_sender_keeps_only_the_drops_that_are_younger_than_itself() {
+    for (age, lost) in [(8, 0), (2, 3)] {
+        let mut senders = restarted();
+        senders.learn(News { own_drops: 3, ..News::default() }, 5 * SECOND);
+        report(&mut senders, 10 * SECOND, 3, age * SECOND, Drops::default());
+        assert_eq!(lost_and_unknown(&senders), [lost, 0]);
+
+        // The other sender has what the first gave back.
+        senders.enter(&Header { sender: 2, ..header(3) }, 10 * SECOND, TERMS, |_, _| ());
+        assert_eq!(lost_and_unknown(&senders), [3, 0]);
+    }
+}

@@ -310,7 +310,7 @@ class Client:
                 return FILTERED
             text = _lines.clean_member(value) if kind == "s" else _lines.number(value)
             if text is None:
-                pipe.count_dropped()
+                pipe.count_dropped(is_invalid=True)
                 return DROPPED
             if not (rate >= 1.0 or chance(rate)):
                 return SAMPLED_OUT
@@ -379,7 +379,7 @@ class Client:
 
     def _failed(self, error: Exception) -> Outcome:
         complain("dropped a call with invalid arguments", error)
-        self._pipe.count_dropped()
+        self._pipe.count_dropped(is_invalid=True)
         return DROPPED
 
 
@@ -428,7 +428,7 @@ class _Off:
     mine = b"\1"
     asleep = False
 
-    def count_dropped(self, is_oversize: bool = False) -> None:
+    def count_dropped(self, is_oversize: bool = False, is_invalid: bool = False) -> None:
         """Nothing is counted."""
 
     def count_filtered(self) -> None:

@@ -112,7 +112,7 @@ class Frames:
                     self._count_dropped(is_oversize=True)
                     return
         except Exception as error:  # noqa: BLE001 - one bad item must not cost the others
-            self._count_dropped()
+            self._count_dropped(is_invalid=True)
             complain("cannot encode a message", error)
             return
         self._open(now, frame.decode("latin-1"))

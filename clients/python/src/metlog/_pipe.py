@@ -94,7 +94,8 @@ class Pipe:
         self._agents = [self._agent(where) for where in settings.destinations if where.is_jaeger]
         #: Packs statsd values.
         self.lines = Lines(settings, self.count_dropped, self._warn_of_loss)
-        self.dropped = self.oversize = self.filtered = 0
+        self.dropped = self.oversize = self._invalid = self.filtered = 0
+        self._first_sent_at = self._reported = 0
         self.refused = self.sequence = self.thread_restarts = 0
         room = self.datagrams.body_bytes_max
         self.frames = Frames(settings, room, self._send_datagram, self._route, self.count_dropped)
@@ -154,12 +155,17 @@ class Pipe:
                 self.heads[key] = head
         return head
 
-    def count_dropped(self, is_oversize: bool = False) -> None:
-        """Counts a message or value that never reached a datagram."""
+    def count_dropped(self, is_oversize: bool = False, is_invalid: bool = False) -> None:
+        """Counts a message or value that never reached a datagram, by default because the queue was full."""
         with self._counting:
             self.dropped += 1
             self.oversize += is_oversize
+            self._invalid += is_invalid
         self._warn_of_loss()
+
+    def _unsent(self) -> int:
+        """The total that datagrams report. No sequence number shows the statsd values that a socket has refused."""
+        return self.dropped + self.lines.lost
 
     def _warn_of_loss(self) -> None:
         """Only the datagrams of messages tell the listener of losses, and the statsd facades send none."""
@@ -290,7 +296,7 @@ class Pipe:
 
     def has_unsent(self) -> bool:
         """False if a flush would have nothing to send."""
-        is_queued = bool(self.messages or self.values) or self.dropped > self._announced
+        is_queued = bool(self.messages or self.values) or self._unsent() > self._announced
         # Checked last, because an item leaves the queue only while the lock is held.
         return is_queued or self.is_inline or self._draining.locked()
 
@@ -374,7 +380,7 @@ class Pipe:
         before = self.sequence + self.lines.sent
         self._take()
         self._send_open()
-        if is_asked and self.dropped > self._announced and self._outlets:
+        if is_asked and self._unsent() > self._announced and self._outlets:
             self._send_datagram(time.time_ns() // 1_000, b"")
         self._was_busy = self.sequence + self.lines.sent != before
         self._beat(is_asked)
@@ -424,7 +430,9 @@ class Pipe:
         return self.refused + self.lines.refused + sum(agent.refused for agent in self._agents)
 
     def _send_datagram(self, opened_at: int, frames: bytes) -> None:
-        self._announced = self.dropped
+        if not self.sequence:
+            self._first_sent_at = time.time_ns() // 1_000
+        self._announced = self._unsent()
         datagram = self.datagrams.datagram(self.sequence, opened_at, self._announced, frames)
         self.sequence += 1
         for outlet in self._outlets:
@@ -447,9 +455,16 @@ class Pipe:
             self._send_heartbeat()
             following = min(due[1] + 1, len(HEARTBEAT_PAUSES) - 1)
             self._next_heartbeat = (now + HEARTBEAT_PAUSES[following], following)
+        elif self._announced > self._reported:
+            # Only a heartbeat has the causes of drops, and a busy client may never become idle.
+            self._send_heartbeat()
 
     def _send_heartbeat(self) -> None:
-        datagram = self.datagrams.heartbeat(time.time_ns() // 1_000, self.sequence, self.dropped)
+        with self._counting:
+            drops = (self.dropped - self.oversize - self._invalid, self.oversize, self._invalid, self.lines.lost)
+        self._reported = sum(drops)
+        report = (self._first_sent_at, *drops)
+        datagram = self.datagrams.heartbeat(time.time_ns() // 1_000, self.sequence, self._reported, report=report)
         for outlet in self._outlets:
             if outlet.destination.captured is None:
                 outlet.send(datagram)

@@ -75,7 +75,7 @@ class Lines:
                     text = value if type(value) is str else _lines.number(value) or ""
                     lines = _lines.line(self._prefix, name, text, make, rate)
         except Exception as error:  # noqa: BLE001 - one value that cannot be written costs that value
-            self._count_dropped()
+            self._count_dropped(is_invalid=True)
             complain("cannot encode a statsd value", error)
             return
         room = self._room

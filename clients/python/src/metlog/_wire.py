@@ -154,10 +154,14 @@ class Datagrams:
         numbers = _NUMBERS(self.sender, sequence & _U64, opened_at & _U64, dropped & _U64)
         return self._signed(b"".join((self._prefix, numbers, self._after, frames)))
 
-    def heartbeat(self, now: int, following: int, dropped: int, left_at: int = -1) -> bytes:
+    def heartbeat(
+        self, now: int, following: int, dropped: int, left_at: int = -1, report: "tuple[int, ...]" = ()
+    ) -> bytes:
         """Repeats how many datagrams were sent: ``following`` is the sequence of the next one. With ``left_at``,
-        it tells a new address that those from there on went elsewhere."""
+        it tells a new address that those from there on went elsewhere. ``report`` has the time of the first datagram,
+        and the drops by cause."""
         more = _THREE(self.sender, following & _U64, dropped & _U64)
+        more += b"".join((number & _U64).to_bytes(8, "little") for number in report)
         header = _NUMBERS(HEARTBEAT_SENDER, 0, now & _U64, left_at + 1) + self._after + more
         return self._signed(self._before + len(header).to_bytes(2, "little") + header)
 
