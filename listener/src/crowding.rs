@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 /// The size of a sample, which gives a prefix's share to within a few percent.
 pub(crate) const SAMPLE_MAX: usize = 1_000;
 /// The characters at which a prefix may end.
-const SEPARATORS: [char; 4] = ['.', '_', '-', ':'];
+pub(crate) const SEPARATORS: [char; 4] = ['.', '_', '-', ':'];
 /// The most characters that are shown of a prefix.
 pub(crate) const SHOWN_MAX: usize = 128;
 

@@ -48,7 +48,8 @@ def overflow_the_socket(metlog):
 
 
 def fill_the_series(metlog):
-    metlog.send(metlog.statsd, [f"app.user.{number}.clicks:1|c" for number in range(20)] + ["checkout.failed:1|c"])
+    """Gauges have no overflow series."""
+    metlog.send(metlog.statsd, [f"app.user.{number}.queue:1|g" for number in range(21)])
     until("one is refused", lambda: metlog.ledger()["rejected_by_reason"].get("too_many_series") == 1)
 
 
@@ -131,10 +132,19 @@ def assert_is_told(metlog, *words):
 def test_the_limit_of_series_names_the_prefix_that_fills_it(start_metlog):
     metlog = start_metlog(statsd="series_max = 20\n")
     fill_the_series(metlog)
-    assert_is_told(metlog, "`app.user.*` takes about 100%", "statsd.series_max")
+    assert_is_told(metlog, "`app.user.*.queue` has too many series", "statsd.series_max")
     metlog.stop()
     metlog.start()
-    assert "`app.user.*`" in status(metlog).stdout
+    assert "`app.user.*.queue`" in status(metlog).stdout
+
+
+def test_an_explosion_of_counters_loses_no_count_and_is_named(start_metlog):
+    metlog = start_metlog(statsd="series_max = 20\n")
+    metlog.send(metlog.statsd, [f"views:1|c|#user:{number}" for number in range(100)] + ["checkout.failed:1|c"])
+    query = "select name, sum(count) as n from metrics group by 1 order by 1"
+    until("all is counted", lambda: [row["n"] for row in metlog.sql(query)] == [1, 100])
+    done = status(metlog)
+    assert done.returncode == 0 and "`views` has too many series" in done.stdout + done.stderr
 
 
 def test_a_full_window_names_the_set_that_fills_it(start_metlog):

@@ -42,9 +42,19 @@ impl Load {
         Load { series, text_bytes: TEXT_BYTES_MAX, memory_bytes: memory_bytes.unwrap_or(usize::MAX), gauges: 0 }
     }
 
-    /// A tenth of each amount.
-    pub(crate) fn tenth(self) -> Load {
-        self.combine(self, |amount, _| amount / 10)
+    /// Each amount, divided by `divisor`.
+    pub(super) fn fraction(self, divisor: usize) -> Load {
+        let Load { series, text_bytes, memory_bytes, gauges } = self;
+        Load {
+            series: series / divisor,
+            text_bytes: text_bytes / divisor,
+            memory_bytes: memory_bytes / divisor,
+            gauges: gauges / divisor,
+        }
+    }
+
+    pub(super) fn plus(self, other: Load) -> Load {
+        self.combine(other, usize::saturating_add)
     }
 
     fn combine(self, other: Load, operation: fn(usize, usize) -> usize) -> Load {
@@ -71,7 +81,7 @@ impl Census {
 
     /// True if `added` can be added without exceeding `limit`.
     pub(crate) fn has_room(&self, added: Load, limit: Load) -> bool {
-        let total = self.total.combine(added, usize::saturating_add);
+        let total = self.total.plus(added);
         total.series <= limit.series && total.text_bytes <= limit.text_bytes && total.memory_bytes <= limit.memory_bytes
     }
 

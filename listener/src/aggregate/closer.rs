@@ -12,6 +12,7 @@ use super::{Closing, Cut};
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
 use hashbrown::HashMap;
+use metlog_formats::Revision;
 use metlog_model::sent::idle;
 use metlog_model::table::RowBuilder;
 use metlog_model::table::metrics::{MetricRows, Row};
@@ -22,6 +23,8 @@ use std::sync::Arc;
 #[derive(Debug, Default)]
 pub struct Closer {
     known: HashMap<Arc<Identity>, LastValues>,
+    /// The revision of the segment in which windows close.
+    pub(crate) revision: Revision,
 }
 
 /// What the closer remembers of one series.
@@ -61,7 +64,7 @@ impl Closer {
     pub fn new(series: impl IntoIterator<Item = (Arc<Identity>, i64, f64)>) -> Closer {
         let known =
             series.into_iter().map(|(identity, last_value, gauge)| (identity, LastValues { last_value, gauge }));
-        Closer { known: known.collect() }
+        Closer { known: known.collect(), revision: Revision::default() }
     }
 
     /// Builds a window's rows, sorted by name, kind and tags. Idle series get a row too, which Graphite expects.
@@ -73,7 +76,7 @@ impl Closer {
     /// Builds a window's rows, and lists the gauges that ended in the window, which the table `metrics` needs. Returns
     /// `None` if there is nothing to report.
     pub(crate) fn close_with_ends(&mut self, closing: Closing, percentiles: &[f64]) -> Option<Closed> {
-        let Closing { open, portions, expired_until, set_back } = closing;
+        let Closing { open, portions, expired_until, set_back, evicted } = closing;
         // The fresh series had values in the window. All other known series are idle.
         let fresh = Portion::into_merged(portions);
         // Forget the series that have been idle for so long that they have expired.
@@ -86,9 +89,12 @@ impl Closer {
             if is_unset(gauge) {
                 ended.push(Arc::clone(&identity));
             } else {
-                rows.push(fresh_row(&identity, data.row(percentiles)));
+                rows.push(fresh_row(&identity, data.row(percentiles, self.revision)));
             }
             self.known.insert(identity, LastValues { last_value: open.end, gauge });
+        }
+        for identity in evicted.iter() {
+            self.known.remove(identity);
         }
         for (identity, known) in &self.known {
             let is_idle = known.last_value < open.end;
@@ -135,12 +141,17 @@ impl Closer {
             let fresh = (SeriesState::new(identity, cut.open.end, gauge), Some(data.clone()));
             match indices.get(identity) {
                 Some(index) => series_states[*index] = fresh,
-                None => series_states.push(fresh),
+                None => {
+                    indices.insert(identity, series_states.len());
+                    series_states.push(fresh);
+                }
             }
         }
         // The state keeps the data apart from the series, and links the two by the series' index.
         let gauges = cut.gauges.clone();
         let mut state = State { open: cut.open.clone(), overflow: cut.overflow.clone(), gauges, ..State::default() };
+        state.explosions = cut.explosions.clone();
+        state.explosions.evicted = cut.evicted.iter().filter_map(|it| Some(*indices.get(it)? as u32)).collect();
         for (index, (series, data)) in series_states.into_iter().enumerate() {
             state.series.push(series);
             if let Some(data) = data {

@@ -8,6 +8,7 @@
 //!
 //! The tags are added when a series is first seen. Each later value only costs a few more bytes in the key by which its
 //! series is looked up.
+use super::identity::Identity;
 use super::{Aggregator, Refused, count_overflow};
 use metlog_formats::Revision;
 use metlog_formats::statsd::{Sample, canonical, canonical_in};
@@ -112,15 +113,12 @@ impl Aggregator {
             return Ok(series);
         }
         let (name, tags) = canonical_in(revision, sample.name, sample.tags).map_err(Refused::Name)?;
-        let admitted = if tags.len() > self.config.tags_max {
-            Err(Refused::TooManyTags)
-        } else {
-            let tags = with_constants(&tags, &known[index].tags).into_owned();
-            self.index.admit(sample.kind, (sample.name, key), &name, tags)
-        };
-        if matches!(admitted, Err(Refused::TooManySeries | Refused::TooManyTags)) {
+        if tags.len() > self.config.tags_max {
             count_overflow(&mut self.overflow, &name);
+            return Err(Refused::TooManyTags);
         }
-        admitted
+        let identity = Identity::new(sample.kind, &name, with_constants(&tags, &known[index].tags).into_owned());
+        let key = key.clone();
+        self.place(revision, identity, (sample.name, &key))
     }
 }

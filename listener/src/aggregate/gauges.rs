@@ -172,13 +172,7 @@ impl Aggregator {
             }
         }
         for at in self.index.gauges_between(self.gauges.saved_until, expired_until) {
-            let series = self.index.at(at);
-            // A zero need not be kept, because a gauge without a value starts at zero anyway. A relative
-            // gauge is saved all the same, so that it is forgotten in its turn.
-            if series.gauge != 0.0 || self.gauges.is_relative(&series.identity) {
-                let saved = SavedValue { value: series.gauge, since: series.last_value };
-                Arc::make_mut(&mut self.gauges.saved).insert(key(&series.identity), saved);
-            }
+            self.save_gauge(at);
         }
         self.gauges.saved_until = self.gauges.saved_until.max(expired_until);
         // Limit the saved values, and only then let the index drop the expired series.
@@ -201,6 +195,20 @@ impl Aggregator {
                 if is_relative { Value::Delta(number) } else { Value::Number(number) }
             }
             _ => value,
+        }
+    }
+
+    /// Saves the value of a series that is about to be freed, if it is a gauge.
+    pub(super) fn save_gauge(&mut self, at: u32) {
+        let series = self.index.at(at);
+        if series.identity.kind != MetricKind::Gauge || is_unset(series.gauge) {
+            return;
+        }
+        // A zero need not be kept, because a gauge without a value starts at zero anyway. A relative gauge is saved all
+        // the same, so that it is forgotten in its turn.
+        if series.gauge != 0.0 || self.gauges.is_relative(&series.identity) {
+            let saved = SavedValue { value: series.gauge, since: series.last_value };
+            Arc::make_mut(&mut self.gauges.saved).insert(key(&series.identity), saved);
         }
     }
 

@@ -16,6 +16,12 @@ pub struct Identity {
 }
 
 impl Identity {
+    pub(super) fn new(kind: MetricKind, name: &str, tags: Vec<(String, String)>) -> Identity {
+        // An empty `Arc::default()` needs no allocation.
+        let tags = if tags.is_empty() { Arc::default() } else { tags.into() };
+        Identity { kind, name: name.into(), tags }
+    }
+
     /// The combined length of the name and the tags, in bytes.
     pub(crate) fn text_bytes(&self) -> usize {
         self.name.len() + self.tags.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>()

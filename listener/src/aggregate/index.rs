@@ -15,8 +15,9 @@
 //! [`Census`] adds up the load of the live ones.
 use super::Refused;
 use super::census::{Census, Load};
+use super::family::Member;
 use super::identity::{Identity, is_too_long};
-use hashbrown::{DefaultHashBuilder, HashTable};
+use hashbrown::{DefaultHashBuilder, HashSet, HashTable};
 use metlog_formats::statsd::MetricKind;
 use metlog_model::wire::short::equal;
 use std::hash::{BuildHasher, Hasher};
@@ -33,6 +34,9 @@ const SPELLING_BYTES_MIN: usize = 4 << 20;
 const SWEPT_PER_WINDOW: usize = 4_096;
 /// Number of series checked for expiry whenever a new series is added.
 const SWEPT_PER_NEW: usize = 4;
+/// A family that has given way leaves 1/n of the room free. That is more than [`Index::is_nearly_full`] asks for, so
+/// other metrics' gauges are still repeated.
+const SPARE_FRACTION: usize = 8;
 /// The value of a gauge that has none, because the gauge is new or its value has moved to another series. No arithmetic
 /// produces this particular NaN.
 pub(crate) const UNSET: f64 = f64::from_bits(0x7ff8_0000_0000_0002);
@@ -46,6 +50,9 @@ pub(crate) fn is_unset(value: f64) -> bool {
 /// A placeholder identity for a freed entry, so that the old series' text is released.
 static VACANT: LazyLock<Arc<Identity>> =
     LazyLock::new(|| Arc::new(Identity { kind: MetricKind::Counter, name: "".into(), tags: Arc::default() }));
+
+/// The series that were [evicted](super::explosion) during the open window, and have not come back.
+pub(super) type Evicted = Arc<HashSet<Arc<Identity>>>;
 
 /// One series, as intake sees it.
 #[derive(Debug)]
@@ -100,6 +107,7 @@ pub(super) struct Index {
     limit: Load,
     /// The position in `series` that was last checked for expiry.
     sweep_cursor: usize,
+    pub(super) evicted: Evicted,
 }
 
 impl Index {
@@ -124,13 +132,14 @@ impl Index {
         &mut self.series[at as usize]
     }
 
-    /// The position of the series with this spelling, if the spelling is cached.
+    /// The position of the series with this spelling, if the spelling is cached and the series is alive.
     #[inline(always)]
     pub(super) fn find(&self, kind: MetricKind, name: &[u8], tags: &[u8]) -> Option<u32> {
         let hash = spelling_hash(&self.hasher, kind, name, tags);
         for known in self.spellings.iter_hash(widened(hash)) {
             if equal(&known.name, name) && known.kind == kind && equal(&known.tags, tags) {
-                let is_stale = self.series[known.series as usize].generation != known.generation;
+                let series = &self.series[known.series as usize];
+                let is_stale = series.generation != known.generation || series.last_value <= self.swept_until;
                 return if is_stale { None } else { Some(known.series) };
             }
         }
@@ -141,16 +150,9 @@ impl Index {
     ///
     /// # Errors
     /// If the name or its tags are too long, or there is no room for another series.
-    pub(super) fn admit(
-        &mut self,
-        kind: MetricKind,
-        (raw_name, raw_tags): (&[u8], &[u8]),
-        name: &str,
-        tags: Vec<(String, String)>,
-    ) -> Result<u32, Refused> {
-        // An empty `Arc::default()` needs no allocation.
-        let tags = if tags.is_empty() { Arc::default() } else { tags.into() };
-        let at = self.find_or_create(Identity { kind, name: name.into(), tags })?;
+    pub(super) fn admit(&mut self, identity: Identity, (raw_name, raw_tags): (&[u8], &[u8])) -> Result<u32, Refused> {
+        let kind = identity.kind;
+        let at = self.find_or_create(identity)?;
         self.add_spelling(kind, raw_name, raw_tags, at);
         Ok(at)
     }
@@ -192,7 +194,7 @@ impl Index {
         if is_too_long(&identity.name, &identity.tags) && !self.is_unbounded {
             return Err(Refused::NameTooLong);
         }
-        if self.alive.has_room(load, self.limit) { Ok(()) } else { Err(Refused::TooManySeries) }
+        if self.has_room(load) { Ok(()) } else { Err(Refused::TooManySeries) }
     }
 
     /// Adds a series, in a freed entry if there is one, and returns its position.
@@ -246,6 +248,9 @@ impl Index {
         } else if self.alive.has_room(load, self.limit) {
             // A new or expired gauge has no value here. The aggregator looks for a saved one.
             series.gauge = UNSET;
+            if self.evicted.contains(&series.identity) {
+                Arc::make_mut(&mut self.evicted).remove(&series.identity);
+            }
         } else {
             return false;
         }
@@ -287,13 +292,54 @@ impl Index {
 
     /// The identities of the live series.
     pub(crate) fn alive_identities(&self) -> impl Iterator<Item = &Arc<Identity>> + Clone {
-        let alive = self.series.iter().filter(|series| !series.is_free && series.last_value > self.swept_until.max(0));
-        alive.map(|series| &series.identity)
+        self.alive_series().map(|(_, series)| &series.identity)
+    }
+
+    fn alive_series(&self) -> impl Iterator<Item = (u32, &Series)> + Clone {
+        (0..).zip(&self.series).filter(|(_, series)| !series.is_free && series.last_value > self.swept_until.max(0))
+    }
+
+    /// The live series, each with its part of the limit that is reached.
+    pub(super) fn members(&self) -> Vec<Member<'_>> {
+        let is_by_number = self.is_limited_by_number();
+        let members = self.alive_series().map(|(at, Series { identity, last_value, .. })| {
+            let size = if is_by_number { 1 } else { Load::from_identity(identity).memory_bytes };
+            Member { identity, at, last_value: *last_value, size }
+        });
+        members.collect()
+    }
+
+    /// Frees a live series.
+    pub(super) fn evict(&mut self, at: u32) {
+        let series = &mut self.series[at as usize];
+        self.alive.remove(series.last_value, Load::from_identity(&series.identity));
+        series.last_value = 0;
+        Arc::make_mut(&mut self.evicted).insert(Arc::clone(&series.identity));
+        self.free_entry(at);
+    }
+
+    /// True if series of this size fit.
+    pub(super) fn has_room(&self, load: Load) -> bool {
+        self.alive.has_room(load, self.limit)
+    }
+
+    /// True if series of this size fit, and leave the room that a family must keep free for others.
+    pub(super) fn has_spare_room(&self, load: Load) -> bool {
+        self.has_room(load.plus(self.limit.fraction(SPARE_FRACTION)))
+    }
+
+    /// True if the number of series is nearer to its limit than their size is.
+    pub(super) fn is_limited_by_number(&self) -> bool {
+        let total = self.alive.total();
+        let share = |used: usize, limit: usize| used as f64 / limit as f64;
+        let of_size =
+            share(total.text_bytes, self.limit.text_bytes).max(share(total.memory_bytes, self.limit.memory_bytes));
+        share(total.series, self.limit.series) >= of_size
     }
 
     /// True if less than a tenth of the room for series is left.
     pub(crate) fn is_nearly_full(&self) -> bool {
-        !self.alive.has_room(self.limit.tenth(), self.limit)
+        !self.has_room(self.limit.fraction(10))
     }
 
     /// At the start of a window, stops counting expired series and frees some of them.

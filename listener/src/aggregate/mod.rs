@@ -20,6 +20,8 @@ mod census;
 mod closer;
 mod constants;
 pub(crate) mod cumulative;
+mod explosion;
+mod family;
 mod gauges;
 mod identity;
 mod index;
@@ -31,6 +33,7 @@ mod state;
 mod timer;
 
 pub use closer::Closer;
+pub(crate) use explosion::Explosions;
 pub(crate) use gauges::Gauges;
 pub use identity::NAME_BYTES_MAX;
 pub use state::State;
@@ -38,7 +41,8 @@ pub(crate) use state::v01;
 pub(crate) use timer::Weights;
 
 use crate::config::WindowConfig;
-use index::{Index, is_unset};
+use identity::Identity;
+use index::{Evicted, Index, is_unset};
 use metlog_formats::Revision;
 use metlog_formats::statsd::{MetricKind, Reason, Sample, Value};
 use metlog_model::sent::TimerTypes;
@@ -65,6 +69,7 @@ pub enum Refused {
     /// The name or its tags are longer than [`NAME_BYTES_MAX`] or [`identity::TAGS_BYTES_MAX`].
     NameTooLong,
     /// The series is new, and `series_max`, [`census::TEXT_BYTES_MAX`] or the memory for series is used up.
+    /// No overflow series can take the value: see [`explosion`].
     TooManySeries,
     /// More than `tags_max` tags.
     TooManyTags,
@@ -117,6 +122,7 @@ pub struct Closing {
     /// Set if the clock was set back, so that the next window is not a later one. Each series' last value time is then
     /// clamped to this time.
     set_back: Option<i64>,
+    evicted: Evicted,
 }
 
 impl Closing {
@@ -133,6 +139,8 @@ pub struct Cut {
     portions: Vec<Arc<Portion>>,
     overflow: BTreeMap<String, u64>,
     gauges: Gauges,
+    explosions: Explosions,
+    evicted: Evicted,
 }
 
 /// Adds values to the open window.
@@ -150,7 +158,7 @@ pub struct Aggregator {
     epoch: u32,
     earlier_portions: Vec<Arc<Portion>>,
     window_bytes_max: usize,
-    /// How many values were refused for too many series or tags, by name.
+    /// How many values found too many series or had too many tags, by name.
     overflow: BTreeMap<String, u64>,
     /// Why a value was refused for a limit that may no longer be reached when the operator is told: see `room`.
     lack_of_room: Option<String>,
@@ -158,6 +166,7 @@ pub struct Aggregator {
     constants: constants::Constants,
     /// The values of the gauges whose series have expired.
     gauges: Gauges,
+    explosions: Explosions,
     /// The input that the current journal record came from; 0 if unknown.
     input: u16,
 }
@@ -205,7 +214,7 @@ impl Aggregator {
         self.index.alive()
     }
 
-    /// How many values were refused for too many series or tags, by name; `*` stands for all further names.
+    /// How many values found too many series or had too many tags, by name; `*` stands for all further names.
     pub(crate) fn overflow(&self) -> &BTreeMap<String, u64> {
         &self.overflow
     }
@@ -318,11 +327,7 @@ impl Aggregator {
             count_overflow(&mut self.overflow, &clean_name);
             return Err(Refused::TooManyTags);
         }
-        let admitted = self.index.admit(kind, (name, tags), &clean_name, tag_list);
-        if admitted == Err(Refused::TooManySeries) {
-            count_overflow(&mut self.overflow, &clean_name);
-        }
-        admitted
+        self.place(revision, Identity::new(kind, &clean_name, tag_list), (name, tags))
     }
 
     /// Gives a series a slot in the current portion, for its first value there.
@@ -361,6 +366,8 @@ impl Aggregator {
             portions: self.earlier_portions.clone(),
             overflow: self.overflow.clone(),
             gauges: self.gauges.clone(),
+            explosions: self.explosions.clone(),
+            evicted: Arc::clone(&self.index.evicted),
         }
     }
 
@@ -377,8 +384,10 @@ impl Aggregator {
             self.index.clock_was_set_back(latest);
             self.gauges.saved_until = 0;
         }
+        let evicted = std::mem::take(&mut self.index.evicted);
         self.expire();
-        Closing { open, portions: std::mem::take(&mut self.earlier_portions), expired_until, set_back }
+        self.explosions.expire(if set_back.is_some() { i64::MAX } else { expired_until });
+        Closing { open, portions: std::mem::take(&mut self.earlier_portions), expired_until, set_back, evicted }
     }
 
     /// Ends the open window, and opens the window with this end and serial number. For replay, where the journal

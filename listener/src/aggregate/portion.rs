@@ -5,6 +5,7 @@
 use super::identity::Identity;
 use super::timer::Samples;
 use hashbrown::{HashMap, HashSet};
+use metlog_formats::Revision;
 use metlog_formats::statsd::MetricKind;
 use metlog_model::window::MetricData;
 use serde::{Deserialize, Serialize};
@@ -82,11 +83,11 @@ impl Data {
     }
 
     /// Converts the aggregate to the data of the window's row.
-    pub(super) fn row(self, percentiles: &[f64]) -> MetricData {
+    pub(super) fn row(self, percentiles: &[f64], revision: Revision) -> MetricData {
         match self {
             Data::Counter(count) => MetricData::Counter { count },
             Data::Gauge(value) => MetricData::Gauge { value },
-            Data::Timer(mut samples) => MetricData::Timer(samples.statistics(percentiles).map(Box::new)),
+            Data::Timer(mut samples) => MetricData::Timer(samples.statistics(percentiles, revision).map(Box::new)),
             Data::Set(members) => MetricData::Set { count: members.len() as u64 },
         }
     }

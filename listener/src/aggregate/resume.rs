@@ -14,7 +14,7 @@ impl Aggregator {
     /// is empty, the one containing `now`.
     pub fn new(config: WindowConfig, hostname: Arc<str>, state: State, now: i64) -> (Aggregator, Closer) {
         let length = (config.flush_interval.as_micros() as i64).max(1);
-        let State { mut open, series, data, overflow, gauges } = state;
+        let State { mut open, series, data, overflow, gauges, mut explosions } = state;
         // Check `data` as well as `values`, because the listener's counters of losses are not counted as values.
         if open.values == 0 && data.is_empty() && (open.end <= now || open.length != length) {
             open = Open { serial: open.serial + 1, ..Open::at(now, length, &hostname) };
@@ -26,6 +26,10 @@ impl Aggregator {
         let mut index = Index::new(Load::limit(config.series_max, series_bytes_max));
         for (series, identity) in series.iter().zip(&identities) {
             index.restore(identity.clone(), series.last_value, series.gauge);
+        }
+        // The series were restored in order, so each has its index as its position.
+        for at in std::mem::take(&mut explosions.evicted).into_iter().filter(|at| (*at as usize) < series.len()) {
+            index.evict(at);
         }
         let (saved_portion, closer) = restore_window(&series, &identities, data);
         let earlier_portions = if saved_portion.slots.is_empty() { Vec::new() } else { vec![Arc::new(saved_portion)] };
@@ -44,6 +48,7 @@ impl Aggregator {
             lack_of_room: None,
             constants: Default::default(),
             gauges,
+            explosions,
             input: 0,
         };
         aggregator.expire();

@@ -26,14 +26,20 @@ impl Aggregator {
         if self.index.is_nearly_full() {
             let series = sample(self.index.alive_identities().map(|identity| (identity, 1)));
             let names = Vec::from_iter(series.iter().map(|identity| &*identity.name));
-            let limit = if self.series() < self.config.series_max { "limits.memory" } else { "statsd.series_max" };
+            let limit = self.series_limit();
             causes.push(format!(
                 "{} of the room for {} series: remove IDs from those names and tags, or raise {limit}",
                 describe(&names),
                 self.series()
             ));
         }
+        causes.extend(self.explosion_warnings());
         causes
+    }
+
+    /// The setting that limits the series.
+    pub(super) fn series_limit(&self) -> &'static str {
+        if self.index.is_limited_by_number() { "statsd.series_max" } else { "limits.memory" }
     }
 
     fn explain_full_window(&self) -> String {

@@ -3,7 +3,7 @@
 use super::identity::Identity;
 use super::portion::Data;
 use super::timer::Samples;
-use super::{Gauges, Open, Weights};
+use super::{Explosions, Gauges, Open, Weights};
 use metlog_formats::statsd::MetricKind;
 use metlog_model::sent::TimerTypes;
 use serde::{Deserialize, Serialize};
@@ -22,6 +22,9 @@ pub struct State {
     /// The gauges' extra state. Saved as a separate section of the state file, which earlier releases did not write.
     #[serde(skip)]
     pub(crate) gauges: Gauges,
+    /// Has a separate section too.
+    #[serde(skip)]
+    pub(crate) explosions: Explosions,
 }
 
 /// One series.

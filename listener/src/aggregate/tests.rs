@@ -95,14 +95,14 @@ fn a_window_has_the_same_rows_if_it_is_restored_after_each_line() {
 
 #[test]
 fn values_beyond_the_limits_on_series_and_tags_are_counted_by_name() {
-    // `config` allows 100 series and 4 tags.
+    // `config` allows 100 series and 4 tags. The names are no family, so none gives way.
     let mut windows = new_windows(State::default(), 0);
     for n in 0..105 {
-        add(&mut windows, &format!("n{n}:1|c"));
+        add(&mut windows, &format!("{n}:1|c"));
     }
-    add(&mut windows, "n104:1|c\nn1:1|c\nx:1|c|#a:1,b:2,c:3,d:4,e:5");
+    add(&mut windows, "104:1|c\n1:1|c\nx:1|c|#a:1,b:2,c:3,d:4,e:5");
     assert_eq!(windows.aggregator.series(), 100);
-    assert_eq!(windows.aggregator.overflow().get("n104"), Some(&2));
+    assert_eq!(windows.aggregator.overflow().get("104"), Some(&2));
     assert_eq!(windows.aggregator.overflow().get("x"), Some(&1));
     assert_eq!(windows.aggregator.open_values(), 101);
 }
@@ -208,7 +208,8 @@ impl ModelSeries {
             MetricData::Timer(None) => prop_assert_eq!(self.numbers.len(), 0),
             MetricData::Timer(Some(timer)) => {
                 prop_assert!(near(timer.count, self.numbers.iter().map(|(_, rate)| 1.0 / *rate).sum()), "{row:?}");
-                prop_assert!(near(timer.sum, numbers.clone().sum()), "{row:?}");
+                let weighted: f64 = self.numbers.iter().map(|(number, rate)| number / rate).sum();
+                prop_assert!(near(timer.sum / timer.samples as f64, weighted / timer.count), "{row:?}");
                 prop_assert_eq!(Some(timer.lower), numbers.clone().min_by(f64::total_cmp));
                 prop_assert_eq!(Some(timer.upper), numbers.max_by(f64::total_cmp));
             }
@@ -295,8 +296,8 @@ fn memory_limits_are_the_same_after_a_restart() {
     for window in 0..9 {
         let now = live.aggregator.window_end() - 1;
         let mut restarted = Windows::new(config.clone(), "host".into(), live.state(), now);
-        // Offer 1,000 new counters with names of about 500 bytes, and 1,000 set members of 1,000 bytes.
-        let names = (0..1_000).map(|n| format!("w{window}.{n:0500}:1|c\n"));
+        // Offer 1,000 new counters of no family, with names of about 500 bytes, and 1,000 set members of 1,000 bytes.
+        let names = (0..1_000).map(|n| format!("{window}{n:0502}:1|c\n"));
         let members = (0..1_000).map(|n| format!("members:{n:01000}|s\n"));
         let lines = format!("members:0|s\n{}", names.chain(members).collect::<String>());
         add(&mut live, &lines);

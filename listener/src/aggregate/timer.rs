@@ -4,18 +4,22 @@
 //! therefore depends on the number of distinct values, and not on the number of samples. Sums are taken over the sorted
 //! values, so they do not depend on the order of arrival.
 //!
-//! As in Etsy's statsd, sample rates change only `count`. The sketch weighs each sample by its own rate.
-//!
 //! A sample's *weight* is the number of events that it stands for: 1 / rate. A timer stores one *usual* weight, and
 //! lists only the samples with another weight as *exceptions*.
+//!
+//! If all samples have one weight, the statistics are those of Etsy's statsd, where rates change only `count`.
+//! Otherwise they weigh each sample. Sums keep the scale of the samples as received, so `sum / samples` is always the mean.
+mod weighed;
 mod weights;
 
 pub(crate) use weights::Weights;
 
+use metlog_formats::Revision;
 use metlog_model::sent::TimerTypes;
-use metlog_model::window::{Percentile, Timer};
+use metlog_model::window::Timer;
 use serde::{Deserialize, Serialize};
 use sketches_ddsketch::{Config, DDSketch};
+use weighed::{Sums, Weighed};
 
 /// The memory of one run.
 const RUN_BYTES: usize = size_of::<(f64, u64)>();
@@ -132,20 +136,16 @@ impl Samples {
 
     /// The statistics, or `None` if there are no samples. `percents` are as configured; negative ones count from the
     /// top.
-    pub(super) fn statistics(&mut self, percents: &[f64]) -> Option<Timer> {
+    pub(super) fn statistics(&mut self, percents: &[f64], revision: Revision) -> Option<Timer> {
         self.sort_pending();
         let &(lower, _) = self.runs.first()?;
         let &(upper, _) = self.runs.last()?;
         let samples = self.count();
-        let Sums { sum, sum_squares } = sums(self.runs.iter().copied());
-        let mean = sum / samples as f64;
-        let squared_deviations: f64 =
-            self.runs.iter().map(|(value, count)| (value - mean).powi(2) * *count as f64).sum();
-        let sample_at = |at: u64| nth(&self.runs, at).unwrap_or(upper);
-        let median = match samples % 2 {
-            1 => sample_at(samples / 2),
-            _ => f64::midpoint(sample_at(samples / 2 - 1), sample_at(samples / 2)),
-        };
+        let weights = self.weights.as_deref().filter(|weights| weights.differ() && revision >= Revision::Sixth);
+        let weighed = Weighed::new(&self.runs, weights);
+
+        let Sums { mean, sum, sum_squares } = Sums::new(weighed.runs.iter().copied(), samples);
+        let squared_deviations: f64 = weighed.runs.iter().map(|(value, weight)| (value - mean).powi(2) * weight).sum();
         Some(Timer {
             count: self.scaled,
             samples,
@@ -154,28 +154,11 @@ impl Samples {
             lower,
             upper,
             mean,
-            median,
-            std: (squared_deviations / samples as f64).sqrt(),
-            percentiles: percents.iter().filter_map(|percent| self.percentile(*percent, samples)).collect(),
+            median: weighed.median()?,
+            std: (squared_deviations / weighed.total).sqrt(),
+            percentiles: percents.iter().filter_map(|percent| weighed.percentile(*percent, samples)).collect(),
             sketch: self.sketch(),
         })
-    }
-
-    /// The statistics of the samples within a percentile. Like Etsy's statsd, this always includes a lone sample,
-    /// whatever the percentile, and otherwise rounds the number of samples half up.
-    fn percentile(&self, percent: f64, samples: u64) -> Option<Percentile> {
-        let count = match samples {
-            1 => 1,
-            _ => ((percent.abs() / 100.0 * samples as f64 + 0.5).floor() as u64).min(samples),
-        };
-        if count == 0 {
-            return None;
-        }
-        // The percentile 90 covers the lowest 90% of the samples, and -90 the highest. `bound` is the inner edge.
-        let skipped = if percent > 0.0 { 0 } else { samples - count };
-        let bound = nth(&self.runs, if percent > 0.0 { count - 1 } else { skipped })?;
-        let Sums { sum, sum_squares } = sums(slice_runs(&self.runs, skipped, count));
-        Some(Percentile { percent, count, mean: sum / count as f64, bound, sum, sum_squares })
     }
 
     /// Encodes the samples as a sketch. A sketch counts in whole numbers, while the rate 0.4 gives a weight of 2.5.
@@ -224,45 +207,6 @@ fn merged(a: &[(f64, u64)], b: &[(f64, u64)]) -> Box<[(f64, u64)]> {
             None => return runs.into(),
         }
     }
-}
-
-/// The sum of samples, and the sum of their squares.
-#[derive(Default)]
-struct Sums {
-    sum: f64,
-    sum_squares: f64,
-}
-
-fn sums(runs: impl Iterator<Item = (f64, u64)>) -> Sums {
-    let mut sums = Sums::default();
-    for (value, count) in runs {
-        sums.sum += value * count as f64;
-        sums.sum_squares += value * value * count as f64;
-    }
-    sums
-}
-
-/// The sample at an index in the sorted list.
-fn nth(runs: &[(f64, u64)], mut at: u64) -> Option<f64> {
-    for (value, count) in runs {
-        if at < *count {
-            return Some(*value);
-        }
-        at -= count;
-    }
-    None
-}
-
-/// `count` samples of the sorted list after the first `skipped`, as runs.
-///
-/// For example, skipping 2 and taking 3 of `[(3, 1), (7, 3), (9, 5)]` gives `(7, 2), (9, 1)`.
-fn slice_runs(runs: &[(f64, u64)], mut skipped: u64, mut count: u64) -> impl Iterator<Item = (f64, u64)> {
-    runs.iter().filter_map(move |(value, length)| {
-        let taken = length.saturating_sub(skipped).min(count);
-        skipped = skipped.saturating_sub(*length);
-        count -= taken;
-        (taken > 0).then_some((*value, taken))
-    })
 }
 
 #[cfg(test)]

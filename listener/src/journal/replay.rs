@@ -308,9 +308,10 @@ pub(crate) fn replay(
     let Begin { context, totals, window_end, window_serial, .. } = head.begin;
     // Resume at a time within the window that was open when the segment began.
     let now = if window_end > 0 { window_end - 1 } else { head.begun_at };
-    let (mut aggregator, closer) =
+    let (mut aggregator, mut closer) =
         Aggregator::new(context.windows.clone(), context.hostname.clone(), state.aggregate, now);
     aggregator.set_window_serial(window_serial);
+    closer.revision = context.revision;
     if framing.is_v1() {
         // Version 0.1 had no limits on the names and memory of series, so the replay must not reject any.
         aggregator.without_bounds();

@@ -11,7 +11,7 @@
 //! A reader skips unknown sections, and reads only known versions of the sections that it needs. The file is written in
 //! the background after its segment has started, and is replaced as a whole.
 use crate::aggregate::cumulative::{Histories, Totals};
-use crate::aggregate::{Gauges, State};
+use crate::aggregate::{Explosions, Gauges, State};
 use crate::positions::Positions;
 use crate::senders::{Senders, StoredCauses};
 use metlog_model::sent::TimerTypes;
@@ -34,6 +34,7 @@ const TIMER_TYPES: (&str, u32) = ("timer_types", 1);
 const TIMER_WEIGHTS: (&str, u32) = ("timer_weights", 1);
 const GAUGES: (&str, u32) = ("gauges", 1);
 const RELATIVE_GAUGES: (&str, u32) = ("relative_gauges", 1);
+const EXPLOSIONS: (&str, u32) = ("explosions", 1);
 const REQUESTS: (&str, u32) = ("requests", 1);
 const POSITIONS: (&str, u32) = ("positions", 1);
 
@@ -95,6 +96,9 @@ pub(crate) fn encode(state: &StateAt) -> io::Result<Vec<u8>> {
     if !aggregate.gauges.relative.is_empty() {
         push_serialized(&mut bytes, RELATIVE_GAUGES, &aggregate.gauges.relative)?;
     }
+    if aggregate.explosions != Explosions::default() {
+        push_serialized(&mut bytes, EXPLOSIONS, &aggregate.explosions)?;
+    }
     if !senders.requests.is_empty() {
         push_serialized(&mut bytes, REQUESTS, &senders.requests)?;
     }
@@ -123,6 +127,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<StateAt> {
     let mut timer_weights = Some(BTreeMap::new());
     let mut gauges = Some(Gauges::default());
     let mut relative_gauges = Some(Default::default());
+    let mut explosions = Some(Explosions::default());
     let mut requests = None;
     let mut positions = Some(Positions::default());
     while !rest.is_empty() {
@@ -138,6 +143,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<StateAt> {
             TIMER_WEIGHTS => timer_weights = deserialize(content),
             GAUGES => gauges = deserialize(content),
             RELATIVE_GAUGES => relative_gauges = deserialize(content),
+            EXPLOSIONS => explosions = deserialize(content),
             REQUESTS => requests = deserialize(content),
             POSITIONS => positions = deserialize(content),
             // Skip a section, or a version of one, that this release does not know.
@@ -150,6 +156,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<StateAt> {
     aggregate.set_timer_types(timer_types?);
     aggregate.set_timer_weights(timer_weights?);
     aggregate.gauges = gauges?;
+    aggregate.explosions = explosions?;
     aggregate.gauges.relative = relative_gauges?;
     let mut totals = totals?;
     totals.histories = histories?.into();

@@ -22,8 +22,10 @@ impl Listener {
 
     pub(super) fn input_warnings(&self) -> Vec<String> {
         let files = self.inner.files.lock().warnings.clone();
+        let explosions = self.inner.pipeline.active.with_ordered(|ordered| ordered.aggregator.explosion_warnings());
         abridged(self.inner.problems.at_level(Level::Warning))
             .chain(abridged(files))
+            .chain(abridged(explosions))
             .chain(self.lack_of_room())
             .collect()
     }

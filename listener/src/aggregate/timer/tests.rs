@@ -26,7 +26,9 @@ fn near(a: f64, b: f64) -> bool {
 /// Golden test: the results Etsy's statsd gives for its own well-known example.
 #[test]
 fn statistics_equal_those_of_etsys_statsd() {
-    let timer = samples(&[450., 120., 553., 994., 334., 844., 675., 496.]).statistics(&[90.0, -25.0]).unwrap();
+    let timer = samples(&[450., 120., 553., 994., 334., 844., 675., 496.])
+        .statistics(&[90.0, -25.0], Revision::default())
+        .unwrap();
     assert_eq!((timer.count, timer.sum, timer.sum_squares), (8.0, 4466.0, 3_036_278.0));
     assert_eq!((timer.lower, timer.upper, timer.mean, timer.median), (120.0, 994.0, 558.25, 524.5));
     assert!(near(timer.std, 260.560_333_704_115_46));
@@ -47,7 +49,7 @@ proptest! {
         percent in prop::sample::select(vec![0.01, 50.0, 90.0, 99.9, 100.0, -10.0, -100.0]),
     ) {
         let mut list: Vec<f64> = values.iter().map(|v| f64::from(*v) / 2.0).collect();
-        let timer = samples(&list).statistics(&[percent]).unwrap();
+        let timer = samples(&list).statistics(&[percent], Revision::default()).unwrap();
         list.sort_by(f64::total_cmp);
         let n = list.len();
         prop_assert!(near(timer.sum, list.iter().sum()));
@@ -73,7 +75,7 @@ fn a_sketch_weighs_samples_by_their_rate() {
     let mut samples = Samples::default();
     samples.add(10.0, 0.1);
     samples.add(20.0, 0.1);
-    let timer = samples.statistics(&[]).unwrap();
+    let timer = samples.statistics(&[], Revision::default()).unwrap();
     assert_eq!(timer.count, 20.0);
     let sketch = DDSketch::from_java_bytes(&timer.sketch).unwrap();
     assert_eq!(sketch.count(), 20);
@@ -86,7 +88,7 @@ fn sum_from_row(sent: &[(f64, f64)]) -> f64 {
     for (value, rate) in sent {
         samples.add(*value, *rate);
     }
-    let timer = samples.statistics(&[]).unwrap();
+    let timer = samples.statistics(&[], Revision::default()).unwrap();
     weighted_sum(timer.sum, timer.count, timer.samples as f64, Some(&timer.sketch))
 }
 
@@ -172,8 +174,54 @@ fn sampled_quick_calls_outweigh_unsampled_slow_ones() {
         assert_eq!(counts(&timer), [1_000.0, 20.0]);
         let median = DDSketch::from_java_bytes(&timer.sketch).unwrap().quantile(0.5).unwrap().unwrap();
         assert!((median / 5.0 - 1.0).abs() < 0.02, "{median}");
-        // As in Etsy's statsd, the rates change `count`, but not the exact median.
-        assert_eq!((timer.count, timer.samples, timer.median), (1_020.0, 30, 900.0));
+        assert_eq!((timer.count, timer.samples, timer.median), (1_020.0, 30, 5.0));
+        assert_eq!(timer.percentiles[0].bound, 5.0);
+        assert!(near(timer.mean, 23_000.0 / 1_020.0) && near(timer.sum / 30.0, timer.mean));
+    }
+}
+
+#[test]
+fn an_earlier_journal_gives_the_unweighted_statistics_that_it_gave() {
+    let mut windows = new_windows(State::default());
+    windows.closer.revision = Revision::Fifth;
+    add_lines(&mut windows, "t:5|ms|@0.01\nt:900|ms\nt:901|ms");
+    let timer = only_timer(windows);
+    assert_eq!((timer.count, timer.sum, timer.mean, timer.median), (102.0, 1_806.0, 602.0, 900.0));
+}
+
+proptest! {
+    /// A sample at the rate 1/n counts like n samples that were all sent.
+    #[test]
+    fn mixed_rates_give_the_statistics_of_all_calls(
+        sent in prop::collection::vec((-50..900_i32, prop::sample::select(vec![1_usize, 2, 10, 100])), 0..40),
+        percent in prop::sample::select(vec![1.0, 50.0, 90.0, 99.9, 100.0, -10.0]),
+    ) {
+        let mut sampled = Samples::default();
+        let mut all = Vec::new();
+        for (value, calls) in [(3, 1), (40, 100)].into_iter().chain(sent) {
+            sampled.add(f64::from(value), 1.0 / calls as f64);
+            all.extend(vec![f64::from(value); calls]);
+        }
+        let found = sampled.statistics(&[percent], Revision::default()).unwrap();
+        let expected = samples(&all).statistics(&[percent], Revision::default()).unwrap();
+        let statistics = |timer: &Timer| {
+            let part = &timer.percentiles[0];
+            let squares = timer.sum_squares / timer.samples as f64;
+            [timer.count, timer.mean, timer.median, timer.std, squares, part.bound, part.mean, part.sum / part.count as f64]
+        };
+        for (found, expected) in statistics(&found).into_iter().zip(statistics(&expected)) {
+            prop_assert!(near(found, expected), "{found}, expected {expected}");
+        }
+    }
+
+    #[test]
+    fn one_rate_changes_only_the_count_and_the_sketch(
+        portions in prop::collection::vec((any_portion(), any::<bool>()), 1..4),
+        rate in 0.001..1.0,
+    ) {
+        let timer = timer_from_portions(&portions, |value, _| format!("t:{value}|h|@{rate}"));
+        let unsampled = timer_from_portions(&portions, |value, _| format!("t:{value}|h"));
+        prop_assert_eq!(Timer { count: unsampled.count, sketch: unsampled.sketch.clone(), ..timer }, unsampled);
     }
 }
 
@@ -210,7 +258,7 @@ fn only_mixed_rates_take_more_memory() {
 fn a_state_without_weights_keeps_its_total() {
     // The saved fields of `Samples`: the pending sample 5, a run of two samples of 7, and the total weight.
     let released = postcard::to_vec(&(vec![5.0_f64], vec![(7.0_f64, 2_u64)], 30.0_f64)).unwrap();
-    let timer = postcard::from_bytes::<Samples>(&released).unwrap().statistics(&[]).unwrap();
+    let timer = postcard::from_bytes::<Samples>(&released).unwrap().statistics(&[], Revision::default()).unwrap();
     assert_eq!((timer.count, timer.samples, timer.sum), (30.0, 3, 19.0));
 
     let mut before = new_windows(State::default());
@@ -285,9 +333,7 @@ proptest! {
             prop_assert!((found - expected).abs() <= 0.500_001, "{found} up to {value}, expected {expected}");
         }
         prop_assert!(near(timer.count, expected));
-
-        // The rates change nothing but the count and the sketch.
-        let unsampled = timer_from_portions(&portions, |value, _| format!("t:{}|{kind}{suffix}", sent(value)));
-        prop_assert_eq!(Timer { count: unsampled.count, sketch: unsampled.sketch.clone(), ..timer }, unsampled);
+        let weighted: f64 = list.iter().map(|(value, weight)| value * weight).sum();
+        prop_assert!(near(timer.mean, weighted / expected));
     }
 }

@@ -1,5 +1,4 @@
-//! The weights of a timer's samples: how many calls each sample stands for. Only the timer's sketch, from which queries
-//! estimate percentiles, uses the weights.
+//! The weights of a timer's samples: how many calls each sample stands for.
 //!
 //! Ten lines `query:5|ms|@0.01` and twenty lines `query:900|ms` stand for 1,000 quick calls and 20 slow ones, so the
 //! median is 5. Nearly every timer has a single rate. Therefore the first sample's weight, here 100, is stored once,
@@ -36,6 +35,11 @@ impl Weights {
     #[inline(always)]
     pub(crate) fn usual(&self) -> f64 {
         self.usual
+    }
+
+    /// True unless all samples have the usual weight.
+    pub(super) fn differ(&self) -> bool {
+        !self.exceptions.is_empty()
     }
 
     /// Lists one sample whose weight is not the usual one. Returns the growth in bytes.
