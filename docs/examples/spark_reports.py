@@ -16,7 +16,8 @@ REPORTS = {
     "request-time": """
         select time, mean, sketch_quantile(sketch, 0.5) as p50, sketch_quantile(sketch, 0.95) as p95,
                sketch_quantile(sketch, 0.99) as p99, requests
-        from (select date_trunc('hour', window_start) as time, sum(sum) / sum(samples) as mean,
+        from (select date_trunc('hour', window_start) as time,
+                     sum(sum * count / nullif(samples, 0)) / sum(count) as mean,
                      sketch_merge(sketch) as sketch, cast(round(sum(count)) as bigint) as requests
               from metrics
               where timestamp >= :start and timestamp < :end

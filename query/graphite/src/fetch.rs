@@ -137,27 +137,29 @@ impl Span {
 /// Returns the SQL expressions for the columns that a statistic is computed from. [`combined`] relies on their order.
 fn columns_of(leaf: &Leaf, span: Span) -> Vec<String> {
     let plain = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
+    // Rows may have different sample rates, so they are combined by the calls that they stand for.
+    let scaled = |total: &str| format!("scaled({total}, count, samples)");
     match &leaf.wanted {
         Wanted::Number(number) => match number {
             Number::Count if leaf.series.kind == MetricKind::Set => plain(&[SET_SIZE]),
             Number::Count | Number::PerSecond => plain(&["count"]),
             Number::Last if leaf.series.is_kept && span.coarse_step().is_some() => plain(&["value", ENDS]),
             Number::Last => plain(&["value"]),
-            Number::Std => plain(&["std", "sum_squares", "sum", "samples"]),
+            Number::Std => vec!["std".to_owned(), scaled("sum_squares"), scaled("sum"), "count".to_owned()],
             Number::Upper if leaf.series.percentiles.is_empty() => plain(&[HISTOGRAM_MAX]),
             Number::Lower if leaf.series.percentiles.is_empty() => plain(&[HISTOGRAM_MIN]),
             Number::Upper => plain(&["max"]),
             Number::Lower => plain(&["min"]),
             Number::Sum => plain(&["sum"]),
             Number::SumSquares => plain(&["sum_squares"]),
-            Number::Mean => plain(&["sum", "samples"]),
-            Number::Median => plain(&["median", "samples"]),
+            Number::Mean => plain(&["sum", "samples", &scaled("sum"), "count"]),
+            Number::Median => plain(&["median", "count"]),
         },
         Wanted::Percentile(name) => {
             let of = |name: &str| format!("percentiles[{}]", quoted(name));
             match name.strip_prefix("mean_") {
                 Some(percent) => {
-                    vec![of(name), of(&format!("sum_{percent}")), of(&format!("count_{percent}"))]
+                    vec![of(name), scaled(&of(&format!("sum_{percent}"))), scaled(&of(&format!("count_{percent}")))]
                 }
                 None => vec![of(name)],
             }
@@ -174,7 +176,7 @@ fn coarse(column: &str) -> String {
         "value" => format!("avg({column})"),
         "min" | HISTOGRAM_MIN => format!("min({column})"),
         "max" | HISTOGRAM_MAX | SET_SIZE => format!("max({column})"),
-        "median" => "sum(median * samples) / sum(samples)".to_owned(),
+        "median" => "sum(median * count) / sum(count)".to_owned(),
         _ if name.starts_with("upper_") => format!("max({column})"),
         _ if name.starts_with("lower_") => format!("min({column})"),
         _ => format!("sum({column})"),
@@ -548,16 +550,17 @@ fn combined(
         }
         Wanted::Number(Number::Upper) => all(0).reduce(f64::max),
         Wanted::Number(Number::Lower) => all(0).reduce(f64::min),
-        Wanted::Number(Number::Mean) => Some(sum(0)? / sum(1).filter(|samples| *samples > 0.0)?),
+        Wanted::Number(Number::Mean) if is_one => Some(sum(0)? / sum(1).filter(|samples| *samples > 0.0)?),
+        Wanted::Number(Number::Mean) => Some(sum(2)? / sum(3).filter(|count| *count > 0.0)?),
         Wanted::Number(Number::Std | Number::Median) if is_one => sum(0),
         Wanted::Number(Number::Std) => {
-            let samples = sum(3).filter(|samples| *samples > 0.0)?;
-            let mean = sum(2)? / samples;
-            Some((sum(1)? / samples - mean * mean).max(0.0).sqrt())
+            let count = sum(3).filter(|count| *count > 0.0)?;
+            let mean = sum(2)? / count;
+            Some((sum(1)? / count - mean * mean).max(0.0).sqrt())
         }
         Wanted::Number(Number::Median) => {
             let weighted = rows.iter().filter_map(|row| Some(number(*row, 0)? * number(*row, 1)?));
-            Some(weighted.reduce(|a, b| a + b)? / sum(1).filter(|samples| *samples > 0.0)?)
+            Some(weighted.reduce(|a, b| a + b)? / sum(1).filter(|count| *count > 0.0)?)
         }
         Wanted::Percentile(name) if name.starts_with("upper_") => all(0).reduce(f64::max),
         Wanted::Percentile(name) if name.starts_with("lower_") => all(0).reduce(f64::min),

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// Each function's name, syntax, and a description of its result.
-const OWN: [(&str, &str, &str); 65] = [
+const OWN: [(&str, &str, &str); 66] = [
     (
         "any_field_matches",
         "any_field_matches(fields, pattern)",
@@ -80,6 +80,7 @@ const OWN: [(&str, &str, &str); 65] = [
     ("repeat", "repeat(text, count)", "The text, that many times."),
     ("request_failed", "request_failed(name, tags)", "Whether the requests of a series failed; null if unknown."),
     ("rpad", "rpad(text, length[, filling])", "The text, filled on the right or cut to that many characters."),
+    ("scaled", "scaled(sum, count, samples)", "A total over a timer's samples, scaled by their sample rate."),
     ("second", "second(time)", "The whole seconds, from 0 to 59."),
     ("service_of", "service_of(logger, fields['service.name'])", "The service of a message."),
     ("services_of", "services_of(name, tags)", "The services that a series belongs to, as a list of strings."),

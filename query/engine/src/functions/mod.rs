@@ -23,6 +23,7 @@ pub(crate) mod operators;
 mod percentile;
 mod regex;
 mod regex_list;
+pub(crate) mod scaled;
 pub(crate) mod short_circuit;
 pub(crate) mod simple;
 mod sketch;
@@ -53,6 +54,7 @@ fn own_scalar() -> Vec<Arc<ScalarUDF>> {
         Arc::new(time::calendar::function()),
         Arc::new(duration::bucket()),
         Arc::new(duration::unit()),
+        Arc::new(scaled::function()),
         Arc::new(charts::funnel::function()),
         Arc::new(charts::hash::function()),
         Arc::new(attributes::values()),

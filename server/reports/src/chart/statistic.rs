@@ -118,7 +118,7 @@ impl Statistic {
     /// Returns the SQL aggregate over a bucket's rows, which is null where the statistic is undefined. A rate is
     /// returned as a count, which the caller divides by the time.
     pub(super) fn sql(&self) -> String {
-        let mean = "sum(sum) / nullif(sum(samples), 0)";
+        let mean = "sum(scaled(sum, count, samples)) / nullif(sum(count), 0)";
         match self {
             Statistic::Rate | Statistic::Count => "sum(count)".to_owned(),
             Statistic::Sum => "sum(sum)".to_owned(),
@@ -126,7 +126,9 @@ impl Statistic {
             Statistic::Min => format!("min(coalesce(min, value, {}))", extreme_of_row(0)),
             Statistic::Max => format!("max(coalesce(max, value, {}))", extreme_of_row(1)),
             Statistic::Deviation => {
-                format!("sqrt(abs(sum(sum_squares) / nullif(sum(samples), 0) - ({mean}) * ({mean})))")
+                format!(
+                    "sqrt(abs(sum(scaled(sum_squares, count, samples)) / nullif(sum(count), 0) - ({mean}) * ({mean})))"
+                )
             }
             Statistic::Last => "arg_max(value, timestamp)".to_owned(),
             Statistic::Percentile(digits) => {

@@ -4,6 +4,7 @@
 //! divided by the sum of the stored counts.
 use super::uniform::is_uniform;
 use super::{TIME, column_name};
+use crate::functions::scaled::SCALED;
 use crate::plan::rules::integers::WIDE;
 use arrow::datatypes::DataType;
 use datafusion::functions_aggregate::sum::sum_udaf;
@@ -88,6 +89,13 @@ fn stored(argument: &Expr, combine: Combine) -> Option<Expr> {
         // `upper_90`, so only `max` can use that entry. The map also has entries that are not percentiles, whose keys
         // start with `otlp.`. These are not read from a rollup.
         return (!key.starts_with(sent::PREFIX) && Combine::of_percentile(key) == combine).then(|| argument.clone());
+    }
+    // The rows that a rollup combines have one sample rate, so scaling their sum equals summing the scaled rows.
+    if let Expr::ScalarFunction(call) = argument
+        && let (SCALED, [total, count, samples]) = (call.name(), call.args.as_slice())
+        && (combine, column_name(count), column_name(samples)) == (Combine::Sum, Some("count"), Some("samples"))
+    {
+        return Some(call.func.call(vec![stored(total, combine)?, count.clone(), samples.clone()]));
     }
     let source = column_name(argument)?;
     MEASURES.iter().find(|it| it.source == source && it.combine == combine).map(|it| ident(it.name))

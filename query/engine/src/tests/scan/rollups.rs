@@ -24,7 +24,8 @@ pub(super) fn window(end: i64, hostname: &str, random: &mut StdRng) -> Window {
     let sum_squares = a * a + b * b;
     let upper = a.max(b);
     let timer = Timer {
-        count: 20.0,
+        // The sample rate changes within each minute.
+        count: if end / SECOND % 60 < 30 { 20.0 } else { 2.0 },
         samples: 2,
         sum,
         sum_squares,
@@ -70,7 +71,9 @@ async fn archive_rows(store: &FakeStore) {
     store.reading_of.lock().extend(copies.into_iter().map(|key| (key, Behavior::Archived)));
 }
 
-const FROM_ROLLUPS: [&str; 12] = [
+const FROM_ROLLUPS: [&str; 13] = [
+    "select date_trunc('minute', timestamp), sum(scaled(sum, count, samples)) / sum(count), \
+     sum(scaled(percentiles['sum_90'], count, samples)) from metrics where kind = 'timer' group by 1",
     "select dt, hour, sketch_quantile(sketch_merge(sketch), 0.99) from metrics where name = 'cart.time' group by 1, 2",
     "select name, kind, hostname, tags['zone'], count(*), sum(count), sum(sum), sum(samples), sum(sum_squares), min(min), \
      max(max), max(timestamp), max(window_seconds) from metrics group by 1, 2, 3, 4",

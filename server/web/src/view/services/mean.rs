@@ -24,11 +24,11 @@ pub(super) async fn request_time(service: &Service, source: &Source) -> Result<O
             let wanted = filter(Table::Metrics, &service.metric("timer", name))?.to_sql();
             let parts = window::over(&service.periods[..1], |time| {
                 format!(
-                    "select unit_ms(tags['unit']) as unit, sum(sum) as total, sum(samples) as samples \
+                    "select unit_ms(tags['unit']) as unit, sum(scaled(sum, count, samples)) as total, sum(count) as calls \
                      from metrics where {time} and ({wanted}) group by 1"
                 )
             });
-            format!("select sum(total * unit) / nullif(sum(samples), 0) as ms from ({parts}) where unit is not null")
+            format!("select sum(total * unit) / nullif(sum(calls), 0) as ms from ({parts}) where unit is not null")
         }
     };
     Ok(service.request.query(&sql).await?.number())

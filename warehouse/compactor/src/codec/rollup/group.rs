@@ -43,6 +43,7 @@ pub(super) struct Columns<'b> {
     kinds: &'b StringArray,
     hosts: &'b StringArray,
     tags: MapColumn<'b, StringArray>,
+    counts: &'b Float64Array,
     samples: &'b Int64Array,
     sketches: &'b BinaryArray,
     percentiles: MapColumn<'b, Float64Array>,
@@ -61,6 +62,7 @@ impl<'b> Columns<'b> {
             kinds: column("kind")?.as_string_opt()?,
             hosts: column("hostname")?.as_string_opt()?,
             tags: MapColumn { map: tags, keys: tags.keys().as_string_opt()?, values: tags.values().as_string_opt()? },
+            counts: column("count")?.as_primitive_opt()?,
             samples: column("samples")?.as_primitive_opt()?,
             sketches: column("sketch")?.as_binary_opt()?,
             percentiles: MapColumn {
@@ -73,7 +75,7 @@ impl<'b> Columns<'b> {
     }
 
     /// Writes the key that distinguishes a row's series from other series with the same name: the kind, the host and
-    /// the tags.
+    /// the tags. A timer's key ends with its sample rate, because a mean must weigh rows with different rates.
     pub(super) fn write_key(&self, row: usize, key: &mut Vec<u8>) {
         let MapColumn { map, keys, values } = self.tags;
         let tags = entries(map, row).flat_map(|at| [(keys, at), (values, at)]);
@@ -83,6 +85,14 @@ impl<'b> Columns<'b> {
             key.push(SEPARATOR);
             key.extend_from_slice(get(texts, at, |at| texts.value(at).as_bytes()).unwrap_or(NULL));
         }
+        key.extend_from_slice(&self.weight(row).to_le_bytes());
+    }
+
+    /// How many calls a timer's sample stands for; 0 for other rows. The low precision hides errors of rounding.
+    fn weight(&self, row: usize) -> f32 {
+        let samples = get(self.samples, row, |at| self.samples.value(at)).filter(|samples| *samples != 0);
+        let count = get(self.counts, row, |at| self.counts.value(at)).filter(|_| self.kinds.value(row) == "timer");
+        count.zip(samples).map_or(0.0, |(count, samples)| (count / samples as f64) as f32)
     }
 }
 
@@ -173,7 +183,9 @@ impl RollupRows {
 
     /// Appends the row of one group. `key` must come from [`Columns::write_key`].
     pub(super) fn push(&mut self, name: &str, key: &[u8], group: Group) -> Result<(), ArrowError> {
-        let texts = key.split(|byte| *byte == SEPARATOR).map(|text| std::str::from_utf8(text).ok());
+        let texts = key[..key.len() - size_of::<f32>()]
+            .split(|byte| *byte == SEPARATOR)
+            .map(|text| std::str::from_utf8(text).ok());
         let mut texts = [Some(name)].into_iter().chain(texts);
         self.labels.iter_mut().for_each(|labels| labels.append_option(texts.next().flatten()));
         while let Some((key, value)) = texts.next().zip(texts.next()) {
