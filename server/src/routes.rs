@@ -16,6 +16,7 @@ use metlog_model::warehouse_status::WarehouseStatus;
 use metlog_store::Store;
 use metlog_web::Site;
 use std::sync::Arc;
+use tokio::sync::watch;
 use tokio::sync::watch::Receiver;
 use tower_http::compression::predicate::SizeAbove;
 use tower_http::compression::{CompressionLayer, CompressionLevel};
@@ -33,7 +34,7 @@ pub(crate) fn router(
     warehouse: Option<Store>,
     site: Site,
     graphite: metlog_graphite::Config,
-    omitted_tags: OmittedTags,
+    omitted_tags: watch::Receiver<OmittedTags>,
     gate: &Gate,
 ) -> Router {
     // On a host that cannot run queries, the live tail shows only local messages, and none from the other listeners.

@@ -19,6 +19,7 @@ use metlog_web::{LOGIN_POLICY, Notice, Site};
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 const ONLY_SPANS: &str = "accepts spans but does not serve queries: configure [access] first";
@@ -32,7 +33,7 @@ pub struct Server {
     ports: Ports,
     fleet: Option<Fleet>,
     warehouse: Option<Store>,
-    omitted_tags: OmittedTags,
+    omitted_tags: watch::Receiver<OmittedTags>,
     gate: Gate,
 }
 
@@ -47,7 +48,7 @@ impl Server {
             ports: Ports::bind(config, login_page).await?,
             fleet: None,
             warehouse: None,
-            omitted_tags: OmittedTags::default(),
+            omitted_tags: watch::Sender::default().subscribe(),
             gate: Gate::default(),
         })
     }
@@ -63,7 +64,7 @@ impl Server {
     }
 
     /// Sets the tags that the paths of Graphite's API leave out.
-    pub fn with_omitted_tags(self, omitted_tags: OmittedTags) -> Server {
+    pub fn with_omitted_tags(self, omitted_tags: watch::Receiver<OmittedTags>) -> Server {
         Server { omitted_tags, ..self }
     }
 

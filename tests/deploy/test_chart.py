@@ -118,19 +118,24 @@ def test_only_distributed_servers_listen_for_each_other(render, tmp_path, fleet,
 
 
 @pytest.mark.parametrize(
-    ("kind", "graphite", "warns"),
+    ("kind", "graphite", "is_refused"),
     [
         ("DaemonSet", {"address": "carbon:2003"}, True),
         ("DaemonSet", {"address": "carbon:2003", "prefix": "hosts.{hostname}"}, False),
         ("DaemonSet", {"address": "carbon:2023", "running_totals": False}, False),
         ("DaemonSet", None, False),
-        ("Deployment", {"address": "carbon:2003"}, False),
+        ("DaemonSet", {"address": "carbon:2003", "prefix": "prod"}, True),
+        ("Deployment", {"address": "carbon:2003", "prefix": ""}, False),
     ],
 )
-def test_the_notes_warn_of_nodes_with_the_same_paths_in_carbon(notes, kind, graphite, warns):
-    sink = {"parquet": {"url": "file:///shared"}, "graphite": graphite}
-    rendered = notes(listener={"kind": kind, "config": {"sink": sink}})
-    assert "Send messages" in rendered and ("overwrite each other" in rendered) == warns
+def test_nodes_with_the_same_paths_in_carbon_are_refused(render, capfd, kind, graphite, is_refused):
+    listener = {"kind": kind, "config": {"sink": {"parquet": {"url": "file:///shared"}, "graphite": graphite}}}
+    if is_refused:
+        with pytest.raises(subprocess.CalledProcessError):
+            render(listener=listener)
+        assert "sink.graphite.prefix" in capfd.readouterr().err
+    else:
+        assert ("ConfigMap", "listener") in render(listener=listener)
 
 
 @pytest.mark.parametrize("component", ["listener", "server", "prober"])

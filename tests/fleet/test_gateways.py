@@ -584,8 +584,9 @@ def test_hosts_that_overwrite_each_other_in_carbon_are_reported_at_their_gateway
     carbon = Carbon()
     graphite = f'[sink.graphite]\naddress = "localhost:{carbon.port}"\nconfirm_after = "100ms"\n'
     gateway = site.gateway(hosts=(*HOSTS, "cured"))
-    for name in HOSTS:
-        site.host(name, gateway, extra=graphite)
+    # One host expects an aggregator. Otherwise the second would not start on this machine.
+    for name, more in zip(HOSTS, ["", "running_totals = false\n"], strict=True):
+        site.host(name, gateway, extra=graphite + more)
     site.host("cured", gateway, extra=f'{graphite}prefix = "cured"\n')
 
     def report():

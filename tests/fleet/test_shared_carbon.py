@@ -1,7 +1,8 @@
-"""Listeners that share their paths in carbon get a warning, and fail `status` if they send the same series."""
+"""A listener refuses to start beside one with the same paths in carbon. `status` finds those that could not tell."""
 
 import json
 import subprocess
+import threading
 
 import pytest
 from metlog_process import Carbon, until
@@ -44,39 +45,38 @@ def run(metlog, *arguments):
     return done.returncode, done.stdout + done.stderr
 
 
-def reports(metlog):
-    """The exit code and text of each place that reports overwriting."""
-    commands = [run(metlog, "status"), run(metlog, "status", "--fleet"), run(metlog, "check", "--online")]
-    return [*commands, (None, metlog.get("/overview/pipeline").decode())]
-
-
-def assert_reported(metlog, other, cure=CURE):
-    for code, text in reports(metlog):
-        assert code in (0, None) and f"with {other}, so they overwrite" in text and cure in text, text
-
-
-def assert_quiet(metlog, codes=(0, 0, 0, None)):
-    found = reports(metlog)
+def assert_quiet(metlog, codes=(0, 0, 0)):
+    found = [run(metlog, "status"), run(metlog, "status", "--fleet"), run(metlog, "check", "--online")]
     assert not any("overwrite" in text for _, text in found) and tuple(code for code, _ in found) == codes, found
 
 
-def test_listeners_with_one_file_are_reported_until_one_is_cured(start, carbon):
-    first = start("a")
-    assert_quiet(first)
-    second = start("b", address=f"localhost:{carbon.port}", command="listen")
-    assert_reported(first, "b")
-    code, text = run(second, "status", "--json")
-    assert code == 0 and "b shares its paths" in json.loads(text.splitlines()[0])["health"]["warnings"][-1]
+def refusal(start, *arguments, **options):
+    with pytest.raises(AssertionError, match="metlog ended with 2") as refused:
+        start(*arguments, **options)
+    assert "sink.graphite.prefix" in str(refused.value)
+    return str(refused.value)
 
+
+def test_a_second_listener_with_the_same_file_refuses_until_it_has_a_prefix(start, carbon):
+    first = start("a")
+    assert CURE in refusal(start, "b", address=f"localhost:{carbon.port}", command="listen")
+    assert_quiet(first)
+
+    second = start("b", graphite=BY_HOST, command="listen")
+    assert_quiet(first)
     second.stop()
-    assert_quiet(first)
+    second.config.write_text(second.config.read_text().replace(BY_HOST, ""))
     code, text = run(second, "check", "--online")
-    assert code == 0 and "with a, so they overwrite" in text and CURE in text
-    second.config.write_text(second.config.read_text().replace("[sink.graphite]\n", f"[sink.graphite]\n{BY_HOST}"))
-    assert "overwrite" not in run(second, "check", "--online")[1]
-    second.start()
-    until("it is up", lambda: first.one("select count(*) from listeners where state = 'up'") == 2)
-    assert_quiet(first)
+    assert code == 1 and "with a, so they overwrite" in text and CURE in text
+
+
+def test_listeners_of_one_host_need_no_common_warehouse_to_refuse(start_metlog, carbon):
+    start_metlog(carbon=carbon, command="listen")
+    assert "another listener on this host" in refusal(start_metlog, carbon=carbon, command="listen")
+
+
+def kept(value):
+    return f'keep_tags = ["env"]\n[listener.fields]\nenv = "{value}"\n'
 
 
 @pytest.mark.parametrize(
@@ -84,21 +84,87 @@ def test_listeners_with_one_file_are_reported_until_one_is_cured(start, carbon):
     [
         ({"graphite": BY_HOST}, {"graphite": BY_HOST}, None),
         ({"graphite": SUMS}, {"graphite": SUMS}, None),
-        ({"graphite": SUMS}, {}, CURE),
+        ({"graphite": kept("a")}, {"graphite": kept("b")}, None),
+        ({"graphite": kept("a")}, {"graphite": kept("a")}, CURE),
+        ({"graphite": SUMS}, {}, "with a, so they overwrite"),
         ({"graphite": BY_HOST}, {"graphite": BY_HOST, "hostname": "a"}, "give each its own `listener.hostname`"),
     ],
 )
 def test_paths_are_compared_as_carbon_gets_them(start, first, second, cure):
     metlog = start("a", **first)
-    start("b", **second, command="listen")
     if cure:
-        assert_reported(metlog, "b", cure)
+        assert cure in refusal(start, "b", **second, command="listen")
     else:
-        assert_quiet(metlog)
+        start("b", **second, command="listen")
+    assert_quiet(metlog)
 
 
-def test_status_fails_only_for_a_series_that_both_send(start):
-    first, second, apart = start("a"), start("b", command="listen"), start("c", graphite=BY_HOST)
+def test_a_restart_or_a_replacement_is_no_second_host(start):
+    first = start("a", command="listen")
+    for end in (first.stop, first.kill):
+        end()
+        first.start()
+    first.kill()
+    # `status --fleet` fails because the first is down.
+    assert_quiet(start("b"), codes=(0, 1, 0))
+
+
+@pytest.fixture
+def announce(start, tmp_path):
+    """Announces a listener `a` on another host, which cannot be called. Its `profile` may be changed."""
+    start("a", command="listen").stop()
+    file = tmp_path / "warehouse/listeners/a.json"
+    own = json.loads(file.read_text())
+    other = {key: own[key] for key in ["name", "address", "oldest", "profile"]}
+    other |= {"instance": "a", "host": "elsewhere", "stopped": False}
+
+    def announce():
+        (tmp_path / "a.json").write_text(json.dumps(other))
+        (tmp_path / "a.json").rename(file)
+
+    announce.profile = other["profile"]
+    announce()
+    return announce
+
+
+@pytest.fixture
+def heartbeats(announce):
+    """Keeps announcing that listener."""
+    has_ended = threading.Event()
+
+    def beat():
+        while not has_ended.wait(0.2):
+            announce()
+
+    thread = threading.Thread(target=beat)
+    thread.start()
+    yield
+    has_ended.set()
+    thread.join()
+
+
+def test_a_host_that_cannot_be_called_counts_while_it_announces_itself(start, heartbeats):
+    assert "with a, so they overwrite" in refusal(start, "b", command="listen")
+    # Its own replacement may start before it has ended.
+    start("a", command="listen")
+
+
+def test_a_killed_host_that_cannot_be_called_does_not_count(start, announce):
+    start("b", command="listen")
+
+
+def test_the_loopback_of_another_host_is_another_carbon(start, announce, heartbeats):
+    announce.profile["carbon"]["local"]["id"] = "another host"
+    announce()
+    assert_quiet(start("b"))
+
+
+@pytest.mark.parametrize("hostnames", [("a", "b"), ("9-web", "10-web")])
+def test_status_finds_listeners_that_could_not_tell_and_fails_for_a_series_that_both_send(start, hostnames):
+    """A listener whose paths name its host asks no fleet, and one for an aggregator claims no paths on its host."""
+    first = start("a", hostname=hostnames[0], graphite=f'prefix = "{hostnames[1]}"\n')
+    second = start("b", hostname=hostnames[1], graphite='prefix = "{hostname}"\n' + SUMS, command="listen")
+    apart = start("c", graphite=BY_HOST)
 
     def send(lines_by_listener, rows):
         for metlog, lines in lines_by_listener:
@@ -107,45 +173,11 @@ def test_status_fails_only_for_a_series_that_both_send(start):
 
     others = ["invoices:1|c", "logins:1|g", "logins:1|c|#zone:b"]
     send([(first, ["logins:1|c|#zone:a"]), (second, others), (apart, ["logins:1|c|#zone:a"])], 5)
-    assert_reported(first, "b")
+    for code, text in [run(first, "status"), run(first, "status", "--fleet")]:
+        assert code == 0 and "with b, so they overwrite" in text and CURE in text, text
+    assert "with b, so they overwrite" in first.get("/overview/pipeline").decode()
+
     send([(second, ["logins:1|c|#zone:a"])], 6)
     for code, text in [run(first, "status"), run(first, "status", "--fleet"), run(apart, "status", "--fleet")]:
-        assert code == 1 and "a and b both send logins" in text, text
+        assert code == 1 and "both send logins" in text, text
     assert run(apart, "status")[0] == 0
-
-
-def test_a_shared_series_is_found_for_hosts_whose_names_have_numbers(start):
-    """As text, the name with 10 is the smaller. By its numbers, it is the greater."""
-    first, second = start("a", hostname="9-web"), start("b", hostname="10-web", command="listen")
-    for metlog in (first, second):
-        metlog.send(metlog.statsd, ["logins:1|c"])
-    until("the windows have closed", lambda: first.one("select count(*) from metrics") == 2)
-    code, text = run(first, "status")
-    assert code == 1 and "both send logins" in text, text
-
-
-def test_a_listener_that_replaces_a_killed_one_is_not_reported(start):
-    start("a", command="listen").kill()
-    # `status --fleet` fails because the first is down.
-    assert_quiet(start("a"), codes=(0, 1, 0, None))
-
-
-def test_the_loopback_of_another_host_is_another_carbon(start, tmp_path):
-    metlog = start("a")
-    own = json.loads((tmp_path / "warehouse/listeners/a.json").read_text())
-    other = {key: own[key] for key in ["address", "oldest", "stopped"]} | {"name": "b", "instance": "b", "host": "b"}
-
-    def announce(**more):
-        (tmp_path / "b.json").write_text(json.dumps(other | more))
-        (tmp_path / "b.json").rename(tmp_path / "warehouse/listeners/b.json")
-        assert metlog.one("select state from listeners where name = 'b'") == "isolated"
-
-    # An older announcement has no profile.
-    announce()
-    assert_quiet(metlog)
-    profile = own["profile"] | {"hostname": "b"}
-    announce(profile=profile)
-    assert_reported(metlog, "b")
-    profile["carbon"]["local"]["id"] = "another host"
-    announce(profile=profile)
-    assert_quiet(metlog)

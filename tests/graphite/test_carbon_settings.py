@@ -11,7 +11,8 @@ from metlog_process import Carbon, until
 NAMES = ["shop.logins", "queue.count", "limit.upper", "limit.lower", "order.sum"]
 TAGS = ["", "|#region:eu", "|#file:a.count", "|#zone:b,of:stats_counts.a"]
 METHODS = {"count": "sum", "sum": "sum", "sum_squares": "sum", "upper": "max", "lower": "min"}
-TIMER_STATISTICS = {name: METHODS.get(name, "average") for name in [*METHODS, "count_ps", "mean", "median", "std"]}
+TIMER_STATISTICS = {name: METHODS.get(name, "average") for name in [*METHODS, "mean", "median", "std"]}
+TIMER_STATISTICS["count_ps"] = "avg_zero"
 for percentile, bound in [("90", "upper"), ("99_9", "upper"), ("top5", "lower")]:
     TIMER_STATISTICS |= {
         f"{it}_{percentile}": TIMER_STATISTICS[it] for it in ["count", "sum", "sum_squares", "mean", bound]
@@ -41,7 +42,8 @@ def expected_methods(is_legacy):
             if is_legacy
             else [f"stats.counters.{name}.{it}" for it in ["count", "rate"]]
         )
-        methods |= {count: "sum", rate: "average", f"stats.gauges.{name}": "average", f"stats.sets.{name}.count": "max"}
+        methods |= {count: "sum", rate: "avg_zero"}
+        methods |= {f"stats.gauges.{name}": "average", f"stats.sets.{name}.count": "max"}
         methods |= {f"stats.timers.{name}.{statistic}": method for statistic, method in TIMER_STATISTICS.items()}
     return methods
 
@@ -75,7 +77,9 @@ def test_each_path_gets_its_retentions_and_its_method(start_metlog, tmp_path, pr
     for path, (archives, factor, method) in chosen.items():
         # These are the defaults of `statsd.flush_interval` and `sink.graphite.finest_retention`.
         assert archives[0] == [10, 6 * 360] and len(archives) > 1 and factor == 0, path
-        if "statsd." in path:
-            assert method == ("sum" if path.endswith(".count") or "stats_counts." in path else "average"), path
+        if "numStats" in path or "graphiteStats" in path:
+            assert method == "average", path
+        elif "statsd." in path:
+            assert method == ("sum" if path.endswith(".count") or "stats_counts." in path else "avg_zero"), path
         else:
             assert method == methods[untagged(path)], path

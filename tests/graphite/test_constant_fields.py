@@ -1,4 +1,4 @@
-"""Constant fields become tags of Graphite's paths: metlog warns of that, and `omit_tags` keeps the paths."""
+"""Constant fields stay out of Graphite's paths, unless `keep_tags` lists them."""
 
 import datetime
 import json
@@ -9,19 +9,12 @@ from metlog_process import Carbon, all_stored, until
 from reloading import command, edit, reload
 
 FIELDS = '[listener.fields]\nenv = "prod eu"\n'
-ADVICE = 'add ["env=prod eu"] to sink.graphite.omit_tags'
 
 
 def start(start_metlog, carbon, settings=""):
     return start_metlog(
         extra=f'[sink.graphite]\naddress = "127.0.0.1:{carbon.port}"\nconfirm_after = "100ms"\n{settings}'
     )
-
-
-def warnings(metlog):
-    """Whether `check` and `status` warn."""
-    commands = [("check", "--config", str(metlog.config)), ("status", "--server", f"127.0.0.1:{metlog.http}")]
-    return [ADVICE in done.stdout + done.stderr for done in (command(metlog, *arguments) for arguments in commands)]
 
 
 def in_carbon(carbon, path):
@@ -35,33 +28,40 @@ def rendered(metlog, target, since="-5min"):
     return [value for series in found for value, _ in series["datapoints"] if value is not None]
 
 
-def test_by_default_a_field_is_a_tag_and_metlog_warns(start_metlog):
+def test_keep_tags_puts_a_field_into_paths_and_omit_tags_takes_a_senders_tag_out(start_metlog):
     carbon = Carbon()
     metlog = start(start_metlog, carbon)
-    assert warnings(metlog) == [False, False]
-    assert ADVICE in reload(metlog, "", FIELDS)
-    assert warnings(metlog) == [True, True]
-    metlog.send(metlog.statsd, ["logins:5|c"])
-    until("carbon has the tag", lambda: sum(in_carbon(carbon, "stats.counters.logins.count;env=prod_eu")) == 5)
-    assert "warning" not in reload(metlog, "[listener.fields]", 'keep_tags = ["env"]\n[listener.fields]')
-    assert warnings(metlog) == [False, False]
+    reload(metlog, "", 'keep_tags = ["env"]\nomit_tags = ["pod"]\n' + FIELDS)
+    metlog.send(metlog.statsd, ["logins:5|c|#pod:a"])
+    path = "stats.counters.logins.count;env=prod_eu"
+    until("carbon has the tag", lambda: sum(in_carbon(carbon, path)) == 5)
+    assert sum(rendered(metlog, path)) == 5
 
 
-def test_without_carbon_only_a_reload_and_check_warn(start_metlog):
-    metlog = start_metlog()
-    assert ADVICE in reload(metlog, "", FIELDS)
-    assert warnings(metlog) == [True, False]
-    assert "warning" not in reload(metlog, "prod eu", "prod us"), "the plain paths have ended before"
+def test_a_path_outlasts_the_values_of_a_field(start_metlog):
+    carbon = Carbon()
+    metlog = start(start_metlog, carbon, '[listener.fields]\nrelease = "one"\n')
+    path = "stats.counters.logins.count"
 
+    def count(total):
+        metlog.send(metlog.statsd, ["logins:1|c"])
+        until(f"carbon has {total}", lambda: sum(in_carbon(carbon, path)) == total)
 
-def test_a_field_waits_for_the_restart_that_omits_it(start_metlog):
-    metlog = start(start_metlog, Carbon())
-    edit(metlog, "", 'omit_tags = ["env"]\n')
-    assert "until a restart: listener.fields.env, sink.graphite.omit_tags" in reload(metlog, "", FIELDS)
+    count(1)
+    reload(metlog, '"one"', '"two"')
+    count(2)
+    metlog.stop()
+    edit(metlog, '"two"', '"three"')
+    metlog.start()
+    count(3)
+    assert metlog.one("select count(distinct tags['release']) from metrics") == 3
+    assert sum(rendered(metlog, path)) == 3
+    assert [it["id"] for it in json.loads(metlog.get(f"/metrics/find?query={path}"))] == [path]
+    assert not [line for line in carbon.lines if "release" in line]
 
 
 def test_an_expired_gauge_counts_once_after_a_field_is_added(start_metlog):
-    metlog = start_metlog(statsd='idle_after = "2s"\n', extra='[sink.graphite]\nomit_tags = ["env"]\n')
+    metlog = start_metlog(statsd='idle_after = "2s"\n')
     metlog.send(metlog.statsd, ["queue:100|g"])
 
     def has_expired():
@@ -78,15 +78,14 @@ def test_an_expired_gauge_counts_once_after_a_field_is_added(start_metlog):
         assert set(rendered(metlog, "stats.gauges.queue", since)) == {100}
 
 
-def test_omitted_tags_keep_the_paths_in_carbon_render_and_resend(start_metlog):
+def test_a_new_field_keeps_the_paths_in_carbon_render_and_resend(start_metlog):
     carbon = Carbon()
-    metlog = start(start_metlog, carbon, 'omit_tags = ["env=prod eu"]\n')
+    metlog = start(start_metlog, carbon)
     began = int(clock.now())
     lines = ["logins:5|c", "logins:100|c|#env:test", "queue:7|g", "db:20|ms", f"late:3|c|T{began}"]
     metlog.send(metlog.statsd, lines)
     until("it is received", lambda: metlog.ledger()["received"] == len(lines))
     assert "warning" not in reload(metlog, "", FIELDS)
-    assert warnings(metlog) == [False, False]
     metlog.send(metlog.statsd, lines)
     until("it is received", lambda: metlog.ledger()["received"] == 2 * len(lines))
     all_stored(metlog)

@@ -212,7 +212,9 @@ def total(points, path):
 def test_hosts_with_the_same_paths_must_be_chosen_or_combined(start):
     carbon = Carbon()
     first = int(clock.now()) - 60
-    listeners = {count: start(name, carbon.port, graphite="") for name, count in [("a", 1), ("b", 10)]}
+    # Each has a carbon of its own.
+    other = Carbon()
+    listeners = {1: start("a", carbon.port, graphite=""), 10: start("b", other.port, graphite="")}
     for count, metlog in listeners.items():
         metlog.send(metlog.statsd, [f"n:{count}|c\nn:{100 * count}|c|T{first}"])
     until("both windows have closed", lambda: metlog.one("select sum(count) from metrics") == 1111)

@@ -127,7 +127,7 @@ def test_rules_change_together_for_later_input_only(start_metlog):
         least = len(sent) + 5
         until("more arrive", lambda: metlog.ledger()["received"] > least)
 
-    metlog = start_metlog(roll="1h", extra='[sink.graphite]\nkeep_tags = ["turn"]\n')
+    metlog = start_metlog(roll="1h")
     rows = "select concat_ws(' ', payload, fields['turn'], fields['rule']) from messages order by 1"
     with sending(lambda n: metlog.send(metlog.metlog, [message(f"{n:06} secret")]), 0.002) as sent:
         for turn in range(6):
@@ -304,7 +304,7 @@ def test_an_empty_or_unfinished_file_leaves_the_privacy_rules_in_force(start_met
 
 
 def test_only_the_file_that_a_server_reads_is_reported_as_reloaded(start_metlog, tmp_path):
-    metlog = start_metlog(extra='[sink.graphite]\nkeep_tags = ["release"]\n')
+    metlog = start_metlog()
     text = metlog.config.read_text()
 
     def publish(release):

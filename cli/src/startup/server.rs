@@ -2,6 +2,7 @@
 use crate::config::{AlertConfig, CompactorHost, Config};
 use crate::failure::Failure;
 use metlog_alerts::{Alerts, NotificationLog, Receivers, SavedRules, StoreSamples};
+use metlog_daemon::startup::path_tags;
 use metlog_daemon::startup::ports;
 use metlog_daemon::startup::reload::Reloader;
 use metlog_engine::{Pool, PoolConfig, Spill, memory_within};
@@ -125,7 +126,10 @@ pub(crate) fn serve(
     reloader: &Arc<Reloader>,
 ) -> Result<JoinSet<()>, Failure> {
     server = server.with_warehouse(pool.is_some().then(|| warehouse.clone()));
-    server = server.with_omitted_tags(config.sinks.graphite.omitted_tags.clone());
+    if listener.is_none() {
+        path_tags::follow(config, reloader, path_tags::Role::Reader);
+    }
+    server = server.with_omitted_tags(config.sinks.graphite.omitted_tags.subscribe());
     let host = if listener.is_some() { CompactorHost::Listener } else { CompactorHost::Serve };
     let merging = super::compactor::start(config, warehouse.clone(), host, pool.is_some(), reloader)?;
     ports::follow(server.ports(), config, reloader, merging.clone());

@@ -57,10 +57,12 @@ use metlog_model::omitted_tags::OmittedTags;
 use metlog_read::permissions::Permissions;
 use metlog_runtime::openapi::Description;
 use names::Names;
+use parking_lot::Mutex;
 use request::BODY_BYTES_MAX;
 use rows::{MetricSource, OfPool};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use tokio::sync::watch;
 
 /// The settings that make the API show the same series as carbon would, if the Graphite sink sent to it.
 #[derive(Debug, Clone)]
@@ -76,11 +78,30 @@ pub struct Config {
 #[derive(Clone)]
 pub(crate) struct Graphite {
     pool: Arc<Pool>,
-    names: Arc<Names>,
+    naming: Naming,
+    omitted_tags: watch::Receiver<OmittedTags>,
+    names: Arc<KeptNames>,
     idle_after_seconds: i64,
 }
 
+/// An index of names that is kept between requests.
+#[derive(Default)]
+struct KeptNames(Mutex<Option<Arc<Names>>>);
+
+impl KeptNames {
+    /// Returns the index, which begins anew if paths are named otherwise than before.
+    fn get(&self, naming: Naming, omitted_tags: OmittedTags) -> Arc<Names> {
+        let mut kept = self.0.lock();
+        kept.take_if(|names| *names.naming() != naming || *names.omitted_tags() != omitted_tags);
+        Arc::clone(kept.get_or_insert_with(|| Arc::new(Names::new(naming, omitted_tags))))
+    }
+}
+
 impl Graphite {
+    fn names(&self) -> Arc<Names> {
+        self.names.get(self.naming.clone(), self.omitted_tags.borrow().clone())
+    }
+
     /// Returns a source of the rows that a user with these permissions may see.
     fn rows(&self, permissions: Permissions) -> impl MetricSource + use<> {
         OfPool::new(Arc::clone(&self.pool), permissions)
@@ -103,9 +124,9 @@ pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
 /// Returns Graphite's API routes. A route also accepts a trailing slash, unless it ends in a parameter or a file name.
 /// The pool's workers must run [`evaluate()`]. Paths leave out the `omitted_tags`, which should equal the Graphite
 /// sink's.
-pub fn router(pool: Arc<Pool>, config: Config, omitted_tags: OmittedTags) -> Router {
+pub fn router(pool: Arc<Pool>, config: Config, omitted_tags: watch::Receiver<OmittedTags>) -> Router {
     let idle_after_seconds = config.idle_after.as_secs() as i64;
-    let state = Graphite { pool, names: Arc::new(Names::new(config.naming, omitted_tags)), idle_after_seconds };
+    let state = Graphite { pool, naming: config.naming, omitted_tags, names: Arc::default(), idle_after_seconds };
     let routes = [
         ("/metrics/index.json", asked(find::index)),
         ("/functions/{name}", get(find::function)),

@@ -2,13 +2,12 @@
 //! worker's entry point, [`evaluate`].
 //!
 //! The server only checks the parameters, and forwards the body as the worker sends it.
-use super::Graphite;
 use super::evaluate::Evaluator;
 use super::fetch::Lives;
-use super::names::Names;
 use super::render::RenderRequest;
 use super::request::{ApiError, Parameters, with_type};
 use super::rows::{OfEngine, deserves_run_alone};
+use super::{Graphite, KeptNames};
 use arrow::array::{ArrayRef, AsArray, BinaryArray, RecordBatch};
 use axum::extract::State;
 use axum::response::Response;
@@ -33,7 +32,7 @@ pub const EVALUATOR: &str = "graphite";
 const PIECE_BYTES: usize = 1 << 10;
 
 /// This worker's index of series names, which is kept between requests.
-static NAMES: Mutex<Option<Arc<Names>>> = Mutex::new(None);
+static NAMES: KeptNames = KeptNames(Mutex::new(None));
 
 /// What the server sends to a worker.
 #[derive(Serialize, Deserialize)]
@@ -57,9 +56,9 @@ pub(super) async fn render(
 ) -> Result<Response, ApiError> {
     let now = super::seconds_now();
     let media_type = RenderRequest::read(&parameters, now)?.media_type();
-    let Naming { prefix, legacy_namespace } = graphite.names.naming().clone();
+    let Naming { prefix, legacy_namespace } = graphite.naming.clone();
     let allows_partial = is_partial_allowed();
-    let omitted_tags = graphite.names.omitted_tags().clone();
+    let omitted_tags = graphite.omitted_tags.borrow().clone();
     let request = Request {
         parameters,
         now,
@@ -102,7 +101,7 @@ pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
     let request =
         RenderRequest::read(&parameters, now).map_err(|ApiError(_, why)| Error::new(ErrorKind::Request, why))?;
     let rows_max = engine.config().rows_max;
-    let names = names(Naming { prefix, legacy_namespace }, omitted_tags);
+    let names = NAMES.get(Naming { prefix, legacy_namespace }, omitted_tags);
     let rows = OfEngine::new(engine, task.permissions, task.deadline);
     let evaluator = Evaluator::new(&rows, &names, Lives::new(idle_after_seconds), parameters.templates());
     // Why some of the data could not be read, if the result is partial.
@@ -121,12 +120,6 @@ pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
     let pieces: ArrayRef = Arc::new(BinaryArray::from_iter_values(body.chunks(piece_bytes)));
     let body = RecordBatch::try_from_iter([("body", pieces)]).map_err(internal)?;
     Ok(MaybePartial::new(body, gap).into_marked())
-}
-
-fn names(naming: Naming, omitted_tags: OmittedTags) -> Arc<Names> {
-    let mut kept = NAMES.lock();
-    kept.take_if(|names| *names.naming() != naming || *names.omitted_tags() != omitted_tags);
-    Arc::clone(kept.get_or_insert_with(|| Arc::new(Names::new(naming, omitted_tags))))
 }
 
 fn internal(error: impl std::error::Error) -> Error {

@@ -7,12 +7,14 @@
 //!
 //! - within a second if the listener's name or profile changes, it has completed a [flush](metlog_store::flush), or a
 //!   row arrives that is older than the announced time;
+//! - every few seconds if the listener could have a [rival](crate::rival);
 //! - after the announce interval if the listener's report has changed;
 //! - otherwise after a third of `gone_after`, as a heartbeat. `gone_after` is the silence after which the others
 //!   consider a listener gone.
 use crate::announcement::{self, Announcement, now};
 use crate::config::Config;
 use crate::member::Member;
+use crate::rival;
 use crate::trust::HOST;
 use arrow::array::AsArray;
 use arrow::datatypes::TimestampMicrosecondType;
@@ -171,8 +173,10 @@ impl Writer {
         self.oldest = self.oldest.min(oldest);
         let profile = self.member.profile();
         let flush = Some(self.flush.borrow().clone());
+        let may_have_rivals = profile.as_ref().and_then(|it| it.carbon.as_ref()).is_some_and(|it| it.is_for_one_host());
         let is_due = self.last.as_ref().is_none_or(|(at, last)| {
             let wait = if last.report == report { self.heartbeat } else { self.interval };
+            let wait = if may_have_rivals { wait.min(rival::HEARTBEAT) } else { wait };
             stopped || oldest < last.oldest || last.profile != profile || last.flush != flush || at.elapsed() >= wait
         });
         if !is_due {

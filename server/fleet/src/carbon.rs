@@ -11,7 +11,7 @@
 //! | `127.0.0.1:2003` | `10.0.0.1:2003` | yes: both lead to the first host |
 //! | `127.0.0.1:2003` | `127.0.0.1:2003` | no: each leads to the sink's own host |
 use crate::trust::{HOST, interface_addresses};
-use metlog_model::carbon::Naming;
+use metlog_model::carbon::{self, Naming};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -36,6 +36,9 @@ pub struct CarbonTarget {
     local: Option<LocalHost>,
     /// The start of every path, with `{hostname}` replaced.
     prefix: String,
+    /// The end of every path: the constant fields that paths keep.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    tags: String,
     /// True if the configured prefix has `{hostname}`.
     names_host: bool,
     /// True if the receiver adds up the points of equal paths.
@@ -66,6 +69,26 @@ impl CarbonTarget {
         target
     }
 
+    /// Sets the tags that all of the sink's paths have.
+    #[must_use]
+    pub fn with_tags<'t>(self, tags: impl Iterator<Item = (&'t str, &'t str)>) -> CarbonTarget {
+        CarbonTarget { tags: carbon::tags(BTreeSet::from_iter(tags)), ..self }
+    }
+
+    /// Names the sink's paths at each of carbon's addresses. Two sinks on one host overwrite each other if they have a
+    /// name in common. Empty for an aggregator.
+    pub fn exclusive_places(&self) -> BTreeSet<String> {
+        let resolved =
+            self.resolved.iter().map(|address| SocketAddr::new(address.ip(), carbon_port(address)).to_string());
+        let addresses = resolved.chain([self.address.to_ascii_lowercase()]).filter(|_| !self.is_aggregator);
+        addresses.map(|address| format!("{address} {} {}", self.prefix, self.tags)).collect()
+    }
+
+    /// True if a second host with the same settings would overwrite this sink's points.
+    pub(crate) fn is_for_one_host(&self) -> bool {
+        !self.names_host && !self.is_aggregator && self.local.is_none()
+    }
+
     /// Looks up carbon's name. Returns false, and keeps the earlier result, if the lookup fails.
     pub(crate) async fn resolve(&mut self) -> bool {
         let Ok(found) = tokio::net::lookup_host(self.address.clone()).await else { return false };
@@ -89,7 +112,7 @@ impl CarbonTarget {
 
     /// True if a series has the same path in the same carbon for both sinks.
     pub fn shares_paths_with(&self, other: &CarbonTarget) -> bool {
-        self.prefix == other.prefix && self.is_same_carbon(other)
+        self.prefix == other.prefix && self.tags == other.tags && self.is_same_carbon(other)
     }
 
     /// True if the two sinks replace each other's points.
@@ -129,10 +152,10 @@ impl CarbonTarget {
 
     /// Describes the conflict and its cure. The text is meant to follow the name of this sink's listener. `others`
     /// names the conflicting listeners.
-    pub(crate) fn describe_overwriting(&self, others: &str) -> String {
+    pub fn describe_overwriting(&self, others: &str) -> String {
         let cure = match self.names_host {
-            true => "give each its own `listener.hostname`",
-            false => "put {hostname} into `sink.graphite.prefix`",
+            true => "give each its own `listener.hostname` or `sink.graphite.prefix`",
+            false => "put {hostname} into `sink.graphite.prefix`, or give each its own",
         };
         format!(
             "shares its paths in carbon at {} with {others}, so they overwrite each other's points of any metric \

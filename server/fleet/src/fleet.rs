@@ -155,22 +155,11 @@ impl Fleet {
 
     /// Checks whether a listener with this configured name and profile would overwrite the points of running listeners
     /// in carbon. Returns the problem as a sentence without its subject, such as "shares its paths in carbon at …".
-    ///
-    /// # Errors
-    /// If the listeners cannot be listed.
-    pub fn predict_overwriting<'a>(
-        &'a self,
-        name: &'a str,
-        profile: Profile,
-    ) -> BoxFuture<'a, std::io::Result<Option<String>>> {
+    pub fn predict_overwriting<'a>(&'a self, name: &'a str, profile: Profile) -> BoxFuture<'a, Option<String>> {
         Box::pin(async move {
             let profile = profile.resolved().await;
-            let (listeners, error) =
-                self.survey(|peer| carbon_of(peer).is_some()).await.map_err(std::io::Error::other)?;
-            match (profile::predict_overwriting(name, &profile, &listeners), error) {
-                (None, Some(error)) => Err(std::io::Error::other(error)),
-                (problem, _) => Ok(problem),
-            }
+            let (listeners, _) = self.survey(|peer| carbon_of(peer).is_some()).await.ok()?;
+            profile::predict_overwriting(name, &profile, &listeners)
         })
     }
 

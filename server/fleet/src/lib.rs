@@ -33,6 +33,7 @@ mod peer;
 mod profile;
 mod progress;
 mod protocol;
+mod rival;
 mod scan;
 pub mod servers;
 mod service;

@@ -16,7 +16,7 @@ use crate::config::Config;
 use crate::profile::Profile;
 use crate::progress::{self, Progress};
 use crate::protocol::{Call, Summary};
-use crate::trust::Trust;
+use crate::trust::{HOST, Trust};
 use arrow_flight::FlightData;
 use metlog_model::fleet::{ListenerRow, Report, State};
 use metlog_read::Permissions;
@@ -137,6 +137,16 @@ impl Peer {
     /// True if the peer stopped after storing everything.
     pub(crate) fn has_stopped(&self) -> bool {
         matches!(self.route, Route::Stopped)
+    }
+
+    /// True if the peer may be running although it has not responded: it has announced no stop, and it is on another
+    /// host or has refused the call.
+    pub(crate) fn may_run_unheard(&self) -> bool {
+        let has_refused =
+            |link: &Arc<Link>| link.history.lock().failure.as_ref().is_some_and(|it| it.is_unauthenticated);
+        self.announcement
+            .as_ref()
+            .is_some_and(|it| !it.stopped && (it.host != *HOST || self.link().is_some_and(has_refused)))
     }
 
     /// True unless the peer has stopped or is gone.

@@ -18,7 +18,7 @@ const LOOKUP_INTERVAL: Duration = Duration::from_secs(300);
 const LOOKUP_RETRY_AFTER: Duration = Duration::from_secs(15);
 /// The longest that the first lookup can delay a start. A slower lookup's result is announced later.
 const START_WAIT: Duration = Duration::from_millis(500);
-/// The longest that `metlog check` waits for its single lookup.
+/// The longest wait for a single lookup, before a listener is compared with the running ones.
 const CHECK_WAIT: Duration = Duration::from_secs(2);
 /// The most other listeners that one problem's message names.
 const NAMES_MAX: usize = 3;
@@ -44,8 +44,8 @@ impl Profile {
         Profile { hostname: hostname.to_owned(), data: data.display().to_string(), started_at, carbon }
     }
 
-    /// Looks up carbon's host name once, for a check. If the lookup fails or is slow, the profile stays unchanged.
-    pub(crate) async fn resolved(mut self) -> Profile {
+    /// Looks up carbon's host name once. If the lookup fails or is slow, the profile stays unchanged.
+    pub async fn resolved(mut self) -> Profile {
         if let Some(carbon) = &mut self.carbon {
             let _ = timeout(CHECK_WAIT, carbon.resolve()).await;
         }
@@ -171,8 +171,7 @@ pub(crate) fn predict_overwriting(name: &str, profile: &Profile, listeners: &[Kn
     for listener in listeners {
         let Some(announced) = &listener.profile else { continue };
         let stored_name = &listener.row.name;
-        // A listener can be announced under its configured name followed by an ID, as in `web.3f9c`.
-        let has_name = stored_name == name || stored_name.rsplit_once('.').is_some_and(|(start, _)| start == name);
+        let has_name = is_stored_name(stored_name, name);
         let is_own = announced.hostname == profile.hostname && (has_name || announced.data == profile.data);
         if is_own && matches!(listener.row.state, State::Up | State::Isolated) && announced.started_at > own.started_at
         {
@@ -181,6 +180,12 @@ pub(crate) fn predict_overwriting(name: &str, profile: &Profile, listeners: &[Kn
         }
     }
     own.problem(&Vec::from_iter(listeners.iter().filter_map(RunningSink::from_listener)))
+}
+
+/// True if a listener that is configured as `name` can be announced under `stored_name`, which may add an ID, as in
+/// `web.3f9c`.
+pub(crate) fn is_stored_name(stored_name: &str, name: &str) -> bool {
+    stored_name == name || stored_name.rsplit_once('.').is_some_and(|(start, _)| start == name)
 }
 
 #[cfg(test)]

@@ -31,14 +31,17 @@ use metlog_formats::statsd::timestamped;
 use metlog_model::omitted_tags::OmittedTags;
 use metlog_model::table::Table;
 use metlog_model::time::SECOND;
+use metlog_model::window::Window;
 use points::{Flush, PARCEL_POINTS_MAX, encode, shares, window_points};
 use receiver::Receiver;
 use sender::{Close, Connection, Sender};
+use std::borrow::Cow;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+use tokio::sync::watch;
 use totals::{MakePoints, Totals};
 
 /// The default of [`Graphite::with_confirm_after`]. HAProxy gives up on a dead server after three seconds by default.
@@ -54,7 +57,7 @@ pub struct Graphite {
     /// Statistics on the sending of the previous window, which are sent as metrics with the next window.
     last_flush: Flush,
     receiver: Receiver,
-    omitted_tags: OmittedTags,
+    omitted_tags: watch::Receiver<OmittedTags>,
     /// See [`Graphite::with_confirm_after`].
     confirm_after: Duration,
     /// See [`Graphite::with_resend_arguments`].
@@ -74,7 +77,7 @@ impl Graphite {
             config,
             last_flush: Flush::default(),
             receiver: Receiver::default(),
-            omitted_tags: OmittedTags::default(),
+            omitted_tags: watch::Sender::default().subscribe(),
             confirm_after: CONFIRM_AFTER,
             resend_arguments: String::new(),
             queue: None,
@@ -117,15 +120,15 @@ impl Graphite {
         Graphite { resend_arguments: arguments.into(), ..self }
     }
 
-    /// Sets the tags that paths leave out.
+    /// Sets the tags that paths leave out, which may change while the sink runs.
     #[must_use]
-    pub fn with_omitted_tags(self, omitted_tags: OmittedTags) -> Graphite {
+    pub fn with_omitted_tags(self, omitted_tags: watch::Receiver<OmittedTags>) -> Graphite {
         Graphite { omitted_tags, ..self }
     }
 
     /// Begins to send stored windows to carbon again.
     pub fn resend(&self) -> Resend {
-        Resend::new(self.patient_sender(), self.receiver, self.omitted_tags.clone())
+        Resend::new(self.patient_sender(), self.receiver, self.omitted_tags.borrow().clone())
     }
 
     /// Creates a sender with a longer write timeout, because carbon's flow control can stop reading for longer than the
@@ -173,14 +176,27 @@ impl Graphite {
         Ok(bytes)
     }
 
+    /// Leaves the idle series out of a listener's window that is beyond the finest retention, as the one that was open
+    /// before a long stop is. Each of their zeros would replace the total of a coarser step. `None` if nothing is left.
+    fn without_late_idle_rows<'w>(&self, window: &'w Window) -> Option<Cow<'w, Window>> {
+        if self.queue.is_none() || window.end.div_euclid(SECOND) >= self.receiver.earliest_fine(micros_now()) {
+            return Some(Cow::Borrowed(window));
+        }
+        let mut window = window.clone();
+        window.rows.retain(|row| row.fresh);
+        (window.values > 0).then_some(Cow::Owned(window))
+    }
+
     /// Queues or sends a batch's windows, and then its values that have their own timestamp.
     async fn write_all(&mut self, batch: &Batch) -> Result<Receipt, SinkError> {
         let segment = batch.segment;
+        let omitted_tags = self.omitted_tags.borrow().clone();
         // One window at a time: after an outage there are many, and their combined points would be large.
         for window in &batch.windows {
+            let Some(window) = self.without_late_idle_rows(window) else { continue };
             let started = Instant::now();
             let points =
-                window_points(&omit::from_window(&self.omitted_tags, window), Some(&self.last_flush), &self.config);
+                window_points(&omit::from_window(&omitted_tags, &window), Some(&self.last_flush), &self.config);
             self.last_flush.calculation_ms = elapsed_ms(started);
             let started = Instant::now();
             let bytes = self
@@ -190,7 +206,7 @@ impl Graphite {
                 Flush { write_ms: elapsed_ms(started), bytes, ended_at: seconds_now(), ..self.last_flush };
         }
         let values = batch.rows[Table::Metrics].iter().filter_map(timestamped::values).flatten();
-        let values: Vec<_> = values.map(|value| omit::from_value(&self.omitted_tags, &value)).collect();
+        let values: Vec<_> = values.map(|value| omit::from_value(&omitted_tags, &value)).collect();
         let count = values.len() as u64;
         if count > 0 {
             let interval_micros = self.receiver.interval_micros;

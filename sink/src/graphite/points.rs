@@ -62,8 +62,8 @@ pub(super) struct WindowPoints {
     pub counters: Vec<u64>,
 }
 
-/// Converts a window to points, stamped with the window's end in whole seconds. Of several windows within one second,
-/// Graphite keeps the last. If `last_flush` is `None`, statsd's statistics about itself are left out.
+/// Converts a window to points, stamped with the window's end in whole seconds.
+/// If `last_flush` is `None`, statsd's statistics about itself are left out.
 pub(crate) fn window_points(window: &Window, last_flush: Option<&Flush>, config: &Config) -> WindowPoints {
     let mut points = Points::new(&window.hostname, window.end, window.length, config);
     // Leave out metlog's counters of lost data, because Graphite should get only what statsd would send.
@@ -217,10 +217,11 @@ impl Points {
         for (index, percentile) in timer.percentiles.iter().enumerate() {
             // A percentile that is configured twice must not be added to itself.
             if timer.percentiles[..index].iter().all(|earlier| earlier.percent != percentile.percent) {
-                self.add_percentile(name, tags, percentile);
+                self.add_percentile(name, tags, percentile, timer.count / timer.samples as f64);
             }
         }
-        let samples = timer.samples as f64;
+        // Series with different sample rates are combined by the calls that they stand for.
+        let samples = timer.count;
         for statistic in self.naming.statistics(MetricKind::Timer) {
             let (value, rule) = match statistic.number {
                 Number::Std => (timer.std, Rule::Deviation { samples, mean: timer.mean }),
@@ -238,12 +239,13 @@ impl Points {
         }
     }
 
-    fn add_percentile(&mut self, name: &str, tags: &str, percentile: &Percentile) {
+    /// `weight` is the number of calls that a sample stands for.
+    fn add_percentile(&mut self, name: &str, tags: &str, percentile: &Percentile, weight: f64) {
         let samples = percentile.count as f64;
         // The values are in the order of `percentile_names`.
         let values = [
             (samples, Rule::Sum),
-            (percentile.mean, Rule::Mean { samples }),
+            (percentile.mean, Rule::Mean { samples: samples * weight }),
             (percentile.bound, if percentile.percent > 0.0 { Rule::Largest } else { Rule::Smallest }),
             (percentile.sum, Rule::Sum),
             (percentile.sum_squares, Rule::Sum),

@@ -11,7 +11,7 @@ use crate::startup::mesh::Mesh;
 use crate::startup::port_owner::{Protocol, not_bound};
 use crate::startup::reload::{self, Reloader};
 use crate::startup::signals::Signals;
-use crate::startup::{allocator, fleet, private, ready, sinks};
+use crate::startup::{allocator, carbon, fleet, path_tags, private, ready, sinks};
 use metlog_fleet::Fleet;
 use metlog_formats::Transport;
 use metlog_http::Gate;
@@ -99,7 +99,10 @@ pub fn run<Bound>(
     let warehouse = reload::store::open_warehouse_if_any(&config, reloader)?;
     private::close_directories(&config);
     let bound = runtime.block_on(bind(&config, &warehouse))?;
+    let configured_name = config.listener.name.clone();
     let sinks = runtime.block_on(sinks::open_for_writing(&mut config, warehouse.clone()))?;
+    let _claim = runtime.block_on(carbon::claim_paths(&config, &configured_name, &warehouse))?;
+    path_tags::follow(&config, reloader, path_tags::Role::Listener);
     // A host may forward its journal to gateways. This is the host's token for them, which a reload can replace.
     let token = match sinks.first() {
         Some(AnySink::Gateways(gateways)) => Some(gateways.token()),

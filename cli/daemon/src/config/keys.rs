@@ -13,14 +13,17 @@ pub(crate) const RETENTION: [&str; 5] = [
 pub(crate) const READERS: [&str; 3] = ["access.users", "access.tokens", "access.groups"];
 /// The sections that a reload applies no matter which other keys have changed, except for `access.tls`. Keys that a
 /// reload applies only under a condition are in `startup::reload::live`.
-pub(crate) const LIVE: &[&str] =
-    &["access", "alert", "listener.submit", "listener.gateway", "listener.scrape", KEEP_TAGS];
+pub(crate) const LIVE: &[&str] = &[
+    "access",
+    "alert",
+    "listener.submit",
+    "listener.gateway",
+    "listener.scrape",
+    "sink.graphite.omit_tags",
+    "sink.graphite.keep_tags",
+];
 /// The keys that transform or filter input before it is written to the *journal*, the local files of received messages.
 pub(crate) const RULES: [&str; 4] = ["rules", "privacy", "listener.fields", "listener.input_fields"];
-/// The constant fields, which are among [`RULES`].
-pub(crate) const FIELDS: [&str; 2] = ["listener.fields", "listener.input_fields"];
-/// A key that only silences a warning about [`FIELDS`].
-pub(crate) const KEEP_TAGS: &str = "sink.graphite.keep_tags";
 
 /// The keys that take effect only in a program that serves SQL.
 pub(crate) const OF_SERVERS: [&str; 4] = ["alert.webhook", "alert.receivers", "web.reports", "query.flight"];
@@ -58,7 +61,7 @@ mod tests {
     #[test]
     fn every_listed_key_exists() {
         let known = known_keys();
-        for key in [&RETENTION[..], &READERS, LIVE, &RULES, &FIELDS, &OF_SERVERS].concat() {
+        for key in [&RETENTION[..], &READERS, LIVE, &RULES, &OF_SERVERS].concat() {
             assert!(known.contains(key), "{key}");
         }
     }

@@ -173,13 +173,7 @@ impl Config {
             );
         }
         warnings.extend(self.sinks.graphite.warning(self.listener.statsd_windows.flush_interval));
-        warnings.extend(self.graphite_paths_warning());
         warnings
-    }
-
-    /// Returns a warning if Graphite is in use, and constant fields change its paths.
-    pub(crate) fn graphite_paths_warning(&self) -> Option<String> {
-        self.sinks.graphite.fields_warning(&self.intake.rules).filter(|_| self.sinks.graphite.is_in_use())
     }
 
     /// Returns an error message for each scrape job whose token or certificate files cannot be used.
@@ -341,6 +335,7 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     {
         listener.statsd_windows.flush_interval = Duration::from_secs(1);
     }
+    sinks.graphite.check(document, listener.statsd_windows.flush_interval);
     intake.rules.rules = rules::read(&mut root);
     listener.privacy = privacy::read(&mut root, &mut intake);
     let services = services::read(&mut root);

@@ -133,7 +133,7 @@ fn defaults_that_are_promises() {
 
 #[test]
 fn requests_that_wait_for_the_store_shorten_the_default_window() {
-    let carbon = "[sink.graphite]\naddress = \"carbon:2003\"";
+    let carbon = "[sink.graphite]\naddress = \"localhost:2003\"";
     for (more, seconds) in [("", 1), ("[statsd]\nflush_interval = \"5s\"", 5), (carbon, 10)] {
         let config = config(&format!("[listener]\nacknowledge = \"stored\"\n{more}\n"));
         assert_eq!(config.listener.statsd_windows.flush_interval, Duration::from_secs(seconds), "{more}");

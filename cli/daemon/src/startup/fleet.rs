@@ -33,7 +33,8 @@ pub fn follow_certificate(port: &PeerPort, reloader: &Reloader) {
 /// carbon.
 pub fn profile(config: &Config) -> Profile {
     let listener = &config.listener;
-    Profile::new(&listener.hostname, &listener.data, config.sinks.graphite.target(&listener.hostname))
+    let carbon = config.sinks.graphite.target(&listener.hostname, &config.intake.rules.fields);
+    Profile::new(&listener.hostname, &listener.data, carbon)
 }
 
 /// Answers the calls of peers on `port`, and writes the listener's address into the warehouse, where peers find it.

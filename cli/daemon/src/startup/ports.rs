@@ -8,7 +8,6 @@ use crate::failure::Failure;
 use metlog_http::reload::Reload;
 use metlog_http::{BindError, Ports};
 use std::sync::Arc;
-use tokio::sync::watch;
 
 /// Returns the settings for binding `query.listen` and `query.flight`.
 pub fn config(config: &Config) -> metlog_http::Config {
@@ -34,18 +33,11 @@ pub fn follow(ports: &mut Ports, config: &Config, reloader: &Arc<Reloader>, merg
     });
     reload::certificate(reloader, "access.tls", ports.tls(), |config| config.access.tls.clone());
     let default_warnings = config.default_warnings.clone();
-    let (paths_warning, paths_warning_now) = watch::channel(config.graphite_paths_warning());
-    reloader.add(move |change| {
-        let paths_warning = paths_warning.clone();
-        let warning = change.config.graphite_paths_warning();
-        Ok(change.has_fields().then(|| Box::new(move || drop(paths_warning.send_replace(warning))) as _))
-    });
     let disk = disk::follow(&config.sinks.parquet);
     ports.warn_with(Arc::new(move |warehouse| {
         let warehouse_bytes = warehouse.tables.values().map(|table| table.bytes).sum();
         let disk_warning = disk.borrow().as_ref().and_then(|disk| disk.warning(warehouse_bytes));
-        let of_settings = default_warnings.iter().cloned().chain(paths_warning_now.borrow().clone());
-        of_settings.chain(disk_warning).chain(merging.warning()).collect()
+        default_warnings.iter().cloned().chain(disk_warning).chain(merging.warning()).collect()
     }));
     if config.source.is_some() {
         ports.reload_with(Arc::clone(reloader) as Arc<dyn Reload>);

@@ -22,11 +22,12 @@ const OTHERS_SEARCH: u32 = 0o001;
 const STICKY: u32 = 0o1000;
 
 /// The names in a data directory, up to their first dot. State files of `serve` have a port after `alerts-serve-`.
-const IN_DATA: [&str; 17] = [
+const IN_DATA: [&str; 18] = [
     "journal",
     "set_aside",
     "warehouse",
     "graphite",
+    "constant_fields",
     "lock",
     "reserve",
     "replaying",

@@ -21,6 +21,7 @@ use crate::startup::{fleet, sinks};
 use chrono::{DateTime, SecondsFormat};
 use hosts::{Hosts, Listeners};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use metlog_daemon::startup::path_tags;
 use metlog_model::time::{HOUR, SECOND};
 use metlog_sink::graphite::{Resend, Resent};
 use metlog_store::Store;
@@ -49,6 +50,7 @@ pub(crate) fn run(options: &ResendOptions) -> Result<(), Failure> {
     if options.from > options.to {
         return Err(Failure::usage("--from is later than --to"));
     }
+    path_tags::set(&config, path_tags::Role::Reader);
     let graphite = &mut config.sinks.graphite;
     let address =
         options.address.as_ref().or(graphite.cache_address.as_ref()).unwrap_or(&graphite.config.address).clone();

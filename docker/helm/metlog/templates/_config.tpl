@@ -109,6 +109,11 @@
 {{- if not (or (include "metlog.runsUp" .) (include "metlog.forwards" .)) }}{{ $_ := set $config "warehouse" (dict "compactor" "serve") }}{{ end -}}
 {{- $config = mergeOverwrite $config (deepCopy .Values.listener.config) -}}
 {{- include "metlog.fitJournal" (dict "root" . "config" $config) -}}
+{{- $graphite := dig "sink" "graphite" dict $config | default dict -}}
+{{- $hasOwnPaths := regexMatch `\{hostname\}|\$\{env:` ($graphite.prefix | default "") -}}
+{{- if and (eq .Values.listener.kind "DaemonSet") $graphite.address (not $hasOwnPaths) (ne (toString $graphite.running_totals) "false") -}}
+  {{- fail "the nodes would overwrite each other in carbon: set listener.config.sink.graphite.prefix to hosts.{hostname}" -}}
+{{- end -}}
 {{- if .Values.listener.containerLogs -}}
   {{- if ne .Values.listener.kind "DaemonSet" }}{{ fail "listener.containerLogs needs listener.kind=DaemonSet" }}{{ end -}}
   {{- /* The listener's own log is left out: what it says about reading must not become more to read. */ -}}

@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn a_host_drops_its_rows_only_if_it_forwards_and_has_no_other_sink() {
-        let with_graphite = format!("{HOST}[sink.graphite]\naddress = 'carbon:2003'\n");
+        let with_graphite = format!("{HOST}[sink.graphite]\naddress = 'localhost:2003'\n");
         let texts = [HOST, &with_graphite, ""];
         assert_eq!(texts.map(|text| config(text).intake.drops_rows), [true, false, false]);
     }

@@ -3,16 +3,17 @@
 //! The receiver is either a *carbon-cache*, which stores the points, or an *aggregator*, which adds up the points of
 //! several hosts and passes the sums on to a carbon-cache.
 use super::optional::{Opened, OptionalSink};
-use crate::config::document::{Section, ValueError};
+use crate::config::document::{Document, Section, ValueError};
 use crate::config::values;
 use metlog_fleet::CarbonTarget;
 use metlog_model::carbon::Naming;
 use metlog_model::omitted_tags::OmittedTags;
 use metlog_sink::AnySink;
 use metlog_sink::graphite::{CONFIRM_AFTER, Config, FINEST_RETENTION, Graphite, Protocol};
-use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
+use tokio::sync::watch;
 use toml::de::DeValue;
 
 const PROTOCOLS: &[(&str, Protocol)] = &[("plaintext", Protocol::Plaintext), ("pickle", Protocol::Pickle)];
@@ -26,9 +27,11 @@ const AGGREGATOR_WAIT_INTERVALS: u32 = 4;
 #[derive(Debug, Clone)]
 pub struct Settings {
     pub config: Config,
-    /// The tags that paths leave out, in the sink and in the server's Graphite API.
-    pub omitted_tags: OmittedTags,
-    /// The constant fields that are meant to be in paths, so that they need no warning.
+    /// The tags that paths leave out, in the sink and in the server's Graphite API. `startup::path_tags` sets them.
+    pub omitted_tags: watch::Sender<OmittedTags>,
+    /// The entries of `omit_tags`.
+    omit_tags: Vec<String>,
+    /// The constant fields that stay in paths.
     kept_tags: OmittedTags,
     /// How long the sink waits between connecting and writing, so that a proxy that cannot reach carbon has time to
     /// close the connection.
@@ -54,7 +57,7 @@ impl Settings {
     /// Builds the sink, without connecting.
     pub fn sink(&self, listener: &metlog_listener::config::Config) -> Graphite {
         Graphite::new(self.config.clone())
-            .with_omitted_tags(self.omitted_tags.clone())
+            .with_omitted_tags(self.omitted_tags.subscribe())
             .with_confirm_after(self.confirm_after)
             .with_running_totals(self.has_running_totals)
             .with_finest_retention(self.finest_retention)
@@ -90,34 +93,29 @@ impl Settings {
         })
     }
 
-    /// True if the settings show that somebody reads Graphite's paths. Every server has `/render`, so having that
-    /// shows nothing.
-    pub(crate) fn is_in_use(&self) -> bool {
-        self.is_enabled() || self.naming() != Naming::default() || !self.omitted_tags.is_empty()
+    /// Reports settings with which carbon would keep only some of the points.
+    pub(crate) fn check(&self, document: &Document<'_>, flush_interval: Duration) {
+        if !self.is_enabled() {
+            return;
+        }
+        if flush_interval.subsec_nanos() != 0 {
+            let message =
+                "flush_interval must be whole seconds, because carbon's times are, and it keeps one window for each";
+            document.conflict(&["statsd.flush_interval", "sink.graphite.address"], message);
+        }
+        // Other hosts can reach such a carbon too, and metlog may never learn of them.
+        if !is_loopback(&self.config.address) && !self.is_aggregator() && !document.sets("sink.graphite.prefix") {
+            let message = "a carbon on another machine needs sink.graphite.prefix, since hosts with the same paths \
+                 overwrite each other: set `prefix = \"hosts.{hostname}\"`, or `prefix = \"\"` if no other host sends to it";
+            document.conflict(&["sink.graphite.address"], message);
+        }
     }
 
-    /// Returns a warning if constant fields become tags of Graphite's paths, and no setting says that this is wanted.
-    pub(crate) fn fields_warning(&self, constants: &metlog_rules::Settings) -> Option<String> {
-        let of_inputs = constants.input_fields.iter().filter(|(input, _)| may_have_metrics(input));
-        let of_inputs = of_inputs.map(|(_, fields)| ("listener.input_fields", fields));
-        let mut tables = BTreeSet::new();
-        let mut tags = BTreeSet::new();
-        for (table, fields) in [("listener.fields", &constants.fields)].into_iter().chain(of_inputs) {
-            for (key, value) in fields {
-                if !self.omitted_tags.has(key, value) && !self.kept_tags.has(key, value) {
-                    tables.insert(table);
-                    tags.insert(format!("{}={value}", key.replace('=', "_")));
-                }
-            }
-        }
-        let example = tags.first()?.clone();
-        Some(format!(
-            "{}: these fields change metrics' Graphite paths, as in `stats.gauges.a;{example}`, so charts of the plain \
-             paths go empty. To keep the paths, add {:?} to sink.graphite.omit_tags; to accept the tags, to \
-             sink.graphite.keep_tags",
-            Vec::from_iter(tables).join(", "),
-            Vec::from_iter(tags)
-        ))
+    /// The tags that paths leave out, given the keys and values of constant fields.
+    pub(crate) fn tags_to_omit(&self, constants: &[(String, String)]) -> OmittedTags {
+        let omitted = constants.iter().filter(|(key, value)| !self.kept_tags.has(key, value));
+        let entries = omitted.map(|(key, value)| format!("{}={value}", key.replace('=', "_")));
+        OmittedTags::new(&Vec::from_iter(entries.chain(self.omit_tags.iter().cloned())))
     }
 
     /// True if the receiver adds up the points that it gets, as carbon-aggregator does.
@@ -125,10 +123,16 @@ impl Settings {
         !self.has_running_totals
     }
 
-    /// Describes where a listener with this host name writes in carbon. Returns `None` if the sink is off.
-    pub fn target(&self, hostname: &str) -> Option<CarbonTarget> {
-        let address = &self.config.address;
-        self.is_enabled().then(|| CarbonTarget::new(address, &self.naming(), hostname, self.is_aggregator()))
+    /// Describes where a listener with this host name and these constant fields writes in carbon. Returns `None` if the
+    /// sink is off.
+    pub(crate) fn target(&self, hostname: &str, fields: &[(String, String)]) -> Option<CarbonTarget> {
+        let omitted = self.tags_to_omit(fields);
+        let kept = fields
+            .iter()
+            .map(|(key, value)| (key.as_str(), value.as_str()))
+            .filter(|(key, value)| !omitted.has(key, value));
+        let target = || CarbonTarget::new(&self.config.address, &self.naming(), hostname, self.is_aggregator());
+        self.is_enabled().then(|| target().with_tags(kept))
     }
 }
 
@@ -141,7 +145,7 @@ impl OptionalSink for Settings {
         config.protocol = section.read("protocol", values::choice(PROTOCOLS)).unwrap_or_default();
         config.prefix = section.read("prefix", prefix).unwrap_or_default();
         config.legacy_namespace = section.read("legacy_namespace", values::boolean).unwrap_or(false);
-        let omitted_tags = OmittedTags::new(&section.read("omit_tags", tags).unwrap_or_default());
+        let omit_tags = section.read("omit_tags", tags).unwrap_or_default();
         let kept_tags = OmittedTags::new(&section.read("keep_tags", tags).unwrap_or_default());
         let bounds = Duration::from_millis(100)..=Duration::from_secs(600);
         let confirm_after = section.read("confirm_after", values::duration(bounds)).unwrap_or(CONFIRM_AFTER);
@@ -157,7 +161,8 @@ impl OptionalSink for Settings {
         let resend_arguments = String::new();
         Settings {
             config,
-            omitted_tags,
+            omitted_tags: watch::Sender::default(),
+            omit_tags,
             kept_tags,
             confirm_after,
             has_running_totals,
@@ -190,9 +195,11 @@ fn shell_word(text: &str) -> String {
     if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
-/// False for the inputs that carry only messages or spans.
-fn may_have_metrics(input: &str) -> bool {
-    !["syslog", "journald", "jaeger", "zipkin"].iter().any(|protocol| input.starts_with(protocol))
+/// True if `host:port` names this machine, wherever the file is read.
+fn is_loopback(address: &str) -> bool {
+    let is_local = |ip: IpAddr| ip.is_loopback() || ip.is_unspecified();
+    address.parse().is_ok_and(|address: SocketAddr| is_local(address.ip().to_canonical()))
+        || address.rsplit_once(':').is_some_and(|(host, _)| host.eq_ignore_ascii_case("localhost"))
 }
 
 fn tags(value: &DeValue<'_>) -> Result<Vec<String>, ValueError> {
@@ -212,4 +219,34 @@ fn prefix(value: &DeValue<'_>) -> Result<String, ValueError> {
         return Err(ValueError::Constraint { rule: "may contain {hostname} and no other braces" });
     }
     Ok(prefix)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::config::tests::{config, problems};
+
+    #[test]
+    fn a_carbon_on_another_machine_needs_a_prefix_to_be_written_out() {
+        let section = |address: &str, more: &str| format!("[sink.graphite]\naddress = '{address}'\n{more}\n");
+        for address in ["carbon:2003", "10.0.0.9:2003", "[2001:db8::1]:2003", "localhost.example.org:2003"] {
+            assert!(problems(&section(address, "")).contains("needs sink.graphite.prefix"), "{address}");
+            for (more, prefix) in [("prefix = ''", ""), ("prefix = 'a'", "a"), ("running_totals = false", "")] {
+                assert_eq!(config(&section(address, more)).sinks.naming.prefix, prefix);
+            }
+        }
+        for address in ["127.0.0.1:2003", "127.0.1.1:2003", "[::1]:2003", "localhost:2003"] {
+            assert_eq!(config(&section(address, "")).sinks.optional().count(), 1);
+        }
+    }
+
+    #[test]
+    fn windows_for_carbon_are_whole_seconds() {
+        let statsd = |interval: &str| format!("[statsd]\nflush_interval = '{interval}'\n");
+        let carbon = "[sink.graphite]\naddress = '127.0.0.1:2003'\n";
+        for interval in ["200ms", "1500ms"] {
+            assert!(problems(&(statsd(interval) + carbon)).contains("flush_interval must be whole seconds"));
+            assert_eq!(config(&statsd(interval)).sinks.optional().count(), 0);
+        }
+        assert_eq!(config(&(statsd("2000ms") + carbon)).sinks.optional().count(), 1);
+    }
 }

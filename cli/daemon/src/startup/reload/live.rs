@@ -1,7 +1,7 @@
 //! Decides which changed keys a running process can apply. Such keys are *live*, and every other key needs a restart.
 use super::credentials;
 use crate::config::Config;
-use crate::config::keys::{FIELDS, LIVE, READERS, RETENTION, RULES};
+use crate::config::keys::{LIVE, READERS, RETENTION, RULES};
 use crate::failure::Failure;
 use std::collections::BTreeSet;
 
@@ -43,8 +43,6 @@ pub(crate) fn is_live(key: &str, changed: &BTreeSet<String>, started: &Config, n
         // otherwise be read without the pods' annotations from the Kubernetes API, so the logs of pods that an
         // annotation excludes would be stored.
         _ if is_in(&["listener.files"]) => keeps(&["listener.kubernetes"]),
-        // A new field would otherwise rename Graphite's series until the restart that makes paths leave it out.
-        _ if is_in(&FIELDS) => keeps(&["sink.graphite.omit_tags"]),
         // The destination of the data changes only with a restart, whether it is a store or the gateways to which this
         // host forwards. A token, credential or retention that changes along with the destination must wait too, or it
         // would be applied to the old one.

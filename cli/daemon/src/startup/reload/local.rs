@@ -40,7 +40,7 @@ fn paths(file: &Path) -> io::Result<BTreeSet<PathBuf>> {
     Ok(followed.into_iter().chain([written]).collect())
 }
 
-fn short_hash(text: &str) -> String {
+pub(crate) fn short_hash(text: &str) -> String {
     token::hash(text)[..12].iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

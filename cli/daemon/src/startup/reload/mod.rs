@@ -61,11 +61,6 @@ impl Change<'_> {
         live::has(&self.needs_restart, path)
     }
 
-    /// Whether the constant fields, or which of them are meant to be in Graphite's paths, are to change.
-    pub(crate) fn has_fields(&self) -> bool {
-        keys::FIELDS.iter().any(|path| self.has(path)) || self.has(keys::KEEP_TAGS)
-    }
-
     /// Whether a retention time or the warehouse's size limit has a new value that is to be applied.
     pub fn has_retention(&self) -> bool {
         keys::RETENTION.iter().any(|path| self.has(path))
@@ -206,11 +201,6 @@ impl Reloader {
         warnings.extend(live::check_privacy(running.privacy_rules, &change.needs_restart, &config)?);
         if keys::RULES.iter().any(|path| change.has(path)) {
             warnings.extend(config.warnings());
-        }
-        // Nothing shows whether `/render` is in use, so warn of its paths at the moment when a field is added.
-        let added = change.applied.iter().filter(|key| !running.settings.has(key)).cloned().collect();
-        if keys::FIELDS.iter().any(|path| live::has(&added, path)) && !config.sinks.graphite.is_in_use() {
-            warnings.extend(config.sinks.graphite.fields_warning(&config.intake.rules));
         }
         let prepared: Vec<_> =
             running.components.iter().map(|component| component(&change)).collect::<Result<_, _>>()?;
