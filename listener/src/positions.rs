@@ -21,9 +21,9 @@ impl Positions {
         postcard::to_vec(changes).unwrap_or_default()
     }
 
-    /// The inverse of [`Positions::encode`].
+    /// The inverse of [`Positions::encode`]. Ignores any bytes that follow the changes.
     pub(crate) fn decode(bytes: &[u8]) -> Vec<(u64, &str)> {
-        postcard::from_bytes(bytes).unwrap_or_default()
+        postcard::take_from_bytes(bytes).map(|(changes, _)| changes).unwrap_or_default()
     }
 
     /// Applies the encoded changes of a record. An empty value removes its key.

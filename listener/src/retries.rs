@@ -2,7 +2,8 @@
 //!
 //! A request is identified by a digest of its decompressed body, so neither rules nor a reload change its identity. If
 //! rules have changed the request, a [`Note`] in the journal holds the original digest, which a replay restores after a
-//! kill.
+//! kill. A log shipper's request is always changed, since its lines are journaled as datagrams. Its record therefore
+//! holds the digest itself.
 //!
 //! With privacy rules, the original digest could reveal a removed secret, so it is kept only in memory. After a
 //! restart, such a request is identified only by the digests of its journal records.
@@ -35,6 +36,21 @@ impl Digest {
         Digest::from_parts(&[&[code], &length, request])
     }
 
+    /// The digest of a log shipper's request. `target` is the path and query, which may name an index or a logger.
+    pub(crate) fn from_shipper(sender: Digest, target: &str, body: &[u8]) -> Digest {
+        Digest::from_parts(&[&sender.0, &(target.len() as u32).to_le_bytes(), target.as_bytes(), body])
+    }
+
+    /// The digest with which `bytes` end.
+    pub(crate) fn from_end_of(bytes: &[u8]) -> Option<Digest> {
+        bytes.last_chunk().copied().map(Digest)
+    }
+
+    /// `bytes`, followed by the digest.
+    pub(crate) fn after(self, bytes: &[u8]) -> Vec<u8> {
+        [bytes, &self.0].concat()
+    }
+
     /// The first 16 bytes of the SHA-256 of the joined parts. Uses `ring`, which is twice as fast as `sha2` on
     /// processors without SHA instructions.
     fn from_parts(parts: &[&[u8]]) -> Digest {
@@ -50,6 +66,14 @@ impl Digest {
     pub(crate) fn short(self) -> u64 {
         u128::from_le_bytes(self.0) as u64
     }
+}
+
+/// Identifies a log shipper's request. Two shippers may well send the same lines, so the sender is part of it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Shipment {
+    /// The digest of who sent the request, which reveals nothing of the content.
+    pub sender: Digest,
+    pub request: Digest,
 }
 
 /// A journal record, in JSON, that holds the original digest of a request that rules have changed. The note follows the
@@ -142,6 +166,22 @@ impl RecentRequests {
         }
     }
 
+    /// Begins the period anew at a start. A sender whose response was lost in a kill retries until the listener is
+    /// back, however long that takes.
+    pub(crate) fn resume(&mut self, now: i64) {
+        let pause = now.saturating_sub(self.newer.last_at);
+        for generation in [&mut self.newer, &mut self.older] {
+            if generation.requests.is_empty() {
+                continue;
+            }
+            generation.first_at += pause;
+            generation.last_at += pause;
+            for seen in Arc::make_mut(&mut generation.requests).values_mut() {
+                seen.received_at += pause;
+            }
+        }
+    }
+
     /// Frees the generations that have no recent request.
     pub(crate) fn expire(&mut self, now: i64) {
         for generation in [&mut self.newer, &mut self.older] {
@@ -193,6 +233,16 @@ mod tests {
         assert_eq!(recent.find(digest(19), None, at(19) + PERIOD + 1), None);
         recent.expire(at(19) + PERIOD + 1);
         assert!(recent.is_empty());
+    }
+
+    #[test]
+    fn the_time_without_a_listener_does_not_count() {
+        let mut recent = RecentRequests::default();
+        recent.insert(digest(1), None, 5 * PERIOD, 1);
+        recent.insert(digest(2), None, 7 * PERIOD, 2);
+        recent.resume(100 * PERIOD);
+        assert_eq!([1, 2].map(|nth| recent.find(digest(nth), None, 101 * PERIOD)), [None, Some(2)]);
+        assert_eq!(recent.find(digest(2), None, 101 * PERIOD + 1), None);
     }
 
     #[test]

@@ -160,7 +160,12 @@ def messages(metlog: Flooded, deadline: float) -> int:
 def loki(metlog: Flooded, deadline: float) -> int:
     stream = {"stream": {"app": "loki"}, "values": [[str(clock.now_ns()), text()] for _ in range(5_000)]}
     body, headers = json.dumps({"streams": [stream]}).encode(), {"Content-Type": "application/json"}
-    return 5_000 * post(metlog.ports["http"], "/loki/api/v1/push", headers, lambda _: body, deadline)
+
+    def distinct(number: int) -> bytes:
+        """An identical request would be taken for a retry."""
+        return b'{"request": %d, %s' % (number, body[1:])
+
+    return 5_000 * post(metlog.ports["http"], "/loki/api/v1/push", headers, distinct, deadline)
 
 
 def bulk(metlog: Flooded, deadline: float) -> int:

@@ -2,6 +2,7 @@
 //!
 //! An *item* is a line or a document of the request. An invalid item is rejected and counted, while the other items are
 //! accepted. An [`Error`] refuses the whole request.
+use crate::uniqueness::Uniqueness;
 use metlog_logs::pack::Bulk;
 use metlog_logs::parse::Parsed;
 use metlog_logs::record::Fields;
@@ -53,6 +54,8 @@ pub struct Decoded {
     pub undated: u64,
     /// How many lines were truncated.
     pub truncated: u64,
+    /// Whether an identical request can only be a retry of this one.
+    pub is_unique: bool,
 }
 
 /// Collects the messages of a request.
@@ -67,6 +70,7 @@ pub struct Batch<'r> {
     items: u64,
     /// How many messages were given the time of receipt.
     undated: u64,
+    uniqueness: Uniqueness,
     /// The total size of the labels of all lines so far, including labels that did not become fields.
     label_bytes: usize,
     /// The labels of the current stream, which apply to the following lines.
@@ -94,6 +98,7 @@ impl<'r> Batch<'r> {
             received_at,
             items: 0,
             undated: 0,
+            uniqueness: Uniqueness::default(),
             label_bytes: 0,
             stream: StreamLabels::default(),
             stream_bytes: 0,
@@ -103,11 +108,21 @@ impl<'r> Batch<'r> {
         }
     }
 
-    /// Adds a line that the caller has already parsed.
+    /// When the request was received, in µs since 1970 UTC.
+    pub fn received_at(&self) -> i64 {
+        self.received_at
+    }
+
+    /// Adds a line that the caller has already parsed. One without a time must have [`Batch::received_at`].
     ///
     /// # Errors
     /// [`Error::TooLarge`] or [`Error::Busy`].
     pub fn message(&mut self, parsed: Parsed<'_>) -> Result<(), Error> {
+        if let Parsed::Text(record) | Parsed::Json(record, _) = parsed
+            && record.timestamp != self.received_at
+        {
+            self.uniqueness.add(record.timestamp, &record.payload);
+        }
         pack(&mut self.bulk, parsed);
         self.count_item()
     }
@@ -116,7 +131,13 @@ impl<'r> Batch<'r> {
     pub fn finish(mut self) -> Decoded {
         let datagrams = self.bulk.take();
         let truncated = self.relay.truncated();
-        Decoded { datagrams, rejected: self.rejected, undated: self.undated, truncated }
+        let is_unique = matches!(self.uniqueness, Uniqueness::Unique);
+        Decoded { datagrams, rejected: self.rejected, undated: self.undated, truncated, is_unique }
+    }
+
+    /// Notes that the sender has given an item an ID.
+    pub(crate) fn note_id(&mut self) {
+        self.uniqueness = Uniqueness::Unique;
     }
 
     /// The timestamp for an item that has none. It grows by 1 µs per item, so that such items keep their order.
@@ -138,6 +159,8 @@ impl<'r> Batch<'r> {
         let timestamp = pack(&mut self.bulk, parsed);
         if time.is_none() && timestamp == Some(default_time) {
             self.undated += 1;
+        } else if let Some(time) = time.or(timestamp) {
+            self.uniqueness.add(time, line);
         }
         self.count_item()
     }
@@ -149,6 +172,8 @@ impl<'r> Batch<'r> {
         let timestamp = pack(&mut self.bulk, parsed);
         if timestamp == Some(default_time) {
             self.undated += 1;
+        } else if let Some(time) = self.relay.wrapper_time().or(timestamp) {
+            self.uniqueness.add(time, text);
         }
         self.count_item()?;
         Ok(true)

@@ -7,5 +7,6 @@ pub mod elasticsearch;
 pub mod loki;
 #[cfg(test)]
 mod testing;
+mod uniqueness;
 
 pub use batch::{Batch, Decoded, Error, Rejection};

@@ -39,6 +39,7 @@ pub mod code {
     /// any, up to which the logs were read for this record.
     pub(crate) const FILES: u8 = 8;
     /// Datagrams made from logs, after a first one with the read positions. Streams may hold values that lines share.
+    /// For a shipper's request, digests follow the positions in that first datagram.
     pub(crate) const LOGS: u8 = 9;
     /// Wraps a record of datagrams whose rows all get the same constant fields. The first datagram holds the code of
     /// the wrapped record and the fields.
@@ -72,6 +73,8 @@ const INPUT_AT: usize = 14;
 const UNIQUE: u8 = 1;
 /// The flag for a record whose replay has ended the process. Only `metlog recover` and queries decode it again.
 const FATAL: u8 = 2;
+/// The flag for a unique record whose first datagram ends with the digest of its request.
+const HAS_DIGEST: u8 = 4;
 /// Maximum buffer capacity kept between records.
 const KEPT_BYTES_MAX: usize = 4 << 20;
 /// Largest plausible payload: far more than one append writes.
@@ -277,6 +280,11 @@ impl Builder {
         self.bytes[FLAGS_AT] |= UNIQUE;
     }
 
+    /// Marks the record as one whose first datagram ends with the digest of its request.
+    pub(crate) fn mark_digest(&mut self) {
+        self.bytes[FLAGS_AT] |= HAS_DIGEST;
+    }
+
     /// Records which input the record came from. The input's number is a nonzero hash of its `key` in `[listener]`.
     pub(crate) fn set_input(&mut self, key: &str) {
         let number = (crc32c::crc32c(key.as_bytes()) as u16).max(1);
@@ -388,6 +396,9 @@ pub(super) fn digest(record: &[u8]) -> Option<Digest> {
     let parsed = fields(record)?;
     if record[FLAGS_AT] & UNIQUE == 0 {
         return None;
+    }
+    if record[FLAGS_AT] & HAS_DIGEST != 0 {
+        return Digest::from_end_of(parsed.open().positions?);
     }
     let (_, Record { code, payload, .. }) = parsed.open_constants();
     Some(Digest::new(code, payload))

@@ -6,6 +6,7 @@
 //! take           a socket's input    cannot be sent again, so its messages count as dropped
 //! offer          a request           is sent again, so nothing is counted
 //! offer_unique   a request           is sent again, and is recognised if it was journaled already
+//! offer_logs     a shipper's request is sent again, and is recognised if only a retry can be identical to it
 //! offer_items    a request           is sent again; the outcome also lists the rejected items
 //! offer_files    lines of logs       are offered again, together with their read positions
 //! ```
@@ -30,10 +31,10 @@ use super::rejects::Source;
 use super::sync::Syncer;
 use super::writer::Writer;
 use crate::config::Config;
-use crate::journal::record::code;
+use crate::journal::record::{Builder, code};
 use crate::ledger::Totals;
 use crate::positions::Positions;
-use crate::retries::Digest;
+use crate::retries::{Digest, Shipment};
 use crate::undated::UndatedSenders;
 use metlog_formats::metlog_json::RECORD_CODE as METLOG;
 use metlog_logs::fragment::{Fragment, Reassembly};
@@ -190,6 +191,29 @@ impl Ingest {
         self.ingest(inlet.into(), code, std::iter::once((request, source)), Trust::Signature, retry, None)
     }
 
+    /// Offers the datagrams that were made from a shipper's request, as one record. With a `shipment`, a retry of the
+    /// request is recognised, as in [`Ingest::offer_unique`].
+    pub(crate) fn offer_logs(
+        &self,
+        inlet: Inlet<'_>,
+        datagrams: &[Vec<u8>],
+        source: Source,
+        trust: Trust,
+        shipment: Option<Shipment>,
+    ) -> IngestOutcome {
+        // A record of logs starts with the read positions of followed files, and a request has no such positions.
+        let positions = Positions::encode(&[]);
+        let (header, retry) = match shipment {
+            // With the sender in it, the record differs from that of another shipper's equal lines.
+            Some(Shipment { sender, request }) => (sender.after(&positions), Retry::Recognised { request }),
+            None => (positions, Retry::Unrecognised),
+        };
+
+        let header = if datagrams.is_empty() { None } else { Some(&header) };
+        let all = header.into_iter().chain(datagrams).map(|bytes| (bytes.as_slice(), source));
+        self.ingest(inlet, code::LOGS, all, trust, retry, None)
+    }
+
     /// Offers a request with one datagram for each item. The outcome lists each item of which nothing was accepted.
     pub(crate) fn offer_items<'d, 'i>(
         &self,
@@ -305,7 +329,7 @@ impl Ingest {
         slot: &mut Slot,
         code: u8,
         mut datagrams: impl Iterator<Item = (&'d [u8], Source)>,
-        BatchContext { checks, constants, input, trust, .. }: BatchContext<'_>,
+        BatchContext { checks, constants, input, trust, retry }: BatchContext<'_>,
         unrecorded: &mut Totals,
     ) {
         slot.begin(code, constants);
@@ -319,7 +343,7 @@ impl Ingest {
         // In a batch from logs, the first datagram holds the read positions, and the others have the format `streams`.
         let code = if code == code::LOGS {
             if let Some((positions, _)) = datagrams.next() {
-                slot.builder.datagram(positions);
+                begin_logs(&mut slot.builder, positions, retry, checks);
             }
             metlog_formats::streams::CODE
         } else {
@@ -429,5 +453,20 @@ impl Ingest {
             self.writer.failure.ended();
         }
         is_writable
+    }
+}
+
+/// Adds the first datagram to a record of logs. It ends with the digest of a shipper's request, so that no kill can
+/// separate the digest from the lines. Privacy rules forbid that, because the digest could reveal a secret.
+fn begin_logs(builder: &mut Builder, positions: &[u8], retry: Retry, checks: &Checks) {
+    match retry {
+        Retry::Recognised { request } if checks.rules.privacy.is_empty() => {
+            builder.datagram(&request.after(positions));
+            // Rules may spread a request over several records, each of which needs a digest of its own.
+            if checks.rules.is_empty() {
+                builder.mark_digest();
+            }
+        }
+        _ => builder.datagram(positions),
     }
 }

@@ -209,6 +209,7 @@ fn begin_segment(
     reserve: Reserve,
     now: i64,
 ) -> io::Result<Recovered> {
+    ordered.senders.requests.resume(now);
     // `cut` takes a snapshot of the open window.
     let state = StateAt { aggregate: closer.state(&ordered.aggregator.cut()), senders: ordered.senders.clone() };
     // Write the state first, so that it exists whenever the segment's file does.

@@ -58,6 +58,8 @@ pub struct Relay {
     record: Record,
     /// The shipper's object in which the line of `record` was wrapped.
     wrapper: Record,
+    /// The time that the last document's wrapper states.
+    wrapper_time: Option<i64>,
     /// A cache of the `_index` field that was last added to a document.
     index: Arc<Fields>,
     truncated: u64,
@@ -79,6 +81,7 @@ impl Relay {
             documents: None,
             record: Record::default(),
             wrapper: Record::default(),
+            wrapper_time: None,
             index: Arc::default(),
             truncated: 0,
         }
@@ -97,6 +100,11 @@ impl Relay {
     /// How many lines were truncated to [`LINE_BYTES_MAX`].
     pub fn truncated(&self) -> u64 {
         self.truncated
+    }
+
+    /// The shipper's time for the last document, if that was a wrapper with a time. The message may have another.
+    pub fn wrapper_time(&self) -> Option<i64> {
+        self.wrapper_time
     }
 
     /// Parses a line with labels. `time` is the shipper's timestamp, in µs since 1970 UTC. If two labels fit one column
@@ -146,9 +154,11 @@ impl Relay {
         if read.is_whole && self.record.fields.is_empty() && serde_json::from_str::<IgnoredAny>(text).is_err() {
             return None;
         }
+        self.wrapper_time = None;
         if self.is_wrapper(text, read) {
             // A wrapper that states no time has been given `now`.
             let source = if self.record.timestamp == now { TimeSource::Receipt } else { TimeSource::Shipper };
+            self.wrapper_time = (source == TimeSource::Shipper).then_some(self.record.timestamp);
             read = self.read_wrapped(source);
         }
         let record = &mut self.record;

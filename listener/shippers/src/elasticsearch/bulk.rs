@@ -179,6 +179,9 @@ pub fn read_bulk(body: &[u8], index: &str, listing: Listing, batch: &mut Batch<'
             let expected = "must be an action, such as {\"create\":{}}, and its document the next line";
             let invalid = || Error::Unreadable(format!("line {number} {expected}"));
             action = Action::read(line, index).ok_or_else(invalid)?;
+            if !action.id.is_empty() {
+                batch.note_id();
+            }
             if action.index != current_index.name {
                 current_index = Index::new(&action.index);
             }
@@ -207,6 +210,9 @@ pub fn read_bulk(body: &[u8], index: &str, listing: Listing, batch: &mut Batch<'
 /// # Errors
 /// [`Error`].
 pub fn read_document(body: &[u8], index: &str, id: &str, batch: &mut Batch<'_>) -> Result<(u16, Value), Error> {
+    if !id.is_empty() {
+        batch.note_id();
+    }
     let shards = json!({"total": 1, "successful": 1, "failed": 0});
     Ok(match add(&text_of_body(body), &Index::new(index), batch)? {
         None => (201, json!({"_index": index, "_id": id, "_version": 1, "result": "created", "_shards": shards})),

@@ -101,7 +101,7 @@ fn read(
     let mut stream = Stream::open(Cursor::new(body), Path::new(""), Encoding::Utf8).map_err(unreadable)?;
     let mut parser = Parser::new(options);
     parser.set_keys(keys);
-    let now = crate::clock::wall();
+    let now = batch.received_at();
     let mut errors = Vec::new();
     let mut index = 0;
     let mut has_more = true;

@@ -6,6 +6,8 @@
 //! Each protocol supplies two steps. `unpack` decompresses the body, and `decode` adds its messages to a `Batch`, which
 //! packs them into datagrams for the journal. Both steps work within a `Room`, the memory that is reserved for the
 //! request.
+//!
+//! A request that repeats a recent one of the same sender is a retry, if its times or IDs rule out a second event.
 mod elasticsearch;
 pub(super) mod lines;
 mod loki;
@@ -16,8 +18,10 @@ use super::openapi::SHIPPERS_OPENAPI;
 use super::peer::peer_of;
 use super::submit::{Appended, BUSY_WAIT, Room, Submit, turns};
 use crate::config::submit::SubmitConfig;
+use crate::journal::record::code;
 use crate::ledger::Totals;
 use crate::pipeline::{Source, Trust};
+use crate::retries::{Digest, Shipment};
 use crate::undated::Protocol;
 use axum::Router;
 use axum::extract::Request;
@@ -28,6 +32,8 @@ use std::sync::Arc;
 
 /// Copies of a message in memory: its datagram, its journal record and its row.
 const COPIES: usize = 3;
+/// The headers that tell apart the senders behind one address: a proxy's client, and Loki's tenant.
+const SENDER_HEADERS: [&str; 2] = ["x-forwarded-for", "x-scope-orgid"];
 
 /// The state that the handlers share: the way into the journal, and who may post.
 #[derive(Debug, Clone)]
@@ -95,6 +101,9 @@ async fn journal<T: Send + 'static>(
     decode: impl FnOnce(Vec<u8>, &mut Batch<'_>) -> Result<T, Error> + Send + 'static,
 ) -> Result<Journaled<T>, Failure> {
     let source = peer_of(&request);
+    let sender = sender_of(&request);
+    let target = request.uri().path_and_query().map(ToString::to_string).unwrap_or_default();
+
     // Fluent Bit's requests queue for memory, since it drops a chunk that is refused twice. `turn` is the request's
     // permit from that queue. A request whose body is slow to arrive gives up its turn, so as not to hold up the
     // others, and goes on reading.
@@ -109,9 +118,20 @@ async fn journal<T: Send + 'static>(
     };
     let append = move |submit: &Submit, room: &mut Room| {
         let body = unpack(body, room)?;
-        decode_and_append(submit, room, body, source, trust, decode)
+        let shipment = Shipment { sender, request: Digest::from_shipper(sender, &target, &body) };
+        decode_and_append(submit, room, body, source, trust, shipment, decode)
     };
     submit.run_and_confirm(room, append).await
+}
+
+/// The digest of who has sent a request. It leaves out the port, since a retry usually has a new connection.
+fn sender_of(request: &Request) -> Digest {
+    let mut sender = peer_of(request).map(|peer| peer.ip().to_canonical().to_string()).unwrap_or_default().into_bytes();
+    for name in SENDER_HEADERS {
+        sender.push(b'\n');
+        sender.extend(request.headers().get(name).map(|value| value.as_bytes()).unwrap_or_default());
+    }
+    Digest::new(code::LOGS, &sender)
 }
 
 /// Decodes an unpacked body within the memory reservation `room`, and appends its messages to the journal. Blocking.
@@ -121,6 +141,7 @@ fn decode_and_append<T>(
     body: Vec<u8>,
     source: Source,
     trust: Trust,
+    shipment: Shipment,
     decode: impl FnOnce(Vec<u8>, &mut Batch<'_>) -> Result<T, Error>,
 ) -> Result<Appended<Journaled<T>>, Failure> {
     let body_bytes = body.len();
@@ -137,9 +158,9 @@ fn decode_and_append<T>(
     let mut batch = Batch::new(crate::clock::wall(), &mut reserve);
     let response = decode(body, &mut batch).map_err(|error| refusal.take().unwrap_or_else(|| error.into()))?;
     // `undated` counts the messages that had no readable time, and `truncated` counts those that were cut short.
-    let Decoded { datagrams, rejected, undated, truncated } = batch.finish();
+    let Decoded { datagrams, rejected, undated, truncated, is_unique } = batch.finish();
     room.charge(metlog_formats::streams::CODE, datagrams.iter().map(Vec::as_slice))?;
-    Ok(submit.append_logs(&datagrams, source, trust, |counts| {
+    Ok(submit.append_logs(&datagrams, source, trust, is_unique.then_some(shipment), |counts| {
         // Count rejections only after journaling, since a request that the journal refuses will be sent again.
         for Rejection { reason, count, sample } in &rejected {
             submit.ingest.reject(reason, *count, source, sample.as_bytes());

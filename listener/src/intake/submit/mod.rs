@@ -24,11 +24,9 @@ use super::failure::{Failure, Unavailable};
 use super::former::FormerFields;
 use crate::config::Options;
 use crate::config::scale::{DECODED_BYTES_MAX, decoded_bytes_max, is_small, scaled};
-use crate::journal::record::code;
 use crate::ledger::Totals;
 use crate::pipeline::{Contents, Ingest, IngestOutcome, Inlet, Pipeline, Source, Syncer, Trust};
-use crate::positions::Positions;
-use crate::retries::DUPLICATE;
+use crate::retries::{DUPLICATE, Shipment};
 use crate::sampling::Sampling;
 use axum::Router;
 use metlog_runtime::budget::{Reservation, Use};
@@ -408,10 +406,9 @@ impl Submit {
         } else {
             self.ingest.offer(self.inlet(), code, std::iter::once((request, source)), Trust::Signature)
         };
-        Appended::new(outcome, |Contents { mut counts, .. }| {
-            // `facts` counts the accepted items. The response to a retry reports the duplicates as accepted too.
-            let accepted = counts.facts + counts.rejected.remove(DUPLICATE).unwrap_or_default();
-            Whole { accepted, rejected: counts.rejected.into_iter().collect() }
+        Appended::new(outcome, |contents| {
+            let counts = with_duplicates_accepted(contents.counts);
+            Whole { accepted: counts.facts, rejected: counts.rejected.into_iter().collect() }
         })
     }
 
@@ -472,19 +469,17 @@ impl Submit {
     }
 
     /// Appends datagrams of log messages as one record, all or none. `report` builds the outcome from the counts.
+    /// With a `shipment`, a copy of a recent request is not appended again.
     pub(super) fn append_logs<T>(
         &self,
         datagrams: &[Vec<u8>],
         source: Source,
         trust: Trust,
+        shipment: Option<Shipment>,
         report: impl FnOnce(Totals) -> T,
     ) -> Result<Appended<T>, Unavailable> {
-        let positions = Positions::encode(&[]);
-        // A record of logs starts with the read positions of followed files, and a request has no such positions.
-        let header = if datagrams.is_empty() { None } else { Some(&positions) };
-        let all = header.into_iter().chain(datagrams);
-        let outcome = self.ingest.offer(self.inlet(), code::LOGS, all.map(|bytes| (bytes.as_slice(), source)), trust);
-        Appended::new(outcome, |contents| report(contents.counts))
+        let outcome = self.ingest.offer_logs(self.inlet(), datagrams, source, trust, shipment);
+        Appended::new(outcome, |contents| report(with_duplicates_accepted(contents.counts)))
     }
 
     /// Appends items as one record, all or none. Rejected items are found while the record is decoded into rows.
@@ -502,4 +497,10 @@ impl Submit {
             rejected,
         })
     }
+}
+
+/// The counts for the response to a request. That to a retry reports the duplicates among the accepted items, `facts`.
+fn with_duplicates_accepted(mut counts: Totals) -> Totals {
+    counts.facts += counts.rejected.remove(DUPLICATE).unwrap_or_default();
+    counts
 }
