@@ -42,7 +42,7 @@ pub(crate) struct TemplateOptions {
     #[arg(long, value_name = "FORMAT")]
     pub time_format: Option<String>,
     /// Time zone for timestamps that have none: utc, an offset such as -05:00, or a name such as Europe/Berlin
-    /// [default: utc].
+    /// [default: this host's, unless the file shows another].
     #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
     pub time_zone: Option<Zone>,
     /// Encoding of files without a byte order mark: utf-8, latin-1, utf-16le or utf-16be [default: utf-8].
@@ -54,7 +54,12 @@ impl TemplateOptions {
     /// Returns the settings for reading log files that these options give, without any paths yet. The format is
     /// `default` unless `--format` was given.
     pub(crate) fn input(&self, default: Format) -> Input {
-        let parse = parse::Options { format: default, r#type: "line".to_owned(), ..parse::Options::default() };
+        let parse = parse::Options {
+            format: default,
+            r#type: "line".to_owned(),
+            zone: Zone::from_host(),
+            ..parse::Options::default()
+        };
         self.override_input(Input { parse, ..Input::default() })
     }
 
@@ -67,6 +72,7 @@ impl TemplateOptions {
         parse.pattern = self.line_regex.clone().or(parse.pattern.take());
         parse.time_format = self.time_format.clone().or(parse.time_format.take());
         parse.zone = self.time_zone.unwrap_or(parse.zone);
+        parse.is_zone_given |= self.time_zone.is_some();
         input.encoding = self.encoding.unwrap_or(input.encoding);
         input
     }

@@ -4,9 +4,9 @@
 //! Each line goes to a planner, whose joiner groups the lines into messages. For a log, the planner also holds back
 //! samples of lines to make a plan. If the lines have only times of day, a calendar finds their dates by reading the
 //! file a second time.
-use crate::files::{Extent, Identity};
+use crate::files::{Examined, Extent, Identity};
 use crate::lines::{Encoding, Lines};
-use crate::parse::{Joiner, Parsed, Parser, Plan, Planner, Previous, Progress, Settled};
+use crate::parse::{Joiner, Parsed, Parser, Plan, Planner, Previous, Progress, Settled, ShownZone, ZoneEvidence};
 use metlog_model::time::SECOND;
 use std::fs::File;
 use std::io::{self, Read};
@@ -32,6 +32,8 @@ pub struct Stream {
     file: Option<Arc<File>>,
     /// When the source was last written, if it is a regular file.
     written_at: Option<i64>,
+    /// The zone that the file has shown for times that name none.
+    zone: Option<ShownZone>,
 }
 
 impl Stream {
@@ -49,6 +51,7 @@ impl Stream {
             is_log: !path.as_os_str().is_empty(),
             file: None,
             written_at: None,
+            zone: None,
         })
     }
 
@@ -74,12 +77,21 @@ impl Stream {
         self.lines.is_drained()
     }
 
-    /// Starts with an empty plan at offset 0. For a regular file, also prepares a calendar, which reads the file only
-    /// if a line needs a date.
-    fn start_planning(&mut self, parser: &Parser, now: i64) {
-        self.planner.activate(parser, 0, &Plan::default(), &Progress::default());
-        if let Some(file) = self.file.take() {
-            let extent = Extent { file, encoding: self.encoding, end: u64::MAX };
+    /// Starts with an empty plan at offset 0. For a regular file, also finds its zone, and prepares a calendar, which
+    /// reads the file only if a line needs a date.
+    fn start_planning(&mut self, parser: &mut Parser, now: i64) {
+        let plan = &Plan::default();
+        let extent = self.file.take().map(|file| Extent { file, encoding: self.encoding, end: u64::MAX });
+        if let (Some(extent), Some(written_at), false) = (&extent, self.written_at, parser.is_zone_given) {
+            let file = Examined { extent, position: 0, changed_at: written_at / SECOND, plan, earlier: None };
+            if let ZoneEvidence::Shown(zone) = file.evidence(parser, &self.planner.joiner.source, now) {
+                self.zone = Some(zone);
+                parser.set_file(self.written_at, self.zone);
+            }
+        }
+
+        self.planner.activate(parser, 0, plan, &Progress::default());
+        if let Some(extent) = extent {
             let calendar = extent.calendar(0, &self.planner, (), parser, &self.previous, now);
             self.planner.joiner.source.calendar = Some(calendar);
         }
@@ -96,7 +108,7 @@ impl Stream {
             self.lines.split_array();
             self.planner.joiner.source.list = self.lines.framing.list();
         }
-        parser.times.written_at = self.written_at;
+        parser.set_file(self.written_at, self.zone);
         if self.is_log && self.offset == 0 {
             self.start_planning(parser, now);
         }

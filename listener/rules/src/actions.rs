@@ -28,13 +28,26 @@ pub(super) enum Verdict<'r> {
     Unchanged,
     /// Rules have changed the row in place.
     Changed,
-    /// A rule wrote something that a privacy rule covers. This message, with the privacy rules applied, is stored
-    /// instead of the row.
+    /// This message is stored instead of the row: a rule wrote something that a privacy rule then covered, or dropped
+    /// some of the row's lines.
     Covered(Box<Message>),
     /// This rule has dropped the row.
     Dropped(&'r Rule),
     /// A privacy rule has rejected the row, for this reason.
     Rejected(&'static str),
+}
+
+/// What the dropping rules take of a row that they select.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Drops {
+    /// All of it, since it is a client's own message.
+    Whole,
+    /// All but a failure that was joined to it.
+    SpareFailure,
+    /// The rest, after an earlier rule has cut the row down to such a failure.
+    CutDown,
+    /// Nothing, since each of its lines has passed them already.
+    Nothing,
 }
 
 /// What one rule's filter decides about a row.
@@ -56,6 +69,26 @@ impl Rules {
         &'r self,
         row: &mut Row<'a>,
         is_from_log: bool,
+        selected: impl FnMut(&Rule),
+    ) -> Verdict<'r> {
+        // Only lines from logs can have others joined to them; a client's own message is never split, whatever its
+        // text. Lines that a shipper has joined are recognised by their type. A syslog socket's message is journaled
+        // like a line, but is a client's own.
+        let may_be_joined = (is_from_log && row.env_version != "syslog") || row.r#type == LINE_TYPE;
+        let mut drops = if may_be_joined { Drops::SpareFailure } else { Drops::Whole };
+        let joined = (may_be_joined && row.payload.contains('\n')).then(|| row.clone());
+
+        let verdict = self.apply_in_order(row, &mut drops, selected);
+        let has_lost_lines = matches!(verdict, Verdict::Dropped(_)) || drops == Drops::CutDown;
+        joined.filter(|_| has_lost_lines).and_then(|joined| self.evaluate_apart(&joined)).unwrap_or(verdict)
+    }
+
+    /// Takes a row through the rules, as one message. `drops` changes if a rule cuts the row down.
+    #[inline]
+    pub(super) fn apply_in_order<'r: 'a, 'a>(
+        &'r self,
+        row: &mut Row<'a>,
+        drops: &mut Drops,
         mut selected: impl FnMut(&Rule),
     ) -> Verdict<'r> {
         let mut verdict = Verdict::Unchanged;
@@ -63,15 +96,9 @@ impl Rules {
         let mut written = Vec::new();
         let service = if self.privacy.is_empty() { None } else { row.field(service::FIELD) };
         let former = Former { logger: row.logger, service, payload: row.payload };
-        // True once a rule has dropped the row's first lines, but kept lines that were joined to them (see `joined`).
-        let mut is_cut_down = false;
-        // Only lines from logs can have a failure joined to them; a client's own message is never split, whatever its
-        // text. Lines that a shipper has joined are recognised by their type. A syslog socket's message is journaled
-        // like a line, but is a client's own.
-        let may_be_joined = (is_from_log && row.env_version != "syslog") || row.r#type == LINE_TYPE;
 
         for (filter, rule) in &self.message_rules {
-            let decide = |seen: &Row<'_>| rule.decide(filter, seen, is_cut_down, may_be_joined);
+            let decide = |seen: &Row<'_>| rule.decide(filter, seen, *drops);
             // Once privacy rules have rewritten the row, a filter must see the rewritten message.
             let decision = match &verdict {
                 Verdict::Covered(message) => decide(&Row {
@@ -92,8 +119,8 @@ impl Rules {
 
             // The decision is to change the row. For a dropping rule, that means to keep only what it spares.
             if rule.drops {
-                joined::keep_spared_part(row, filter);
-                is_cut_down = true;
+                joined::keep_failure(row);
+                *drops = Drops::CutDown;
             } else {
                 let is_changed = rule.apply(row, &mut |field| {
                     if self.privacy.may_cover(&field) {
@@ -142,22 +169,22 @@ impl Rules {
 }
 
 impl Rule {
-    /// Decides what this rule does with a row. A dropping rule spares an exception, a crash or guessed lines among the
-    /// row's later lines. `is_cut_down` means that an earlier rule has already reduced the row to such lines.
+    /// Decides what this rule does with a row.
     #[inline]
-    fn decide(&self, filter: &RowFilter, row: &Row<'_>, is_cut_down: bool, may_be_joined: bool) -> Decision {
+    fn decide(&self, filter: &RowFilter, row: &Row<'_>, drops: Drops) -> Decision {
         if !filter.matches(row) {
             return Decision::Skip;
         }
         if !self.drops {
             return Decision::Change;
         }
-        if is_cut_down {
+        match drops {
+            Drops::Nothing => Decision::Skip,
             // The row's own fields came from the lines that were dropped, so they must not select the rest.
-            return if filter.matches(&joined::without_own_fields(row)) { Decision::Drop } else { Decision::Skip };
+            Drops::CutDown if !filter.matches(&joined::without_own_fields(row)) => Decision::Skip,
+            Drops::SpareFailure if joined::has_spared_failure(row, filter) => Decision::Change,
+            Drops::Whole | Drops::SpareFailure | Drops::CutDown => Decision::Drop,
         }
-        let spares_part = may_be_joined && joined::has_spared_part(row, filter);
-        if spares_part { Decision::Change } else { Decision::Drop }
     }
 
     /// Changes the row, and calls `on_write` with each field that is written. Returns false if the row is unchanged.

@@ -1,4 +1,4 @@
-//! Finds an exception or crash in the later lines of a message, so that a rule that drops the first line keeps it.
+//! Keeps the lines that were joined to one that a rule drops: an exception, a crash, or what `print` has written.
 //!
 //! A stack trace that another thread prints, or a shell's report of a crash, has no time or severity of its own. So the
 //! parser joins it to whichever line came before, which may well be a health check:
@@ -9,12 +9,16 @@
 //!     at shop.Cart.total(Cart.java:7)
 //! ```
 //!
-//! Lines that were only *guessed* to continue a message, such as the output of `print`, are kept too.
+//! A line that was only guessed to continue a message is judged as a message of its own. It neither leaves with the
+//! message, nor takes the message along.
+use super::Rules;
+use super::actions::{Drops, Verdict};
 use metlog_filter::row::{Row, RowFilter};
-use metlog_logs::parse::guessed_parts;
-use metlog_model::wire::Severity;
+use metlog_filter::service;
+use metlog_logs::parse::unpacked::ORIGINAL_FIELD;
+use metlog_logs::parse::{GUESSED_FIELD, separate_messages};
+use metlog_model::wire::{Message, Severity};
 use regex::Regex;
-use std::cmp::Reverse;
 use std::sync::LazyLock;
 
 /// Where OpenTelemetry keeps a stack trace, and queries look for one.
@@ -61,48 +65,102 @@ fn compile(pattern: &str) -> Regex {
     Regex::new(pattern).expect("a constant pattern is valid")
 }
 
-/// True if the filter would not select some of the lines that were joined to the row, as a message of their own.
-pub(super) fn has_spared_part(row: &Row<'_>, filter: &RowFilter) -> bool {
-    spared_part(row, filter).is_some()
-}
+impl Rules {
+    /// Judges the message in a row and each of its guessed lines separately, and makes one row of what no rule drops.
+    /// Returns `None` if nothing was guessed, and if nothing is left, the verdict on the last line.
+    pub(super) fn evaluate_apart<'r: 'a, 'a>(&'r self, row: &Row<'a>) -> Option<Verdict<'r>> {
+        let messages = separate_messages(row.payload, row.field(GUESSED_FIELD));
+        if messages.len() == 1 {
+            return None;
+        }
 
-/// Cuts the row down to the joined lines that the filter spares, or else to any that may be a message of their own.
-pub(super) fn keep_spared_part(row: &mut Row<'_>, filter: &RowFilter) {
-    if let Some(part) = spared_part(row, filter).or_else(|| separable_parts(row.payload).first().copied()) {
-        cut_down(row, part);
+        let of_guess = without_own_fields(row);
+        let mut kept = Vec::new();
+        let mut dropped = None;
+        // The severity of the row that remains. The message's own holds only if its first line remains.
+        let mut own_severity = None;
+        let mut has_failure = false;
+        let mut has_only_guesses = false;
+        for (index, &payload) in messages.iter().enumerate() {
+            let is_failure = index > 0 && is_or_has_failure(payload);
+            let mut alone = match index {
+                0 => Row { payload, ..row.clone() },
+                _ => Row { payload, severity: severity_of_rest(row, is_failure), ..of_guess.clone() },
+            };
+            let mut drops = Drops::SpareFailure;
+            let verdict = self.apply_in_order(&mut alone, &mut drops, |_| ());
+            if matches!(verdict, Verdict::Dropped(_)) {
+                dropped = Some(verdict);
+                has_only_guesses |= index == 0;
+            } else if drops == Drops::CutDown {
+                kept.push(failure_in(payload).unwrap_or(alone.payload));
+                has_failure = true;
+            } else {
+                kept.push(payload);
+                has_failure |= is_failure;
+                own_severity = own_severity.or((index == 0).then_some(row.severity));
+            }
+        }
+        if kept.is_empty() {
+            return dropped;
+        }
+
+        let severity = own_severity.unwrap_or_else(|| severity_of_rest(row, has_failure));
+        let mut rest = Row { payload: "", severity, ..row.clone() };
+        forget_former_lines(&mut rest);
+        // The own fields are those of the dropped message. Without shared fields, they are also those of its file.
+        if has_only_guesses && !rest.shared.is_empty() {
+            rest.own.retain(|(key, _)| *key == service::FIELD);
+        }
+        let message = Message { payload: kept.join("\n"), ..rest.to_message() };
+        let mut rest = Row { received_at: row.received_at, constants: row.constants, ..Row::from_message(&message) };
+        Some(match self.apply_in_order(&mut rest, &mut Drops::Nothing, |_| ()) {
+            Verdict::Unchanged | Verdict::Changed => Verdict::Covered(Box::new(rest.to_message())),
+            verdict => verdict,
+        })
     }
 }
 
-fn spared_part<'a>(row: &Row<'a>, filter: &RowFilter) -> Option<&'a str> {
-    separable_parts(row.payload).into_iter().find(|part| {
-        let mut alone = without_own_fields(row);
-        cut_down(&mut alone, part);
-        !filter.matches(&alone)
+/// True if the row's later lines have a failure that the filter would not select as a message of its own.
+pub(super) fn has_spared_failure(row: &Row<'_>, filter: &RowFilter) -> bool {
+    failure_in(row.payload).is_some_and(|payload| {
+        !filter.matches(&Row { payload, severity: severity_of_rest(row, true), ..without_own_fields(row) })
     })
 }
 
-/// The ends of a payload that may be messages of their own, longest first: from a failure on, and from guessed lines.
-fn separable_parts(payload: &str) -> Vec<&str> {
-    let guessed = guessed_parts(payload);
-    // Only the first and the last run are tried, since each try reads the rest of the payload.
-    let mut parts = Vec::from_iter(guessed.first().into_iter().chain(guessed.last()).copied());
-    parts.extend(failure_in(payload));
-    parts.sort_by_key(|part| Reverse(part.len()));
-    parts.dedup_by_key(|part| part.len());
-    parts
+/// Cuts the row down to the failure in its later lines.
+pub(super) fn keep_failure(row: &mut Row<'_>) {
+    if let Some(failure) = failure_in(row.payload) {
+        row.payload = failure;
+        row.severity = severity_of_rest(row, true);
+        forget_former_lines(row);
+    }
 }
 
-/// Makes `part`, an end of the payload, the whole payload. With a failure, the row is at least an error. Otherwise it
-/// has the severity of a line that states none.
-fn cut_down<'a>(row: &mut Row<'a>, part: &'a str) {
-    let has_failure = failure_in(row.payload).is_some_and(|failure| failure.len() <= part.len());
-    row.payload = part;
-    // As in syslog, a higher number is less severe.
-    if !has_failure {
-        row.severity = Severity::default();
-    } else if row.severity.number() > Severity::ERROR.number() {
-        row.severity = Severity::ERROR;
+/// The severity of a row's later lines: with a failure at least an error, and otherwise that of a line that states
+/// none.
+fn severity_of_rest(row: &Row<'_>, has_failure: bool) -> Severity {
+    match has_failure {
+        false => Severity::default(),
+        // As in syslog, a higher number is less severe.
+        true if row.severity.number() > Severity::ERROR.number() => Severity::ERROR,
+        true => row.severity,
     }
+}
+
+/// Removes the fields that repeat or count the lines which the payload had before some were dropped.
+fn forget_former_lines(row: &mut Row<'_>) {
+    row.own.retain(|(key, _)| ![ORIGINAL_FIELD, GUESSED_FIELD].contains(key));
+}
+
+/// True if any of the lines, including the first, begins an exception or reports a crash.
+fn is_or_has_failure(lines: &str) -> bool {
+    let mut all = lines.lines();
+    all.next().is_some_and(begins_failure) || all.any(|line| FRAME.is_match(line) || begins_failure(line))
+}
+
+fn begins_failure(line: &str) -> bool {
+    EXCEPTION.is_match(line.trim_ascii_end()) || CRASH.is_match(line)
 }
 
 /// The row without its own fields, which were parsed from the first line. The shared fields, such as the file's name,
@@ -142,7 +200,7 @@ fn failure_in(payload: &str) -> Option<&str> {
             if from_unindented.is_some() {
                 return from_unindented;
             }
-        } else if EXCEPTION.is_match(line.trim_ascii_end()) || CRASH.is_match(line) {
+        } else if begins_failure(line) {
             return Some(rest);
         } else if line.starts_with(|c: char| !c.is_whitespace()) {
             from_unindented = Some(rest);

@@ -3,7 +3,7 @@ use super::document::{InvalidSetting, Section, ValueError};
 use super::values;
 use metlog_listener::config::{JournaldConfig, KubernetesConfig, Options};
 use metlog_logs::files::{Input, Pattern, Start};
-use metlog_logs::parse::{self, Format, Keys, Multiline};
+use metlog_logs::parse::{self, Format, Keys, Multiline, Zone};
 use std::error::Error;
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -44,7 +44,8 @@ fn input(section: &mut Section<'_>) -> Input {
             logger: section.read("logger", values::text),
             pattern: section.read("line_regex", values::regex),
             time_format: section.read("time_format", values::text),
-            zone: section.read("time_zone", parsed).unwrap_or_default(),
+            zone: section.read("time_zone", parsed).unwrap_or_else(Zone::from_host),
+            is_zone_given: section.has("time_zone"),
         },
     }
 }

@@ -4,6 +4,7 @@ use super::document::{Section, ValueError};
 use super::{submit, values};
 use metlog_formats::Arrival;
 use metlog_listener::config::{Options, UnixPermissions};
+use metlog_logs::parse::Zone;
 use toml::de::DeValue;
 
 /// Reads the options for the sources from the `[listener]` section, along with the constant fields, a gateway's tokens,
@@ -18,7 +19,8 @@ pub(super) fn read(listener: &mut Section<'_>) -> Options {
     options.gateway_tokens = super::forward::gateway_tokens(listener);
     options.unix =
         UnixPermissions { mode: listener.read("unix_mode", mode), group: listener.read("unix_group", values::text) };
-    options.syslog_time_zone = Some(listener.read("syslog_time_zone", zone).unwrap_or_else(host_zone));
+    options.syslog_time_zone =
+        Some(listener.read("syslog_time_zone", zone).unwrap_or_else(|| Zone::from_host().to_string()));
     let series_max = listener.read("remote_write_series_max", values::integer(1..=100_000_000));
     options.remote_write_series_max = Some(series_max.unwrap_or(1_000_000) as usize);
     let moments = [("journaled", false), ("stored", true)];
@@ -34,14 +36,6 @@ fn zone(value: &DeValue<'_>) -> Result<String, ValueError> {
             expected: "UTC, an offset such as \"+02:00\", or a name such as \"Europe/Berlin\"",
         }),
     }
-}
-
-/// Returns the name of this host's time zone, in which local programs write times. Falls back to the current UTC
-/// offset.
-fn host_zone() -> String {
-    let name = std::env::var("TZ").ok().or_else(|| iana_time_zone::get_timezone().ok());
-    let name = name.map(|name| name.trim_start_matches(':').to_owned()).filter(|name| Arrival::is_zone(name));
-    name.unwrap_or_else(|| chrono::Local::now().format("%:z").to_string())
 }
 
 /// Reads file permissions. The value must be a string, since TOML would read 660 as a decimal number.

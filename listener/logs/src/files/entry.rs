@@ -3,7 +3,7 @@
 //! A [`Stamp`] is a file's size and modification time.
 use super::content::Position;
 use super::listing::{Candidate, FileId, Log, Stamp};
-use crate::parse::{Calendar, Plan, Previous, Progress, Seen, Tally};
+use crate::parse::{Calendar, Plan, Previous, Progress, Seen, ShownZone, Tally};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -85,12 +85,11 @@ pub(super) struct Entry {
     /// a backlog that takes several turns to read.
     #[serde(skip)]
     pub calendar: Option<(Calendar, u64)>,
-    /// The result of the last check of the zone in which the lines' times are read.
+    /// The zone that the file, or another of its log, has shown for times that name none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<ShownZone>,
     #[serde(skip)]
-    pub zone_check: ZoneCheck,
-    /// The file's modification time in seconds when its end was last reached.
-    #[serde(skip)]
-    pub ended_at: Option<i64>,
+    pub zone_check: Option<ZoneCheck>,
     pub is_compressed: bool,
     /// Whether the file is compressed and was read to its end.
     pub is_complete: bool,
@@ -166,14 +165,12 @@ pub(super) struct Entry {
     pub is_unsettled: bool,
 }
 
-/// Whether the times of a file's lines are read in the right zone.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum ZoneCheck {
-    #[default]
-    Unchecked,
-    Right,
-    /// The times are ahead by this many seconds, or behind if the number is negative.
-    Wrong(i32),
+/// The last time that a file was examined for its zone.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ZoneCheck {
+    pub stamp: Stamp,
+    /// Whether the file showed its zone, or needs none.
+    pub is_clear: bool,
 }
 
 /// Tracks the size that a file had a while ago.

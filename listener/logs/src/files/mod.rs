@@ -39,6 +39,7 @@ mod tests;
 mod text;
 mod unsettled;
 mod writers;
+mod zones;
 
 pub use changes::{Change, Changes};
 pub(crate) use entry::FileV1;
@@ -52,10 +53,11 @@ pub use start::Start;
 pub use summary::{LogPlan, Summary};
 pub use table::{FileTable, Findings, Redact, Redaction, WantedParts};
 pub use text::require_text;
+pub(crate) use zones::Examined;
 
 use crate::docker;
 use crate::parse::{Keys, Parser};
-use entry::{Entry, Role, ZoneCheck};
+use entry::{Entry, Role};
 use identify::{Cache, Identification, Scope};
 use inputs::{Problems, Watched};
 use listing::{Candidate, Log, directory_of, is_denied};
@@ -190,7 +192,7 @@ impl Follower {
         self.reading = None;
         for entry in &mut self.tracked.files {
             entry.input = None;
-            entry.zone_check = ZoneCheck::Unchecked;
+            entry.zone_check = None;
         }
     }
 

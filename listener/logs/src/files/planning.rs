@@ -17,7 +17,7 @@ pub(crate) struct Extent {
 }
 
 impl Extent {
-    fn lines_from(&self, offset: u64, parser: &Parser) -> io::Result<Reader> {
+    pub(super) fn lines_from(&self, offset: u64, parser: &Parser) -> io::Result<Reader> {
         let position = Sample::take(&self.file, offset)?.position();
         Reader::open(&self.file, &position, self.end, self.encoding, parser.reads_json())
     }

@@ -174,7 +174,7 @@ impl Follower {
         {
             return self.problems.note(format!("{}: skipped: {error}", entry.path().display()));
         }
-        let Some(mut joiner) = self.prepare_parsing(at, input) else { return };
+        let Some(mut joiner) = self.prepare_parsing(at, input, now) else { return };
 
         let entry = &self.tracked.files[at];
         let encoding = self.options.inputs[input].encoding;
@@ -196,7 +196,6 @@ impl Follower {
         let entry = &mut self.tracked.files[at];
         entry.is_compressed = is_compressed;
         entry.file = (entry.stays_open && !is_compressed).then_some(file);
-        entry.seen.last_time = None;
         let is_final = is_final || is_compressed;
         // Only live files take turns. Others are finite, and a compressed file would be decompressed again each turn.
         let takes_turns = self.options.follow && entry.is_current && !is_compressed;
@@ -207,7 +206,7 @@ impl Follower {
 
     /// Sets up the input's parser for the file of the entry `at`, and returns a joiner for the file's lines. Returns
     /// `None` if the lines must wait for the details of their container.
-    fn prepare_parsing(&mut self, at: usize, input: usize) -> Option<Joiner<Position>> {
+    fn prepare_parsing(&mut self, at: usize, input: usize, now: i64) -> Option<Joiner<Position>> {
         let entry = &self.tracked.files[at];
         let mut joiner = Joiner::new(&entry.log.name);
         if let Some(identity) = self.identity_of(entry) {
@@ -231,7 +230,10 @@ impl Follower {
             self.parsers[input].pattern = self.treatment.pattern(&self.options.inputs[input]);
         }
         self.parsers[input].set_keys(keys);
-        self.parsers[input].times.written_at = entry.stamp.modified.0.checked_mul(SECOND);
+
+        self.decide_zone(at, input, &joiner.source, now);
+        let entry = &self.tracked.files[at];
+        self.parsers[input].set_file(entry.stamp.modified.0.checked_mul(SECOND), entry.zone);
         Some(joiner)
     }
 
@@ -354,11 +356,6 @@ impl Follower {
     /// Moves the position of the entry `at` after an attempt to read a line, and reports any problem. Closes the file
     /// unless there was a line.
     fn after_read(&mut self, at: usize, has_line: io::Result<bool>, waits_because: Option<&str>) {
-        // At the end of a followed file, check whether the lines' times are read in the right zone.
-        if matches!(has_line, Ok(false)) && self.options.follow {
-            let is_holding = self.reading.as_ref().is_some_and(|reading| reading.planner.held_from().is_some());
-            self.check_zone(at, is_holding);
-        }
         self.move_position();
         if let Some(reason) = waits_because {
             self.note_waiting_line(at, reason);

@@ -10,6 +10,7 @@ pub(crate) mod columns;
 mod compose;
 mod container;
 mod counts;
+mod guessed;
 mod head;
 mod join;
 mod json;
@@ -34,6 +35,7 @@ mod trace;
 
 pub use counts::{Counts, Remark, Throttle};
 pub(crate) use counts::{Seen, Tally};
+pub use guessed::{GUESSED_FIELD, separate_messages};
 pub(crate) use head::without_colours;
 pub(crate) use join::{Joiner, Settled};
 pub use keys::Keys;
@@ -44,10 +46,9 @@ pub use read::SyslogParser;
 pub use read::unpacked;
 pub use severity::Scale;
 pub use shared::{SIMILAR_FIELD, SIMILAR_SEPARATOR};
-pub(crate) use survey::Planner;
+pub(crate) use survey::{Ends, Planner, ShownZone, ZoneEvidence};
 pub(crate) use time::{Calendar, Days};
 pub use time::{Time, TimeReader, Zone, since_1970};
-pub use trace::guessed_parts;
 
 use crate::docker;
 use crate::framing::ListKey;
@@ -239,12 +240,22 @@ struct Text {
     is_truncated: bool,
     /// Whether invalid bytes were replaced.
     is_lossy: bool,
+    /// The offset of the line break before the first line that was joined on a guess.
+    guessed_from: Option<usize>,
 }
 
 impl Text {
     #[inline(always)]
     fn new(lines: String) -> Text {
-        Text { lines, head: None, envelope: None, prefix: None, is_truncated: false, is_lossy: false }
+        Text {
+            lines,
+            head: None,
+            envelope: None,
+            prefix: None,
+            is_truncated: false,
+            is_lossy: false,
+            guessed_from: None,
+        }
     }
 
     /// When the container's runtime received the text.
@@ -309,6 +320,7 @@ pub struct Parser {
     pub(crate) pattern: Option<Regex>,
     keys: Keys,
     pub(crate) times: TimeReader,
+    pub(crate) is_zone_given: bool,
     inner: read::Inner,
     last_keys: read::LastKeys,
     last_time: read::LastTime,
@@ -352,7 +364,7 @@ pub struct Parser {
 impl Parser {
     /// Creates a parser whose counts are zero.
     pub fn new(options: Options) -> Parser {
-        let Options { format, multiline, r#type, logger, pattern, time_format, zone } = options;
+        let Options { format, multiline, r#type, logger, pattern, time_format, zone, is_zone_given } = options;
         Parser {
             format,
             multiline: multiline.unwrap_or(if format == Format::Lines { Multiline::Off } else { Multiline::Auto }),
@@ -362,6 +374,7 @@ impl Parser {
             pattern,
             keys: Keys::default(),
             times: TimeReader::new(time_format.as_deref(), zone),
+            is_zone_given,
             inner: read::Inner::default(),
             last_keys: read::LastKeys::default(),
             last_time: read::LastTime::default(),
@@ -396,6 +409,7 @@ impl Parser {
             r#type: self.r#type.clone(),
             logger: self.logger.clone(),
             pattern: self.pattern.clone(),
+            is_zone_given: self.is_zone_given,
             ..Options::default()
         };
         let service = self.service.clone();
@@ -460,9 +474,15 @@ impl Parser {
             && !matches!(self.multiline, Multiline::Start(_))
     }
 
-    /// The zone of times that are written without one.
-    pub(crate) fn zone(&self) -> Zone {
-        self.times.zone
+    /// The zone of the options.
+    pub(crate) fn own_zone(&self) -> Zone {
+        self.times.own_zone
+    }
+
+    /// Sets when the file of the next lines was last written, and the zone that it has shown.
+    pub(crate) fn set_file(&mut self, written_at: Option<i64>, shown: Option<ShownZone>) {
+        self.times.written_at = written_at;
+        self.times.shown = if self.is_zone_given { None } else { shown.and_then(ShownZone::other) };
     }
 
     /// Whether each line is kept as it is, without a search for its time or severity.

@@ -21,6 +21,8 @@ pub struct Options {
     pub time_format: Option<String>,
     /// The zone of timestamps that are written without one.
     pub zone: Zone,
+    /// Whether the user has named that zone. If not, a file is read in the zone that it shows.
+    pub is_zone_given: bool,
 }
 
 /// The format of a log.

@@ -11,7 +11,6 @@
 //! ```
 use super::head::{Head, has_clock};
 use super::layout::Continuation;
-use super::time::{TimeReader, Zone};
 use metlog_model::wire::Severity;
 
 /// The starts of lines that always continue the previous message.
@@ -31,8 +30,6 @@ const CONTINUATIONS: [&str; 11] = [
 /// Lines of a Go stack trace that are neither indented nor calls.
 const GO: [&str; 5] = ["created by ", "[signal ", "exit status ", "runtime stack:", "...additional frames elided"];
 const TRACEBACK: &str = "Traceback (most recent call last)";
-/// Stands for a line with a placed head, where the file's plan is not at hand.
-const DATED_LINE: &str = "2025-03-04 05:06:07 text";
 /// The most lines that are joined on a guess, so that a wrong guess cannot swallow a log. The first limit applies after
 /// a line with a layout. The second applies between an exception and its frames, if no line has a layout.
 const GUESSES_MAX: u8 = 100;
@@ -149,7 +146,9 @@ impl Trace {
             return if continues {
                 join_in(self.state)
             } else if self.joins_bare_severity(first, next) {
-                self.join_on_guess(first)
+                // Outside a stack trace, this is the second line of `java.util.logging`, which has the message's text.
+                let is_in_trace = self.state != State::None;
+                self.join_on_guess(first).map(|next| Trace { is_in_doubt: next.is_in_doubt && is_in_trace, ..next })
             } else {
                 None
             };
@@ -223,6 +222,11 @@ impl Trace {
         self.state == State::Named
     }
 
+    /// Whether the record's last line may as well be a message of its own.
+    pub(super) fn is_in_doubt(self) -> bool {
+        self.is_in_doubt
+    }
+
     /// Joins one more line on a guess, unless the limit of guesses has been reached.
     fn join_on_guess(self, first: Opening<'_>) -> Option<Trace> {
         let guesses_max = if first.head.is_some() { GUESSES_MAX } else { GUESSES_WITHOUT_LAYOUT_MAX };
@@ -276,30 +280,6 @@ impl Trace {
         let is_foreign = next.head.is_some_and(Head::is_bare) && !first.head.is_some_and(Head::is_bare);
         is_in_exception_text && is_foreign && next.is_at_least(Severity::WARNING)
     }
-}
-
-/// For each run of lines that a joiner would only have guessed to belong to this message, the text from that run on.
-pub fn guessed_parts(message: &str) -> Vec<&str> {
-    let Some((first_line, mut rest)) = message.split_once('\n') else { return Vec::new() };
-    let times = TimeReader::new(None, Zone::default());
-    let has_place = Head::from_layouts(first_line, &times).is_none() && has_clock(first_line);
-    let first_line = if has_place { DATED_LINE } else { first_line };
-    let first_head = Head::from_layouts(first_line, &times);
-    let first = Opening { line: first_line, head: first_head.as_ref() };
-    let mut trace = Trace::after_first(first);
-    let mut parts = Vec::new();
-    while !rest.is_empty() {
-        let (line, after) = rest.split_once('\n').unwrap_or((rest, ""));
-        let head = Head::from_layouts(line, &times);
-        // Something else has put these lines together, such as a program that logged them in one call.
-        let Some(next) = trace.after(first, Opening { line, head: head.as_ref() }, Guess::Always) else { break };
-        if next.is_in_doubt && !trace.is_in_doubt {
-            parts.push(rest);
-        }
-        trace = next;
-        rest = after;
-    }
-    parts
 }
 
 /// Whether the line is the header of `java.util.logging`, such as `Mar 04, 2025 5:06:07 AM shop.Cart pay`.

@@ -1,6 +1,4 @@
 //! Summarises, for the user, how each file and each log was read and parsed.
-mod zones;
-
 use super::Follower;
 use super::entry::Entry;
 use crate::parse::{Remark, Tally};
@@ -77,7 +75,7 @@ impl Follower {
     }
 
     /// The entries of the files that are being read, by the path of their log and in the order of writing.
-    fn entries_by_log(&self) -> BTreeMap<&Path, Vec<&Entry>> {
+    pub(super) fn entries_by_log(&self) -> BTreeMap<&Path, Vec<&Entry>> {
         let mut logs = BTreeMap::<_, Vec<_>>::new();
         for entry in self.tracked.files.iter().filter(|entry| entry.input.is_some()) {
             logs.entry(entry.log.name.as_path()).or_default().push(entry);

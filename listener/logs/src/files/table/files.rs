@@ -110,7 +110,7 @@ impl Files {
         let follower = &self.lock().follower;
         let entry = &follower.tracked.files[entry];
         let mut parser = follower.parsers[entry.input.unwrap_or_default()].with_same_settings();
-        parser.times.written_at = entry.stamp.modified.0.checked_mul(SECOND);
+        parser.set_file(entry.stamp.modified.0.checked_mul(SECOND), entry.zone);
         parser
     }
 

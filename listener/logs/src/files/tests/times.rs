@@ -1,5 +1,5 @@
 //! Tests the two uses of a file's modification time: it supplies the date for lines that have only a time of day, and
-//! it reveals a log whose times are in another zone than the configured one.
+//! it shows the zone of times that name none.
 use super::*;
 use crate::lines::tests::gzip;
 use chrono::{DateTime, FixedOffset};
@@ -126,43 +126,135 @@ fn a_duration_in_a_dated_log_is_no_time_of_day() {
     assert_eq!(Vec::from_iter(harness.records.iter().map(|record| record.timestamp / SECOND)), [TIME_SECONDS; 3]);
 }
 
+/// The options of a host in this zone.
+fn on_host(zone: &str) -> parse::Options {
+    parse::Options { format: Format::Auto, zone: zone.parse().unwrap(), ..Default::default() }
+}
+
+fn stored_times(harness: &Harness) -> Vec<i64> {
+    harness.records.iter().map(|record| record.timestamp / SECOND).collect()
+}
+
 #[test]
-fn a_log_in_local_time_is_reported_with_its_offset_until_its_times_are_right() {
-    // The line in strftime syntax, its zone in minutes east of UTC, and the offset that the warning suggests.
-    for (format, east_minutes, offset) in [
-        ("%F %T ERROR refused", -300, "-05:00"),
-        (r#"{"time":"%FT%T","msg":"refused"}"#, 345, "+05:45"),
-        ("%b %e %T web1 shop[12]: refused", 60, "+01:00"),
-        ("%T ERROR refused", 540, "+09:00"),
-        ("%T ERROR refused", -480, "-08:00"),
-    ] {
-        let mut harness = Harness::new();
-        write_line(&harness, format, TIME_SECONDS, east_minutes);
-        harness.drain();
-        let advice = format!("set time_zone (--time-zone) to that zone's name, or to \"{offset}\"");
-        assert!(harness.problems().ends_with(&advice), "{format}: {:?}", harness.lag_and_problems());
-        fs::rename(harness.path("app.log"), harness.path("app.log.1")).unwrap();
-        harness.append("app.log", "");
-        harness.drain();
-        assert!(harness.problems().ends_with(&advice), "{format}: a rotation changes nothing");
-        write_line(&harness, format, TIME_SECONDS + 60, UTC);
-        harness.drain();
-        assert_eq!(harness.problems(), "", "{format}");
+fn a_random_log_is_read_in_the_zone_that_it_shows() {
+    let formats = [
+        "%F %T,000 ERROR refused\n  at a.B.c(B.java:1)",
+        r#"{"time":"%FT%T","msg":"refused"}"#,
+        r#"{"logged":"%FT%T","msg":"refused"}"#,
+        "%b %e %T web1 shop[12]: refused",
+        "web1 cart %F %T W refused",
+        "%T ERROR refused",
+    ];
+    let hosts = ["utc", "America/New_York", "Europe/Berlin", "Asia/Kathmandu"];
+    for seed in 0..24 {
+        let mut random = StdRng::seed_from_u64(seed);
+        let format = formats[seed as usize % formats.len()];
+        let host = on_host(hosts.choose(&mut random).unwrap());
+        let east_minutes = *[UTC, -300, 60, 345, 540, -480].choose(&mut random).unwrap();
+        let lines = *[5, 5, 150, 1_500].choose(&mut random).unwrap();
+        let times = Vec::from_iter((1..=lines).map(|nth| TIME_SECONDS + 7 * (nth - lines)));
+        let zone = FixedOffset::east_opt(60 * east_minutes).unwrap();
+        let line = |time: &i64| {
+            format!("{}\n", DateTime::from_timestamp(*time, 0).unwrap().with_timezone(&zone).format(format))
+        };
+        let text = String::from_iter(times.iter().map(line));
+
+        let harness = Harness::new();
+        harness.append("app.log", &text);
+        set_modified(&harness.path("app.log"), TIME_SECONDS + 2);
+        assert!(read_times(harness.path("app.log"), host.clone()) == times, "seed {seed}");
+        // A file may be compressed hours after its last line, so it does not show just any offset.
+        if east_minutes == UTC {
+            harness.append("old.gz", gzip(text.as_bytes()));
+            set_modified(&harness.path("old.gz"), TIME_SECONDS + 2);
+            assert!(read_times(harness.path("old.gz"), host) == times, "seed {seed}, compressed");
+        }
     }
 }
 
 #[test]
-fn old_lines_and_stated_zones_are_no_sign_of_local_time() {
-    let mut harness = Harness::new();
-    for hours in 0..3 {
-        write_line(&harness, "%F %T INFO an hourly job", TIME_SECONDS + hours * HOUR_SECONDS, UTC);
+fn a_file_that_shows_no_zone_is_in_the_hosts() {
+    let harness = Harness::new();
+    harness.append("app.log", "2025-01-04 00:06:07 INFO winter\n2025-07-04 01:06:07 INFO summer\n");
+    let times = read_times(harness.path("app.log"), on_host("America/New_York"));
+    assert_eq!(times, [TIME_SECONDS - 59 * DAY_SECONDS, TIME_SECONDS + 122 * DAY_SECONDS]);
+}
+
+#[test]
+fn a_copy_is_in_the_hosts_zone_unless_its_lines_would_be_in_the_future() {
+    // The host, the lines' zone in minutes east of UTC, and how long after the last line the copy was made.
+    for (host, east_minutes, age) in [("Asia/Tokyo", 540, 2 * HOUR_SECONDS), ("-08:00", UTC, 2 * HOUR_SECONDS)] {
+        let harness = Harness::new();
+        let now = std::time::SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() as i64;
+        // Only a file system that knows when a file was created can tell a copy.
+        if harness.directory.path().metadata().unwrap().created().is_err() {
+            return;
+        }
+        let copied_at = now + HOUR_SECONDS;
+        let times = [copied_at - age - DAY_SECONDS, copied_at - age];
+        for time in times {
+            write_line(&harness, "%F %T INFO saved", time, east_minutes);
+        }
+        set_modified(&harness.path("app.log"), copied_at);
+        assert_eq!(read_times(harness.path("app.log"), on_host(host)), times, "{host}");
     }
-    assert!(harness.scan_and_read_all().problems().is_empty(), "the last line is still held");
-    write_line(&harness, "%F %T%z INFO saved", TIME_SECONDS + 3 * HOUR_SECONDS, -300);
+}
+
+#[test]
+fn a_rotation_that_shows_no_zone_has_that_of_the_live_file() {
+    let mut harness = Harness::new();
+    harness.patterns = &["app.log*"];
+    write_line(&harness, "%F %T INFO old", TIME_SECONDS, -300);
+    fs::rename(harness.path("app.log"), harness.path("app.log.1")).unwrap();
+    set_modified(&harness.path("app.log.1"), TIME_SECONDS + 400);
+    write_line(&harness, "%F %T INFO new", TIME_SECONDS + 500, -300);
     harness.drain();
-    // This line is older than the file's last change by 2 hours and 400 seconds, which is no zone's offset.
-    write_line(&harness, "%F %T INFO copied later", TIME_SECONDS + 4 * HOUR_SECONDS, UTC);
-    set_modified(&harness.path("app.log"), TIME_SECONDS + 6 * HOUR_SECONDS + 400);
+    assert_eq!(stored_times(&harness), [TIME_SECONDS, TIME_SECONDS + 500]);
+}
+
+#[test]
+fn a_followed_log_keeps_its_zone_through_a_kill_until_it_shows_another() {
+    let mut harness = Harness::new();
+    // Each line's zone in minutes east of UTC, and how late it is written. A late line shows no zone.
+    let lines = [(-300, 0), (-300, 400), (-240, 0), (UTC, 0), (UTC, 2 * HOUR_SECONDS), (60, 0)];
+    let times = Vec::from_iter((0..lines.len() as i64).map(|day| TIME_SECONDS + day * DAY_SECONDS));
+    for ((east_minutes, delay), time) in lines.into_iter().zip(&times) {
+        write_line(&harness, "%F %T INFO saved", *time, east_minutes);
+        set_modified(&harness.path("app.log"), time + delay);
+        harness.drain();
+        assert_eq!(harness.problems(), "");
+        harness.kill();
+    }
+    assert_eq!(stored_times(&harness), times);
+}
+
+#[test]
+fn an_undated_line_after_a_dated_one_shows_no_zone() {
+    let mut harness = Harness::new();
+    write_line(&harness, "%F %T INFO an hourly job", TIME_SECONDS, UTC);
+    set_modified(&harness.path("app.log"), TIME_SECONDS + 400);
     harness.drain();
-    assert_eq!(harness.problems(), "");
+    write_line(&harness, "killed", TIME_SECONDS + HOUR_SECONDS, UTC);
+    harness.drain();
+    assert_eq!(harness.follower().tracked.files[0].zone, None);
+}
+
+#[test]
+fn a_named_zone_applies_and_is_reported_if_the_log_shows_another() {
+    let harness = Harness::new();
+    write_line(&harness, "%F %T INFO saved", TIME_SECONDS, -300);
+    let parse = parse::Options { is_zone_given: true, ..on_host("utc") };
+    assert_eq!(read_times(harness.path("app.log"), parse.clone()), [TIME_SECONDS - 5 * HOUR_SECONDS]);
+
+    let inputs = vec![Input { paths: vec![harness.path("app.log")], parse, ..Input::default() }];
+    let mut follower = Follower::new(Options { inputs, follow: true, ..Options::default() }, Tracked::default());
+    let mut problems = || {
+        follower.scan(Instant::now()).unwrap();
+        while follower.step(parse::tests::NOW, &mut |_| ()) {}
+        follower.scan(Instant::now()).unwrap();
+        String::from_iter(follower.problems().iter().cloned())
+    };
+    assert!(problems().contains("are read in UTC, but the file's last change shows that they are in -05:00"));
+    write_line(&harness, "%F %T INFO saved", TIME_SECONDS + 60, UTC);
+    assert_eq!(problems(), "");
 }

@@ -203,7 +203,7 @@ impl<P: Copy> Joiner<P> {
             channel.flush(Settled::ALL, &self.source, output);
         }
         let Line { text, invalid, is_truncated, .. } = line;
-        let text = Text { lines: text, head: None, envelope, prefix, is_truncated, is_lossy: invalid.is_some() };
+        let text = Text { envelope, prefix, is_truncated, is_lossy: invalid.is_some(), ..Text::new(text) };
         let held = Held::new(text, start, end);
         channel.overtaken = 0;
         if !is_partial && channel.partial.is_none() {
@@ -422,11 +422,12 @@ impl<P> Channel<P> {
         for (at, envelope) in cuts {
             // Offsets refer to the text before any cut. The line break at a cut belongs to neither message.
             let lines = held.text.lines.split_off(at - removed_bytes)[1..].to_owned();
+            let guessed_from = held.text.guessed_from.and_then(|from| from.checked_sub(at - removed_bytes + 1));
             removed_bytes = at + 1;
             held.trim_blank_lines();
             held.pass(source, output);
             let prefix = held.text.prefix.take();
-            held.text = Text { envelope, prefix, ..Text::new(lines) };
+            held.text = Text { envelope, prefix, guessed_from, ..Text::new(lines) };
         }
         held.trim_blank_lines();
         held.pass(source, output);
@@ -454,6 +455,9 @@ impl<P> Held<P> {
             self.doubtful.clear();
         } else if finds_cuts && text.starts_with(char::is_alphanumeric) {
             self.doubtful.push((end, line.text.envelope.clone()));
+        }
+        if trace.is_in_doubt() {
+            self.text.guessed_from.get_or_insert(end);
         }
         self.text.lines.extend(["\n", text]);
         self.text.is_lossy |= line.text.is_lossy;

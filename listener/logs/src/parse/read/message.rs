@@ -43,6 +43,7 @@ impl Parser {
                 self.counts.invalid_json += u64::from(kind.is_some());
                 self.counts.texts += 1;
                 let found = self.read(text, source, previous, written_at);
+                self.note_guesses(text);
                 if let Some((progress, end)) = watch {
                     let is_surveyed = end <= progress.surveyed_until;
                     let clue = self.clue(&text.lines, &found, &source.plan, is_surveyed);

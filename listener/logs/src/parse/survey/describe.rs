@@ -16,10 +16,10 @@
 //!
 //! In this file, a place is a phrase for the user, such as `in "level"` or `after column 2`.
 use super::grouped;
+use crate::parse::Parser;
 use crate::parse::head::examined;
 use crate::parse::plan::Plan;
 use crate::parse::read::{Keyed, Observed};
-use crate::parse::time::{TimeReader, Zone};
 use metlog_model::time::Hour;
 use std::cmp::Reverse;
 
@@ -42,11 +42,15 @@ pub(super) fn columns(plan: &Plan, messages: &[Observed]) -> String {
 }
 
 /// One line for each assumption that was needed to parse the sample's `messages`.
-pub(crate) fn assumptions(plan: &Plan, messages: &[Observed], times: &TimeReader, now: i64) -> Vec<String> {
+pub(crate) fn assumptions(plan: &Plan, messages: &[Observed], parser: &Parser, now: i64) -> Vec<String> {
+    let times = &parser.times;
     let stamps = Vec::from_iter(messages.iter().filter_map(|message| message.time));
     let mut lines = Vec::new();
-    if stamps.iter().any(|stamp| stamp.is_local) && times.zone == Zone::default() {
-        lines.push("assumed: times without a zone are in UTC (--time-zone)".to_owned());
+    if stamps.iter().any(|stamp| stamp.is_local) && !parser.is_zone_given {
+        lines.push(match times.shown {
+            Some(zone) => format!("found: times without a zone are in {zone}, by the file's last change (--time-zone)"),
+            None => format!("assumed: times without a zone are in {} (--time-zone)", times.own_zone),
+        });
     }
     if stamps.iter().any(|stamp| stamp.lacks_year) {
         let day = Hour::of(times.last_written(now)).date();

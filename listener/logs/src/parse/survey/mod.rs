@@ -18,8 +18,10 @@ mod names;
 mod places;
 mod planner;
 mod scale;
+mod zone;
 
 pub(crate) use planner::Planner;
+pub(crate) use zone::{Ends, ShownZone, ZoneEvidence};
 
 use super::join::{Joiner, Settled};
 use super::plan::{Choice, Plan};
@@ -118,7 +120,7 @@ impl Parser {
     /// A checksum of the settings on which a plan depends. If a release computes it differently, logs are planned anew.
     fn checksum(&self) -> u32 {
         let Parser { format, multiline, pattern, keys, times, .. } = self;
-        crc32c::crc32c(format!("{:?}", (format, multiline, pattern, keys, &times.format, times.zone)).as_bytes())
+        crc32c::crc32c(format!("{:?}", (format, multiline, pattern, keys, &times.format, times.zone())).as_bytes())
     }
 
     /// Returns the plan so far, extended by what the sample shows. The parser's counts stay as they are.
@@ -180,7 +182,7 @@ impl Parser {
     fn update_description(&self, plan: &mut Plan, messages: &[Observed], sample: &Sample<'_>) {
         let before = &sample.source.plan;
         let columns = describe::columns(plan, messages);
-        let mut lines = describe::assumptions(plan, messages, &self.times, sample.now);
+        let mut lines = describe::assumptions(plan, messages, self, sample.now);
         if sample.start == 0 {
             lines.insert(0, format!("plan: {columns}"));
             plan.description = lines;

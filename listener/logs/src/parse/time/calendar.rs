@@ -142,7 +142,7 @@ impl TimeReader {
     /// The last date, in days since 1970, on which the clock is not after the time `written_by`.
     fn latest_date(&self, clock: Clock, written_by: i64) -> i64 {
         let latest = written_by + DISORDER_MICROSECONDS;
-        let east = clock.east.unwrap_or_else(|| self.zone.east_at(latest));
+        let east = clock.east.unwrap_or_else(|| self.zone().east_at(latest));
         (latest + i64::from(east) * SECOND - clock.micros).div_euclid(DAY)
     }
 }

@@ -16,20 +16,21 @@ mod order;
 mod scanner;
 #[cfg(test)]
 mod tests;
+mod zone;
 
 pub(crate) use calendar::{Calendar, Clock, Days};
 pub(crate) use grammar::OFFSET_HOURS_MAX;
 pub(super) use order::{Order, Unordered};
+pub use zone::Zone;
 
 use chrono::format::{Fixed, Item, Numeric, Parsed, StrftimeItems, parse_and_remainder};
 use chrono::{
-    DateTime, Datelike, FixedOffset, MappedLocalTime, NaiveDate, NaiveDateTime, Offset, TimeDelta, TimeZone, Utc,
+    DateTime, Datelike, FixedOffset, Local, MappedLocalTime, NaiveDate, NaiveDateTime, TimeDelta, TimeZone, Utc,
 };
-use chrono_tz::{OffsetName, Tz};
+use chrono_tz::OffsetName;
 use grammar::{Date, WrittenZone};
 use metlog_formats::syslog::{self, zones};
 use metlog_model::time::{DAY, SECOND, TIMESTAMP_END, TIMESTAMP_MIN};
-use std::str::FromStr;
 
 /// How far in the future a date without a year may be before it is assigned to the previous year.
 const AHEAD_MICROSECONDS: i64 = DAY;
@@ -39,46 +40,6 @@ const DISORDER_MICROSECONDS: i64 = 300 * SECOND;
 const YEARS_BACK: i32 = 8;
 /// September 2001, when the number of seconds since 1970 reached ten digits.
 const TEN_DIGITS_SINCE: i64 = 1_000_000_000 * SECOND;
-
-/// A time zone.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Zone {
-    /// A constant offset.
-    Fixed(FixedOffset),
-    /// A zone of the IANA database, with its daylight saving time.
-    Named(Tz),
-}
-
-impl Default for Zone {
-    fn default() -> Zone {
-        Zone::Fixed(Utc.fix())
-    }
-}
-
-impl Zone {
-    /// How many seconds the zone is east of UTC at a time in µs since 1970.
-    pub(crate) fn east_at(self, time: i64) -> i32 {
-        let time = DateTime::from_timestamp_micros(time).unwrap_or_default().naive_utc();
-        match self {
-            Zone::Fixed(offset) => offset.local_minus_utc(),
-            Zone::Named(zone) => zone.offset_from_utc_datetime(&time).fix().local_minus_utc(),
-        }
-    }
-}
-
-/// The error for a text that names no [`Zone`].
-#[derive(Debug, thiserror::Error)]
-#[error("expected utc, an offset such as +02:00, or a name such as Europe/Berlin")]
-pub struct UnknownZone;
-
-impl FromStr for Zone {
-    type Err = UnknownZone;
-
-    fn from_str(text: &str) -> Result<Zone, UnknownZone> {
-        let fixed = offset(text).or_else(|| text.eq_ignore_ascii_case("utc").then(|| Utc.fix()));
-        fixed.map(Zone::Fixed).or_else(|| text.parse().ok().map(Zone::Named)).ok_or(UnknownZone)
-    }
-}
 
 /// The timestamp of a line.
 #[derive(Debug, Clone, Copy)]
@@ -140,8 +101,9 @@ pub(super) struct Span {
 pub struct TimeReader {
     /// The user's format. Without one, the grammar of the usual formats applies.
     pub(super) format: Option<Vec<Item<'static>>>,
-    /// The zone of timestamps that are written without one.
-    pub(super) zone: Zone,
+    /// The zone of timestamps that are written without one, unless the log has `shown` another.
+    pub(super) own_zone: Zone,
+    pub(super) shown: Option<Zone>,
     /// When the file was last written, if the lines come from a file.
     pub(crate) written_at: Option<i64>,
 }
@@ -150,7 +112,12 @@ impl TimeReader {
     /// Creates a reader. `format` is in strftime syntax; an invalid format matches nothing.
     pub fn new(format: Option<&str>, zone: Zone) -> TimeReader {
         let compile = |format: &str| StrftimeItems::new(format).parse_to_owned().unwrap_or_else(|_| vec![Item::Error]);
-        TimeReader { format: format.map(compile), zone, written_at: None }
+        TimeReader { format: format.map(compile), own_zone: zone, shown: None, written_at: None }
+    }
+
+    /// The zone of timestamps that are written without one.
+    pub(super) fn zone(&self) -> Zone {
+        self.shown.unwrap_or(self.own_zone)
     }
 
     /// When the file was last written, or else `now`. Ignores the dates of 1970 or 1980 that some archives and images
@@ -233,7 +200,7 @@ impl TimeReader {
             (Some(WrittenZone::Name(name)), _) => self.in_zone_named(local, name, moment.previous)?,
             (None, Some(better)) => better,
             (None, None) => {
-                return Some(Stamp { is_local: true, ..Stamp::new(in_zone(local, self.zone, moment.previous)?) });
+                return Some(Stamp { is_local: true, ..Stamp::new(in_zone(local, self.zone(), moment.previous)?) });
             }
         };
         Some(Stamp::new(micros))
@@ -249,11 +216,12 @@ impl TimeReader {
         // In the hour that repeats, the previous line's time picks the meaning. The first line of a request has no
         // previous line, so `now` stands in if the line was written just now.
         let is_fresh = |found: &i64| previous.is_some() || (now - *found).abs() <= DISORDER_MICROSECONDS;
-        let near = |previous| in_zone(local, self.zone, previous);
+        let near = |previous| in_zone(local, self.zone(), previous);
         let found = near(previous.or(Some(now))).filter(is_fresh).or_else(|| near(None));
-        let micros = match (found, self.zone) {
+        let micros = match (found, self.zone()) {
             // The local time does not exist, because the clocks were set forward.
             (None, Zone::Named(zone)) => time.resolve(&zone, self.last_written(now)),
+            (None, Zone::System) => time.resolve(&Local, self.last_written(now)),
             (found, _) => found,
         }?;
         Some(Time { micros, is_local: true })
@@ -292,7 +260,7 @@ impl TimeReader {
     /// Converts a local time in a zone such as `CET` or `Europe/Berlin`. The reader's zone is asked first, because an
     /// abbreviation such as `CST` has several meanings.
     fn in_zone_named(&self, local: NaiveDateTime, name: &str, previous: Option<i64>) -> Option<i64> {
-        if let Zone::Named(zone) = self.zone {
+        if let Zone::Named(zone) = self.zone() {
             let times = zone.from_local_datetime(&local);
             let mut times = [times.earliest(), times.latest()].into_iter().flatten();
             if let Some(time) = times.find(|time| time.offset().abbreviation() == Some(name)) {
@@ -422,11 +390,14 @@ fn in_zone(local: NaiveDateTime, zone: Zone, previous: Option<i64>) -> Option<i6
     let times = match zone {
         Zone::Fixed(zone) => zone.from_local_datetime(&local).map(|time| time.timestamp_micros()),
         Zone::Named(zone) => zone.from_local_datetime(&local).map(|time| time.timestamp_micros()),
+        Zone::System => Local.from_local_datetime(&local).map(|time| time.timestamp_micros()),
     };
     let is_past = |time: i64| previous.is_some_and(|previous| previous > time + DISORDER_MICROSECONDS);
     match times {
-        MappedLocalTime::Ambiguous(first, second) if is_past(first) => Some(second),
-        times => times.earliest(),
+        // `Local` lists the two meanings by their offsets, and not by time.
+        MappedLocalTime::Ambiguous(one, other) if is_past(one.min(other)) => Some(one.max(other)),
+        MappedLocalTime::Ambiguous(one, other) => Some(one.min(other)),
+        times => times.single(),
     }
 }
 
