@@ -84,6 +84,8 @@ mod tests {
             r#"{"type":"counter","payload":"-3","fields":{"name":"x"}}"#,
             Some(Ok((MetricKind::Counter, "x", -3.0, 1.0))),
         );
+        let null_rate = r#"{"type":"timer","payload":1,"fields":{"name":"n","rate":null}}"#;
+        check(null_rate, Some(Ok((MetricKind::Timer, "n", 1.0, 1.0))));
         check(r#"{"type":"wsgi","payload":"1","fields":{"name":"x"}}"#, None);
     }
 
@@ -95,7 +97,7 @@ mod tests {
             let text = format!(r#"{{"type":"timer","payload":{payload},"fields":{{"name":"n"}}}}"#);
             check(&text, Some(Err(Refusal::BadPayload)));
         }
-        for rate in ["0", "-1", "NaN", r#""x""#, "null"] {
+        for rate in ["0", "-1", "NaN", r#""x""#] {
             let text = format!(r#"{{"type":"timer","payload":1,"fields":{{"name":"n","rate":{rate}}}}}"#);
             check(&text, Some(Err(Refusal::BadRate)));
         }

@@ -68,13 +68,19 @@ pub fn to_protobuf(message: &'static Message, json: &[u8]) -> Result<Vec<u8>, In
     // A request with a spoilt part succeeds, unless the request has no valid item at all.
     let error = match read {
         Err(error) => Some(error),
-        Ok(()) if reader.valid_items == 0 => reader.first_error.or(reader.first_unknown),
+        Ok(()) if reader.valid_items == 0 => {
+            reader.first_error.or(reader.first_unknown.filter(|_| is_request(message)))
+        }
         Ok(()) => None,
     };
     match error {
         Some(Error { message, index, .. }) => Err(Invalid(format!("{message} at {}", LinePosition::find(text, index)))),
         None => Ok(bytes),
     }
+}
+
+fn is_request(message: &Message) -> bool {
+    message.fields.iter().any(|field| SIGNALS.iter().any(|(keys, _)| keys.contains(&field.name)))
 }
 
 fn parser(text: &[u8]) -> Jiter<'_> {

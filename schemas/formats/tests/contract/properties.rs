@@ -124,6 +124,7 @@ fn flatten(value: &Json, path: String, fields: &mut Vec<(String, String)>) {
                 flatten(item, format!("{path}[{index}]"), fields);
             }
         }
+        Json::Null => (),
         Json::String(text) => push_field(path, text.clone(), fields),
         other => push_field(path, other.to_string(), fields),
     }
