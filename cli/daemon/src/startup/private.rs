@@ -22,7 +22,7 @@ const OTHERS_SEARCH: u32 = 0o001;
 const STICKY: u32 = 0o1000;
 
 /// The names in a data directory, up to their first dot. State files of `serve` have a port after `alerts-serve-`.
-const IN_DATA: [&str; 18] = [
+const IN_DATA: [&str; 19] = [
     "journal",
     "set_aside",
     "warehouse",
@@ -34,6 +34,7 @@ const IN_DATA: [&str; 18] = [
     "receipts",
     "losses",
     "owner",
+    "hostnames",
     "stored_keys",
     "checkpoint",
     "sampling",
