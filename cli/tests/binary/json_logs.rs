@@ -17,7 +17,8 @@ fn has(said: &[Value], level: &str, words: &str) {
 #[test]
 fn a_server_that_warns_and_stops_writes_only_json() {
     // Nothing listens at carbon's address, so the counter can never be delivered.
-    let graphite = format!("[sink.graphite]\naddress = \"{NOBODY}\"\n");
+    // The prefix lets this test run twice on one host.
+    let graphite = format!("[sink.graphite]\naddress = \"{NOBODY}\"\nprefix = \"{}\"\n", std::process::id());
     let up = ["up", "--log-format", "json"];
     let mut metlog = Running::start(tempfile::tempdir().unwrap(), &graphite, &up);
     metlog.send("statsd", "logins:1|c");
