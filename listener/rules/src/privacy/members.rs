@@ -50,7 +50,8 @@ pub(super) fn find<'t>(
     is_wanted: impl Fn(&[Cow<'t, str>]) -> bool,
 ) -> Result<Vec<Place<'t>>, Unreadable> {
     let mut places = Vec::new();
-    if !text.contains(':') {
+    // A member has a colon, and its key is in quotes or within brackets.
+    if !text.contains(':') || !text.contains(['"', '\'', '{', '[']) {
         return Ok(places);
     }
     // The keys of the objects and arrays that enclose the current offset, outermost first.

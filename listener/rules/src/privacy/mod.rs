@@ -8,7 +8,7 @@
 //! which `finder` searches for, `pairs` and `markup` to keys in free text, `members` to broken JSON, `unpacked` to the parts of a
 //! line, `series` to tags, and `written` to the fields that intake rules write. `values` applies a pattern to every
 //! value, `scan` applies the rules to log files that a query reads, and `selection` says which messages a rule is for.
-//! `precheck` finds the rows that need none of this.
+//! `precheck` finds the rows that need none of this, with the help of `prefilter` and `cache`.
 //!
 //! A message's payload, fields and tokens can all hold JSON, which `nested::rewritten` walks: a visitor
 //! (`nested::Taken`) says which values are covered and what to put in their place, and the result is `None` if the text
@@ -23,6 +23,7 @@ mod members;
 mod pairs;
 mod pattern;
 mod precheck;
+mod prefilter;
 mod scan;
 mod selection;
 mod series;
@@ -47,6 +48,7 @@ use sha2::Sha256;
 use std::cell::RefCell;
 use std::collections::HashSet;
 use std::sync::OnceLock;
+use values::Pattern;
 
 /// How many times JSON may be wrapped in a string of other JSON, and still be searched.
 const JSON_IN_STRINGS_MAX: usize = 8;
@@ -137,7 +139,7 @@ struct CompiledRule {
 enum Matcher {
     Tokens(FullMatch),
     Fields(Key),
-    Payload(Regex),
+    Payload(Pattern),
     Message,
 }
 
@@ -296,7 +298,7 @@ impl CompiledRule {
         let matcher = match &rule.target {
             Target::Tokens(pattern) => Matcher::Tokens(FullMatch::new(pattern)),
             Target::Fields(pattern) => Matcher::Fields(Key::new(pattern)),
-            Target::Payload(pattern) => Matcher::Payload(pattern.clone()),
+            Target::Payload(pattern) => Matcher::Payload(Pattern::new(pattern)),
             Target::Message => Matcher::Message,
         };
         CompiledRule { index, rule, matcher, reach }

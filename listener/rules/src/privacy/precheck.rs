@@ -7,13 +7,14 @@
 //! **Invariant.** If the check passes each part of a row, the rules leave the row as it is.
 use super::cache::Cache;
 use super::pairs::{has_separator, pairs_in};
+use super::prefilter::Prefilter;
 use super::{Action, Matcher, Rule, Rules, Target, is_json, members};
 use metlog_filter::service;
 use metlog_formats::metlog_json::nested;
 use metlog_logs::parse::unpacked::LIST_FIELD;
 use metlog_model::privacy::TEXT_KEY;
 use metlog_model::rotation::PATH_FIELD;
-use regex::RegexSet;
+use regex::{Regex, RegexSet};
 use std::cell::Cell;
 
 /// The number of slots in the caches of keys and of series. A slot takes 8 bytes.
@@ -25,6 +26,7 @@ const SERIES_SLOTS: usize = 1 << 15;
 pub(super) struct Precheck {
     /// The patterns of all payload rules; `None` if they are too large to be combined.
     patterns: Option<RegexSet>,
+    prefilter: Prefilter,
     /// The rules that drop whole rows.
     dropping: Vec<Rule>,
     has_field_rules: bool,
@@ -36,13 +38,14 @@ pub(super) struct Precheck {
 impl Precheck {
     pub(super) fn new(rules: &[Rule]) -> Precheck {
         let patterns = rules.iter().filter_map(|rule| match &rule.target {
-            Target::Payload(pattern) => Some(pattern.as_str()),
+            Target::Payload(pattern) => Some(pattern),
             _ => None,
         });
         let drops = |rule: &&Rule| matches!((&rule.target, &rule.action), (Target::Message, Action::Drop));
         let cache = |slots| Cache::new(if rules.is_empty() { 1 } else { slots });
         Precheck {
-            patterns: RegexSet::new(patterns).ok(),
+            patterns: RegexSet::new(patterns.clone().map(Regex::as_str)).ok(),
+            prefilter: Prefilter::new(patterns),
             dropping: rules.iter().filter(drops).cloned().collect(),
             has_field_rules: rules.iter().any(|rule| matches!(rule.target, Target::Fields(_))),
             has_token_rules: rules.iter().any(|rule| matches!(rule.target, Target::Tokens(_))),
@@ -98,8 +101,8 @@ impl Rules {
 
     /// False if no rule finds anything in the text of the field `key`.
     fn precheck_text(&self, key: &str, text: &str) -> bool {
-        let Precheck { patterns, dropping, has_token_rules, .. } = &self.precheck;
-        if patterns.as_ref().is_none_or(|patterns| !patterns.is_empty() && patterns.is_match(text)) {
+        let Precheck { patterns, prefilter, dropping, has_token_rules, .. } = &self.precheck;
+        if prefilter.may_match(text) && patterns.as_ref().is_none_or(|patterns| patterns.is_match(text)) {
             return true;
         }
 

@@ -1,6 +1,7 @@
 //! Applies a rule's pattern to the values of a message: its payload, its tokens and its fields.
 use super::copies::{self, CoveredValues, Within};
 use super::pattern::NAMES;
+use super::prefilter::Prefilter;
 use super::{HASH_DIGITS, KeepAll, Replacer, is_json, unescape};
 use metlog_formats::UNREADABLE;
 use metlog_formats::metlog_json::nested;
@@ -14,8 +15,29 @@ const ID_DIGITS: [usize; 2] = [16, 32];
 /// The fields of a counter or timer that are not tags.
 pub(super) const OF_STATISTIC: [&str; 2] = ["name", "rate"];
 
+/// The pattern of a payload rule.
+#[derive(Debug)]
+pub(super) struct Pattern {
+    regex: Regex,
+    prefilter: Prefilter,
+}
+
+impl Pattern {
+    pub(super) fn new(regex: &Regex) -> Pattern {
+        Pattern { regex: regex.clone(), prefilter: Prefilter::new(std::iter::once(regex)) }
+    }
+
+    pub(super) fn is_match(&self, text: &str) -> bool {
+        self.prefilter.may_match(text) && self.regex.is_match(text)
+    }
+
+    pub(super) fn find_iter<'t>(&self, text: &'t str) -> impl Iterator<Item = Match<'t>> {
+        self.regex.find_iter(text)
+    }
+}
+
 /// Replaces each match in the message. An error is the reason why the message is rejected.
-pub(super) fn redact(message: &mut Message, pattern: &Regex, replacer: Replacer<'_>) -> Result<(), &'static str> {
+pub(super) fn redact(message: &mut Message, pattern: &Pattern, replacer: Replacer<'_>) -> Result<(), &'static str> {
     let is_statistic = copies::is_statistic(message);
     for (key, value) in &mut message.fields {
         let is_spared = !is_searched(key, value) || (is_statistic && OF_STATISTIC.contains(&key.as_str()));
@@ -53,7 +75,7 @@ fn is_searched(key: &str, value: &str) -> bool {
 
 /// A text with each match replaced; `None` if there is no match. An escape sequence in JSON could hide a match, so JSON
 /// is searched without those first.
-fn redacted_text(text: &str, pattern: &Regex, replacer: Replacer<'_>) -> Option<String> {
+fn redacted_text(text: &str, pattern: &Pattern, replacer: Replacer<'_>) -> Option<String> {
     let may_hide_match = nested::may_nest(text) && text.contains('\\');
     let unescaped = if may_hide_match { nested::rewritten("", text, &KeepAll).ok().flatten() } else { None };
     let text = unescaped.as_ref().map(|it| it.text.as_str()).filter(|it| pattern.is_match(it)).unwrap_or(text);
@@ -67,7 +89,7 @@ fn redacted_text(text: &str, pattern: &Regex, replacer: Replacer<'_>) -> Option<
 }
 
 /// Like [`replaced`] for valid JSON, but a number with a match inside it becomes a string.
-fn with_numbers_as_strings(json: &str, pattern: &Regex, replacer: Replacer<'_>) -> Option<String> {
+fn with_numbers_as_strings(json: &str, pattern: &Pattern, replacer: Replacer<'_>) -> Option<String> {
     let mut changes = Vec::from_iter(replacements(json, pattern, replacer));
     let mut quotes = Vec::new();
     for number in copies::numbers_in(json) {
@@ -82,7 +104,7 @@ fn with_numbers_as_strings(json: &str, pattern: &Regex, replacer: Replacer<'_>) 
 }
 
 /// The text with each match replaced; `None` if there is no match.
-pub(super) fn replaced(text: &str, pattern: &Regex, replacer: Replacer<'_>) -> Option<String> {
+pub(super) fn replaced(text: &str, pattern: &Pattern, replacer: Replacer<'_>) -> Option<String> {
     // Most texts have no match, and this test is quicker than a search for its place.
     if !pattern.is_match(text) {
         return None;
@@ -91,11 +113,11 @@ pub(super) fn replaced(text: &str, pattern: &Regex, replacer: Replacer<'_>) -> O
 }
 
 /// The place of each match, with the text to put there.
-fn replacements(text: &str, pattern: &Regex, replacer: Replacer<'_>) -> impl Iterator<Item = (Range<usize>, String)> {
+fn replacements(text: &str, pattern: &Pattern, replacer: Replacer<'_>) -> impl Iterator<Item = (Range<usize>, String)> {
     matches(text, pattern).map(move |found| (found.range(), replacer.replacement(found.as_str()).unwrap_or_default()))
 }
 
-fn matches<'t>(text: &'t str, pattern: &Regex) -> impl Iterator<Item = Match<'t>> {
+fn matches<'t>(text: &'t str, pattern: &Pattern) -> impl Iterator<Item = Match<'t>> {
     pattern.find_iter(text).filter(|found| !found.is_empty() && !is_chance_number(text, found))
 }
 
