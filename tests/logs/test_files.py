@@ -75,14 +75,15 @@ def test_local_time_missing_levels_and_plans_are_shown(start_metlog, tmp_path):
     now = clock.utc().astimezone(datetime.timezone(datetime.timedelta(hours=-5))).strftime("%F %T")
     log.write_text("".join(f"{now} {level} Auftrag\n" for level in ["INFO", "FEHLER", "INFO"]))
     metlog = following(start_metlog, tmp_path)
-    until("the zone is reported", lambda: "time_zone" in str(metlog.health()["warnings"]))
+    until("the lines arrive", lambda: metlog.ledger()["received"] == 3)
+    until("the level is missed", lambda: "no level" in metlog.get("/api/files").decode())
     command = [metlog.binary, "status", "--server", f"127.0.0.1:{metlog.http}"]
     status = subprocess.run(command, capture_output=True, text=True, check=True).stdout
-    assert f"{log}: its times are 5 h before" in status and 'or to "-05:00"' in status
+    assert metlog.one("select count(*) from messages where timestamp > now() - interval '1 hour'") == 3
     assert f"{log}: 1 line has no level" in status
     plan = [
         "plan: time at the start; level near the start; text is the line",
-        "assumed: times without a zone are in UTC (time_zone)",
+        "found: times without a zone are in -05:00, by the file's last change (time_zone)",
     ]
     assert json.loads(metlog.get("/api/files"))["plans"] == [{"path": str(log), "plan": plan}]
     page = metlog.get("/overview/pipeline").decode()
