@@ -47,12 +47,13 @@ pub(crate) fn router(
     });
     let mut api = metlog_http::router(listener, fleet, peers, process);
     api = api.merge(openapi::routes(openapi_document)).merge(alerts::routes(site.alerts.clone()));
+    let erasure_epoch = erasure_epoch(warehouse.clone());
     if let Some(warehouse) = warehouse {
         api = api.merge(ready::routes(warehouse.clone(), gate.clone())).merge(iceberg::routes(warehouse));
     }
     if let Some(pool) = &site.pool {
         let queries = metlog_traces::router(Arc::clone(pool))
-            .merge(metlog_graphite::router(Arc::clone(pool), graphite, omitted_tags))
+            .merge(metlog_graphite::router(Arc::clone(pool), graphite, omitted_tags, erasure_epoch))
             .merge(crate::incidents::routes(Arc::clone(pool), site.alerts.clone()))
             .merge(prometheus_routes(pool))
             .merge(crate::prometheus_rules::routes(site.alerts.clone()));
@@ -65,6 +66,14 @@ pub(crate) fn router(
     let pages = metlog_web::router(site);
     let pages = if has_sql { gate.guard(pages) } else { pages };
     api.merge(pages).layer(axum::middleware::from_fn_with_state(results, within_budget))
+}
+
+fn erasure_epoch(warehouse: Option<Store>) -> metlog_graphite::ErasureEpoch {
+    let latest = warehouse.map(|store| Arc::new(metlog_alerts::LatestErasure::new(store)));
+    Arc::new(move || match latest.clone() {
+        Some(latest) => Box::pin(async move { latest.epoch().await }),
+        None => Box::pin(std::future::ready(0)),
+    })
 }
 
 /// Returns Prometheus's API, with large responses compressed for the clients that accept gzip.

@@ -1,10 +1,12 @@
 """An erasure reaches journals, open alerts and silences, or fails and names the listener that it cannot reach."""
 
 import json
+import os
 import random
 import urllib.parse
 from concurrent.futures import ThreadPoolExecutor
 
+import clock
 import pytest
 import requests
 from gateway_proxy import Proxy
@@ -23,10 +25,11 @@ def start(binary, tmp_path):
     """Starts listeners of one warehouse, which store nothing by themselves. Each is known to the fleet on return."""
     started = []
 
-    def start(name, extra="", is_listed=True, **options):
+    def start(name, extra="", is_listed=True, listener="", **options):
         (tmp_path / name).mkdir()
         intake = free_port()
-        options |= {"name": name, "warehouse": tmp_path / "warehouse", "listener": f'http = "127.0.0.1:{intake}"\n'}
+        listener += f'http = "127.0.0.1:{intake}"\n'
+        options |= {"name": name, "warehouse": tmp_path / "warehouse", "listener": listener}
         extra += "" if "forward" in options else NO_COMPACTOR
         started.append(metlog := Metlog(binary, tmp_path / name, extra=extra, roll="1h", **options))
         metlog.intake = intake
@@ -113,6 +116,125 @@ def test_the_values_of_an_open_window_are_erased(start):
     assert "erased 1 row" in erase(metlog, "--containing", "u-17", "--yes", table="metrics")
     assert metlog.ledger()["held"] == 0
     assert metlog.sql("select distinct tags['user'] as name from metrics where name = 'logins'") == [{"name": "u-170"}]
+
+
+def send_values(metlog, *lines):
+    """Sends statsd lines, and waits until their window has ended."""
+    total = "select count(*) from metrics where tags['user'] is not null"
+    before = metlog.one(total)
+    metlog.send(metlog.statsd, ["\n".join(lines)])
+    until("they are rows", lambda: metlog.one(total) >= before + len(lines))
+
+
+def test_listeners_and_hosts_forget_the_erased_series_and_keep_the_others(start):
+    server = start("server", token("listener.gateway", "host", 'hosts = ["host"]'))
+    forward = f'gateways = ["http://127.0.0.1:{server.intake}"]\ntoken = "host"\n'
+    constants = '[fleet]\nannounce_interval = "1s"\n[listener.fields]\nzone = "eu"\n'
+    host = start("host", constants, command="listen", forward=forward)
+    lines = ["logins:1|c|#user:u-17,app:shop", "cart:5|g|#user:u-17", "cart:7|g|#user:u-18"]
+    host.send(host.statsd, lines)
+    until("they arrive", lambda: host.ledger()["received"] == 3)
+    send_values(server, *lines)
+
+    def with_user(name):
+        return [bool(files_with(name, listener.folder / "data")) for listener in (server, host)]
+
+    erase(server, "--containing", "u-17", "--dry-run", table="metrics")
+    assert with_user("u-17") == [True, True]
+    assert "erased 4 rows" in erase(server, "--containing", "u-17", "--yes", table="metrics")
+    assert (with_user("u-17"), with_user("u-18")) == ([False, False], [True, True])
+
+    # A sender that goes on with a relative change still gets the right number.
+    send_values(server, "cart:+1|g|#user:u-17", "cart:+1|g|#user:u-18")
+    latest = server.sql("select max(value) as n from metrics where name = 'cart' group by tags['user'] order by 1")
+    assert [row["n"] for row in latest] == [6, 8]
+
+
+def test_an_erased_gauge_is_no_longer_repeated(start):
+    def repeats(name):
+        return metlog.one(f"select count(*) from metrics where tags['user'] = '{name}'")
+
+    metlog = start("web", statsd='repeat_gauges = true\nidle_after = "2s"\n')
+    send_values(metlog, "cart:5|g|#user:u-17", "cart:7|g|#user:u-18")
+    erase(metlog, "--containing", "u-17", "--yes", table="metrics")
+    before = repeats("u-18")
+    until("the other gauge is repeated", lambda: repeats("u-18") >= before + 2)
+    assert repeats("u-17") == 0
+
+
+def test_a_stopped_listener_with_an_erased_series_is_named_until_it_has_forgotten_it(start, tmp_path):
+    metlog = start("web")
+    send_values(metlog, "logins:1|c|#user:u-17")
+    metlog.stop()
+
+    # The second erasure finds no row, and must still know of the series.
+    for rows in ("1 row", "0 rows"):
+        output = erase(metlog, "--containing", "u-17", "--yes", table="metrics", code=1)
+        assert f"erased {rows}" in output and "listener web: it is stopped" in output
+    erase(metlog, "--where", USER, "--yes")
+    assert not files_with("u-17", tmp_path / "warehouse/listeners")
+
+    metlog.start()
+    erase(metlog, "--containing", "u-17", "--yes", table="metrics")
+    assert not files_with("u-17", metlog.folder / "data")
+    assert not (tmp_path / "warehouse/listeners/flush-request").exists()
+
+
+def test_graphite_no_longer_lists_the_erased_series_of_an_old_hour(start):
+    def listed():
+        paths = metlog.get("/metrics/find?query=stats.counters.logins.*&from=-7d")
+        targets = metlog.get("/render?target=stats.counters.logins.*.count&from=-7d&format=json&maxDataPoints=1")
+        return [[name.encode() in text for name in ("u-17", "u-18")] for text in (paths, targets)]
+
+    metlog = start("web")
+    metlog.send(metlog.statsd, [f"logins.{name}:1|c|T{int(clock.now()) - 3 * 86_400}" for name in ("u-17", "u-18")])
+    until("they arrive", lambda: metlog.one("select count(*) from metrics") == 2)
+    assert listed() == [[True, True]] * 2
+    erase(metlog, "--containing", "u-17", "--yes", table="metrics")
+    assert listed() == [[False, True]] * 2
+
+
+def test_files_that_are_set_aside_fail_the_erasure_until_they_are_gone(start):
+    running, stopped = start("running"), start("stopped")
+    stopped.stop()
+    files = [listener.folder / "data/set_aside/segment-000000000001.mlj.40" for listener in (running, stopped)]
+    for file in files:
+        file.write_text("u-17")
+    stopped.start()
+    stopped.stop()
+
+    output = erase(running, "--where", USER, "--dry-run", code=1)
+    assert "listener running: `set_aside`" in output and "listener stopped: `set_aside`" in output
+    for file in files:
+        file.unlink()
+    stopped.start()
+    erase(running, "--where", USER, "--yes")
+
+
+def test_a_stopped_listener_is_named_while_its_journal_waits_for_another_sink(start):
+    receiver = Receiver()
+    receiver.away = True
+    metlog = start("web", receiver=receiver, listener='stop_timeout = "1s"\n')
+    log_in(metlog, "u-17")
+    metlog.process.terminate()
+    metlog.process.wait(60)
+    assert files_with("u-17", metlog.folder / "data")
+    assert "listener web: it stopped before all its sinks had" in erase(metlog, "--where", USER, "--dry-run", code=1)
+
+
+def test_a_listener_that_died_long_ago_is_still_named(start, tmp_path):
+    dead, retired = start("dead"), start("retired")
+    log_in(dead, "u-17")
+    dead.kill()
+    retired.stop()
+    announcements = tmp_path / "warehouse/listeners"
+    for path in announcements.iterdir():
+        os.utime(path, (clock.now() - 30 * 86_400,) * 2)
+
+    server = start("server")
+    until("the expired announcement is deleted", lambda: not (announcements / "retired.json").exists())
+    assert server.sql("select name from listeners") == [{"name": "server"}]
+    assert "listener dead: it is gone" in erase(server, "--where", USER, "--dry-run", code=1)
 
 
 def test_erasures_at_the_same_time_all_succeed(start):

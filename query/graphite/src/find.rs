@@ -48,7 +48,7 @@ async fn tree(graphite: &Graphite, permissions: Permissions, parameters: &Parame
     let until = parameters.time("until", now)?.unwrap_or(now);
     let from = parameters.time("from", now)?.unwrap_or(until - FIND_HOURS * 3_600);
     let from = from.max(until - super::names::INDEXED_HOURS_MAX * 3_600);
-    Ok(graphite.names().tree(&graphite.rows(permissions), from, until, real_now).await?)
+    Ok(graphite.names().await.tree(&graphite.rows(permissions), from, until, real_now).await?)
 }
 
 fn too_many() -> ApiError {

@@ -51,6 +51,7 @@ use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::handler::Handler;
 use axum::routing::{MethodRouter, get};
+use futures::future::BoxFuture;
 use metlog_engine::Pool;
 use metlog_model::carbon::Naming;
 use metlog_model::omitted_tags::OmittedTags;
@@ -74,32 +75,40 @@ pub struct Config {
     pub idle_after: Duration,
 }
 
+/// Returns a number that changes with each erasure, after which the index of names must begin anew.
+pub type ErasureEpoch = Arc<dyn Fn() -> BoxFuture<'static, i64> + Send + Sync>;
+
 /// What all requests share.
 #[derive(Clone)]
 pub(crate) struct Graphite {
     pool: Arc<Pool>,
     naming: Naming,
     omitted_tags: watch::Receiver<OmittedTags>,
+    erasure_epoch: ErasureEpoch,
     names: Arc<KeptNames>,
     idle_after_seconds: i64,
 }
 
-/// An index of names that is kept between requests.
+/// An index of names that is kept between requests, with its [`ErasureEpoch`].
 #[derive(Default)]
-struct KeptNames(Mutex<Option<Arc<Names>>>);
+struct KeptNames(Mutex<Option<(Arc<Names>, i64)>>);
 
 impl KeptNames {
-    /// Returns the index, which begins anew if paths are named otherwise than before.
-    fn get(&self, naming: Naming, omitted_tags: OmittedTags) -> Arc<Names> {
+    /// Returns the index, which begins anew after an erasure, or if paths are named otherwise than before.
+    fn get(&self, naming: Naming, omitted_tags: OmittedTags, erasure_epoch: i64) -> Arc<Names> {
         let mut kept = self.0.lock();
-        kept.take_if(|names| *names.naming() != naming || *names.omitted_tags() != omitted_tags);
-        Arc::clone(kept.get_or_insert_with(|| Arc::new(Names::new(naming, omitted_tags))))
+        kept.take_if(|(names, epoch)| {
+            *epoch != erasure_epoch || *names.naming() != naming || *names.omitted_tags() != omitted_tags
+        });
+        let (names, _) = kept.get_or_insert_with(|| (Arc::new(Names::new(naming, omitted_tags)), erasure_epoch));
+        Arc::clone(names)
     }
 }
 
 impl Graphite {
-    fn names(&self) -> Arc<Names> {
-        self.names.get(self.naming.clone(), self.omitted_tags.borrow().clone())
+    async fn names(&self) -> Arc<Names> {
+        let erasure_epoch = (self.erasure_epoch)().await;
+        self.names.get(self.naming.clone(), self.omitted_tags.borrow().clone(), erasure_epoch)
     }
 
     /// Returns a source of the rows that a user with these permissions may see.
@@ -124,9 +133,21 @@ pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
 /// Returns Graphite's API routes. A route also accepts a trailing slash, unless it ends in a parameter or a file name.
 /// The pool's workers must run [`evaluate()`]. Paths leave out the `omitted_tags`, which should equal the Graphite
 /// sink's.
-pub fn router(pool: Arc<Pool>, config: Config, omitted_tags: watch::Receiver<OmittedTags>) -> Router {
+pub fn router(
+    pool: Arc<Pool>,
+    config: Config,
+    omitted_tags: watch::Receiver<OmittedTags>,
+    erasure_epoch: ErasureEpoch,
+) -> Router {
     let idle_after_seconds = config.idle_after.as_secs() as i64;
-    let state = Graphite { pool, naming: config.naming, omitted_tags, names: Arc::default(), idle_after_seconds };
+    let state = Graphite {
+        pool,
+        naming: config.naming,
+        omitted_tags,
+        erasure_epoch,
+        names: Arc::default(),
+        idle_after_seconds,
+    };
     let routes = [
         ("/metrics/index.json", asked(find::index)),
         ("/functions/{name}", get(find::function)),

@@ -45,6 +45,7 @@ struct Request {
     prefix: String,
     legacy_namespace: bool,
     omitted_tags: OmittedTags,
+    erasure_epoch: i64,
     /// Whether the client accepts a result for which some of the data could not be read.
     allows_partial: bool,
 }
@@ -58,6 +59,7 @@ pub(super) async fn render(
     let media_type = RenderRequest::read(&parameters, now)?.media_type();
     let Naming { prefix, legacy_namespace } = graphite.naming.clone();
     let allows_partial = is_partial_allowed();
+    let erasure_epoch = (graphite.erasure_epoch)().await;
     let omitted_tags = graphite.omitted_tags.borrow().clone();
     let request = Request {
         parameters,
@@ -66,6 +68,7 @@ pub(super) async fn render(
         prefix,
         legacy_namespace,
         omitted_tags,
+        erasure_epoch,
         allows_partial,
     };
     let request = serde_json::to_string(&request).map_err(internal)?;
@@ -96,12 +99,20 @@ fn joined(pieces: &RecordBatch) -> Vec<u8> {
 /// If the request is invalid, a limit is reached, or a query fails. Partial data is an error, unless the
 /// request allows it.
 pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
-    let Request { parameters, now, idle_after_seconds, prefix, legacy_namespace, omitted_tags, allows_partial } =
-        serde_json::from_str(&task.request).map_err(internal)?;
+    let Request {
+        parameters,
+        now,
+        idle_after_seconds,
+        prefix,
+        legacy_namespace,
+        omitted_tags,
+        erasure_epoch,
+        allows_partial,
+    } = serde_json::from_str(&task.request).map_err(internal)?;
     let request =
         RenderRequest::read(&parameters, now).map_err(|ApiError(_, why)| Error::new(ErrorKind::Request, why))?;
     let rows_max = engine.config().rows_max;
-    let names = NAMES.get(Naming { prefix, legacy_namespace }, omitted_tags);
+    let names = NAMES.get(Naming { prefix, legacy_namespace }, omitted_tags, erasure_epoch);
     let rows = OfEngine::new(engine, task.permissions, task.deadline);
     let evaluator = Evaluator::new(&rows, &names, Lives::new(idle_after_seconds), parameters.templates());
     // Why some of the data could not be read, if the result is partial.

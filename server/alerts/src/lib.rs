@@ -48,7 +48,7 @@ pub use rule::instances::{Evaluation, EvaluationError, Labels, compared_column, 
 pub use rule::units::{compared_value, implied_unit, value_in_unit};
 pub use rule::{Rule, RuleError};
 pub use rules::{RULES_MAX, Rules, read_folder};
-pub use runner::erasure::announce_erasure;
+pub use runner::erasure::{LatestErasure, announce_erasure};
 pub use runner::listing::CANNOT_RECORD;
 pub use runner::notify::TestError;
 pub use runner::recording::StoreSamples;
