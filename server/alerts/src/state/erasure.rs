@@ -2,7 +2,8 @@
 //!
 //! An alert is *unconfirmed* if its breach was last seen before the latest erasure. If the next evaluation finds the
 //! breach again, the alert goes on unchanged. Otherwise it loses its summary and description, and resolves without
-//! waiting for `keep_firing_for`. It keeps its labels until the receiver has accepted the resolution, which needs them.
+//! waiting for `keep_firing_for`. That includes an evaluation that fails, since the rule may never work again. The alert
+//! keeps its labels until the receiver has accepted the resolution, which needs them.
 use super::findings::is_of_failure;
 use super::{Certainty, Finding, OUTAGE, Phase, RuleState, State, Tracked};
 use metlog_reports::range::Micros;
@@ -29,6 +30,9 @@ impl State {
     pub(crate) fn apply_erasure(&mut self, time: Micros, now: Micros) -> Vec<String> {
         let mut outdated = Vec::new();
         for (name, rule) in &mut self.rules {
+            if rule.error.is_some() && rule.evaluated >= Some(time) && now >= time && name != OUTAGE {
+                rule.resolve_unconfirmed(time, now);
+            }
             for transition in rule.history.iter_mut().filter(|it| it.since.unwrap_or(it.at) < time) {
                 transition.labels.clear();
                 transition.summary = erased_summary(&rule.title);
@@ -52,6 +56,15 @@ impl State {
 }
 
 impl RuleState {
+    /// Resolves the alerts with labels that no evaluation has confirmed since `time`.
+    fn resolve_unconfirmed(&mut self, time: Micros, now: Micros) {
+        let stays = |(key, tracked): &(&String, &Tracked)| {
+            tracked.seen_until >= time || tracked.alert.labels.is_empty() || is_of_failure(key, tracked)
+        };
+        let kept = self.alerts.iter().filter(stays).map(|(key, _)| key.clone()).collect();
+        self.resolve_all_but(&kept, now);
+    }
+
     /// Clears the unconfirmed alerts that a finding lacks, and takes them out of `kept` if it proves that they are over.
     /// `found` has the keys of the alerts that it has.
     pub(super) fn end_unconfirmed(

@@ -119,6 +119,24 @@ fn an_erasure_clears_the_history_of_the_alerts_that_began_before_it() {
     assert_eq!((history.len(), labels), (3, vec![&"later".to_owned()]));
 }
 
+#[test]
+fn a_rule_that_still_fails_after_an_erasure_loses_the_labels_of_its_alerts() {
+    let of = rule("threshold = 5");
+    let mut state = State::new();
+    let has_label = |state: &State| serde_json::to_string(state).unwrap().contains("u-17");
+    state.evaluated(&of, found(&of, &rows(&[("u-17", 9.0)])), SECOND);
+    state.failed("errors", Some(&of), "no such column", 2 * SECOND);
+
+    // A failure from before the erasure's end may be over.
+    assert_eq!(state.apply_erasure(3 * SECOND, 4 * SECOND), ["errors"]);
+    assert!(has_label(&state));
+
+    state.failed("errors", Some(&of), "no such column", 5 * SECOND);
+    state.apply_erasure(3 * SECOND, 6 * SECOND);
+    assert!(!has_label(&state));
+    assert_eq!(Vec::from_iter(state.rules["errors"].alerts.keys()), ["broken"]);
+}
+
 /// With this status the receiver keeps the notification, as if a proxy had lost its response.
 const RESPONSE_LOST: StatusCode = StatusCode::GATEWAY_TIMEOUT;
 
