@@ -20,6 +20,7 @@ use crate::{clock, config};
 use metlog_logs::files::{Changes, Follower, Input, Lag, LogPlan, Options, Summary};
 use metlog_logs::pack::Bulk;
 use metlog_logs::parse::{Parsed, Throttle};
+use metlog_model::losses::UNKNOWN_POD;
 use metlog_rules::Fields;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -315,6 +316,13 @@ impl Files {
 
     /// Journals the messages that were read, and the positions; false if the listener stops first.
     fn journal(&mut self, input: Option<usize>) -> bool {
+        // Count before the positions move past these messages, so that a crash cannot hide their loss.
+        let given_up = self.follower.take_given_up();
+        if given_up > 0 {
+            self.pipeline.ingest.reject(UNKNOWN_POD, given_up, None, b"");
+            self.pipeline.ingest.journal_counts();
+        }
+
         let datagrams = self.bulk.take();
         let changes = self.changes.take(&mut self.follower);
         if datagrams.is_empty() && changes.is_empty() {

@@ -182,7 +182,7 @@ impl Pods {
             // Wait for the API even if annotations were saved: they may be out of date, and come without labels.
             None => match unknown.next(&full_name, name.uid, pod.is_some(), now) {
                 Next::Wait => container.is_pending = true,
-                Next::Skip => container.is_excluded = true,
+                Next::Skip => container.is_given_up = true,
                 Next::Read => (),
             },
         }

@@ -26,7 +26,7 @@ pub(super) enum Next {
     Wait,
     /// Read them with the saved annotations, and without labels.
     Read,
-    /// Skip them, because the pod's annotations will never be known.
+    /// Skip them, and count them as lost, because the pod's annotations will never be known.
     Skip,
 }
 

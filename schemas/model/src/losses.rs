@@ -9,6 +9,8 @@ pub use crate::status::Run;
 /// The reasons for rejecting a valid value that finds no room. They stay among the rejections, where programs look for
 /// them.
 const NO_ROOM: [&str; 3] = ["too_many_series", "too_many_tags", "window_full"];
+/// The reason for skipping the log of a pod that Kubernetes does not know.
+pub const UNKNOWN_POD: &str = "unknown_pod";
 /// The reasons for refusing a request that shows by its token or its content type that a real sender has made it.
 const OF_SENDERS: [&str; 3] = ["expired_token", "wrong_logger", "misdirected"];
 /// The reasons for refusing a request that anybody who reaches the port can make.
@@ -38,6 +40,8 @@ pub enum Kind {
     Dropped,
     /// Valid values that were rejected at a limit, such as that of series.
     NoRoom,
+    /// Messages in logs that were skipped, because their pod's annotations cannot be found.
+    UnknownPod,
     /// [`Ledger::missing`].
     Missing,
     /// The rest of [`Ledger::set_aside`], which `metlog recover` may still store.
@@ -57,12 +61,13 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds, in the order of the data's way.
-    pub const ALL: [Kind; 12] = [
+    pub const ALL: [Kind; 13] = [
         Kind::Lost,
         Kind::DroppedByClients,
         Kind::DroppedByKernel,
         Kind::TooLarge,
         Kind::Refused,
+        Kind::UnknownPod,
         Kind::Dropped,
         Kind::NoRoom,
         Kind::Missing,
@@ -89,6 +94,7 @@ impl Kind {
             Kind::DroppedByKernel => "dropped_by_kernel",
             Kind::Dropped => "dropped",
             Kind::NoRoom => "no_room",
+            Kind::UnknownPod => UNKNOWN_POD,
             Kind::Missing => "missing",
             Kind::SetAside => "set_aside",
             Kind::TooLarge => "too_large",
@@ -103,6 +109,9 @@ impl Kind {
     pub(crate) fn from_reason(reason: &str) -> Option<Kind> {
         if NO_ROOM.contains(&reason) {
             return Some(Kind::NoRoom);
+        }
+        if reason == UNKNOWN_POD {
+            return Some(Kind::UnknownPod);
         }
         if reason.contains("too_long") || reason.contains("too_large") {
             return Some(Kind::TooLarge);
@@ -126,7 +135,7 @@ impl Kind {
             Kind::SetAside => ledger.set_aside.saturating_sub(ledger.missing),
             Kind::Unknown => ledger.unknown,
             Kind::Restarts => 0,
-            Kind::NoRoom | Kind::TooLarge | Kind::Refused | Kind::Strangers => {
+            Kind::NoRoom | Kind::UnknownPod | Kind::TooLarge | Kind::Refused | Kind::Strangers => {
                 let of_kind =
                     ledger.rejected_by_reason.iter().filter(|(reason, _)| Kind::from_reason(reason) == Some(self));
                 of_kind.fold(0, |sum, (_, count)| sum.saturating_add(*count))
@@ -148,6 +157,7 @@ impl Kind {
             Kind::DroppedByKernel => ("datagram", "overflowed a receive buffer"),
             Kind::Dropped => ("message", "dropped for lack of journal space or memory"),
             Kind::NoRoom => ("valid value", "found no room among the metrics' series"),
+            Kind::UnknownPod => ("message", "skipped in the logs of pods that the API of Kubernetes does not know"),
             Kind::Missing => ("message", "went missing, because journal files are gone"),
             Kind::SetAside => ("message", "set aside for inspection; run `metlog recover` to retry"),
             Kind::TooLarge => ("request", "refused as too large, which senders do not repeat; send less at a time"),
@@ -263,10 +273,19 @@ mod tests {
 
     #[test]
     fn rejections_at_a_limit_are_losses() {
-        let reasons = json!({"too_many_series": 1, "window_full": 2, "otlp_too_long": 4, "not_json": 8, "loki_unreadable": 32, "wrong_path": 64, "privacy_unreadable": 128});
+        let reasons = json!({"too_many_series": 1, "window_full": 2, "otlp_too_long": 4, "not_json": 8, "loki_unreadable": 32, "wrong_path": 64, "privacy_unreadable": 128, "unknown_pod": 256});
         let found = recent(&ledger(json!({"rejected_by_reason": reasons, "filtered_by_rule": {"too_long": 16}})));
         let counts = Vec::from_iter(found.iter().map(|loss| (loss.kind, loss.count)));
-        assert_eq!(counts, [(Kind::TooLarge, 4), (Kind::Refused, 32), (Kind::NoRoom, 3), (Kind::Strangers, 64)]);
+        assert_eq!(
+            counts,
+            [
+                (Kind::TooLarge, 4),
+                (Kind::Refused, 32),
+                (Kind::UnknownPod, 256),
+                (Kind::NoRoom, 3),
+                (Kind::Strangers, 64)
+            ]
+        );
     }
 
     #[test]

@@ -6,7 +6,7 @@ use metlog_model::losses::{Finding, Kind, Loss};
 const PLACES: [(&str, &[Kind]); 3] = [
     ("in transit", &[Kind::Lost, Kind::DroppedByClients, Kind::DroppedByKernel]),
     ("in requests", &[Kind::TooLarge, Kind::Refused]),
-    ("in the listener", &[Kind::Dropped, Kind::NoRoom, Kind::Missing, Kind::SetAside]),
+    ("in the listener", &[Kind::UnknownPod, Kind::Dropped, Kind::NoRoom, Kind::Missing, Kind::SetAside]),
 ];
 
 /// Says where how much was lost, such as `in transit: 3 lost`. Returns `None` if no loss fails the command.
@@ -38,4 +38,17 @@ pub fn sign(loss: &Loss) -> char {
 pub fn describe(loss: &Loss) -> String {
     let (unit, what) = loss.kind.words();
     format!("{} {what} ({})", counted(loss.count, unit), loss.when())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_certain_loss_fails_the_status() {
+        for kind in Kind::ALL {
+            let fails = places(&[Loss { kind, count: 1, last_at: None }]).is_some();
+            assert_eq!(fails, kind.finding() == Finding::Loss, "{kind:?}");
+        }
+    }
 }

@@ -139,6 +139,8 @@ pub struct Follower {
     docker: docker::Containers,
     /// How the messages of the file that is being read are handled.
     treatment: Treatment,
+    /// See [`Follower::take_given_up`].
+    given_up: u64,
     /// Whether there is more to read, which takes another scan.
     has_more: bool,
     skips_binary_files: bool,
@@ -171,6 +173,7 @@ impl Follower {
             describe: None,
             docker: docker::Containers::default(),
             treatment: Treatment::Pass,
+            given_up: 0,
             has_more: false,
             skips_binary_files: false,
             scan_time: Duration::ZERO,
@@ -243,6 +246,12 @@ impl Follower {
     /// Takes the events that the user should know about, such as lost files.
     pub fn take_notices(&mut self) -> Vec<String> {
         std::mem::take(&mut self.notices)
+    }
+
+    /// The number of messages that were skipped since the last call, because their container was
+    /// [given up](Container::is_given_up).
+    pub fn take_given_up(&mut self) -> u64 {
+        std::mem::take(&mut self.given_up)
     }
 
     /// The files that could not be read since the last scan, each with its reason.

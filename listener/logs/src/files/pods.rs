@@ -33,6 +33,8 @@ pub struct Container {
     pub keys: Option<Keys>,
     /// Whether the container's details are still unknown, so that its lines must wait for a later scan.
     pub is_pending: bool,
+    /// Whether the container's details will never be known, so that its lines are skipped, and counted as lost.
+    pub is_given_up: bool,
 }
 
 /// The callback that looks up a container by its name.
@@ -58,6 +60,8 @@ pub(super) enum Treatment {
     Pass,
     /// The messages are dropped.
     Exclude,
+    /// The messages are dropped, although they may be wanted.
+    Lose,
     /// The input's parser only unwraps and joins the lines, and this relay parses them in the container's format.
     Read(Box<Relay>),
 }
@@ -66,6 +70,7 @@ impl Treatment {
     pub(crate) fn for_container(container: &Container, keys: &Keys) -> Treatment {
         match container.format {
             _ if container.is_excluded => Treatment::Exclude,
+            _ if container.is_given_up => Treatment::Lose,
             None | Some(Format::Auto) => Treatment::Pass,
             Some(format) => Treatment::Read(Box::new(Relay::for_payloads(format).with_keys(keys.clone()))),
         }
@@ -77,9 +82,11 @@ impl Treatment {
         if matches!(self, Treatment::Pass) { input.parse.pattern.clone() } else { Some(ANY.clone()) }
     }
 
-    pub(super) fn apply(&mut self, parsed: Parsed<'_>, each: &mut dyn FnMut(Parsed<'_>)) {
+    /// Passes a message on to `each`, drops it, or counts it in `lost`.
+    pub(super) fn apply(&mut self, parsed: Parsed<'_>, lost: &mut u64, each: &mut dyn FnMut(Parsed<'_>)) {
         match (self, parsed) {
             (Treatment::Exclude, _) => (),
+            (Treatment::Lose, _) => *lost += 1,
             // Metlog JSON is recognised before any pattern and is already parsed. Only such records have a pid here.
             (Treatment::Read(relay), Parsed::Text(record)) if record.pid.is_none() => each(relay.inside(record)),
             _ => each(parsed),

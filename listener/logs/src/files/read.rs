@@ -127,12 +127,14 @@ impl Follower {
         // The treatment applies a Kubernetes container's settings: it may drop a message, or parse it in another
         // format.
         let mut treatment = std::mem::take(&mut self.treatment);
-        let mut treat = |parsed: Parsed<'_>| treatment.apply(parsed, each);
+        let mut lost = 0;
+        let mut treat = |parsed: Parsed<'_>| treatment.apply(parsed, &mut lost, each);
         if !self.read_run(bytes, now, &mut treat) {
             self.read_line(*now, &mut treat);
             *now += 1;
         }
         self.treatment = treatment;
+        self.given_up += lost;
         true
     }
 

@@ -427,20 +427,21 @@ fn counts_the_lines_without_a_time_for_each_log() {
     assert!(matches!(undated[..], [(path, 3, _)] if path.ends_with("a.log")), "{undated:?}");
 }
 
-/// Stands in for Kubernetes. A container's name says whether it is unknown or excluded, or else names its format.
+/// Stands in for Kubernetes. A container's name says whether it is unknown, deleted or excluded, or else names its format.
 fn describe_container(ContainerName { namespace, pod, uid, container }: ContainerName<'_>) -> Option<Container> {
     assert_eq!((namespace, pod, uid), ("shop", "web-1", Some("u7")));
     let fields = vec![("node".to_owned(), "n1".to_owned())].into();
     let is_excluded = container == "excluded";
+    let is_given_up = container == "deleted";
     let format = container.parse().ok();
-    (container != "unknown").then_some(Container { fields, is_excluded, format, ..Container::default() })
+    (container != "unknown").then_some(Container { fields, is_excluded, is_given_up, format, ..Container::default() })
 }
 
 #[test]
 fn containers_get_their_fields_and_format_or_are_excluded() {
     let directory = tempfile::tempdir().unwrap();
     let lines = [r#"level=warn msg="a b" cached"#, r#"{"level":"error","msg":"c"}"#];
-    for container in ["auto", "excluded", "lines", "logfmt", "unknown"] {
+    for container in ["auto", "deleted", "excluded", "lines", "logfmt", "unknown"] {
         let path = directory.path().join(format!("pods/shop_web-1_u7/{container}/0.log"));
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, lines.map(|line| format!("2025-03-04T05:06:07Z stdout F {line}\n")).concat()).unwrap();
@@ -473,5 +474,6 @@ fn containers_get_their_fields_and_format_or_are_excluded() {
         format!("unknown - 6 {flagged}"),
     ];
     assert_eq!(rows, expected);
+    assert_eq!([follower.take_given_up(), follower.take_given_up()], [2, 0]);
     assert!(follower.lags().iter().all(|lag| lag.lag_bytes == 0));
 }
