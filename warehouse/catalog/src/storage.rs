@@ -12,7 +12,7 @@ use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use metlog_store::checksum::{Checksums, Damage, Integrity, Tail, tail_start};
-use metlog_store::files::{self, TEMPORARY};
+use metlog_store::files;
 use metlog_store::{ErrorClass, Store, names_refusal};
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, UpdateVersion};
@@ -421,14 +421,10 @@ impl Storage {
         }
     }
 
-    /// Removes the files that killed processes left unfinished. At worst, a running write fails and is repeated.
+    /// Removes the files that killed processes left unfinished.
     pub fn remove_temporary_files(&self, older_than: Duration) {
-        let files = self.directory.iter().filter_map(|root| fs::read_dir(root.join(TEMPORARY)).ok()).flatten();
-        for file in files.flatten() {
-            let age = file.metadata().and_then(|meta| meta.modified()).ok().and_then(|time| time.elapsed().ok());
-            if age.is_some_and(|age| age >= older_than) {
-                let _ = fs::remove_file(file.path());
-            }
+        if let Some(root) = &self.directory {
+            files::remove_abandoned(root, older_than);
         }
     }
 }

@@ -4,16 +4,16 @@
 //! object in place of the rows. `metlog_runtime::atomic_file` is not enough here: this module must also create a file
 //! only if its name is free, which a hard link does, and must sync each new parent directory.
 use bytes::Bytes;
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
+use std::time::Duration;
 
-/// Where files are written before they get their names.
-pub const TEMPORARY: &str = "catalog/tmp";
-
-/// How often a write is tried while other processes remove what it needs.
-const WRITE_ATTEMPTS: usize = 5;
+/// Where files are written before they get their names. A writer locks its file there before it writes anything.
+const TEMPORARY: &str = "catalog/tmp";
+/// An empty temporary file may not have been locked yet, so it is kept for at least this long.
+const EMPTY_AGE_MIN: Duration = Duration::from_secs(600);
 
 /// The root of a temporary warehouse that is removed when this process ends, if there is one.
 static DISPOSABLE: OnceLock<PathBuf> = OnceLock::new();
@@ -68,25 +68,34 @@ async fn write(root: &Path, key: &str, bytes: Bytes, link: Link) -> io::Result<(
     let target = root.join(key);
     let root = root.to_owned();
     blocking(move || {
-        // Another process may remove the temporary file, as an erasure does, or the target's empty directory.
-        for _ in 1..WRITE_ATTEMPTS {
-            match write_once(&root, &target, &bytes, link) {
-                Err(error) if error.kind() == ErrorKind::NotFound => (),
-                result => return result,
-            }
-        }
-        write_once(&root, &target, &bytes, link)
+        create_directory(&root.join(TEMPORARY))?;
+        let temporary = root.join(TEMPORARY).join(format!("{:016x}", rand::random::<u64>()));
+        let mut file = File::create(&temporary)?;
+        // On a file system without locks, the write only risks failing beside an erasure.
+        let _ = file.lock();
+
+        let written = file.write_all(&bytes).and_then(|()| sync(&root, &file));
+        let result = written.and_then(|()| publish(&root, &temporary, &target, link));
+        let _ = fs::remove_file(&temporary);
+        result
     })
     .await
 }
 
-fn write_once(root: &Path, target: &Path, bytes: &[u8], link: Link) -> io::Result<()> {
-    create_directory(&root.join(TEMPORARY))?;
-    let temporary = root.join(TEMPORARY).join(format!("{:016x}", rand::random::<u64>()));
-    let written = File::create(&temporary).and_then(|mut file| file.write_all(bytes).and_then(|()| sync(root, &file)));
-    let result = written.and_then(|()| publish(root, &temporary, target, link));
-    let _ = fs::remove_file(&temporary);
-    result
+/// Removes the temporary files that killed processes have left, if they are at least this old. Blocking.
+pub fn remove_abandoned(root: &Path, older_than: Duration) {
+    let is_abandoned = |path: &Path| {
+        let metadata = path.metadata().ok()?;
+        let age_min = if metadata.len() == 0 { older_than.max(EMPTY_AGE_MIN) } else { older_than };
+        let is_locked =
+            || File::open(path).is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)));
+        Some(metadata.modified().ok()?.elapsed().ok()? >= age_min && !is_locked())
+    };
+    for entry in fs::read_dir(root.join(TEMPORARY)).into_iter().flatten().flatten() {
+        if is_abandoned(&entry.path()) == Some(true) {
+            let _ = fs::remove_file(entry.path());
+        }
+    }
 }
 
 /// Creates a directory and its parents. If a file is in the way, the error is changed to `NotADirectory`, because
@@ -101,9 +110,14 @@ fn create_directory(directory: &Path) -> io::Result<()> {
 /// Gives a file its final name, and syncs the directories above the file. They are synced even if the name exists
 /// already, because the process that created the name may have been killed before syncing.
 fn publish(root: &Path, from: &Path, to: &Path, link: Link) -> io::Result<()> {
-    create_directory(to.parent().unwrap_or(root))?;
-    let linked = link(from, to);
-    sync_up_to_root(root, to.parent().unwrap_or(root)).and(linked)
+    let directory = to.parent().unwrap_or(root);
+    let attempt = || create_directory(directory).and_then(|()| link(from, to));
+    // A compactor removes empty directories, and may have taken this one just now.
+    let linked = attempt().or_else(|error| if error.kind() == ErrorKind::NotFound { attempt() } else { Err(error) });
+    match linked {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
+        linked => sync_up_to_root(root, directory).and(linked),
+    }
 }
 
 /// Syncs a directory of the warehouse `root`, and all directories above it up to `root`. A directory that exists may
@@ -114,4 +128,28 @@ fn publish(root: &Path, from: &Path, to: &Path, link: Link) -> io::Result<()> {
 pub fn sync_up_to_root(root: &Path, directory: &Path) -> io::Result<()> {
     let mut directories = directory.ancestors().take_while(|directory| directory.starts_with(root));
     directories.try_for_each(|directory| sync(root, &File::open(directory)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_the_temporary_files_of_killed_writers_are_removed() {
+        let root = tempfile::tempdir().unwrap();
+        let folder = root.path().join(TEMPORARY);
+        fs::create_dir_all(&folder).unwrap();
+        fs::write(folder.join("killed"), "rows").unwrap();
+        fs::write(folder.join("just created"), "").unwrap();
+
+        let beside_an_erasure: Link = |from, to| {
+            remove_abandoned(to.parent().unwrap(), Duration::ZERO);
+            fs::rename(from, to)
+        };
+        write(root.path(), "object", "content".into(), beside_an_erasure).await.unwrap();
+
+        assert_eq!(fs::read(root.path().join("object")).unwrap(), b"content");
+        let left = Vec::from_iter(fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().file_name()));
+        assert_eq!(left, ["just created"]);
+    }
 }
