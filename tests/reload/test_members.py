@@ -5,7 +5,7 @@ import re
 
 import pytest
 from metlog_process import until
-from reloading import reload, token
+from reloading import command, reload, token
 from shared_server import BY_LOGGER, ROOT, SharedServer, bearer, member
 
 GROUPS = {"red": ["zebra"], "blue": ["otter"]}
@@ -76,6 +76,17 @@ def test_the_alert_of_a_member_follows_the_group(server):
     server.grant(GROUPS | {"red": ["zebra", "lemur"]}, {})
     fires(server, ANN, zebra=1, lemur=1)
     assert server.rules(RED)["rule"]["owner"] == "group red"
+
+
+def test_the_command_token_prints_the_entry_of_a_member(server):
+    entry = command(server.metlog, "token", "ann", "--groups", "red,reads-blue").stdout
+    reload(server.metlog, "", entry)
+    ann = bearer(entry.splitlines()[1].removeprefix("#").strip())
+    assert server.create(ann, "rule").status_code == 303
+    fires(server, ann, zebra=1)
+
+    for other in (["--role", "editor"], ["--loggers", "zebra"]):
+        assert command(server.metlog, "token", "ann", "--groups", "red", *other).returncode == 2
 
 
 def test_without_a_group_an_alert_gains_a_logger_only_by_saving(server):

@@ -363,6 +363,9 @@ pub(crate) struct TokenOptions {
     /// Restrict the token to these comma-separated loggers; by default it can read all.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub loggers: Vec<String>,
+    /// Give the token the roles and loggers of these comma-separated groups, in place of its own.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', conflicts_with_all = ["role", "loggers"])]
+    pub groups: Vec<String>,
     /// Last day on which it is valid, such as 2027-12-31; by default it does not expire.
     #[arg(long, value_name = "DATE")]
     pub expires: Option<String>,

@@ -27,7 +27,11 @@ pub(crate) fn run(options: &TokenOptions) -> Result<(), Failure> {
 fn lines(options: &TokenOptions, hash: &str) -> String {
     let text = |text: &str| Value::from(text).to_string();
     let mut lines = format!("[[access.tokens]]\nname = {}\nsha256 = \"{hash}\"\n", text(&options.name));
-    lines.push_str(&format!("role = {}\n", text(&options.role)));
+    if options.groups.is_empty() {
+        lines.push_str(&format!("role = {}\n", text(&options.role)));
+    } else {
+        lines.push_str(&format!("groups = {}\n", Value::from(options.groups.clone())));
+    }
     if !options.loggers.is_empty() {
         lines.push_str(&format!("loggers = {}\n", Value::from(options.loggers.clone())));
     }
