@@ -78,9 +78,7 @@ fn older_rows_note(config: &Config) -> Option<String> {
         let Some(times) = config.warehouse.settings.shorter_by_service.get(table.name()) else { continue };
         lines += &format!("  [warehouse.{key}]\n");
         for (service, keep) in times {
-            let units = [("d", 86_400), ("h", 3_600), ("m", 60)];
-            let (unit, length) = units.into_iter().find(|(_, length)| keep.as_secs() % length == 0).unwrap_or(("s", 1));
-            lines += &format!("  {} = \"{}{unit}\"\n", serde_json::json!(service), keep.as_secs() / length);
+            lines += &format!("  {} = \"{}\"\n", serde_json::json!(service), config::format_duration(*keep));
         }
     }
 

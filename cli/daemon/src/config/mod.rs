@@ -43,6 +43,7 @@ pub use program::Program;
 pub use query::{PORT_QUERY, QueryConfig};
 pub(crate) use sinks::kafka::of_agent as kafka_of_agent;
 pub use sinks::{NoWarehouse, ParquetConfig, SinksConfig, local_directory};
+pub(crate) use values::format_duration;
 pub use warehouse::{CompactorHost, WarehouseConfig};
 pub use web::WebConfig;
 
