@@ -1,6 +1,8 @@
 """Other accounts can read nothing that metlog writes, and keep what is meant for them."""
 
 import os
+import pathlib
+import re
 import socket
 import stat
 import subprocess
@@ -9,6 +11,7 @@ import pytest
 from metlog_process import Metlog, all_stored, until
 
 NOBODY = 65534
+ARCHITECTURE = pathlib.Path(__file__).parents[2] / "docs/internals/architecture.md"
 
 
 def mode(path):
@@ -67,6 +70,21 @@ def test_a_start_closes_the_directories_of_an_earlier_release(start_metlog, comm
     metlog.start()
     metlog.stop()
     assert [mode(metlog.folder / name) for name in ("data", "warehouse")] == [0o750, 0o750]
+
+
+def test_a_start_closes_every_name_that_the_manual_lists_for_the_data_directory(start_metlog):
+    table = ARCHITECTURE.read_text().split("## Files on disk")[1].split("\n## ")[0]
+    cells = [line.split("|")[1] for line in table.splitlines() if line.startswith("| `")]
+    names = {re.split("[/.]", path)[0] for cell in cells for path in re.findall("`(.+?)`", cell)}
+    metlog = start_metlog()
+    data = metlog.folder / "data"
+    assert {path.name.split(".")[0] for path in data.iterdir()} <= names
+
+    for name in names:
+        (data / f"{name}.restored").touch()
+    as_an_earlier_release_left_it(metlog)
+    metlog.start()
+    assert mode(data) == 0o750
 
 
 def test_a_directory_with_other_files_loses_only_metlog_s(start_metlog):
