@@ -89,6 +89,7 @@ use intake::ending::Barrier;
 use intake::scrape::Scrapers;
 use losses::Losses;
 use metlog_net::PortTls;
+use metlog_store::flush::{FlushRequest, Remains};
 use parking_lot::Mutex;
 use pipeline::Pipeline;
 use problems::Problems;
@@ -235,8 +236,13 @@ impl Listener {
     }
 
     /// Performs a [flush](metlog_store::flush), which takes as long as a sink is unavailable. Cancel safe.
-    pub async fn flush(&self, includes_window: bool) {
-        self.inner.pipeline.flush(includes_window).await;
+    pub async fn flush(&self, request: &FlushRequest) {
+        self.inner.pipeline.flush(request).await;
+    }
+
+    /// What the data directory holds that a flush does not empty.
+    pub fn remains(&self, has_stopped: bool) -> Remains {
+        self.inner.pipeline.remains(has_stopped)
     }
 
     /// The length of a window of metrics.

@@ -67,6 +67,21 @@ impl Closer {
         Closer { known: known.collect(), revision: Revision::default() }
     }
 
+    /// The series that the closer remembers.
+    pub(crate) fn series(&self) -> impl Iterator<Item = &Arc<Identity>> {
+        self.known.keys()
+    }
+
+    /// The earliest among the times of the series' last rows, in µs; `None` if there is no series.
+    pub(crate) fn series_since(&self) -> Option<i64> {
+        self.known.values().map(|known| known.last_value).min()
+    }
+
+    /// Forgets a series until its next value.
+    pub(crate) fn forget(&mut self, series: &Identity) {
+        self.known.remove(series);
+    }
+
     /// Builds a window's rows, sorted by name, kind and tags. Idle series get a row too, which Graphite expects.
     /// Returns `None` if there is nothing to report.
     pub fn close(&mut self, closing: Closing, percentiles: &[f64]) -> Option<Window> {

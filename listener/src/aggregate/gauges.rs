@@ -21,14 +21,13 @@
 //! value. `at` is the position of a series in the aggregator's index. A gauge whose value is [`UNSET`] is new, or has
 //! ended.
 use super::Aggregator;
-use super::identity::Identity;
+use super::identity::{Identity, digest};
 use super::index::{UNSET, is_unset};
 use super::portion::Data;
 use metlog_formats::Revision;
 use metlog_formats::statsd::{MetricKind, Sample, Value, canonical_in};
 use metlog_model::table::metrics::with_constants;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
@@ -73,13 +72,9 @@ struct SavedValue {
     since: i64,
 }
 
-/// Hashes a gauge's name and tags. State files store this hash, so it must be the same in every build.
+/// The key of a gauge's saved value.
 fn key(identity: &Identity) -> Key {
-    let tags = identity.tags.iter().flat_map(|(key, value)| [key.as_str(), value.as_str()]);
-    let texts = [&*identity.name].into_iter().chain(tags);
-    // 0xff separates the texts, because that byte never occurs in UTF-8.
-    let digest = texts.fold(Sha256::new(), |hasher, text| hasher.chain_update(text).chain_update([0xff_u8])).finalize();
-    std::array::from_fn(|at| digest[at])
+    digest(&identity.name, identity.tag_texts())
 }
 
 impl Gauges {

@@ -276,6 +276,19 @@ impl Index {
         if is_alive { Some(at) } else { None }
     }
 
+    /// The end of the last window in which a series had a value.
+    pub(super) fn last_window(&self, at: u32) -> i64 {
+        self.series[at as usize].last_value
+    }
+
+    /// Frees a live series, without telling the closer.
+    pub(super) fn remove(&mut self, at: u32) {
+        let series = &mut self.series[at as usize];
+        self.alive.remove(series.last_value, Load::from_identity(&series.identity));
+        series.last_value = 0;
+        self.free_entry(at);
+    }
+
     /// The gauges that have a value, and whose last window ended after `after` but not after `until`. If there are any,
     /// this scans all series.
     pub(crate) fn gauges_between(&self, after: i64, until: i64) -> Vec<u32> {
@@ -311,11 +324,8 @@ impl Index {
 
     /// Frees a live series.
     pub(super) fn evict(&mut self, at: u32) {
-        let series = &mut self.series[at as usize];
-        self.alive.remove(series.last_value, Load::from_identity(&series.identity));
-        series.last_value = 0;
-        Arc::make_mut(&mut self.evicted).insert(Arc::clone(&series.identity));
-        self.free_entry(at);
+        Arc::make_mut(&mut self.evicted).insert(Arc::clone(&self.series[at as usize].identity));
+        self.remove(at);
     }
 
     /// True if series of this size fit.

@@ -35,13 +35,13 @@ mod timer;
 pub use closer::Closer;
 pub(crate) use explosion::Explosions;
 pub(crate) use gauges::Gauges;
-pub use identity::NAME_BYTES_MAX;
+pub(crate) use identity::Identity;
+pub use identity::{NAME_BYTES_MAX, series_hash};
 pub use state::State;
 pub(crate) use state::v01;
 pub(crate) use timer::Weights;
 
 use crate::config::WindowConfig;
-use identity::Identity;
 use index::{Evicted, Index, is_unset};
 use metlog_formats::Revision;
 use metlog_formats::statsd::{MetricKind, Reason, Sample, Value};
@@ -207,6 +207,19 @@ impl Aggregator {
     pub(crate) fn has_open_data(&self) -> bool {
         let mut slots = self.earlier_portions.iter().flat_map(|portion| &portion.slots).chain(&self.portion.slots);
         self.open.values > 0 || slots.any(|(identity, _)| identity.kind != MetricKind::Gauge)
+    }
+
+    /// True if the open window has a value of this series.
+    pub(crate) fn is_in_window(&self, series: &Identity) -> bool {
+        self.index.find_alive(series).is_some_and(|at| self.index.last_window(at) == self.open.end)
+    }
+
+    /// Lets a series expire now, unless it is in the open window. A gauge's value is saved as at any expiry.
+    pub(crate) fn forget(&mut self, series: &Identity) {
+        if let Some(at) = self.index.find_alive(series).filter(|_| !self.is_in_window(series)) {
+            self.save_gauge(at);
+            self.index.remove(at);
+        }
     }
 
     /// Number of live series.

@@ -58,9 +58,10 @@ async fn send(
     is_final: bool,
     outage: &mut Outage,
 ) -> Option<FlushRequest> {
+    let flush = FlushStatus { remains: host.pipeline.remains(is_final), ..flush.clone() };
     let host = host.clone();
     let report = tokio::task::spawn_blocking(move || report(&host)).await.ok()?;
-    let sent = reporter.send(report, flush.clone(), is_final).await;
+    let sent = reporter.send(report, flush, is_final).await;
     match &sent {
         Ok(_) => outage.end("this listener is announced to the fleet again"),
         Err(refused) => outage.fail(format_args!("cannot announce this listener to the fleet: {refused}")),
@@ -80,7 +81,7 @@ async fn report_until_stopped(reporter: Reporter, host: Host, mut stopped: onesh
         if let Some(request) = request.filter(|request| flush.lacks(request) && flushing.is_empty()) {
             let pipeline = Arc::clone(&host.pipeline);
             flushing.spawn(async move {
-                pipeline.flush(request.includes_window).await;
+                pipeline.flush(&request).await;
                 request.id
             });
         }

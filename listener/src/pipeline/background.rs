@@ -12,7 +12,7 @@ use super::lock::{Rank, Ranked};
 use super::outbox::Outbox;
 use super::sync::Syncer;
 use super::writer::Writer;
-use crate::aggregate::{Closer, Closing, Cut};
+use crate::aggregate::{Closer, Closing, Cut, Identity};
 use crate::config::Config;
 use crate::journal::Spare;
 use crate::journal::state_file::{self, StateAt};
@@ -43,6 +43,8 @@ pub(crate) struct Background {
     disk_jobs: Queue<DiskJob>,
     /// Builds the rows of closed windows, and the aggregation part of a start state.
     closer: Ranked<Closer>,
+    /// [`Closer::series_since`] as of the last job, for callers that must not wait for a job.
+    series_since: Mutex<Option<i64>>,
     /// The next segment's file, once created.
     pub(super) spare: Ranked<Option<Spare>>,
     /// Set while the next segment cannot be prepared or started.
@@ -58,8 +60,9 @@ pub(crate) struct Background {
 enum CpuJob {
     /// Build the rows of a window that closed in the segment with this number.
     Close(u64, Closing),
-    /// Build the start state of the segment with this number, from snapshots of the open window and of the senders.
-    State(u64, Box<(Cut, Senders)>),
+    /// Build the start state of the segment with this number, from snapshots of the open window and of the senders,
+    /// and without these series.
+    State(u64, Box<(Cut, Senders)>, Vec<Arc<Identity>>),
 }
 
 /// Disk work.
@@ -121,6 +124,7 @@ impl Background {
         let background = Background {
             cpu_jobs: Queue::new(),
             disk_jobs: Queue::new(),
+            series_since: Mutex::new(closer.series_since()),
             closer: Ranked::new(Rank::Background, closer),
             spare: Ranked::new(Rank::Spare, None),
             failure: Failure::new("the journal segment cannot be sealed, so nothing is stored: see the log"),
@@ -140,8 +144,18 @@ impl Background {
 
     /// Queues building and writing a segment's start state. `cut` is a snapshot of the open window at the start of the
     /// segment.
-    pub(super) fn queue_state(&self, segment: u64, cut: Cut, senders: Senders) {
-        self.cpu_jobs.push(CpuJob::State(segment, Box::new((cut, senders))));
+    pub(super) fn queue_state(&self, segment: u64, cut: Cut, senders: Senders, forgotten: Vec<Arc<Identity>>) {
+        self.cpu_jobs.push(CpuJob::State(segment, Box::new((cut, senders)), forgotten));
+    }
+
+    /// The statsd series that had values in recent closed windows.
+    pub(super) fn tracked_series(&self) -> Vec<Arc<Identity>> {
+        self.closer.lock().series().cloned().collect()
+    }
+
+    /// See [`Closer::series_since`].
+    pub(super) fn series_since(&self) -> Option<i64> {
+        *self.series_since.lock()
     }
 
     /// Queues creating a segment's file.
@@ -183,12 +197,15 @@ impl Background {
         match self.cpu_jobs.pop() {
             None => return false,
             Some(CpuJob::Close(segment, closing)) => self.make_rows(&mut closer, segment, closing),
-            Some(CpuJob::State(segment, parts)) => {
+            Some(CpuJob::State(segment, parts, forgotten)) => {
                 let (cut, senders) = *parts;
+                forgotten.iter().for_each(|series| closer.forget(series));
                 let state = StateAt { aggregate: closer.state(&cut), senders };
                 self.disk_jobs.push(DiskJob::State(segment, Box::new(state)));
             }
         }
+        let since = closer.series_since();
+        *self.series_since.lock() = since;
         true
     }
 

@@ -435,6 +435,13 @@ impl Outbox {
         segments.receipts.sinks.iter().filter(|(_, last)| **last < number).map(|(sink, _)| sink.clone()).collect()
     }
 
+    /// True if a sink has yet to take a sealed segment with messages from the journal.
+    pub(super) fn has_undelivered(&self) -> bool {
+        let segments = self.segments.lock();
+        let is_lacked = |number| segments.receipts.sinks.values().any(|last| *last < number);
+        segments.list.iter().any(|it| it.sealed.is_some() && it.content.facts > 0 && is_lacked(it.number))
+    }
+
     /// True if every sink has every segment before the active one.
     pub(crate) fn is_drained(&self) -> bool {
         self.waiting().is_empty()

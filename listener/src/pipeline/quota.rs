@@ -62,6 +62,12 @@ impl SetAsideQuota {
         usage.files == 0 || usage.bytes + bytes <= self.bytes_max()
     }
 
+    /// True if the directory had files when it was last measured.
+    pub(super) fn has_files(&self) -> bool {
+        let (usage, _) = *self.measured.lock();
+        usage.files > 0
+    }
+
     /// Describes the contents of the directory for `/health`; `None` if the directory is empty.
     pub(super) fn problem(&self) -> Option<String> {
         let (Usage { files, bytes }, _) = *self.measured.lock();

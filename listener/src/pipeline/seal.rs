@@ -6,6 +6,7 @@
 use super::active::{Active, Fill};
 use super::counters::Counters;
 use super::memory::Memory;
+use crate::aggregate::Identity;
 use crate::clock::Now;
 use crate::config::Config;
 use crate::journal;
@@ -109,7 +110,13 @@ impl Sealer {
     /// # Errors
     /// If the next file is not ready or cannot be written; the old segment stays active.
     pub(crate) fn seal(&self) -> io::Result<()> {
-        let sealed = self.switch();
+        self.seal_forgetting(&[])
+    }
+
+    /// Seals the active segment, and leaves these series out of the next one's start state. Between two segments, that
+    /// changes the replay of neither.
+    pub(super) fn seal_forgetting(&self, series: &[Arc<Identity>]) -> io::Result<()> {
+        let sealed = self.switch(series);
         let failure = &self.active.background.failure;
         match &sealed {
             Ok(()) => failure.ended(),
@@ -123,7 +130,7 @@ impl Sealer {
     }
 
     /// Performs the seal. Fails with `WouldBlock` if the spare has not been created yet.
-    fn switch(&self) -> io::Result<()> {
+    fn switch(&self, forgotten: &[Arc<Identity>]) -> io::Result<()> {
         let Active { gate, clock, writer, outbox, background, .. } = &*self.active;
         // The gate keeps workers out, so that every journaled record is applied. First complete the old segment: close
         // the statsd window if it is due, and collect the rows from the workers' slots.
@@ -146,6 +153,7 @@ impl Sealer {
         }
         // Take snapshots of the open window and the senders, from which the new segment's start state is built.
         ordered.senders.requests.expire(now.wall);
+        forgotten.iter().for_each(|series| ordered.aggregator.forget(series));
         let window_snapshot = ordered.aggregator.cut();
         let senders = ordered.senders.clone();
         let number = journal.segment();
@@ -166,7 +174,7 @@ impl Sealer {
         segments.evict(self.config.memory_bytes);
         self.begun_at.store(now.steady, Ordering::Relaxed);
         // Leave the slow work to the background threads, and wake the intake and the sinks that wait for the seal.
-        background.queue_state(number, window_snapshot, senders);
+        background.queue_state(number, window_snapshot, senders, forgotten.to_vec());
         background.queue_spare(number + 1);
         drop((segments, gate));
         self.memory.sealed();

@@ -8,13 +8,13 @@ use metlog_model::object_path::is_listener_name;
 use metlog_model::time::HOUR;
 use metlog_store::Store;
 use metlog_store::checksum::{JsonError, decode_json, encode_json};
-use metlog_store::flush::FlushStatus;
+use metlog_store::flush::{FlushStatus, Remains};
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStoreExt};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
-/// An announcement older than this, in µs, is ignored and can be deleted.
+/// An announcement older than this, in µs, is ignored by all but erasures.
 const EXPIRY_MICROS: i64 = 7 * 24 * HOUR;
 const BYTES_MAX: u64 = 16 << 10;
 
@@ -72,6 +72,19 @@ impl Announcement {
         let bytes = object.bytes().await?;
         let announcement: Announcement = decode_json(&bytes)?;
         if announcement.name == name { Ok((announcement, meta)) } else { Err(ReadError::Misplaced) }
+    }
+
+    /// What the listener holds that no flush empties. Of a listener that does not say, only its ledger tells.
+    pub(crate) fn remains(&self) -> Remains {
+        let ledger = &self.report.ledger;
+        let by_ledger = || Remains { has_set_aside: ledger.set_aside > ledger.missing, ..Remains::default() };
+        self.flush.as_ref().map_or_else(by_ledger, |status| status.remains)
+    }
+
+    /// True unless the listener has stopped, and left no row in its data directory.
+    pub(crate) fn may_have_rows(&self) -> bool {
+        let remains = self.remains();
+        !self.stopped || self.report.ledger.held > 0 || remains.has_set_aside || remains.has_undelivered
     }
 
     pub(crate) async fn write(&self, store: &Store) -> std::io::Result<()> {

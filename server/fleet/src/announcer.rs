@@ -172,12 +172,15 @@ impl Writer {
         }
         self.oldest = self.oldest.min(oldest);
         let profile = self.member.profile();
-        let flush = Some(self.flush.borrow().clone());
+        // In this order, the remains are not older than the completed flush.
+        let mut flush = self.flush.borrow().clone();
+        flush.remains = self.member.local.remains(stopped);
         let may_have_rivals = profile.as_ref().and_then(|it| it.carbon.as_ref()).is_some_and(|it| it.is_for_one_host());
         let is_due = self.last.as_ref().is_none_or(|(at, last)| {
             let wait = if last.report == report { self.heartbeat } else { self.interval };
             let wait = if may_have_rivals { wait.min(rival::HEARTBEAT) } else { wait };
-            stopped || oldest < last.oldest || last.profile != profile || last.flush != flush || at.elapsed() >= wait
+            let has_changed = last.profile != profile || last.flush.as_ref().is_none_or(|last| flush.outdates(last));
+            stopped || oldest < last.oldest || has_changed || at.elapsed() >= wait
         });
         if !is_due {
             return Ok(());
@@ -192,7 +195,7 @@ impl Writer {
             verifies_signatures: true,
             overdue_seconds: None,
             profile,
-            flush,
+            flush: Some(flush),
             report,
         };
         // A write that fails may still have reached the store, so the store's content would then be unknown. Forget the
@@ -212,7 +215,7 @@ async fn flush_on_request(member: Arc<Member>, store: Store, interval: Duration,
         // A failure needs no report here, since the erasure that waits names this listener.
         let request = FlushRequest::read(&store).await.ok().flatten();
         if let Some(request) = request.filter(|request| status.borrow().lacks(request)) {
-            member.local.flush(request.includes_window).await;
+            member.local.flush(&request).await;
             status.send_modify(|status| status.completed = Some(request.id));
         }
         let _ = timeout(interval, member.wake.notified()).await;
@@ -232,13 +235,15 @@ fn oldest(rows: &HotRows) -> i64 {
     times.filter_map(arrow::compute::min).min().unwrap_or(i64::MAX)
 }
 
-/// Deletes expired announcements. Otherwise, short-lived hosts would make every listing longer. The caller ignores
-/// failures, since a listener may lack the permission to delete.
+/// Deletes expired announcements. Otherwise, short-lived hosts would make every listing longer. That of a listener which
+/// may have rows stays, so that erasures name it. The caller ignores failures, since a listener may lack the permission
+/// to delete.
 async fn delete_expired(store: Store) -> object_store::Result<()> {
     let mut objects = store.objects.list(Some(&store.path(ANNOUNCEMENTS)));
     while let Some(object) = objects.try_next().await? {
-        if announcement::name_of(&store, &object).is_some()
+        if let Some(name) = announcement::name_of(&store, &object)
             && announcement::is_expired(announcement::written_at(&object))
+            && Announcement::read(&store, name).await.is_ok_and(|(found, _)| !found.may_have_rows())
         {
             store.objects.delete(&object.location).await?;
         }

@@ -43,6 +43,9 @@ pub(crate) const LISTENERS_MAX: usize = 10_000;
 const READS_BETWEEN_CHECKS: usize = 1_024;
 const READS_AT_ONCE: usize = 64;
 
+/// Tells from the time of an announcement whether it is left out.
+type IsIgnored = fn(i64) -> bool;
+
 pub(crate) struct Directory {
     pub(crate) store: Store,
     /// The listener of this process, which is not a peer.
@@ -133,7 +136,7 @@ impl Directory {
         }
         let started = Instant::now();
         self.known.lock().running = Some(started);
-        let error = self.update().await.err().map(|error| error.to_string());
+        let error = self.update(announcement::is_expired).await.err().map(|error| error.to_string());
         let mut known = self.known.lock();
         match &error {
             Some(error) => known.outage.fail(format_args!("cannot list `{ANNOUNCEMENTS}` of the warehouse: {error}")),
@@ -144,16 +147,20 @@ impl Directory {
         known.running = None;
     }
 
-    /// Returns the peers from a new listing, however long that takes.
-    pub(crate) async fn list_now(&self) -> std::io::Result<Vec<Arc<Peer>>> {
-        self.update().await?;
-        Ok(self.known.lock().peers.values().cloned().collect())
+    /// Lists the announcements, however long that takes and however old they are.
+    pub(crate) async fn list_all(&self) -> std::io::Result<()> {
+        self.update(|_| false).await
     }
 
-    async fn update(&self) -> std::io::Result<()> {
+    /// The peers as of the last listing.
+    pub(crate) fn listed(&self) -> Vec<Arc<Peer>> {
+        self.known.lock().peers.values().cloned().collect()
+    }
+
+    async fn update(&self, is_ignored: IsIgnored) -> std::io::Result<()> {
         let listed = self.store.objects.list(Some(&self.store.path(ANNOUNCEMENTS))).try_filter_map(|object| {
             let name = announcement::name_of(&self.store, &object).map(str::to_owned);
-            let is_current = !announcement::is_expired(announcement::written_at(&object));
+            let is_current = !is_ignored(announcement::written_at(&object));
             ready(Ok(name
                 .filter(|name| is_current && self.own.as_ref().is_none_or(|own| own.name() != *name))
                 .map(|name| (name, Some(object)))))
@@ -173,7 +180,7 @@ impl Directory {
         changed.sort_by_key(|(_, object)| Reverse(object.as_ref().map_or(i64::MAX, announcement::written_at)));
         for some in changed.chunks(READS_BETWEEN_CHECKS) {
             let reads = stream::iter(some.to_vec());
-            reads.for_each_concurrent(READS_AT_ONCE, |(name, object)| self.read(name, object)).await;
+            reads.for_each_concurrent(READS_AT_ONCE, |(name, object)| self.read(name, object, is_ignored)).await;
             let active = self.known.lock().peers.values().filter(|peer| peer.is_active(&self.dialer.config)).count();
             if active > LISTENERS_MAX {
                 return Err(std::io::Error::other(format!("more than {LISTENERS_MAX} are running")));
@@ -184,7 +191,7 @@ impl Directory {
 
     /// Reads one announcement again, without waiting for a listing. Returns `None` if the announcement is gone.
     pub(crate) async fn reread(&self, name: &str) -> Option<Arc<Peer>> {
-        let _ = timeout(self.dialer.config.timeout, self.read(name.to_owned(), None)).await;
+        let _ = timeout(self.dialer.config.timeout, self.read(name.to_owned(), None, announcement::is_expired)).await;
         self.known.lock().peers.get(name).cloned()
     }
 
@@ -193,7 +200,7 @@ impl Directory {
     /// `listed` is the object's metadata from the listing. Later listings are compared with it to detect a change. The
     /// metadata that comes with the object itself is less suitable, because it may differ from a listing's even if the
     /// object is unchanged.
-    async fn read(&self, name: String, listed: Option<ObjectMeta>) {
+    async fn read(&self, name: String, listed: Option<ObjectMeta>, is_ignored: IsIgnored) {
         let found = Announcement::read(&self.store, &name).await;
         let peers = &mut self.known.lock().peers;
         let previous = peers.get(&name).map(Arc::as_ref);
@@ -215,7 +222,7 @@ impl Directory {
                 object.map(|object| Peer::unreadable(name.clone(), object, &error))
             }
         };
-        match peer.filter(|peer| !announcement::is_expired(peer.announced_at)) {
+        match peer.filter(|peer| !is_ignored(peer.announced_at)) {
             Some(peer) => peers.insert(name, Arc::new(peer)),
             None => peers.remove(&name),
         };

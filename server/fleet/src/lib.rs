@@ -47,7 +47,7 @@ pub use announcer::Announcer;
 pub use carbon::CarbonTarget;
 pub use config::{Config, Error, TlsConfig};
 pub use fleet::Fleet;
-pub use flush::Unflushed;
+pub use flush::Flushed;
 pub use member::{Local, Member};
 pub use profile::{KnownListener, Overwriting, Profile};
 pub use service::router;

@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use metlog_model::fleet::Report;
 use metlog_read::{Hot, HotRows, Permissions};
+use metlog_store::flush::{FlushRequest, Remains};
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -21,7 +22,9 @@ pub trait Local: Hot {
     /// invalid.
     fn tail(&self, parameters: Value, permissions: Permissions) -> Option<BoxStream<'static, Bytes>>;
     /// Performs a [flush](metlog_store::flush).
-    fn flush(&self, includes_window: bool) -> BoxFuture<'_, ()>;
+    fn flush<'f>(&'f self, request: &'f FlushRequest) -> BoxFuture<'f, ()>;
+    /// What the listener holds that a flush does not empty.
+    fn remains(&self, has_stopped: bool) -> Remains;
     /// The length of a window of metrics.
     fn window_length(&self) -> Duration;
     /// Learns whether the warehouse has other listeners. This call can block for a few ms.

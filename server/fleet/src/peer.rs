@@ -20,7 +20,7 @@ use crate::trust::{HOST, Trust};
 use arrow_flight::FlightData;
 use metlog_model::fleet::{ListenerRow, Report, State};
 use metlog_read::Permissions;
-use metlog_store::flush::FlushStatus;
+use metlog_store::flush::{FlushStatus, Remains};
 use object_store::ObjectMeta;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -181,6 +181,10 @@ impl Peer {
 
     pub(crate) fn flush_status(&self) -> Option<&FlushStatus> {
         self.announcement.as_ref()?.flush.as_ref()
+    }
+
+    pub(crate) fn remains(&self) -> Remains {
+        self.announcement.as_ref().map(Announcement::remains).unwrap_or_default()
     }
 
     /// Why the peer appears not to be working. That this caller may not call it is no such reason.

@@ -21,6 +21,7 @@ use metlog_read::peers::Peers;
 use metlog_runtime::budget::Budget;
 use metlog_runtime::openapi::Description;
 use metlog_store::Store;
+use metlog_store::flush::{FlushRequest, Remains};
 use serde_json::Value;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -167,8 +168,12 @@ impl Local for HotListener {
         crate::tail::for_peer(&self.0, parameters, permissions)
     }
 
-    fn flush(&self, includes_window: bool) -> BoxFuture<'_, ()> {
-        self.0.flush(includes_window).boxed()
+    fn flush<'f>(&'f self, request: &'f FlushRequest) -> BoxFuture<'f, ()> {
+        self.0.flush(request).boxed()
+    }
+
+    fn remains(&self, has_stopped: bool) -> Remains {
+        self.0.remains(has_stopped)
     }
 
     fn set_has_peers(&self, has_peers: bool) {

@@ -26,6 +26,7 @@ use metlog_net::{Limits, Tls};
 use metlog_runtime::budget::Budget;
 use metlog_sink::parquet::Parquet;
 use metlog_sink::{Batch, Sink};
+use metlog_store::flush::{FlushRequest, Remains};
 use metlog_store::{Store, open_store};
 use object_store::ObjectStoreExt;
 use parking_lot::{Mutex, MutexGuard};
@@ -188,7 +189,11 @@ impl Local for Fake {
         Report { ledger: Ledger { received: stored + held, stored, held, ..Ledger::default() }, ..Report::default() }
     }
 
-    fn flush(&self, _: bool) -> BoxFuture<'_, ()> {
+    fn remains(&self, _: bool) -> Remains {
+        Remains::default()
+    }
+
+    fn flush<'f>(&'f self, _: &'f FlushRequest) -> BoxFuture<'f, ()> {
         Box::pin(std::future::pending())
     }
 

@@ -3,12 +3,14 @@ use crate::config::Config;
 use crate::failure::Failure;
 use crate::output::logs;
 use crate::startup::fleet;
-use metlog_fleet::{Fleet, Unflushed};
+use metlog_fleet::{Fleet, Flushed};
 use metlog_listener::last_segment;
 use metlog_model::fleet::announcement_key;
 use metlog_model::table::Table;
 use metlog_runtime::error::with_causes;
 use metlog_store::Store;
+use metlog_store::flush::ErasedSeries;
+use std::collections::BTreeSet;
 use std::sync::Once;
 use std::time::{Duration, Instant};
 
@@ -17,34 +19,67 @@ const QUIET_TIME: Duration = Duration::from_secs(5);
 /// The most names in that message.
 const NAMES_MAX: usize = 10;
 
-/// Flushes the journals that may have rows of `table`. Returns a line for each that may still have some.
-pub(super) async fn flush(config: &Config, warehouse: &Store, table: Table) -> Vec<String> {
-    let mut problems = match flush_announced(config, warehouse, table).await {
-        Ok(unflushed) => Vec::from_iter(unflushed.iter().map(|(name, reason)| {
-            let key = announcement_key(name);
-            format!("listener {name}: {reason}. If its host is retired, delete `{key}` from the warehouse")
-        })),
-        Err(error) => vec![format!("the listeners cannot be asked to store their rows: {error}")],
-    };
-
-    let data = &config.listener.data;
-    if config.fleet.is_none() && !matches!(last_segment(data), Ok(None)) && data.join("journal").exists() {
-        let reasons = flush_unlisted(config, table).await.unwrap_or_else(|error| vec![error.to_string()]);
-        problems.extend(reasons.iter().map(|reason| format!("the listener of {}: {reason}", data.display())));
-    }
-    problems
+/// The journals that may have rows of a table.
+pub(super) struct Journals<'j> {
+    config: &'j Config,
+    warehouse: &'j Store,
+    table: Table,
+    /// A line for each listener that may still have rows.
+    pub(super) problems: BTreeSet<String>,
+    /// See [`Flushed::series_since`].
+    pub(super) series_since: Option<i64>,
 }
 
-/// Flushes the listener of this configuration, whose fleet is turned off. Returns the reasons if that fails.
-async fn flush_unlisted(config: &Config, table: Table) -> Result<Vec<String>, Failure> {
-    if !fleet::unlisted_directory(config).exists() {
-        return Ok(vec!["it has not run with this release, so it cannot be asked to store its rows".to_owned()]);
+impl<'j> Journals<'j> {
+    pub(super) fn new(config: &'j Config, warehouse: &'j Store, table: Table) -> Journals<'j> {
+        Journals { config, warehouse, table, problems: BTreeSet::new(), series_since: None }
     }
-    Ok(flush_announced(config, &fleet::open_unlisted(config)?, table).await?.into_values().collect())
+
+    /// Flushes the journals, and has their listeners forget `series`.
+    pub(super) async fn flush(&mut self, series: &ErasedSeries) {
+        match flush_announced(self.config, self.warehouse, self.table, series).await {
+            Ok(flushed) => self.note(flushed, |name, reason| {
+                let key = announcement_key(name);
+                format!("listener {name}: {reason}. If its host is retired, delete `{key}` from the warehouse")
+            }),
+            Err(error) => {
+                self.problems.insert(format!("the listeners cannot be asked to store their rows: {error}"));
+            }
+        }
+
+        let data = &self.config.listener.data;
+        if self.config.fleet.is_none() && !matches!(last_segment(data), Ok(None)) && data.join("journal").exists() {
+            let line = |reason: &str| format!("the listener of {}: {reason}", data.display());
+            match flush_unlisted(self.config, self.table, series).await {
+                Ok(flushed) => self.note(flushed, |_, reason| line(reason)),
+                Err(error) => {
+                    self.problems.insert(line(&error.to_string()));
+                }
+            }
+        }
+    }
+
+    fn note(&mut self, flushed: Flushed, line: impl Fn(&str, &str) -> String) {
+        self.problems.extend(flushed.unreached.iter().map(|(name, reason)| line(name, reason)));
+        self.series_since = self.series_since.into_iter().chain(flushed.series_since).min();
+    }
+}
+
+/// Flushes the listener of this configuration, whose fleet is turned off.
+async fn flush_unlisted(config: &Config, table: Table, series: &ErasedSeries) -> Result<Flushed, Failure> {
+    if !fleet::unlisted_directory(config).exists() {
+        return Err(Failure::failed("it has not run with this release, so it cannot be asked to store its rows"));
+    }
+    flush_announced(config, &fleet::open_unlisted(config)?, table, series).await
 }
 
 /// Flushes the listeners that are announced in `store`.
-async fn flush_announced(config: &Config, store: &Store, table: Table) -> Result<Unflushed, Failure> {
+async fn flush_announced(
+    config: &Config,
+    store: &Store,
+    table: Table,
+    series: &ErasedSeries,
+) -> Result<Flushed, Failure> {
     let peers = config.fleet.as_ref().map(|fleet| fleet.peers.clone()).unwrap_or_default();
     let fleet = Fleet::new(peers, store.clone(), None).map_err(Failure::failed)?;
 
@@ -57,5 +92,6 @@ async fn flush_announced(config: &Config, store: &Store, table: Table) -> Result
             said.call_once(|| logs::say(&format!("waiting for listeners to store their rows: {shown}{more}")));
         }
     };
-    fleet.flush(table == Table::Metrics, &on_wait).await.map_err(|error| Failure::failed(with_causes(&error)))
+    let flushed = fleet.flush(table == Table::Metrics, series.clone(), &on_wait).await;
+    flushed.map_err(|error| Failure::failed(with_causes(&error)))
 }

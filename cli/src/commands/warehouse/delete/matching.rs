@@ -1,5 +1,6 @@
 //! Decides which rows `metlog delete` erases, and collects what it must know before it asks.
 use super::search::{Search, rows_with};
+use super::series;
 use crate::arguments::DeleteOptions;
 use crate::failure::Failure;
 use arrow::array::{BooleanArray, RecordBatch};
@@ -10,6 +11,7 @@ use arrow::util::display::{ArrayFormatter, FormatOptions};
 use metlog_compactor::RowFilter;
 use metlog_engine::Condition;
 use metlog_engine::output::escape;
+use metlog_store::flush::ErasedSeries;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
@@ -76,6 +78,8 @@ pub(super) struct Survey<'s> {
     /// The texts of silences, and the search for them.
     terms: Vec<&'s str>,
     search: Search,
+    /// The time from which on the series of matching rows are noted.
+    series_since: Option<i64>,
     notes: RefCell<Notes<'s>>,
 }
 
@@ -86,6 +90,8 @@ pub(super) struct Notes<'s> {
     pub(super) examples: Vec<String>,
     /// The number of rows that have the text of `--containing` only in a longer word or ID.
     pub(super) partial_matches: u64,
+    /// The series that listeners must forget.
+    pub(super) series: ErasedSeries,
     in_matching_rows: BTreeSet<&'s str>,
     in_other_rows: BTreeSet<&'s str>,
 }
@@ -98,9 +104,13 @@ impl Notes<'_> {
 }
 
 impl<'s> Survey<'s> {
-    pub(super) fn new(matching: &'s Matching, terms: BTreeSet<&'s str>) -> Result<Survey<'s>, Failure> {
+    pub(super) fn new(
+        matching: &'s Matching,
+        terms: BTreeSet<&'s str>,
+        series_since: Option<i64>,
+    ) -> Result<Survey<'s>, Failure> {
         let search = Search::new(terms.iter().copied()).map_err(Failure::failed)?;
-        Ok(Survey { matching, terms: Vec::from_iter(terms), search, notes: RefCell::default() })
+        Ok(Survey { matching, terms: Vec::from_iter(terms), search, series_since, notes: RefCell::default() })
     }
 
     pub(super) fn into_notes(self) -> Notes<'s> {
@@ -131,6 +141,10 @@ impl RowFilter for Survey<'_> {
             notes.examples.push(describe_row(rows, row)?);
         }
 
+        if let Some(since) = self.series_since {
+            let collected = series::collect(rows, &matching, since, &mut notes.series);
+            collected.ok_or_else(|| ArrowError::SchemaError("a column of metrics is missing".to_owned()))?;
+        }
         if notes.in_other_rows.len() < self.terms.len() {
             self.find_terms(rows, matching.clone(), &mut notes.in_matching_rows)?;
             self.find_terms(rows, !&matching, &mut notes.in_other_rows)?;

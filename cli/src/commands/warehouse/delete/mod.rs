@@ -2,6 +2,7 @@
 mod journals;
 mod matching;
 mod search;
+mod series;
 
 use super::{Opened, check, failed, open, runtime};
 use crate::arguments::DeleteOptions;
@@ -9,15 +10,17 @@ use crate::commands::print;
 use crate::failure::Failure;
 use crate::output::logs;
 use crate::output::plural::counted;
+use journals::Journals;
 use matching::{Matching, Notes, Survey};
 use metlog_alerts::{StoredSilences, announce_erasure};
 use metlog_engine::Condition;
+use metlog_model::table::Table;
 use metlog_runtime::error::with_causes;
 use metlog_store::LISTING_REUSE_TIME;
+use metlog_store::flush::ErasedSeries;
 
 const OUT_OF_REACH: &str = "Not erased:
-  - `graphite` and `set_aside` in the listeners' data directories
-  - what Graphite, HTTP and Kafka sinks have delivered, and sent notifications
+  - what HTTP and Kafka sinks have delivered, what carbon has or is about to get, and sent notifications
   - backups, and the queries' cache on disk
   - what a bucket keeps by versioning or soft delete, which Google Cloud Storage has on for seven days by default
 ";
@@ -36,11 +39,14 @@ pub(crate) fn run(options: &DeleteOptions) -> Result<(), Failure> {
     emptiness.map_or(Ok(()), Err)?;
 
     // What is within reach is erased despite these problems, which fail the command at its end.
-    let mut problems = runtime.block_on(journals::flush(&config, &store, table));
+    let mut problems = Vec::new();
+    let mut journals = Journals::new(&config, &store, table);
+    runtime.block_on(journals.flush(&ErasedSeries::default()));
     let silences = runtime.block_on(StoredSilences::read(&store));
     let silences = silences.map_err(|error| problems.push(format!("the silences: {error}"))).ok();
 
-    let survey = Survey::new(&matching, silences.as_ref().map(StoredSilences::terms).unwrap_or_default())?;
+    let terms = silences.as_ref().map(StoredSilences::terms).unwrap_or_default();
+    let survey = Survey::new(&matching, terms, journals.series_since.filter(|_| table == Table::Metrics))?;
     let result = runtime.block_on(compactor.count(table, &survey));
     bar.finish_and_clear();
     let count = result.map_err(failed)?;
@@ -49,7 +55,7 @@ pub(crate) fn run(options: &DeleteOptions) -> Result<(), Failure> {
     let silence_count = silences.as_ref().map_or(0, |silences| silences.count(&is_erased));
     print(&describe_findings(options, count.erased_rows, &notes, silence_count))?;
     if options.dry_run {
-        return check_reach(&problems).and(check(&count));
+        return check_reach(&journals, &problems).and(check(&count));
     }
 
     let has_matches = count.erased_rows > 0 || silence_count > 0;
@@ -61,6 +67,11 @@ pub(crate) fn run(options: &DeleteOptions) -> Result<(), Failure> {
         let erased = runtime.block_on(silences.erase(&is_erased));
         erased
             .map_err(|error| Failure::failed(format!("no row was erased, as a silence cannot be changed: {error}")))?;
+    }
+
+    // This comes before the rows too, since a listener may repeat a gauge's value until it has forgotten the series.
+    if !notes.series.is_empty() {
+        runtime.block_on(journals.flush(&notes.series));
     }
 
     // If nothing matched, the user was not asked, so no row may be erased, not even one that was stored since the
@@ -85,7 +96,7 @@ pub(crate) fn run(options: &DeleteOptions) -> Result<(), Failure> {
 
     let report = result.map_err(failed)?;
     print(&format!("erased {}\n{OUT_OF_REACH}", counted(report.erased_rows, "row")))?;
-    check_reach(&problems).and(check(&report))?;
+    check_reach(&journals, &problems).and(check(&report))?;
     // If the count found nothing but could not read some object, that object may have matching rows, and they were not
     // erased. So report the count's errors.
     if is_approved { Ok(()) } else { check(&count) }
@@ -108,11 +119,11 @@ fn describe_findings(options: &DeleteOptions, rows: u64, notes: &Notes<'_>, sile
 }
 
 /// Prints the places that the erasure could not reach, and fails if there are any.
-fn check_reach(problems: &[String]) -> Result<(), Failure> {
-    if problems.is_empty() {
+fn check_reach(journals: &Journals<'_>, others: &[String]) -> Result<(), Failure> {
+    if journals.problems.is_empty() && others.is_empty() {
         return Ok(());
     }
-    problems.iter().for_each(|problem| logs::say_failure(problem));
+    journals.problems.iter().chain(others).for_each(|problem| logs::say_failure(problem));
     Err(Failure::failed("matching rows may be left; mend the above, then run this again"))
 }
 
