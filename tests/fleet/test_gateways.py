@@ -586,8 +586,8 @@ def test_hosts_that_overwrite_each_other_in_carbon_are_reported_at_their_gateway
     gateway = site.gateway(hosts=(*HOSTS, "cured"))
     # One host expects an aggregator. Otherwise the second would not start on this machine.
     for name, more in zip(HOSTS, ["", "running_totals = false\n"], strict=True):
-        site.host(name, gateway, extra=graphite + more)
-    site.host("cured", gateway, extra=f'{graphite}prefix = "cured"\n')
+        site.host(name, gateway, flush="1s", extra=graphite + more)
+    site.host("cured", gateway, flush="1s", extra=f'{graphite}prefix = "cured"\n')
 
     def report():
         done = run(gateway, "status", "--fleet", "--config", gateway.config)
