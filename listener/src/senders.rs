@@ -291,10 +291,12 @@ impl Senders {
             sender.lose_until(next, own_drops);
         }
         if let (Some(report), Some(coverage)) = (report, &self.causes.coverage) {
+            // A sender's clock may be ahead, and a heartbeat may have waited. The earlier time claims the smaller loss.
             let age = header.opened_at.saturating_sub(report.first_sent_at);
+            let first_sent_at = report.first_sent_at.min(received_at.saturating_sub(age));
             sender.record_causes(report.drops);
-            sender.give_back_claim(received_at.saturating_sub(age), own_drops);
-            sender.decide(coverage.covers(Some(age), received_at));
+            sender.give_back_claim(first_sent_at, own_drops);
+            sender.decide(coverage.covers(Some(first_sent_at), received_at));
         }
         sender.report_change(before, observe);
     }

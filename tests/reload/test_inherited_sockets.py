@@ -132,16 +132,16 @@ def test_each_drop_is_counted_by_one_process(agent_binary, tmp_path):
         return [hold(SOCK_DGRAM, ("127.0.0.1", metlog.metlog), True, 4096) for _ in range(2)]
 
     with Activated(agent_binary, tmp_path, make, listener='workers = 2\nreceive_buffer = "4KiB"\n') as metlog:
-        received = 0
+        received = dropped = 0
         for sent, end in [(400, metlog.stop), (0, metlog.stop), (200, metlog.stop), (0, metlog.kill)]:
             end()
             for _ in range(sent):
                 metlog.send(metlog.metlog, [message("a")])
             metlog.start()
 
-            def counts(before=received):
+            def counts(received=received, dropped=dropped):
                 ledger = metlog.ledger()
-                return ledger["received"] - before, ledger["dropped_by_kernel"]
+                return ledger["received"] - received, ledger["dropped_by_kernel"] - dropped
 
             until(f"{sent} are accounted for", lambda sent=sent: sum(counts()) == sent)
             # This one comes with the kernel's counter, which must add nothing.
@@ -149,6 +149,7 @@ def test_each_drop_is_counted_by_one_process(agent_binary, tmp_path):
             until("one more arrives", lambda sent=sent: sum(counts()) >= sent + 1)
             assert sum(counts()) == sent + 1 and (counts()[1] > 0) == (sent > 0)
             received += counts()[0]
+            dropped += counts()[1]
             until("it is stored", lambda: metlog.ledger()["held"] == 0, 60)
 
 

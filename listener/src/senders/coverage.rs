@@ -42,9 +42,9 @@ impl Coverage {
         now.saturating_sub(self.since)
     }
 
-    /// True if the earlier datagrams of a sender are lost, and not unknown. `age` is the µs since the sender's datagram
-    /// 0, if the sender has told it.
-    pub(super) fn covers(&self, age: Option<i64>, now: i64) -> bool {
-        !self.has_peers && age.map_or(now >= self.doubt_until, |age| age <= self.length(now))
+    /// True if the earlier datagrams of a sender are lost, and not unknown. `first_sent_at` is the time of its
+    /// datagram 0, if the sender has told its age.
+    pub(super) fn covers(&self, first_sent_at: Option<i64>, now: i64) -> bool {
+        !self.has_peers && first_sent_at.map_or(now >= self.doubt_until, |at| at >= self.since)
     }
 }

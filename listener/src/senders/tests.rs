@@ -252,3 +252,13 @@ fn a_new_sender_keeps_only_the_drops_that_are_younger_than_itself() {
         assert_eq!(lost_and_unknown(&senders), [3, 0]);
     }
 }
+
+#[test]
+fn a_heartbeat_that_has_waited_does_not_make_its_sender_younger() {
+    let mut senders = restarted();
+    senders.learn(News { own_drops: 3, ..News::default() }, 5 * SECOND);
+    let report = Report { first_sent_at: SECOND, ..Report::default() };
+    let header = Header { opened_at: 2 * SECOND, ..header(0) };
+    senders.heartbeat(&header, (beat(1, 3), Some(report)), 10 * SECOND, TERMS, |_, _| ());
+    assert_eq!(lost_and_unknown(&senders), [0, 0]);
+}

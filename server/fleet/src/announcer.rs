@@ -37,6 +37,8 @@ use tokio::time::{Instant, sleep, timeout};
 const TICK: Duration = Duration::from_secs(1);
 /// The default announce intervals: for a local directory, where writes are free, and for a remote store.
 const INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// How often the other listeners are looked for, except while a listener is alone in a local directory.
+const PEERS_INTERVAL: Duration = Duration::from_hours(1);
 /// The longest wait after a failed write.
 const RETRY_AFTER: Duration = Duration::from_secs(15);
 /// The longest wait for the first announcement, so that the store cannot hold up a start.
@@ -60,6 +62,7 @@ impl Announcer {
         let usual = if store.folder.is_some() { INTERVALS.0 } else { INTERVALS.1 };
         let interval = config.announce_interval.unwrap_or(usual).min(heartbeat);
         let sweep = delete_expired(store.clone());
+        let peers = watch_peers(Arc::clone(&member), store.clone(), config.gone_after);
         let poll_interval = usual.min(interval);
         let (completions, flush) = watch::channel(FlushStatus::new(poll_interval, member.local.window_length()));
         let flushes = flush_on_request(Arc::clone(&member), store.clone(), poll_interval, completions);
@@ -81,9 +84,10 @@ impl Announcer {
             let mut wait = writer.step(false).await;
             let _ = started.send(());
             tokio::spawn(sweep);
-            // The set ends its task when it is dropped.
-            let mut flushing = JoinSet::new();
-            flushing.spawn(flushes);
+            // The set ends its tasks when it is dropped.
+            let mut tasks = JoinSet::new();
+            tasks.spawn(flushes);
+            tasks.spawn(peers);
             loop {
                 tokio::select! {
                     () = sleep(wait) => wait = writer.step(false).await,
@@ -219,6 +223,26 @@ async fn flush_on_request(member: Arc<Member>, store: Store, interval: Duration,
             status.send_modify(|status| status.completed = Some(request.id));
         }
         let _ = timeout(interval, member.wake.notified()).await;
+    }
+}
+
+/// Keeps telling the listener whether another one has announced itself within `gone_after`.
+async fn watch_peers(member: Arc<Member>, store: Store, gone_after: Duration) {
+    loop {
+        let own = member.name();
+        let since = now().saturating_sub(i64::try_from(gone_after.as_micros()).unwrap_or(i64::MAX));
+        let is_peer = |object| {
+            let is_other = announcement::name_of(&store, &object).is_some_and(|name| name != own);
+            std::future::ready(is_other && announcement::written_at(&object) >= since)
+        };
+        let has_peers = store.objects.list(Some(&store.path(ANNOUNCEMENTS))).try_any(is_peer).await.ok();
+        // The announcer reports a failing store.
+        if let Some(has_peers) = has_peers {
+            member.local.set_has_peers(has_peers);
+        }
+
+        let is_alone_here = store.folder.is_some() && has_peers == Some(false);
+        sleep(if is_alone_here { TICK } else { PEERS_INTERVAL }).await;
     }
 }
 
