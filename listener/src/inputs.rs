@@ -105,8 +105,9 @@ impl Listener {
     /// Replaces the signing keys, the privacy rules, the rules and the constant fields at once, for all later input.
     pub fn replace_rules(&self, config: &Config, options: &Options) {
         self.inner.pipeline.ingest.admission.replace(config, &options.rules);
+        self.inner.pipeline.sealer.follow_hash_rules(config);
         if let Some(gateway) = &self.inner.gateway {
-            gateway.replace_rules(&config.privacy, options.hosts_have_rules);
+            gateway.replace_rules(&config.privacy);
         }
     }
 

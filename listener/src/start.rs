@@ -50,7 +50,7 @@ impl Listener {
         let gateway = match store {
             AnySink::Parquet(store) if !config.http.is_empty() => {
                 let gateway = Gateway::new(store.relay(), Vec::new(), &config.budget);
-                gateway.replace_rules(&config.privacy, options.hosts_have_rules);
+                gateway.replace_rules(&config.privacy);
                 Some(gateway)
             }
             _ => None,

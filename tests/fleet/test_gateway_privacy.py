@@ -31,7 +31,7 @@ def start_gateway(start_metlog, extra):
     return gateway
 
 
-def start_host(start_metlog, port, extra=""):
+def start_host(start_metlog, port, extra="", **options):
     ports = {key: free_port() for key in ("http", "otlp_http", "zipkin")}
     host = start_metlog(
         name="web",
@@ -39,6 +39,7 @@ def start_host(start_metlog, port, extra=""):
         forward=f'gateways = ["http://127.0.0.1:{port}"]\ntoken = "web"\n',
         listener="".join(f'{key} = "127.0.0.1:{port}"\n' for key, port in ports.items()),
         extra=extra,
+        **options,
     )
     host.ports = ports
     return host
@@ -122,17 +123,45 @@ def test_covered_series_keep_their_numbers_across_segments(start_metlog, action)
     assert {series["metric"].get("zone") for series in result} == {"eu"}
 
 
-@pytest.mark.parametrize("hosts_have_rules", [False, True])
-def test_a_value_is_hashed_once(start_metlog, hosts_have_rules):
-    gateway = start_gateway(
-        start_metlog, f"[privacy]\nhosts_have_rules = {json.dumps(hosts_have_rules)}\n{rule('hash')}"
-    )
-    host = start_host(start_metlog, gateway.intake, rule("hash") if hosts_have_rules else "")
+def hashed(value):
+    return hmac.new(b"pepper", value.encode(), hashlib.sha256).hexdigest()[:32]
+
+
+def test_a_value_is_hashed_once_while_the_host_gains_and_loses_the_rule(start_metlog):
+    # A session's ID has the form of a hash, and only the gateway has a rule for it.
+    session = "5" * 32
+    gateway = start_gateway(start_metlog, rule("hash") + rule("hash").replace("email", "session"))
+    host = start_host(start_metlog, gateway.intake, roll="1h")
+
+    def send(step, email):
+        received = host.ledger()["received"]
+        post(host, "http", "/api/messages", {"type": step, "fields": {"email": email, "session": session}})
+        host.send(host.statsd, [f"{step}:1|g|#email:{ANN}".encode()])
+        until("both arrive", lambda: host.ledger()["received"] == received + 2)
+
+    send("before", session)
+    reload(host, new=rule("hash"))
+    send("with", session)
+    host.stop()
+    host.start()
+    reload(host, old=rule("hash"))
+    send("after", session)
+    host.stop()
+
+    expected = {"email": hashed(session), "session": hashed(session)}
+    assert [row["fields"] for row in gateway.sql("select fields from messages")] == [expected] * 3
+    for step in ("before", "with", "after"):
+        assert gateway.sql(f"select tags from metrics where name = '{step}'") == [{"tags": {"email": hashed(ANN)}}]
+
+
+def test_a_host_s_rule_with_another_key_spares_nothing(start_metlog):
+    gateway = start_gateway(start_metlog, rule("hash"))
+    host = start_host(start_metlog, gateway.intake, rule("hash").replace("pepper", "salt"))
     login(host, "a")
     all_stored(host)
 
-    expected = hmac.new(b"pepper", ANN.encode(), hashlib.sha256).hexdigest()[:32]
-    assert gateway.sql("select fields['email'] as email from messages") == [{"email": expected}]
+    salted = hmac.new(b"salt", ANN.encode(), hashlib.sha256).hexdigest()[:32]
+    assert gateway.one("select fields['email'] from messages") == hashed(salted)
 
 
 def test_dropped_messages_are_counted_and_a_retry_under_new_rules_stores_each_row_once(start_metlog):

@@ -125,8 +125,6 @@ pub struct Options {
     /// The tokens of forwarding hosts. With any token, the listener is a gateway at its `http` addresses. A token's
     /// `loggers` are the names of the hosts that may use the token.
     pub gateway_tokens: Vec<submit::SubmitToken>,
-    /// True if forwarding hosts apply the privacy rules too, so that a gateway must not hash their values again.
-    pub hosts_have_rules: bool,
     /// True if requests over the network are acknowledged only once the store has their rows.
     pub acknowledges_stored: bool,
     /// How long the program waits for [`Listener::deliver_received`](crate::Listener::deliver_received).

@@ -5,7 +5,7 @@
 //! the segment's number, and the sizes and count of messages. Decoding is a *replay*: the segment's records are applied
 //! to the start state, and a `Collector` receives the rows.
 use super::memory::Room;
-use super::privacy::{Privacy, SeriesKey};
+use super::privacy::{Privacy, SeriesKey, Variants};
 use super::refusal::Refusal;
 use crate::journal::envelope::{Label, Opened};
 use crate::journal::record::{Builder, Record};
@@ -47,7 +47,7 @@ pub(super) struct Decoded {
 pub(super) fn decode(
     envelope: Vec<u8>,
     room: &mut Room,
-    privacy: Option<(&Privacy, &SeriesKey)>,
+    rules: Option<(&Variants, &SeriesKey)>,
     allow: impl FnOnce(&Label) -> Result<(), Refusal>,
 ) -> Result<Decoded, Refusal> {
     let opened = Opened::new(&envelope).map_err(Refusal::damaged)?;
@@ -62,6 +62,10 @@ pub(super) fn decode(
     let content = opened.content().map_err(Refusal::damaged)?;
     drop(envelope);
     let (state, segment) = content.split_at(label.state_bytes as usize);
+
+    let applied = || replay::head_in(segment)?.begin.context.hash_rules;
+    let variant = rules.map(|(variants, key)| (variants.after(applied().as_deref()), key));
+    let privacy = variant.as_ref().map(|(privacy, key)| (&**privacy, *key));
     let is_full = Cell::new(false);
     let mut rows = Rows {
         rows: TableMap::default(),

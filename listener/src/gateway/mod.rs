@@ -26,7 +26,7 @@ use metlog_runtime::exposition::Exposition;
 use metlog_sink::forward::protocol::Kind;
 use metlog_sink::parquet::{History, Host, Relay};
 use parking_lot::Mutex;
-use privacy::{Privacy, SeriesKey};
+use privacy::{SeriesKey, Variants};
 use refusal::{KINDS, Refusal};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ pub(crate) struct Gateway {
     /// The hosts' tokens. Their `loggers` patterns match the names of hosts.
     tokens: Mutex<SubmitConfig>,
     /// `None` if no privacy rule applies to the hosts' rows.
-    privacy: Mutex<Option<Arc<Privacy>>>,
+    privacy: Mutex<Option<Arc<Variants>>>,
     /// The memory for requests, of which each request reserves a `Room`.
     memory: Memory,
     /// One permit for each segment that may be in progress.
@@ -84,9 +84,8 @@ impl Gateway {
     }
 
     /// Replaces the privacy rules for the segments that are decoded from now on.
-    pub(crate) fn replace_rules(&self, rules: &[Rule], hosts_have_rules: bool) {
-        let privacy = Privacy::new(rules, hosts_have_rules).map(Arc::new);
-        *self.privacy.lock() = privacy;
+    pub(crate) fn replace_rules(&self, rules: &[Rule]) {
+        *self.privacy.lock() = Variants::new(rules).map(Arc::new);
     }
 
     /// True if any token is configured; otherwise the gateway is not served.

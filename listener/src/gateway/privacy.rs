@@ -13,8 +13,9 @@ use metlog_formats::{Redactor, SeriesInfo, streams};
 use metlog_model::sent;
 use metlog_model::streams::expand;
 use metlog_model::window::MetricKind;
-use metlog_rules::privacy::{Action, Rule};
+use metlog_rules::privacy::{self, Rule};
 use metlog_rules::{Buffers, Fields, Rewriter, Rules, Settings};
+use parking_lot::Mutex;
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::ops::Range;
@@ -24,21 +25,49 @@ use std::sync::Arc;
 /// know, and nobody who can only read the warehouse.
 pub(crate) type SeriesKey = [u8; 32];
 
-/// The privacy rules for the rows of forwarding hosts.
+/// How many variants of the rules are kept compiled. Hosts usually differ only while a change is rolled out.
+const VARIANTS_MAX: usize = 16;
+
+/// A gateway's privacy rules, in a variant for each set of them that hosts apply themselves.
+#[derive(Debug)]
+pub(crate) struct Variants {
+    rules: Vec<Rule>,
+    /// By the fingerprints of the rules that are repeated.
+    compiled: Mutex<HashMap<Vec<String>, Arc<Privacy>>>,
+}
+
+impl Variants {
+    /// Returns `None` if there are no rules.
+    pub(super) fn new(rules: &[Rule]) -> Option<Variants> {
+        (!rules.is_empty()).then(|| Variants { rules: rules.to_vec(), compiled: Mutex::default() })
+    }
+
+    /// The rules for a segment whose host has applied those with these fingerprints. A host that does not say is taken
+    /// to have them all, since its release covered a host's rows only by the host's rules.
+    pub(super) fn after(&self, applied: Option<&[String]>) -> Arc<Privacy> {
+        let all = self.rules.iter().filter_map(Rule::fingerprint);
+        let repeated = Vec::from_iter(all.filter(|rule| applied.is_none_or(|applied| applied.contains(rule))));
+
+        let mut compiled = self.compiled.lock();
+        if compiled.len() > VARIANTS_MAX {
+            compiled.clear();
+        }
+        let variant = compiled.entry(repeated).or_insert_with_key(|repeated| {
+            let mut rules = Rules::new(&[], &Settings::default());
+            rules.privacy = Arc::new(privacy::Rules::new(self.rules.clone()).repeating(repeated));
+            Arc::new(Privacy { rules })
+        });
+        Arc::clone(variant)
+    }
+}
+
+/// The privacy rules for the rows of one segment.
 #[derive(Debug)]
 pub(crate) struct Privacy {
     rules: Rules,
 }
 
 impl Privacy {
-    /// Returns `None` if no rule applies. If `hosts_have_rules`, hashes are left to the hosts, because the hash of a hash
-    /// would not equal the value's hash in other rows.
-    pub(super) fn new(all: &[Rule], hosts_have_rules: bool) -> Option<Privacy> {
-        let applies = |rule: &&Rule| !(hosts_have_rules && matches!(rule.action, Action::Hash(_)));
-        let rules = Rules::new(&Vec::from_iter(all.iter().filter(applies).cloned()), &Settings::default());
-        (!rules.is_empty()).then_some(Privacy { rules })
-    }
-
     /// The records that the gateway would have journaled, had it received the datagrams of this record itself.
     pub(super) fn rewrite(&self, record: &Record<'_>, key: &SeriesKey, buffers: &mut Buffers) -> Vec<Builder> {
         let Opened { constants, positions, input } = record.open();

@@ -6,6 +6,7 @@ use crate::config::{Config, WindowConfig};
 use crate::ledger::{Receipts, Totals};
 use metlog_formats::statsd::GaugeDeltas;
 use metlog_formats::{Revision, Scratch};
+use metlog_rules::privacy::Rule;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::sync::Arc;
@@ -29,6 +30,10 @@ pub struct Context {
     /// The version of the decoding rules, which determines what input is accepted.
     #[serde(default = "first_revision")]
     pub revision: Revision,
+    /// The [fingerprints](Rule::fingerprint) of the privacy rules that hash the segment's input, for a gateway. `None` in
+    /// segments of releases that did not record them.
+    #[serde(default)]
+    pub hash_rules: Option<Vec<String>>,
 }
 
 /// The revision of a segment that names none.
@@ -71,6 +76,7 @@ impl Context {
             json_tags: config.json_tags.clone(),
             gauge_deltas: config.gauge_deltas,
             revision: Revision::default(),
+            hash_rules: Some(config.privacy.iter().filter_map(Rule::fingerprint).collect()),
         }
     }
 }
@@ -128,6 +134,7 @@ mod tests {
         let old = Begin::decode(old.as_bytes()).unwrap();
         assert_eq!(old.context.gauge_deltas, GaugeDeltas::Etsy, "what 0.1 did");
         assert_eq!(old.context.revision, Revision::First);
+        assert_eq!(old.context.hash_rules, None);
         for (number, revision) in (1..).zip([
             Revision::First,
             Revision::Second,

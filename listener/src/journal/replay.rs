@@ -285,10 +285,14 @@ pub(crate) fn segment_from(
         .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
 }
 
+/// The head of a segment in memory; `None` if it cannot be decoded.
+pub(crate) fn head_in(segment: &[u8]) -> Option<Head> {
+    read_head(io::Cursor::new(segment)).ok()?.map(|(head, _)| head)
+}
+
 /// The state in a segment's first record, if version 0.1 wrote it.
 pub(crate) fn state_in(segment: &[u8]) -> Option<StateAt> {
-    let Ok(Some((head, _))) = read_head(io::Cursor::new(segment)) else { return None };
-    head.state.map(|state| *state)
+    head_in(segment)?.state.map(|state| *state)
 }
 
 /// Replays a whole segment from its start state.

@@ -109,6 +109,7 @@ pub(crate) fn checkpoint(payload: &[u8]) -> Option<(Begin, StateAt)> {
             json_tags: Vec::new(),
             gauge_deltas: GaugeDeltas::Etsy,
             revision: Revision::First,
+            hash_rules: None,
         },
         by_start: old.by_start,
         totals: old.totals.into(),

@@ -1,8 +1,8 @@
 //! Decides when to seal the active segment, and switches to the next. The next segment's file is prepared in advance,
 //! so the switch takes microseconds.
 //!
-//! A segment is sealed when it is large on disk or in memory, when it is old and has content, or when a request waits
-//! for its rows to be stored.
+//! A segment is sealed when it is large on disk or in memory, when it is old and has content, when a request waits
+//! for its rows to be stored, or when its first record no longer names the privacy rules that hash.
 use super::active::{Active, Fill};
 use super::counters::Counters;
 use super::memory::Memory;
@@ -10,11 +10,12 @@ use crate::aggregate::Identity;
 use crate::clock::Now;
 use crate::config::Config;
 use crate::journal;
+use crate::journal::begin::Context;
 use crate::journal::segment::Segment;
 use crate::ledger::Totals;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 /// Delay before retrying a failed seal, in µs.
 const SEAL_RETRY_MICROS: i64 = 1_000_000;
@@ -40,6 +41,8 @@ pub(crate) struct Sealer {
     begun_at: AtomicI64,
     /// When a failed seal may be retried, in monotonic µs.
     retry_at: AtomicI64,
+    /// True if the settings in the active segment's first record have changed.
+    is_outdated: AtomicBool,
     /// True if segments are sealed early to save memory: see
     /// [`Options::saves_memory`](crate::config::Options::saves_memory).
     pub saves_memory: bool,
@@ -56,7 +59,18 @@ impl Sealer {
     ) -> Sealer {
         let begun_at = active.clock.now().steady.into();
         let retry_at = i64::MIN.into();
-        Sealer { config, active, counters, memory, begun_at, retry_at, saves_memory: false, drops_rows: false }
+        let is_outdated = AtomicBool::new(false);
+        Sealer {
+            config,
+            active,
+            counters,
+            memory,
+            begun_at,
+            retry_at,
+            is_outdated,
+            saves_memory: false,
+            drops_rows: false,
+        }
     }
 
     /// Evicts the rows of all segments from memory, now and from now on: see
@@ -66,6 +80,19 @@ impl Sealer {
         for segment in &mut self.active.outbox.segments.lock().list {
             segment.content.evict();
         }
+    }
+
+    /// Begins a new segment if a reload has changed the rules that hash.
+    pub(crate) fn follow_hash_rules(&self, config: &Config) {
+        let rules = Context::new(config).hash_rules;
+        let mut ordered = self.active.ordered.lock();
+        if ordered.context.hash_rules == rules {
+            return;
+        }
+        ordered.context.hash_rules = rules;
+        self.is_outdated.store(true, Ordering::Relaxed);
+        drop(ordered);
+        self.seal_if_due();
     }
 
     /// Seals the segment if it is old or large.
@@ -82,7 +109,8 @@ impl Sealer {
         let limits = &self.config.journal;
         let Fill { memory, evicted_bytes, has_content } = self.active.fill();
         let is_large = self.memory.measure(memory);
-        if is_large || self.active.writer.journal.lock().bytes() >= limits.roll_bytes {
+        let is_outdated = self.is_outdated.load(Ordering::Relaxed);
+        if is_large || is_outdated || self.active.writer.journal.lock().bytes() >= limits.roll_bytes {
             return true;
         }
         let age = now.steady - self.begun_at.load(Ordering::Relaxed);
@@ -151,6 +179,7 @@ impl Sealer {
             *background.spare.lock() = Some(spare);
             return Err(error);
         }
+        self.is_outdated.store(false, Ordering::Relaxed);
         // Take snapshots of the open window and the senders, from which the new segment's start state is built.
         ordered.senders.requests.expire(now.wall);
         forgotten.iter().for_each(|series| ordered.aggregator.forget(series));

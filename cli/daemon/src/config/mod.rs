@@ -338,7 +338,7 @@ fn read(document: &Document<'_>, context: &Context) -> Config {
     }
     sinks.graphite.check(document, listener.statsd_windows.flush_interval);
     intake.rules.rules = rules::read(&mut root);
-    listener.privacy = privacy::read(&mut root, &mut intake);
+    listener.privacy = privacy::read(&mut root);
     let services = services::read(&mut root);
     let warehouse = warehouse::read(&mut root, sinks.parquet.merged_compression_level, &services);
     let (mut access, groups) = access::read(&mut root, defaults.insecure);

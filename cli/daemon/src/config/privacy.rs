@@ -1,7 +1,6 @@
 //! The `[privacy]` section.
 use super::document::{Section, ValueError};
 use super::values;
-use metlog_listener::config::Options;
 use metlog_model::wire::v1::secret;
 use metlog_rules::privacy::{Action, Rule, Target};
 
@@ -13,10 +12,8 @@ enum Verb {
     Mask,
 }
 
-/// Returns the rules, and sets the `intake` of a gateway.
-pub(super) fn read(root: &mut Section<'_>, intake: &mut Options) -> Vec<Rule> {
+pub(super) fn read(root: &mut Section<'_>) -> Vec<Rule> {
     let mut section = root.section("privacy");
-    intake.hosts_have_rules = section.read("hosts_have_rules", values::boolean).unwrap_or(false);
     let rules = Vec::from_iter(section.sections("rules").into_iter().filter_map(rule));
     section.finish();
     rules

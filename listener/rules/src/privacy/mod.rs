@@ -24,6 +24,7 @@ mod pairs;
 mod pattern;
 mod precheck;
 mod prefilter;
+mod repeated;
 mod scan;
 mod selection;
 mod series;
@@ -132,6 +133,8 @@ struct CompiledRule {
     rule: Rule,
     matcher: Matcher,
     reach: Reach,
+    /// See [`Rules::repeating`].
+    is_repeated: bool,
 }
 
 /// Finds a rule's [`Target`]. Patterns for tokens and keys are rebuilt to match whole strings, so nothing slips by.
@@ -270,12 +273,14 @@ struct Replacer<'r> {
     /// Whether a field rule replaces the whole value of the field with this key. Other rules leave such a value to that
     /// rule, whose hash would otherwise be the hash of their mask.
     is_named: KeyTest<'r>,
+    /// Whether another listener has applied the rule already, so that the message has its hashes.
+    is_repeated: bool,
 }
 
 impl<'r> Replacer<'r> {
     /// The action for a message in which no field is left to another rule.
     fn new(action: &'r Action, hashes: &'r Hashes) -> Replacer<'r> {
-        Replacer { action, hashes, is_named: &|_| false }
+        Replacer { action, hashes, is_named: &|_| false, is_repeated: false }
     }
 
     /// The replacement for a covered string; `None` if the string is removed. A hash is not hashed again, so that a
@@ -283,6 +288,9 @@ impl<'r> Replacer<'r> {
     fn replacement(self, text: &str) -> Option<String> {
         if !matches!(self.action, Action::Hash(_)) {
             return self.action.replacement(text);
+        }
+        if self.is_repeated && repeated::is_hash(text) {
+            self.hashes.borrow_mut().insert(text.to_owned());
         }
         if self.hashes.borrow().contains(text) {
             return Some(text.to_owned());
@@ -301,7 +309,7 @@ impl CompiledRule {
             Target::Payload(pattern) => Matcher::Payload(Pattern::new(pattern)),
             Target::Message => Matcher::Message,
         };
-        CompiledRule { index, rule, matcher, reach }
+        CompiledRule { index, rule, matcher, reach, is_repeated: false }
     }
 
     /// Applies the rule to a message. Returns the values that a field rule has found, or the reason why the message is

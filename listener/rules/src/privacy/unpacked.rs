@@ -113,7 +113,12 @@ impl<'r> Selected<'r> {
         let is_named = |name: &str| self.named_keys.contains(name);
         let mut found = Vec::new();
         for compiled in self.rules {
-            let replacer = Replacer { action: &compiled.rule.action, hashes: &hashes, is_named: &is_named };
+            let replacer = Replacer {
+                action: &compiled.rule.action,
+                hashes: &hashes,
+                is_named: &is_named,
+                is_repeated: compiled.is_repeated,
+            };
             if let Some(list) = list {
                 cover_item(list, compiled, replacer, message)?;
             }
