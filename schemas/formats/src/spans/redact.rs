@@ -5,9 +5,8 @@ use super::{Extra, Item, Span, decoded, format};
 use crate::{Format, Redacted, Redactor, metlog_json};
 use arrow::array::{AsArray, RecordBatch};
 use metlog_model::rows::MessageRows;
-use metlog_model::span::proto::{KeyValue, TracesData};
+use metlog_model::span::proto::{AnyValue, Event, KeyValue, TracesData, any_value};
 use metlog_model::span::read::{self, Spans};
-use metlog_model::span::redact::{Change, SpanRules};
 use metlog_model::span::{SpanRows, otlp, redact as span_redaction};
 use prost::Message as _;
 
@@ -65,25 +64,30 @@ fn redact_span(span: read::Span<'_>, rules: &dyn Redactor) -> Result<Span, &'sta
     let attributes_before = attributes(&traces).count();
     let is_repeated = |pair: &&KeyValue| REPEATED.iter().any(|(_, keys)| keys.contains(&pair.key.as_str()));
     let repeated_before = Vec::from_iter(attributes(&traces).filter(is_repeated).cloned());
+
+    // The rules see the extras as one more event, since an extra and the span may have copies of each other's values.
+    let as_attribute = |(key, text): (&str, &str)| KeyValue {
+        key: key.to_owned(),
+        value: Some(AnyValue { value: Some(any_value::Value::StringValue(text.to_owned())) }),
+    };
+    let event = Event { attributes: span.extras().map(as_attribute).collect(), ..Event::default() };
+    events_of(&mut traces).ok_or(crate::UNREADABLE)?.push(event);
     if let Some((reason, _)) = span_redaction::traces(rules, &mut traces).first() {
         return Err(reason);
     }
-    let mut span_rules = SpanRules::new(rules, span.service());
+    let event = events_of(&mut traces).and_then(Vec::pop).ok_or(crate::UNREADABLE)?;
+
+    let is_changed = |name: &&str| {
+        let is_named = |pair: &&KeyValue| pair.key == *name;
+        repeated_before.iter().filter(is_named).ne(attributes(&traces).filter(is_named))
+    };
     let mut extras = Vec::new();
-    for (key, value) in span.extras() {
-        let is_changed = |name: &&str| {
-            let is_named = |pair: &&KeyValue| pair.key == *name;
-            repeated_before.iter().filter(is_named).ne(attributes(&traces).filter(is_named))
-        };
-        if repeated_attributes(key).iter().any(is_changed) {
-            continue;
+    for KeyValue { key, value } in event.attributes {
+        if let Some(AnyValue { value: Some(any_value::Value::StringValue(value)) }) = value
+            && !repeated_attributes(&key).iter().any(is_changed)
+        {
+            extras.push(Extra { key, value });
         }
-        let value = match span_rules.field(key, value)? {
-            Change::Keep => value.to_owned(),
-            Change::Replace(text) => text,
-            Change::Drop => continue,
-        };
-        extras.push(Extra { key: key.to_owned(), value });
     }
     // `zipkin.tags` says how many of the leading attributes are tags, which is only true if no attribute was removed.
     if attributes_before != attributes(&traces).count() {
@@ -91,6 +95,11 @@ fn redact_span(span: read::Span<'_>, rules: &dyn Redactor) -> Result<Span, &'sta
     }
     let source = span.source().to_owned();
     Ok(Span { traces: Some(traces), source, extras, sampling_probability: span.sampling_probability() })
+}
+
+/// The events of the only span.
+fn events_of(data: &mut TracesData) -> Option<&mut Vec<Event>> {
+    Some(&mut data.resource_spans.first_mut()?.scope_spans.first_mut()?.spans.first_mut()?.events)
 }
 
 /// The attributes that the extra with this key repeats, if any.
