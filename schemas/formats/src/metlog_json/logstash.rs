@@ -1,9 +1,9 @@
 //! Translates logstash's events to Metlog JSON. Logstash and its libraries, such as python-logstash and
 //! logstash-logback-encoder, send them to the same ports that once led to logstash itself.
 //!
-//! An object is an *event* if it has `@timestamp` or `@version`, and neither `payload` nor `env_version`: Metlog JSON
-//! that has passed through logstash keeps its meaning. Each column takes the first of its keys that has a usable value,
-//! and all other members become fields.
+//! An object is an *event* if it has `@timestamp` or `@version`. But Metlog JSON that has passed through logstash keeps
+//! its meaning: it has `env_version`, or a `payload` and no `message`. Each column takes the first of its keys that has
+//! a usable value, and all other members become fields.
 //!
 //! ```text
 //! {"@timestamp": "2026-03-04T05:06:07Z", "message": "refused", "level": "ERROR", "card": 7}
@@ -54,8 +54,9 @@ pub(super) fn to_metlog(text: &str) -> Option<String> {
 #[cold]
 fn translate(text: &str) -> Option<String> {
     let mut members = members(text)?;
-    let has_any = |keys: [&str; 2]| members.iter().any(|(key, _)| keys.contains(&key.as_str()));
-    if !has_any(["@timestamp", "@version"]) || has_any(["payload", "env_version"]) {
+    let has_any = |keys: &[&str]| members.iter().any(|(key, _)| keys.contains(&key.as_str()));
+    let is_metlog = has_any(&["env_version"]) || (has_any(&["payload"]) && !has_any(&["message", "@message"]));
+    if !has_any(&["@timestamp", "@version"]) || is_metlog {
         return None;
     }
     members.retain(|(key, value)| key != "@version" || !matches!(*value, "1" | "\"1\""));

@@ -257,6 +257,7 @@ fn logstash_events_are_read() {
             r#""message":"a","host":{"name":"h"},"log":{"level":"debug"},"process":{"pid":7}"#,
             "log||h|7|7|a|host.name=h log.level=debug process.pid=7",
         ),
+        (r#""message":"a","level":"ERROR","payload":"b""#, "log|||0|3|a|payload=b"),
         (
             r#""severity":"loud","timestamp":"Mar  4","pid":"-","type":[1],"fields":{"message":"b"},"user":null"#,
             "log|||0|6||severity=loud timestamp=Mar  4 pid=- type[0]=1 message=b",
