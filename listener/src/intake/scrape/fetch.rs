@@ -87,6 +87,7 @@ pub(super) struct Fetcher {
     pub keeps_connections: bool,
     /// Decides which metrics the job keeps, by their names.
     pub names: Names,
+    lookups: Lookups,
     /// The HTTP clients, with the contents of the TLS files that they were built from.
     clients: Mutex<Option<(tls::Files, Clients)>>,
 }
@@ -130,7 +131,8 @@ fn tls_files(job: &ScrapeJob) -> Result<tls::Files, Error> {
 
 impl Fetcher {
     pub(super) fn new(job: ScrapeJob, has_tls: bool, keeps_connections: bool) -> Fetcher {
-        Fetcher { names: Names::new(&job), job, has_tls, keeps_connections, clients: Mutex::default() }
+        let names = Names::new(&job);
+        Fetcher { job, has_tls, keeps_connections, names, lookups: Lookups::default(), clients: Mutex::default() }
     }
 
     /// The job's HTTP clients, which are rebuilt if a TLS file has changed.
@@ -157,7 +159,7 @@ impl Fetcher {
         };
         let builder = Client::builder()
             .no_proxy()
-            .dns_resolver(Arc::new(Lookups))
+            .dns_resolver(Arc::new(self.lookups.clone()))
             // reqwest's gzip decoder stops after the first member of a multi-member stream.
             .no_gzip()
             .redirect(Policy::custom(follow))
