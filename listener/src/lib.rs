@@ -75,7 +75,9 @@ pub use kubernetes::node as kubernetes_node;
 pub use live::{Live, LiveEvent, LiveRows};
 pub use metlog_model::hot::{ColdSegment, HotRows};
 pub use pipeline::Rejected;
-pub use recovery::{Redelivered, last_segment, last_used, lock as lock_data, redeliver};
+pub use recovery::{
+    Redelivered, former_hostnames, last_segment, last_used, lock as lock_data, note_hostname, redeliver,
+};
 pub use scheduling::yield_to_intake;
 pub use status::{Health, JournalRow, SinkRow, metric};
 pub use stop::Stopped;

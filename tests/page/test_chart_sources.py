@@ -18,6 +18,7 @@ from zoneinfo import ZoneInfo
 
 import otlp_points
 import pytest
+from gauge_model import gauge_end
 from metlog_process import free_port, until
 from otlp_points import DELTA, NO_COMPACTOR, explicit, metric, number, pairs
 from remote_write import series, write
@@ -373,13 +374,17 @@ class Question:
         return MODELS[self.measure]([it.ms for it in orders]) / (seconds if self.measure == "rate" else 1)
 
     def kept_values(self, start, end):
-        """The value of each group of a statsd gauge, which has each order's value until the sender's next order."""
+        """The value of each group of a statsd gauge, which has each order's value until the next one, or its end."""
         spells = defaultdict(list)
         for sender in self.senders:
             own = [it for it in ORDERS if it.sender is sender]
-            for order, following in zip(own, [*(it.at for it in own[1:]), end], strict=False):
-                if (length := min(following, end) - max(order.at, start)) > 0:
-                    spells[sender.get(self.by, "")].append((order.ms, length, following >= end))
+            times = [it.at for it in own]
+            for order, following in zip(own, [*times[1:], end], strict=False):
+                upto = min(following, gauge_end([at for at in times if at <= order.at]))
+                if (length := min(upto, end) - max(order.at, start)) > 0:
+                    spells[sender.get(self.by, "")].append((order.ms, length, upto >= end))
+        if self.measure == "last":
+            spells = {group: own for group, own in spells.items() if any(is_last for *_, is_last in own)}
         return {group: of_spells(self.measure, self.percent, own) for group, own in spells.items()}
 
     def values(self, start, end, groups=()):

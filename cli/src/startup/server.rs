@@ -51,6 +51,7 @@ pub(crate) fn engine_config(config: &Config) -> metlog_engine::Config {
         time_max: query.time_max,
         store_wait: query.store_wait,
         concurrency: query.concurrency,
+        idle_after: config.listener.statsd_windows.idle_after,
     }
 }
 

@@ -82,10 +82,6 @@ impl Gauges {
         self.saved.len() * SAVED_VALUE_BYTES + self.relative.len() * 2 * size_of::<Key>()
     }
 
-    pub(super) fn has_saved_values(&self) -> bool {
-        !self.saved.is_empty()
-    }
-
     /// Removes and returns the saved value of a gauge.
     fn take(&mut self, identity: &Identity) -> Option<f64> {
         if self.saved.is_empty() {

@@ -63,13 +63,6 @@ impl State {
         }
     }
 
-    /// Returns the host name under which the state's gauges were stored, or `None` if there are no gauges.
-    pub(crate) fn host_of_gauges(&self) -> Option<&str> {
-        let is_gauge = |series: &SeriesState| KINDS.get(usize::from(series.kind)) == Some(&MetricKind::Gauge);
-        let has_gauges = self.gauges.has_saved_values() || self.series.iter().any(is_gauge);
-        has_gauges.then_some(&*self.open.hostname)
-    }
-
     /// The number of values in the state's open window.
     pub(crate) fn open_values(&self) -> u64 {
         self.open.values

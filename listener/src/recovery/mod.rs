@@ -10,10 +10,12 @@
 //! - A record is *torn* if its write was cut short. A segment is *healed* if its unreadable first record is rebuilt.
 //! - `reserve.with` deletes the reserve if a write finds the disk full.
 mod damage;
+mod hostnames;
 mod redeliver;
 mod watch;
 
 pub(crate) use damage::Damage;
+pub use hostnames::{former_hostnames, note_hostname};
 pub use redeliver::{Redelivered, redeliver};
 
 use crate::aggregate::{Aggregator, Closer};
@@ -30,8 +32,6 @@ use crate::journal::segment::{Bounded, Content, Segment, Segments};
 use crate::journal::state_file::{self, StateAt};
 use crate::journal::{self, Journal, Spare};
 use crate::ledger::{Receipts, Totals};
-use metlog_model::sent::idle::GAUGE_LIFE;
-use metlog_model::time::DAY;
 use metlog_runtime::atomic_file::{self, Readers};
 use std::collections::VecDeque;
 use std::fs::{self, File, TryLockError};
@@ -80,9 +80,13 @@ pub(crate) struct Recovered {
 
 /// When the newest readable segment of a data folder began, in µs since 1970 UTC. Every start begins a segment.
 pub fn last_used(data: &Path) -> Option<i64> {
+    newest_head(data).map(|head| head.begun_at)
+}
+
+fn newest_head(data: &Path) -> Option<Head> {
     let folder = data.join("journal");
     let head = |number| replay::head(&journal::path(&folder, number)).ok()?;
-    journal::segments(&folder).ok()?.iter().rev().find_map(|(number, _)| Some(head(*number)?.begun_at))
+    journal::segments(&folder).ok()?.iter().rev().find_map(|(number, _)| head(*number))
 }
 
 /// The number of the newest segment in a locked data folder; `None` if no listener has run there.
@@ -182,16 +186,6 @@ impl StartState {
         state.senders.start(now);
         state.aggregate.gauges.repeats = options.repeats_gauges;
         let context = Context::new(config);
-        if let Some(former) = state.aggregate.host_of_gauges()
-            && former != config.hostname
-        {
-            tracing::warn!(
-                "the host name has changed from {former:?} to {:?}, so sums count each statsd gauge under both names \
-                 for up to {} days; set `listener.hostname` to a name that stays, such as the former one",
-                config.hostname,
-                GAUGE_LIFE / DAY
-            );
-        }
         state.aggregate.rename_empty_window(&context.hostname);
         let (aggregator, closer) =
             Aggregator::new(context.windows.clone(), context.hostname.clone(), state.aggregate, now);

@@ -44,6 +44,7 @@ pub use scan::hot::external::MessageSource;
 pub use scan::peers;
 pub use scan::series::SeriesScan;
 pub use scan::snapshot::{CATALOG, SCHEMA, SERIES};
+pub use scan::status_tables::GONE_HOSTS;
 pub use scan::store::cache::ObjectCache;
 pub use scan::text_condition::{TextCondition, Values};
 pub use worker::{Begin, DEFAULT_EVALUATOR, Evaluator, Reply, Round, Task};

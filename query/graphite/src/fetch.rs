@@ -24,6 +24,8 @@
 //! Different series can get the same Graphite path, as `a..b` and `a.b` do, or series that differ in omitted tags.
 //! Their rows merge in the same way, except that the values of different gauges or sets add up. The Graphite sink does
 //! the same.
+mod kept;
+
 use super::names::key_of;
 use super::rows::{MetricSource, list_of, quoted, text_of};
 use super::series::greatest_divisor;
@@ -31,14 +33,16 @@ use super::tree::{Leaf, Wanted};
 use arrow::array::{Array, AsArray, Float64Array, ListArray, RecordBatch};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Float64Type, TimestampMicrosecondType};
+use kept::{GoneHosts, Replay, Report, gone_hosts};
 use metlog_model::carbon::Number;
-use metlog_model::sent::idle;
+use metlog_model::sent::idle::{self, Rhythm};
 use metlog_model::table::timestamp_type;
 use metlog_model::time::{Hour, SECOND};
 use metlog_model::window::MetricKind;
 use metlog_read::error::{Error, ErrorKind};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
 use std::time::Duration;
 
 /// The maximum number of points across all series of one fetch.
@@ -46,6 +50,8 @@ pub(crate) const POINTS_MAX: i64 = 8_000_000;
 /// The most metric names that a query lists individually. With more, it selects all names from the alphabetically first
 /// to the last.
 const NAMES_MAX: usize = 500;
+
+const DAY_SECONDS: i64 = 86_400;
 
 /// The SQL for whether a gauge ends in a bin, which a row without a value marks. The gauge's value has then moved to
 /// another series, and a sum would count it twice.
@@ -66,7 +72,7 @@ pub(crate) type Points = (i64, i64, Vec<Option<f64>>);
 pub(crate) struct Lives {
     /// The setting `statsd.idle_after`.
     pub idle_after_seconds: i64,
-    /// The life of a [kept gauge](idle::is_kept).
+    /// The longest life of a [kept gauge](idle::is_kept).
     pub kept_gauge_seconds: i64,
 }
 
@@ -76,10 +82,6 @@ impl Lives {
             idle_after_seconds,
             kept_gauge_seconds: idle::gauge_life(Duration::from_secs(idle_after_seconds as u64)).as_secs() as i64,
         }
-    }
-
-    fn of(self, leaf: &Leaf) -> i64 {
-        if leaf.series.is_kept { self.kept_gauge_seconds } else { self.idle_after_seconds }
     }
 }
 
@@ -112,6 +114,17 @@ impl Span {
         let own = leaf.series.step();
         // Round up to a multiple of the series' own step, so that every point covers the same number of windows.
         self.coarse_step().filter(|coarse| *coarse > own).map_or(own, |coarse| (coarse + own - 1) / own * own)
+    }
+
+    /// Returns the number of points of all `leaves`.
+    fn points(&self, leaves: &[Leaf]) -> i64 {
+        let steps = leaves.iter().map(|leaf| self.step(leaf));
+        steps.filter_map(|step| self.bounds(step).map(|(first, end)| (end - first) / step)).sum()
+    }
+
+    /// Returns the time before which no report of a kept gauge matters to the range.
+    fn earliest_report(&self) -> i64 {
+        self.from - self.lives.kept_gauge_seconds - idle::RHYTHM_SPAN / SECOND
     }
 
     /// Returns all-null points for a leaf over the range, or `None` if the whole range is in the future.
@@ -191,9 +204,8 @@ struct Gathered {
     hosts: Vec<String>,
     /// The values of [`Plan::columns`], row by row. NaN stands for null.
     numbers: Vec<f64>,
-    /// For a kept gauge, the reports that idle points repeat, as far as the rows above lack them: the time in µs, and
-    /// the value. They are in the order in which they replace each other.
-    last_reports: Vec<(i64, Option<f64>)>,
+    /// For a kept gauge, the rows of the queries for its last reports, which the rows above lack.
+    last_reports: Vec<Gathered>,
 }
 
 impl Gathered {
@@ -204,12 +216,27 @@ impl Gathered {
         self.numbers.extend_from_slice(&other.numbers);
     }
 
-    /// Returns the time and value of each row of a query with one column, ordered by time and host.
-    fn reports(&self) -> Vec<(i64, Option<f64>)> {
-        let mut rows = Vec::from_iter(self.at.iter().zip(&self.numbers));
-        // A null ends a gauge, but not if the gauge goes on at the same time on another host.
-        rows.sort_by_key(|((at, _, host), value)| (*at, !value.is_nan(), self.hosts.get(*host)));
-        rows.into_iter().map(|((at, ..), value)| (*at, Some(*value).filter(|value| !value.is_nan()))).collect()
+    /// Returns the rows as a gauge's reports. Each row has `width` numbers, and its value at `place`.
+    fn reports(&self, width: usize, place: usize) -> impl Iterator<Item = Report<'_>> {
+        self.at.iter().zip(self.numbers.chunks(width)).map(move |((time, _, host), numbers)| Report {
+            time: *time,
+            host: &self.hosts[*host],
+            value: Some(numbers[place]).filter(|value| !value.is_nan()),
+        })
+    }
+
+    /// Returns how far back the last few rows before `time` reach on any host, in seconds. Returns `None` if some host
+    /// has too few such rows to show its rhythm.
+    fn rhythms_start(&self, time: i64) -> Option<i64> {
+        let mut rhythms: HashMap<&str, Rhythm> = HashMap::new();
+        for (at, _, host) in &self.at {
+            let rhythm = rhythms.entry(&self.hosts[*host]).or_default();
+            if *at < time * SECOND {
+                rhythm.add(*at);
+            }
+        }
+        let starts = rhythms.values().map(|rhythm| rhythm.times().get(idle::RHYTHM_REPORTS - 1));
+        starts.min().flatten().map(|start| start.div_euclid(SECOND))
     }
 }
 
@@ -225,15 +252,22 @@ pub(crate) async fn fetch(
     span: Span,
     names_hosts: bool,
 ) -> Result<HashMap<String, Points>, Error> {
-    let Some(plan) = Plan::new(leaves, span)? else { return Ok(HashMap::new()) };
+    let leaves = &*without_ended_gauges(rows, leaves, span, names_hosts).await?;
+    let Some(mut plan) = Plan::new(leaves, span)? else { return Ok(HashMap::new()) };
     let mut gathered = plan.read(rows, leaves, names_hosts).await?;
-    for (further, gauges) in plan.for_last_reports(leaves, &gathered) {
+
+    let gaps = plan.gaps(leaves, &gathered);
+    if !gaps.is_empty() {
+        plan.gone_hosts = gone_hosts(rows).await?;
+    }
+    for (further, gauges) in plan.for_last_reports(&gaps, &gathered) {
         for (key, found) in further.read(rows, &gauges, names_hosts).await? {
             if let Some(rows) = gathered.get_mut(key) {
-                rows.last_reports.extend(found.reports());
+                rows.last_reports.push(found);
             }
         }
     }
+
     let mut points = HashMap::new();
     for of_path in leaves.chunk_by(|a, b| a.path == b.path) {
         if let Some(found) = plan.points_of_path(of_path, &gathered) {
@@ -241,6 +275,30 @@ pub(crate) async fn fetch(
         }
     }
     Ok(points)
+}
+
+/// If `leaves` have too many points, leaves out the kept gauges that had ended before the range. A week of replaced
+/// pods has far more series than any day of it.
+async fn without_ended_gauges<'l>(
+    rows: &dyn MetricSource,
+    leaves: &'l [Leaf],
+    span: Span,
+    names_hosts: bool,
+) -> Result<Cow<'l, [Leaf]>, Error> {
+    if span.points(leaves) <= POINTS_MAX || !leaves.iter().any(|leaf| leaf.series.is_kept) {
+        return Ok(Cow::Borrowed(leaves));
+    }
+
+    let gauges = Vec::from_iter(leaves.iter().filter(|leaf| leaf.series.is_kept).cloned());
+    let plan = Plan::of_last_reports(&gauges, span, DAY_SECONDS, (span.earliest_report(), span.until));
+    let found = plan.read(rows, &gauges, names_hosts).await?;
+    let gone_hosts = gone_hosts(rows).await?;
+    let from = span.from * SECOND;
+    let may_have_points = |rows: &Gathered| {
+        rows.at.iter().any(|(at, ..)| *at > from)
+            || Replay::new(rows.reports(1, 0).collect(), span.lives, &gone_hosts).value_at(from).is_some()
+    };
+    Ok(leaves.iter().filter(|leaf| found.get(leaf.series.key.as_str()).is_none_or(may_have_points)).cloned().collect())
 }
 
 /// The metric names, columns and time range that the query of one fetch reads.
@@ -253,15 +311,16 @@ struct Plan {
     bin: Option<i64>,
     /// The time range of relevant rows, in seconds: exclusive start, inclusive end.
     times: (i64, i64),
-    /// True if a bin has a gauge's last report instead of its mean.
+    /// True if a bin has a gauge's last reports instead of its mean. Only the latest of them has its own value.
     wants_last: bool,
+    gone_hosts: GoneHosts,
 }
 
 impl Plan {
     fn new(leaves: &[Leaf], span: Span) -> Result<Option<Plan>, Error> {
         let bounds = leaves.iter().filter_map(|leaf| Some((span.bounds(span.step(leaf))?, span.step(leaf))));
         let bounds: Vec<((i64, i64), i64)> = bounds.collect();
-        let points: i64 = bounds.iter().map(|((first, end), step)| (end - first) / step).sum();
+        let points = span.points(leaves);
         if points > POINTS_MAX {
             let message = format!(
                 "{} series have {points} points in this time range, more than {POINTS_MAX}: select fewer series or a shorter range",
@@ -279,7 +338,14 @@ impl Plan {
         let bin = span.coarse_step().and(bounds.iter().map(|(_, step)| *step).reduce(greatest_divisor));
         // Read from `idle_after` before the first point, because an earlier row can still fill that point.
         let times = (first - 1 - span.lives.idle_after_seconds, end);
-        Ok(Some(Plan { columns, names, span, bin, times, wants_last: false }))
+        Ok(Some(Plan { columns, names, span, bin, times, wants_last: false, gone_hosts: GoneHosts::new() }))
+    }
+
+    /// Plans the query for the last reports of `gauges` in each `bin` of the `times`.
+    fn of_last_reports(gauges: &[Leaf], span: Span, bin: i64, times: (i64, i64)) -> Plan {
+        let names = gauges.iter().map(|leaf| leaf.series.name.clone()).collect();
+        let columns = vec!["value".to_owned()];
+        Plan { columns, names, span, bin: Some(bin), times, wants_last: true, gone_hosts: GoneHosts::new() }
     }
 
     /// Runs the query, and returns the rows of each of the series of `leaves`, by the series' key.
@@ -298,39 +364,62 @@ impl Plan {
         Ok(gathered)
     }
 
-    /// Returns the queries for the reports that kept gauges repeat, but that are not among the `gathered` rows, each
-    /// with its gauges. Such a report either precedes those rows, or is hidden in a bin's mean. A gauge that reports
-    /// steadily needs neither query.
-    fn for_last_reports(&self, leaves: &[Leaf], gathered: &HashMap<&str, Gathered>) -> Vec<(Plan, Vec<Leaf>)> {
-        let Lives { idle_after_seconds, kept_gauge_seconds } = self.span.lives;
-        let mut silent_at_first = Vec::new();
-        let mut with_gaps = Vec::new();
-        let mut before_gaps = (i64::MAX, i64::MIN);
-        for leaf in leaves.iter().filter(|leaf| leaf.series.is_kept) {
+    /// Returns the kept gauges that lack rows for some points, each with the times of these gaps in seconds.
+    fn gaps<'l>(&self, leaves: &'l [Leaf], gathered: &HashMap<&str, Gathered>) -> Vec<(&'l Leaf, Vec<Range<i64>>)> {
+        let gaps_of = |leaf: &'l Leaf| {
             let step = self.span.step(leaf);
-            let Some((first, end)) = self.span.bounds(step) else { continue };
-            let Some(rows) = gathered.get(leaf.series.key.as_str()) else { continue };
-            if rows.at.iter().all(|(at, ..)| slot_of(*at, step) > first) {
-                silent_at_first.push(leaf.clone());
-            }
-            if self.bin.is_none() || kept_gauge_seconds <= step {
-                continue;
-            }
+            let (first, end) = self.span.bounds(step)?;
+            let rows = gathered.get(leaf.series.key.as_str())?;
             let slots = BTreeSet::from_iter(rows.at.iter().map(|(at, ..)| slot_of(*at, step)));
-            let gaps =
-                Vec::from_iter(slots.iter().map(|slot| slot + step).filter(|at| *at < end && !slots.contains(at)));
-            if let (Some(first_gap), Some(last_gap)) = (gaps.first(), gaps.last()) {
-                with_gaps.push(leaf.clone());
-                before_gaps = (before_gaps.0.min(first_gap - step - 1), before_gaps.1.max(*last_gap));
+
+            // A gap at the start reaches back to the last row before the range, or else without limit.
+            let starts = [self.span.earliest_report()].into_iter().chain(slots.iter().map(|slot| slot + step));
+            let gaps = starts.zip(slots.iter().copied().chain([end])).map(|(start, next)| start..next.min(end));
+            let gaps = Vec::from_iter(gaps.filter(|gap| !gap.is_empty() && gap.end > first));
+            (!gaps.is_empty()).then_some((leaf, gaps))
+        };
+        leaves.iter().filter(|leaf| leaf.series.is_kept).filter_map(gaps_of).collect()
+    }
+
+    /// Returns the queries for the reports that decide what fills the `gaps`, but that are not among the `gathered`
+    /// rows, each with its gauges. Such a report either precedes those rows, or is hidden in a bin's mean.
+    fn for_last_reports(
+        &self,
+        gaps: &[(&Leaf, Vec<Range<i64>>)],
+        gathered: &HashMap<&str, Gathered>,
+    ) -> Vec<(Plan, Vec<Leaf>)> {
+        let Lives { idle_after_seconds, kept_gauge_seconds } = self.span.lives;
+        let mut with_earlier = Vec::new();
+        let mut with_hidden = Vec::new();
+        let mut hidden = (i64::MAX, i64::MIN);
+        for (leaf, gaps) in gaps {
+            let Some(rows) = gathered.get(leaf.series.key.as_str()) else { continue };
+            let step = self.span.step(leaf);
+
+            // Any rhythm bridges a gap that is shorter than `idle_after`.
+            let first_long = gaps.iter().find(|gap| gap.end - gap.start + step > idle_after_seconds);
+            if kept_gauge_seconds > idle_after_seconds
+                && first_long.is_some_and(|gap| rows.rhythms_start(gap.start).is_none())
+            {
+                with_earlier.push((*leaf).clone());
+            }
+
+            let mut after_rows = gaps.iter().map(|gap| gap.start).filter(|start| *start > self.span.earliest_report());
+            if let Some(first) = after_rows.next()
+                && self.bin.is_some()
+                && kept_gauge_seconds > step
+            {
+                let start = rows.rhythms_start(first).map_or(self.times.0, |start| start - 1);
+                hidden = (hidden.0.min(start), hidden.1.max(after_rows.next_back().unwrap_or(first)));
+                with_hidden.push((*leaf).clone());
             }
         }
-        let earlier = (self.times.0 + idle_after_seconds - kept_gauge_seconds, self.times.0);
+
+        let earlier = (self.span.earliest_report(), self.times.0);
         let mut plans = Vec::new();
-        for (gauges, bin, times) in [(silent_at_first, Some(86_400), earlier), (with_gaps, self.bin, before_gaps)] {
-            if !gauges.is_empty() && times.0 < times.1 {
-                let names = gauges.iter().map(|leaf| leaf.series.name.clone()).collect();
-                let columns = vec!["value".to_owned()];
-                plans.push((Plan { columns, names, span: self.span, bin, times, wants_last: true }, gauges));
+        for (gauges, bin, times) in [(with_earlier, Some(DAY_SECONDS), earlier), (with_hidden, self.bin, hidden)] {
+            if let Some(bin) = bin.filter(|_| !gauges.is_empty() && times.0 < times.1) {
+                plans.push((Plan::of_last_reports(&gauges, self.span, bin, times), gauges));
             }
         }
         plans
@@ -368,10 +457,11 @@ impl Plan {
                 list(&|nth, column| format!(", {column} as c{nth}"))
             ),
             Some(step) if self.wants_last => format!(
-                "select max(timestamp) as t, max(window_seconds) as window_seconds, name, kind, map_keys(tags) as k, \
+                "select unnest(times) as t, window_seconds, name, kind, k, v, hostname, c0 from (\
+                 select last_reports(timestamp) as times, max(window_seconds) as window_seconds, name, kind, map_keys(tags) as k, \
                  map_values(tags) as v, hostname, last_value(value order by timestamp) as c0 from metrics \
                  where {conditions} and kind = 'gauge' \
-                 group by date_bin(interval '{step} seconds', timestamp), 3, 4, 5, 6, 7"
+                 group by date_bin(interval '{step} seconds', timestamp), 3, 4, 5, 6, 7)"
             ),
             Some(step) => format!(
                 "select date_bin(interval '{step} seconds', timestamp) as t, max(window_seconds) as window_seconds, name, kind, \
@@ -483,16 +573,32 @@ impl Plan {
             )
         };
         let seen: Vec<(i64, Option<f64>)> = slots.iter().map(|(at, rows)| (*at, value(rows))).collect();
-        let mut lasts = BTreeMap::from_iter(seen.iter().copied());
-        lasts.extend(gathered.last_reports.iter().map(|(at, value)| (slot_of(*at, step), *value)));
-        self.fill_idle(leaf, &lasts, step, first, &mut values);
+        if leaf.series.is_kept {
+            self.fill_kept(gathered, *places.first()?, step, first, &mut values);
+        } else {
+            self.fill_idle(leaf, &BTreeMap::from_iter(seen.iter().copied()), step, first, &mut values);
+        }
         for (at, value) in &seen {
             put(&mut values, *at, first, step, *value);
         }
         values.iter().any(Option::is_some).then_some((first, step, values))
     }
 
-    /// Fills the idle points. `lasts` has the last value in each point that has rows, by the point's time.
+    /// Gives each point of a kept gauge the value that lasts from earlier reports. `place` is the column of the value.
+    fn fill_kept(&self, gathered: &Gathered, place: usize, step: i64, first: i64, values: &mut [Option<f64>]) {
+        let mut reports = Vec::from_iter(gathered.last_reports.iter().flat_map(|rows| rows.reports(1, 0)));
+        // A bin is no report.
+        if self.bin.is_none() {
+            reports.extend(gathered.reports(self.columns.len(), place));
+        }
+
+        let mut replay = Replay::new(reports, self.span.lives, &self.gone_hosts);
+        for (time, value) in (first..=self.span.now).step_by(step as usize).zip(values) {
+            *value = replay.value_at(time * SECOND);
+        }
+    }
+
+    /// Fills the idle points of any other series. `lasts` has the last value in each point that has rows, by the point's time.
     fn fill_idle(
         &self,
         leaf: &Leaf,
@@ -505,7 +611,7 @@ impl Plan {
         let end = (first + step * values.len() as i64).min(self.span.now + 1);
         let nexts = lasts.keys().copied().skip(1).chain([end]);
         for ((at, last), next) in lasts.iter().zip(nexts) {
-            let until = next.min(end).min(idle::end(*at, self.span.lives.of(leaf)));
+            let until = next.min(end).min(idle::end(*at, self.span.lives.idle_after_seconds));
             for time in (first.max(at + step)..until).step_by(step as usize) {
                 put(values, time, first, step, idle::statistic(number, *last));
             }

@@ -30,6 +30,10 @@ pub(crate) struct Announcement {
     /// need not call the listener. The listener rewrites its announcement when an older row arrives.
     pub(crate) oldest: i64,
     pub(crate) stopped: bool,
+    /// When the listener wrote this, in µs by its own clock, which also dates its rows. `None` from a gateway, and from
+    /// earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) written_at: Option<i64>,
     /// Always written as true, and not consulted. Without it, a server of 0.1.1 may send the token itself.
     #[serde(default)]
     pub(crate) verifies_signatures: bool,

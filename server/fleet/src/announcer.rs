@@ -196,6 +196,7 @@ impl Writer {
             host: HOST.clone(),
             oldest: self.oldest.min(now() - LATENESS_MICROS),
             stopped,
+            written_at: Some(now()),
             verifies_signatures: true,
             overdue_seconds: None,
             profile,

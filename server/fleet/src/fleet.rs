@@ -4,6 +4,7 @@ use crate::carbon::CarbonTarget;
 use crate::client::Dialer;
 use crate::config::{Config, Error};
 use crate::directory::Directory;
+use crate::gone_hosts::gone_hosts;
 use crate::member::Member;
 use crate::peer::{Peer, Reply};
 use crate::profile::{self, KnownListener, Overwriting, Profile};
@@ -94,6 +95,7 @@ impl Fleet {
         let mut coverage = Coverage { discovery_error, ..Coverage::default() };
         let mut of_peers = vec![];
         let mut open = vec![];
+        let mut responding = vec![];
         for (peer, reply) in self.call(wanted, Call::Snapshot, &permissions).await {
             let Some(Reply { summary, rest }) = reply else {
                 coverage.missing.extend(self.problem(&peer).map(|why| (peer.name.clone(), why)));
@@ -102,6 +104,7 @@ impl Fleet {
             };
             coverage.first_segments.insert(peer.name.clone(), summary.first_segment);
             coverage.tables.extend(summary.tables.iter().cloned());
+            responding.push(Arc::clone(&peer));
             of_peers.push(Snapshot::new(peer, summary, permissions.clone(), self.config().timeout));
             open.push(rest);
         }
@@ -111,6 +114,12 @@ impl Fleet {
         let mut hasher = DefaultHasher::new();
         others.iter().for_each(|peer| (&peer.name, peer.stored_segment()).hash(&mut hasher));
         coverage.others = hasher.finish();
+
+        let own = self.own.as_ref().and_then(|own| own.profile());
+        let running = own.iter().chain(responding.iter().filter_map(|peer| peer.profile())).map(|it| (it, None));
+        let uncertain = others.iter().filter_map(|peer| Some((peer.profile()?, peer.gone_at(self.config()))));
+        coverage.gone_hosts = gone_hosts(running.chain(uncertain));
+
         let patience = self.config().timeout * SCAN_TIMEOUTS;
         PeerSnapshot { coverage, rows: Arc::new(Snapshots { of_peers, patience, _open: open.into() }) }
     }

@@ -28,6 +28,7 @@ mod config;
 mod directory;
 mod fleet;
 mod flush;
+mod gone_hosts;
 mod member;
 mod peer;
 mod profile;

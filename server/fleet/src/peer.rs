@@ -13,6 +13,7 @@
 use crate::announcement::{Announcement, ReadError, now};
 use crate::client::{Client, Dialer, describe};
 use crate::config::Config;
+use crate::gone_hosts::RESTART_MICROS;
 use crate::profile::Profile;
 use crate::progress::{self, Progress};
 use crate::protocol::{Call, Summary};
@@ -177,6 +178,20 @@ impl Peer {
 
     pub(crate) fn profile(&self) -> Option<&Profile> {
         self.announcement.as_ref()?.profile.as_ref()
+    }
+
+    /// Returns when the peer gives up [its host name](crate::gone_hosts), in µs, or `None` if it appears to run.
+    pub(crate) fn gone_at(&self, config: &Config) -> Option<i64> {
+        let announcement = self.announcement.as_ref()?;
+        let written_at = announcement.written_at.unwrap_or(self.announced_at);
+        if announcement.stopped {
+            return Some(written_at.saturating_add(RESTART_MICROS));
+        }
+
+        let has_failed = self.link().is_some() && self.outage(config).is_some();
+        let responded = self.link().and_then(|link| Some(link.history.lock().response.as_ref()?.0));
+        let last_heard = responded.map_or(written_at, |at| at.max(written_at));
+        (has_failed || self.is_silent(config)).then(|| last_heard.saturating_add(config.gone_after.as_micros() as i64))
     }
 
     pub(crate) fn flush_status(&self) -> Option<&FlushStatus> {

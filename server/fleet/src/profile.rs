@@ -6,7 +6,7 @@ use crate::carbon::CarbonTarget;
 use futures::future::BoxFuture;
 use metlog_model::fleet::{ListenerRow, State};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -29,6 +29,9 @@ const NAMES_MAX: usize = 3;
 pub struct Profile {
     /// The host name in the listener's rows of `metrics`.
     pub hostname: String,
+    /// The host names that the listener had before, each with the time at which it took the next, in µs since 1970 UTC.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub former_hostnames: BTreeMap<String, i64>,
     /// The listener's data directory.
     pub data: String,
     /// When the listener's process started, in µs since 1970 UTC.
@@ -41,7 +44,13 @@ impl Profile {
     /// The profile of a listener that starts now.
     pub fn new(hostname: &str, data: &Path, carbon: Option<CarbonTarget>) -> Profile {
         let started_at = chrono::Utc::now().timestamp_micros();
-        Profile { hostname: hostname.to_owned(), data: data.display().to_string(), started_at, carbon }
+        Profile {
+            hostname: hostname.to_owned(),
+            former_hostnames: BTreeMap::new(),
+            data: data.display().to_string(),
+            started_at,
+            carbon,
+        }
     }
 
     /// Looks up carbon's host name once. If the lookup fails or is slow, the profile stays unchanged.

@@ -116,19 +116,10 @@ pub fn overlapping(range: &Range, now: Micros) -> String {
     fill(&Windows::new(range, now).condition, &of_range(range)).sql
 }
 
-/// Returns [`idle::GAUGE_LIFE`] as an SQL interval.
-pub(crate) fn gauge_life() -> String {
-    format!("interval '{} days'", idle::GAUGE_LIFE / DAY)
-}
-
-/// Returns the SQL condition for the time before `:from` in which a gauge's report can still count for the range.
-pub(crate) fn kept_before() -> String {
-    format!("timestamp > :from - {} and timestamp <= :from", gauge_life())
-}
-
 /// Returns the SQL condition for the rows before `range` whose gauges may keep their values into it.
 pub fn of_kept_gauges(range: &Range) -> String {
-    fill(&format!("{} and {}", kept_before(), idle::is_kept_sql()), &of_range(range)).sql
+    let before = format!("timestamp > :from - interval '{} days' and timestamp <= :from", idle::GAUGE_LIFE / DAY);
+    fill(&format!("{before} and {}", idle::is_kept_sql()), &of_range(range)).sql
 }
 
 /// Splits each range into up to three stretches, and returns the union of one query for each stretch. `select` writes

@@ -7,7 +7,7 @@ use crate::config::Config;
 use crate::failure::Failure;
 use metlog_fleet::{Announcer, Fleet, Member, Profile};
 use metlog_http::PeerPort;
-use metlog_listener::Listener;
+use metlog_listener::{Listener, former_hostnames};
 use metlog_runtime::boxed;
 use metlog_store::Store;
 use std::path::PathBuf;
@@ -34,7 +34,8 @@ pub fn follow_certificate(port: &PeerPort, reloader: &Reloader) {
 pub fn profile(config: &Config) -> Profile {
     let listener = &config.listener;
     let carbon = config.sinks.graphite.target(&listener.hostname, &config.intake.rules.fields);
-    Profile::new(&listener.hostname, &listener.data, carbon)
+    let profile = Profile::new(&listener.hostname, &listener.data, carbon);
+    Profile { former_hostnames: former_hostnames(&listener.data), ..profile }
 }
 
 /// Answers the calls of peers on `port`, and writes the listener's address into the warehouse, where peers find it.

@@ -5,7 +5,7 @@
 use crate::config::{Config, ParquetConfig, variables};
 use crate::failure::Failure;
 use metlog_listener::config::scale::is_small;
-use metlog_listener::{StartError, last_segment, lock_data};
+use metlog_listener::{StartError, last_segment, lock_data, note_hostname};
 use metlog_runtime::boxed;
 use metlog_sink::AnySink;
 use metlog_sink::forward::{self, Forward};
@@ -57,10 +57,13 @@ pub(crate) fn report_ignored_credentials(url: &str, options: &[(String, String)]
 #[boxed(?Send)]
 pub async fn open_for_writing(config: &mut Config, warehouse: Store) -> Result<Vec<AnySink>, Failure> {
     let others = open_optional(config)?;
+    let folder = config.listener.data.clone();
+    let unusable = |source| Failure::failed(StartError::Data { folder: folder.clone(), source });
+    let _lock = lock_data(&folder).map_err(unusable)?;
+    note_hostname(&folder, &config.listener.hostname);
+
     let profile = super::fleet::profile(config);
     let listener = &mut config.listener;
-    let unusable = |source| Failure::failed(StartError::Data { folder: listener.data.clone(), source });
-    let _lock = lock_data(&listener.data).map_err(unusable)?;
     let last_segment = last_segment(&listener.data).map_err(unusable)?;
 
     if let Some(forward) = &config.sinks.forward {

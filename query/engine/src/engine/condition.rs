@@ -33,7 +33,7 @@ impl Condition {
     /// Unless the text is exactly one boolean expression that always gives the same result for a row.
     pub fn new(table: Table, sql: &str) -> Result<Condition, Error> {
         depth::check_text(sql)?;
-        let state = super::state(Arc::default(), 0).build();
+        let state = super::state(Arc::default(), &super::Config { memory_bytes: 0, ..Default::default() }).build();
         let partition = PARTITION_COLUMNS.map(|(name, kind)| Arc::new(Field::new(name, kind, false)));
         let schema = Arc::new(Schema::new([&table.schema().fields()[..], &partition].concat()));
         let columns = Arc::new(DFSchema::try_from_qualified_schema(table.name(), &schema)?);

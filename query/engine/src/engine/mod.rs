@@ -96,6 +96,8 @@ pub struct Config {
     pub store_wait: Duration,
     /// Maximum concurrent HTTP queries; others wait, within their time limit.
     pub concurrency: usize,
+    /// The setting `statsd.idle_after`, before which no silent gauge ends.
+    pub idle_after: Duration,
 }
 
 impl Config {
@@ -113,6 +115,7 @@ impl Default for Config {
             time_max: Duration::from_secs(30),
             store_wait: Duration::from_secs(5),
             concurrency: 4,
+            idle_after: Duration::from_secs(300),
         }
     }
 }
@@ -175,7 +178,7 @@ impl Engine {
         let plans = PlanCache::new(config.cache_bytes / PLANS_FRACTION);
         let store = SharedStore::new(store, prefix, runtime.cache_manager.get_file_metadata_cache());
         Ok(Engine {
-            state: Arc::new(state(runtime, config.memory_bytes).build()),
+            state: Arc::new(state(runtime, &config).build()),
             config,
             store,
             aggregates,
@@ -351,7 +354,7 @@ impl SpanSource for Engine {
 
 /// Builds the session state that all queries share. The state has no file formats or table factories, because queries
 /// may not create tables or copy to files.
-fn state(runtime: Arc<RuntimeEnv>, memory_bytes: usize) -> SessionStateBuilder {
+fn state(runtime: Arc<RuntimeEnv>, &Config { memory_bytes, idle_after, .. }: &Config) -> SessionStateBuilder {
     let mut config = SessionConfig::new()
         .with_information_schema(true)
         .with_create_default_catalog_and_schema(false)
@@ -377,7 +380,7 @@ fn state(runtime: Arc<RuntimeEnv>, memory_bytes: usize) -> SessionStateBuilder {
     options.execution.parquet.schema_force_view_types = false;
     options.execution.parquet.bloom_filter_on_read = true;
     options.execution.parquet.enable_page_index = true;
-    let mut builder = functions::allowed(SessionStateBuilder::new_with_default_features())
+    let mut builder = functions::allowed(SessionStateBuilder::new_with_default_features(), idle_after)
         .with_config(config)
         .with_runtime_env(runtime)
         .with_relation_planners(vec![Arc::new(UnnestPerRow), Arc::new(Requalify), Arc::new(WithoutKeys)])

@@ -386,7 +386,7 @@ impl Run {
 
     fn spilling_state(&self) -> SessionState {
         let runtime = Arc::clone(self.engine.state.runtime_env());
-        let mut builder = spilling::install(super::state(runtime, self.engine.config.memory_bytes));
+        let mut builder = spilling::install(super::state(runtime, &self.engine.config));
         if let Some(sides) = self.held_sides {
             orderings::hold_sides(&mut builder, sides);
         }

@@ -1,7 +1,7 @@
 //! Scans the rows of time series without SQL. This serves the evaluator of PromQL, which gathers all rows before it
 //! uses any.
 use super::{Engine, RESTARTS_MAX};
-use crate::error::{Error, too_late};
+use crate::error::{Error, HotError, too_late};
 use crate::output::MaybePartial;
 use crate::permissions::Permissions;
 use crate::scan::series::SeriesScan;
@@ -15,7 +15,7 @@ use datafusion::execution::runtime_env::RuntimeEnv;
 use futures::future::{BoxFuture, try_join_all};
 use futures::stream::{BoxStream, TryStreamExt, select_all};
 use metlog_model::table::Table;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -69,6 +69,22 @@ impl Engine {
             }
         };
         tokio::time::timeout_at(deadline.into(), gather).await.map_err(|_| too_late(self.config.time_max))?
+    }
+
+    /// Returns the host names that no listener has any more, each with the time at which its gauges end, in µs.
+    ///
+    /// # Errors
+    /// If the server cannot be asked.
+    pub fn gone_hosts<'a>(
+        &'a self,
+        permissions: &'a Permissions,
+    ) -> BoxFuture<'a, Result<BTreeMap<String, i64>, Error>> {
+        Box::pin(async move {
+            let Some(peers) = &self.peers else { return Ok(BTreeMap::new()) };
+            // No peer has rows of so early a time, so none is called.
+            let snapshot = peers.snapshot(i64::MIN, permissions.clone()).await;
+            Ok(snapshot.map_err(|error| DataFusionError::from(HotError(error)))?.coverage.gone_hosts)
+        })
     }
 
     /// Boxes the future of `start_scans`, so that it is not compiled again in each caller of the generic

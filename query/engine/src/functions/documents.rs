@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// Each function's name, syntax, and a description of its result.
-const OWN: [(&str, &str, &str); 66] = [
+const OWN: [(&str, &str, &str); 68] = [
     (
         "any_field_matches",
         "any_field_matches(fields, pattern)",
@@ -51,6 +51,7 @@ const OWN: [(&str, &str, &str); 66] = [
         "funnel_steps(events, within[, before])",
         "How many steps were taken in order, within a time of the first.",
     ),
+    ("gauge_end", "gauge_end(timestamp)", "When a statsd gauge with reports at these times stops counting."),
     ("hashed_distinct", "hashed_distinct(hash)", "The number of distinct results of text_hash."),
     ("hex", "hex(x)", "The hexadecimal digits of an integer, or of the bytes of a text."),
     ("hour", "hour(time)", "The hour, from 0 to 23."),
@@ -64,6 +65,7 @@ const OWN: [(&str, &str, &str); 66] = [
     ("json_get_str", "json_get_str(json, key, …)", "The string at the path."),
     ("json_length", "json_length(json, key, …)", "The number of items in an array, or of keys in an object."),
     ("json_object_keys", "json_object_keys(json, key, …)", "The keys of an object."),
+    ("last_reports", "last_reports(timestamp)", "The four latest different times, from the latest backwards."),
     ("locate", "locate(part, text[, start])", "The position of the part in the text, from 1; 0 if it is not there."),
     ("log_pattern", "log_pattern(text)", "The text with its numbers, IDs and addresses replaced by <*>."),
     ("lpad", "lpad(text, length[, filling])", "The text, filled on the left or cut to that many characters."),

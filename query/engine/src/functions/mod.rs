@@ -37,6 +37,7 @@ use datafusion::logical_expr::planner::ExprPlanner;
 use datafusion::logical_expr::{AggregateUDF, ScalarUDF};
 use listed::{AGGREGATE, Growth, HIGHER_ORDER, Listed, SCALAR, TABLE, Verdict, WINDOW};
 use std::sync::Arc;
+use std::time::Duration;
 
 fn own_scalar() -> Vec<Arc<ScalarUDF>> {
     let extract = growth::guarded(Arc::new(regex::extract()), Growth::Text);
@@ -65,13 +66,15 @@ fn own_scalar() -> Vec<Arc<ScalarUDF>> {
     json::functions().into_iter().chain(exception::functions()).chain(hive::functions()).chain(others).collect()
 }
 
-fn own_aggregate() -> Vec<Arc<AggregateUDF>> {
+fn own_aggregate(idle_after: Duration) -> Vec<Arc<AggregateUDF>> {
     [
         percentile::continuous(),
         sketch::merge(),
         charts::cohorts::function(),
         charts::distinct::function(),
         charts::quantile::function(),
+        charts::rhythm::gauge_end(idle_after),
+        charts::rhythm::last_reports(),
         extreme::arg_max(),
         extreme::arg_min(),
         trace_calls::function(),
@@ -83,7 +86,8 @@ fn own_aggregate() -> Vec<Arc<AggregateUDF>> {
 }
 
 /// Replaces the functions in `defaults` with guarded versions of the allowed ones, and adds metlog's own.
-pub(crate) fn allowed(mut defaults: SessionStateBuilder) -> SessionStateBuilder {
+/// `idle_after` is the setting `statsd.idle_after`.
+pub(crate) fn allowed(mut defaults: SessionStateBuilder, idle_after: Duration) -> SessionStateBuilder {
     let scalar = defaults.scalar_functions().take().unwrap_or_default().into_iter();
     let scalar = scalar.filter_map(|function| match verdict(SCALAR, function.name())? {
         Verdict::Allowed(_) if matches!(function.name(), "nvl" | "nvl2") => Some(hive::nulls::keeping_types(function)),
@@ -92,7 +96,7 @@ pub(crate) fn allowed(mut defaults: SessionStateBuilder) -> SessionStateBuilder 
     });
     let scalar: Vec<_> = scalar.chain(own_scalar()).collect();
     let mut aggregate = defaults.aggregate_functions().take().unwrap_or_default();
-    let own = own_aggregate();
+    let own = own_aggregate(idle_after);
     let is_replaced = |name: &str| own.iter().any(|function| function.name() == name);
     aggregate.retain(|function| is_allowed(AGGREGATE, function.name()) && !is_replaced(function.name()));
     aggregate.extend(own);

@@ -93,7 +93,8 @@ mod tests {
 
     #[test]
     fn what_other_engines_have_is_not_here() {
-        let state = crate::functions::allowed(SessionStateBuilder::new_with_default_features()).build();
+        let state =
+            crate::functions::allowed(SessionStateBuilder::new_with_default_features(), Default::default()).build();
         let mut wrong = Vec::new();
         for (name, instead) in OF_OTHERS {
             let is_here = state.scalar_functions().contains_key(*name)

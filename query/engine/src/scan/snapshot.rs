@@ -22,7 +22,7 @@ use crate::scan::hot::{Source, keys};
 use crate::scan::peers::plan::PeerReader;
 use crate::scan::peers::{Peers, SENDERS, latest_time};
 use crate::scan::restricted::Filtered;
-use crate::scan::status_tables::{LISTENERS, StatusTable};
+use crate::scan::status_tables::{GONE_HOSTS, LISTENERS, StatusTable};
 use crate::scan::store::listings::Progress;
 use crate::scan::store::{Gaps, QueryStore};
 use crate::scan::table::FactTable;
@@ -254,6 +254,7 @@ impl SchemaProvider for Snapshot {
         }
         let sources = Arc::clone(&self.sources);
         let table = match (name, &self.sources.listener, &self.sources.peers) {
+            (GONE_HOSTS, ..) => StatusTable::gone_hosts(sources)?,
             (SENDERS | LISTENERS, None, None) => {
                 return plan_err!(
                     "`{name}` is only available from a running listener or server, not from the warehouse"

@@ -47,7 +47,7 @@ impl Numbers {
 }
 
 fn names() -> BTreeSet<String> {
-    let state = crate::functions::allowed(SessionStateBuilder::new_with_default_features()).build();
+    let state = crate::functions::allowed(SessionStateBuilder::new_with_default_features(), Default::default()).build();
     let names = state.scalar_functions().keys().chain(state.aggregate_functions().keys());
     names.filter(|name| *name != "struct").cloned().collect()
 }

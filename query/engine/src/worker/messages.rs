@@ -60,6 +60,7 @@ struct Limits {
     time_max: Duration,
     store_wait: Duration,
     concurrency: usize,
+    idle_after: Duration,
 }
 
 impl Setup {

@@ -390,6 +390,31 @@ async fn a_statsd_gauge_keeps_its_last_value_for_a_week() {
 }
 
 #[tokio::test]
+async fn a_path_goes_back_to_a_rare_gauge_when_another_hosts_steady_one_ends() {
+    let row = |at: i64, host, value| window(HOUR + at, host, vec![metric("g", &[], MetricData::Gauge { value })]);
+    let mut rows = Vec::from_iter((1..=4).map(|nth| row(10 * nth, "steady", 1.0)));
+    rows.push(row(-86_400, "nightly", 7.0));
+    let fixture = with_usual_lives(&rows);
+
+    let found = values(&fixture, "stats.gauges.g", HOUR + 60, HOUR + 80).await;
+    assert_eq!(found, numbers(&[Some(1.0), Some(7.0)]));
+}
+
+#[tokio::test]
+async fn gauges_that_have_ended_do_not_count_towards_the_limit_on_points() {
+    let pods = Vec::from_iter((0..1_000).map(|nth| nth.to_string()));
+    let row = |at: i64, pods: &[String]| {
+        let gauges = pods.iter().map(|pod| metric("g", &[("pod", pod)], MetricData::Gauge { value: 10.0 }));
+        window(HOUR + at, "h", gauges.collect())
+    };
+    let ended = (0..4).map(|nth| row(10 * nth - 3 * 86_400, &pods[2..]));
+    let fixture = with_usual_lives(&Vec::from_iter(ended.chain([row(-2 * 86_400, &pods[..1]), row(0, &pods[1..2])])));
+
+    let sums = values(&fixture, "sumSeries(seriesByTag('name=stats.gauges.g'))", HOUR - 86_400, HOUR).await;
+    assert_eq!(sums.as_array().unwrap().last_chunk(), Some(&[10.0, 20.0].map(Value::from)));
+}
+
+#[tokio::test]
 async fn gauges_and_sets_that_differ_in_an_omitted_tag_add_up() {
     let row = |dc, value| {
         let tags = [("dc", dc)];

@@ -26,7 +26,7 @@ use metlog_engine::{Engine, Error, ErrorKind, Permissions, SeriesScan};
 use metlog_model::table::Table;
 use metlog_model::time::rfc3339;
 use metrics::warnings::MIXED_BUCKETS;
-use metrics::{Metrics, Reading, SharedSteps};
+use metrics::{Before, Metrics, Reading, SharedSteps};
 use parking_lot::Mutex;
 pub use samples::recorded::RECORDED_LABEL;
 use samples::{Samples, Wanted, only_name};
@@ -188,9 +188,13 @@ impl Source {
         }
         let before = reading.before();
         let listed = self.gather_metrics(before, before.scan_of_gauges())?;
-        let further = reading.scans_of_last_reports(&listed);
-        drop(listed);
-        self.both(selection, Wanted::Samples, further)
+        let Before { scans, ended } = reading.sort_out(listed);
+
+        let (samples, mut metrics) = self.both(selection, Wanted::Samples, scans)?;
+        if metrics.has_kept_gauges() {
+            metrics.end_gauges(&ended, &block_on(self.engine.gone_hosts(&self.permissions))?);
+        }
+        Ok((samples, metrics))
     }
 
     /// Returns the selection's one metric name if it has series in these whole hours, and otherwise no name. Returns

@@ -61,6 +61,8 @@ pub struct Coverage {
     /// A hash of how far the peers without a snapshot have stored their rows. A query can see such a peer's rows only
     /// in the warehouse. If the hash changes, the warehouse has new files, and a cached listing of it is out of date.
     pub others: u64,
+    /// The host names that no listener has any more, each with the time at which its gauges end, in µs since 1970.
+    pub gone_hosts: BTreeMap<String, i64>,
 }
 
 /// The rows of a [`PeerSnapshot`].

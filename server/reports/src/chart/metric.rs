@@ -8,17 +8,16 @@
 //! `series`.
 use super::events::{Buckets, LAST_INSTANT, SEEN_SINCE, fitting, of_heat_map, service_label};
 use super::field::Field;
-use super::gauges::{self, Gauges};
+use super::gauges::{self, Gauges, Lookback};
 use super::grouped::{Column, Show};
 use super::keys::{InvalidChart, Keys};
 use super::statistic::Statistic;
 use crate::range::{Micros, Range};
 use crate::unit;
 use crate::window::{Windows, overlapping};
-use metlog_model::sent::idle;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
-use metlog_model::time::{DAY, SECOND};
+use metlog_model::time::DAY;
 use metlog_read::filter::{self, Filter};
 use metlog_read::labels;
 
@@ -64,9 +63,9 @@ pub struct Metric {
     pub show: Show,
     /// The name of the earlier period that is shown too, if any.
     pub previous: Option<&'static str>,
-    /// How far before the range the last reports of [kept gauges](idle::is_kept) are looked for, or `None` if the chart
-    /// has no such gauge. The default is always right. [`Metric::lookback_sql`] finds a value that reads fewer rows.
-    pub lookback_seconds: Option<i64>,
+    /// How far before the range the reports of statsd gauges are read, or `None` if the chart has no such gauge. The
+    /// default is always right. [`Metric::lookback_sql`] finds a value that reads fewer rows.
+    pub lookback: Option<Lookback>,
     is_scraped: bool,
 }
 
@@ -89,7 +88,7 @@ impl Metric {
             is_in_ms: keys.is_set("milliseconds")?,
             show,
             previous: keys.previous()?.filter(|_| show != Show::Heat),
-            lookback_seconds: Some(idle::GAUGE_LIFE / SECOND),
+            lookback: Some(Lookback::LONGEST),
             is_scraped: keys.kind() == "scraped",
         })
     }
@@ -232,7 +231,7 @@ impl Metric {
             windows,
             bucket_seconds,
             statistics: &self.statistics,
-            lookback_seconds: self.lookback_seconds,
+            lookback: self.lookback,
         };
         let value = |it: &Statistic| format!("{} as \"{}\"", gauges::statistic_sql(it), it.name());
         let values = Vec::from_iter(self.statistics.iter().map(value)).join(", ");
@@ -240,7 +239,7 @@ impl Metric {
         format!("select {time}line_name as series, {values}\n  from {}\n  group by {groups}", gauges.portions())
     }
 
-    /// Returns a query whose one row has [`Metric::lookback_seconds`] as `seconds`, or `None` if the chart is not of a
+    /// Returns a query whose only row, if any, is [`Metric::lookback`], or `None` if the chart is not of a
     /// gauge. The query reads rollups.
     pub fn lookback_sql(&self) -> Option<String> {
         (self.kind == "gauge").then(|| gauges::lookback_sql(&self.condition(None)))

@@ -5,3 +5,4 @@ pub(super) mod distinct;
 pub(super) mod funnel;
 pub(super) mod hash;
 pub(super) mod quantile;
+pub(super) mod rhythm;

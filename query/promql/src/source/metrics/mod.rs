@@ -26,6 +26,7 @@ pub(super) mod warnings;
 mod windows;
 mod writers;
 
+pub(super) use kept::Before;
 pub(super) use ladder::SharedSteps;
 pub(super) use stored_names::StoredNames;
 

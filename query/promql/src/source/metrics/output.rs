@@ -9,6 +9,7 @@
 //! counters           le="0.1" grows by 2, le="0.5" by 5, le="+Inf" by 5
 //! ```
 use super::counters::{Amount, Counter, Increment, Point, Tracks};
+use super::kept::Kept;
 use super::ladder::Ladder;
 use super::windows::{self, Pace};
 use super::{Reading, warnings};
@@ -22,7 +23,6 @@ use hashbrown::HashMap;
 use metlog_engine::Error;
 use metlog_model::sent::{Link, idle};
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 /// How late a statsd row can arrive, measured from the end of its window.
 const CLOSING_MILLISECONDS: i64 = 2_000;
@@ -44,7 +44,7 @@ pub(super) enum Kind {
 /// A list of series, with an index by labels and kind.
 #[derive(Default)]
 pub(super) struct Listed<V> {
-    places: BTreeMap<(Labels, Kind), usize>,
+    pub(super) places: BTreeMap<(Labels, Kind), usize>,
     pub(super) list: Vec<V>,
 }
 
@@ -57,7 +57,7 @@ impl<V: Default> Listed<V> {
         })
     }
 
-    fn into_series(self) -> impl Iterator<Item = (Labels, Kind, V)> {
+    pub(super) fn into_series(self) -> impl Iterator<Item = (Labels, Kind, V)> {
         let Listed { places, mut list } = self;
         places.into_iter().map(move |((labels, kind), at)| (labels, kind, std::mem::take(&mut list[at])))
     }
@@ -68,8 +68,8 @@ pub(super) struct Gauge {
     samples: Packed,
     /// The length of the gauge's longest window.
     length: Millis,
-    /// For a [kept gauge](idle::is_kept), the time of its latest row.
-    pub(super) kept_since: Option<Millis>,
+    /// For a [kept gauge](idle::is_kept), what decides its end.
+    pub(super) kept: Option<Box<Kept>>,
 }
 
 /// The buckets of one row. Each *cell* is an upper bound with the number of observations up to that bound, in ascending
@@ -212,12 +212,12 @@ impl Output {
         let mut values = Vec::new();
         for (labels, kind, gauge) in gauges.into_series() {
             gauge.samples.unpack(&mut times, &mut values);
-            if kind != Kind::Otlp {
-                let mut pace = visitor.pace(kind);
-                if gauge.kept_since.is_some() {
-                    pace.idle = idle::gauge_life(Duration::from_millis(pace.idle as u64)).as_millis() as i64;
-                }
-                windows::hold(&mut times, &mut values, gauge.length, pace);
+            let pace = visitor.pace(kind);
+            if let Some(kept) = &gauge.kept {
+                kept.drop_ended(&mut times, &mut values, reading);
+                windows::hold(&mut times, &mut values, gauge.length, pace, kept.expiries(reading));
+            } else if kind != Kind::Otlp {
+                windows::hold(&mut times, &mut values, gauge.length, pace, |time| idle::end(time, pace.idle));
             }
             visitor.floats(labels, &times, &values)?;
         }

@@ -62,8 +62,6 @@ pub(super) struct Routes {
     /// that a process that changes these is still the same process.
     id: u64,
     gauge: Option<usize>,
-    /// True for a [kept gauge](idle::is_kept).
-    is_kept: bool,
     count: Option<usize>,
     sum: Option<usize>,
     /// The index of the histogram behind the `_bucket` series, and the index of a layer within it.
@@ -173,8 +171,12 @@ impl Metrics<'_> {
             (!reading.selection.matchers.is_empty()).then(|| stored.former_labels()).filter(|it| *it != labels);
         let statsd_kind = if matches!(form, Form::Statsd(_)) { stored.kind } else { "" };
         let names = Names { reading: &reading, labels, former, statsd_kind };
-        let is_kept = idle::is_kept(statsd_kind, stored.hostname, stored.tags.iter().copied());
-        let routes = Routes { id, resource, is_kept, ..self.routes_of(stored.kind, form, &names) };
+        let routes = Routes { id, resource, ..self.routes_of(stored.kind, form, &names) };
+        if let Some(gauge) = routes.gauge
+            && idle::is_kept(statsd_kind, stored.hostname, stored.tags.iter().copied())
+        {
+            self.output.gauges.list[gauge].kept.get_or_insert_default().hostnames.push(stored.hostname.to_owned());
+        }
 
         // Warn if a wanted series rests on a guess, such as a timer's unit. `has_durations` means that a wanted series
         // depends on that unit, and `has_counts` that any counter, bucket or quantile is wanted.
@@ -229,19 +231,7 @@ impl Metrics<'_> {
             bounds.and_then(|it| Some(output.histogram(names.wanted("_bucket", BOUND)?, kind(Kind::Timer), it)));
         let native = is_native.then(|| names.wanted("", "")).flatten().map(|it| output.natives.place(it, Kind::Otlp));
         let summary = has_quantiles.then(|| names.wanted("", QUANTILE)).flatten();
-        Routes {
-            form,
-            id: 0,
-            gauge,
-            is_kept: false,
-            count,
-            sum,
-            buckets,
-            native,
-            resource: None,
-            summary,
-            quantiles: Vec::new(),
-        }
+        Routes { form, id: 0, gauge, count, sum, buckets, native, resource: None, summary, quantiles: Vec::new() }
     }
 
     /// Adds a row to each output series in `self.routes[at]`. Unless `has_values`, the query wants only the labels of
@@ -254,9 +244,8 @@ impl Metrics<'_> {
         if let Some(resource) = resource {
             self.resources.add(*resource, if has_values { row.end.div_euclid(1_000) } else { 0 });
         }
-        if let Some(gauge) = gauge.filter(|_| self.routes[at].is_kept) {
-            let since = &mut self.output.gauges.list[gauge].kept_since;
-            *since = Some(row.end.div_euclid(1_000)).max(*since);
+        if let Some(kept) = gauge.and_then(|gauge| self.output.gauges.list[gauge].kept.as_mut()) {
+            kept.found.add(row.end);
         }
         if let Some(gauge) = gauge.filter(|_| has_values) {
             let (time, length) = form.time_and_length(row);

@@ -110,13 +110,19 @@ pub(super) fn track<T: Amount>(increments: &[Increment<T>], ends: &[i64], pace: 
 }
 
 /// Repeats each sample of a gauge while the gauge is idle, as if it were scraped after each window of this length. Adds
-/// a staleness marker where the gauge expires.
-pub(super) fn hold(times: &mut Vec<i64>, values: &mut Vec<f64>, length: i64, pace: Pace) {
+/// a staleness marker where the gauge expires. `expiry_of` gets each sample's time in turn.
+pub(super) fn hold(
+    times: &mut Vec<i64>,
+    values: &mut Vec<f64>,
+    length: i64,
+    pace: Pace,
+    mut expiry_of: impl FnMut(Millis) -> Millis,
+) {
     let step = if length == 0 { GAUGE_STEP_USUAL } else { length.clamp(STEP_MIN, GAUGE_STEP_MAX) };
     let mut held = Vec::with_capacity(times.len());
     for (at, (time, value)) in times.iter().copied().zip(values.iter().copied()).enumerate() {
         let next = times.get(at + 1).copied();
-        let expiry = idle::end(time, pace.idle);
+        let expiry = expiry_of(time);
         let until = next.map_or(pace.last, |next| next - step / 2).min(expiry);
         held.push((time, value));
         held.extend(pace.idle_times(time, until, step, 0).map(|time| (time, value)));

@@ -17,7 +17,6 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Html, html};
-use metlog_model::sent::idle::GAUGE_LIFE;
 use metlog_model::table::Table;
 use metlog_model::time::DAY;
 use metlog_reports::chart::{Column, Description, Kind, Metric, ROWS_MAX, Statistic};
@@ -110,10 +109,6 @@ fn notes(metric: &Metric, is_sent: bool) -> Html {
         @if metric.kind == "set" {
             p.note { "A set counts distinct values within each flush interval, not across them." }
         }
-        @if is_sent && metric.kind == "gauge" { p.note {
-            "A statsd gauge keeps its value for " (GAUGE_LIFE / DAY) " days after its last report, "
-            "even if its sender is gone."
-        } }
         @if metric.sums_gauges() { p.note {
             "The series of a gauge are added up: on average over the bucket for a sum, and at its end for the last value."
         } }

@@ -4,7 +4,7 @@
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible_plain;
-use metlog_reports::chart::{Description, Kind, Metric, ROWS_MAX, Scraped, Statistic};
+use metlog_reports::chart::{Description, Kind, Lookback, Metric, ROWS_MAX, Scraped, Statistic};
 use metlog_reports::range::{Micros, Range};
 use serde::Deserialize;
 use std::collections::BTreeSet;
@@ -22,12 +22,6 @@ pub(super) struct Point {
     pub(super) values: Vec<Option<f64>>,
 }
 
-/// The row of [`Metric::lookback_sql`].
-#[derive(Deserialize)]
-struct Lookback {
-    seconds: Option<i64>,
-}
-
 /// Reads the points of sent metrics in the order of time, in buckets of `every` seconds if given.
 pub(super) async fn sent(
     request: &RequestContext,
@@ -38,7 +32,7 @@ pub(super) async fn sent(
     let mut metric = metric.clone();
     if let Some(sql) = metric.lookback_sql() {
         let found: Vec<Lookback> = request.query_over(sql, range).await?.parse()?;
-        metric.lookback_seconds = found.first().and_then(|lookback| lookback.seconds);
+        metric.lookback = found.first().copied();
     }
     let rows = request.query_over(format!("{} limit {ROWS_MAX}", metric.sql(range, request.now, every)), range).await?;
     let values = rows.numbers(&Vec::from_iter(metric.statistics.iter().map(Statistic::name)));
