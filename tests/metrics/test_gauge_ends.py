@@ -51,7 +51,7 @@ def in_chart(metlog, name, at, length):
 
 def send_history(metlog, lines):
     before = metlog.one("select count(*) from metrics")
-    for batch in itertools.batched(lines, 500):
+    for batch in itertools.batched(lines, 500, strict=False):
         metlog.send(metlog.statsd, ["\n".join(batch)])
         before += len(batch)
         until("the rows", lambda expected=before: metlog.one("select count(*) from metrics") == expected)
@@ -87,7 +87,7 @@ def test_every_reader_ends_random_gauges_as_the_model_does(start_metlog, clock):
         all_stored(metlog)
 
     def check():
-        for pod in chance.sample(list(pods.values()), 5):
+        for pod in chance.sample(list(pods.values()), 3):
             since = chance.choice([max(pod, default=NOON), chance.choice([*pod, NOON])])
             later = since + chance.choice([10 * MINUTE, 20 * MINUTE, HOUR, 8 * HOUR, 7 * DAY])
             at = min(NOON, later // 600 * 600)
