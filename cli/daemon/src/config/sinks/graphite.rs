@@ -27,6 +27,8 @@ const AGGREGATOR_WAIT_INTERVALS: u32 = 4;
 #[derive(Debug, Clone)]
 pub struct Settings {
     pub config: Config,
+    /// Whether the file has the key `prefix`, even if that is empty.
+    has_prefix: bool,
     /// The tags that paths leave out, in the sink and in the server's Graphite API. `startup::path_tags` sets them.
     pub omitted_tags: watch::Sender<OmittedTags>,
     /// The entries of `omit_tags`.
@@ -104,7 +106,7 @@ impl Settings {
             document.conflict(&["statsd.flush_interval", "sink.graphite.address"], message);
         }
         // Other hosts can reach such a carbon too, and metlog may never learn of them.
-        if !is_loopback(&self.config.address) && !self.is_aggregator() && !document.sets("sink.graphite.prefix") {
+        if !is_loopback(&self.config.address) && !self.is_aggregator() && !self.has_prefix {
             let message = "a carbon on another machine needs sink.graphite.prefix, since hosts with the same paths \
                  overwrite each other: set `prefix = \"hosts.{hostname}\"`, or `prefix = \"\"` if no other host sends to it";
             document.conflict(&["sink.graphite.address"], message);
@@ -143,7 +145,9 @@ impl OptionalSink for Settings {
     fn read(mut section: Section<'_>, _data: &Path) -> Settings {
         let mut config = Config::new(section.read("address", values::destination).unwrap_or_default());
         config.protocol = section.read("protocol", values::choice(PROTOCOLS)).unwrap_or_default();
-        config.prefix = section.read("prefix", prefix).unwrap_or_default();
+        let prefix = section.read("prefix", prefix);
+        let has_prefix = prefix.is_some();
+        config.prefix = prefix.unwrap_or_default();
         config.legacy_namespace = section.read("legacy_namespace", values::boolean).unwrap_or(false);
         let omit_tags = section.read("omit_tags", tags).unwrap_or_default();
         let kept_tags = OmittedTags::new(&section.read("keep_tags", tags).unwrap_or_default());
@@ -161,6 +165,7 @@ impl OptionalSink for Settings {
         let resend_arguments = String::new();
         Settings {
             config,
+            has_prefix,
             omitted_tags: watch::Sender::default(),
             omit_tags,
             kept_tags,
