@@ -1,4 +1,4 @@
-//! Keeps the lines that were joined to one that a rule drops: an exception, a crash, or what `print` has written.
+//! Finds an exception or crash in the later lines of a message, so that a rule that drops the first line keeps it.
 //!
 //! A stack trace that another thread prints, or a shell's report of a crash, has no time or severity of its own. So the
 //! parser joins it to whichever line came before, which may well be a health check:
@@ -8,16 +8,10 @@
 //! java.lang.NullPointerException       the *failure* from here on is kept, as an error
 //!     at shop.Cart.total(Cart.java:7)
 //! ```
-//!
-//! A line that was only guessed to continue a message is judged as a message of its own. It neither leaves with the
-//! message, nor takes the message along.
-use super::Rules;
-use super::actions::{Drops, Verdict};
 use metlog_filter::row::{Row, RowFilter};
-use metlog_filter::service;
+use metlog_logs::parse::GUESSED_FIELD;
 use metlog_logs::parse::unpacked::ORIGINAL_FIELD;
-use metlog_logs::parse::{GUESSED_FIELD, separate_messages};
-use metlog_model::wire::{Message, Severity};
+use metlog_model::wire::Severity;
 use regex::Regex;
 use std::sync::LazyLock;
 
@@ -65,62 +59,6 @@ fn compile(pattern: &str) -> Regex {
     Regex::new(pattern).expect("a constant pattern is valid")
 }
 
-impl Rules {
-    /// Judges the message in a row and each of its guessed lines separately, and makes one row of what no rule drops.
-    /// Returns `None` if nothing was guessed, and if nothing is left, the verdict on the last line.
-    pub(super) fn evaluate_apart<'r: 'a, 'a>(&'r self, row: &Row<'a>) -> Option<Verdict<'r>> {
-        let messages = separate_messages(row.payload, row.field(GUESSED_FIELD));
-        if messages.len() == 1 {
-            return None;
-        }
-
-        let of_guess = without_own_fields(row);
-        let mut kept = Vec::new();
-        let mut dropped = None;
-        // The severity of the row that remains. The message's own holds only if its first line remains.
-        let mut own_severity = None;
-        let mut has_failure = false;
-        let mut has_only_guesses = false;
-        for (index, &payload) in messages.iter().enumerate() {
-            let is_failure = index > 0 && is_or_has_failure(payload);
-            let mut alone = match index {
-                0 => Row { payload, ..row.clone() },
-                _ => Row { payload, severity: severity_of_rest(row, is_failure), ..of_guess.clone() },
-            };
-            let mut drops = Drops::SpareFailure;
-            let verdict = self.apply_in_order(&mut alone, &mut drops, |_| ());
-            if matches!(verdict, Verdict::Dropped(_)) {
-                dropped = Some(verdict);
-                has_only_guesses |= index == 0;
-            } else if drops == Drops::CutDown {
-                kept.push(failure_in(payload).unwrap_or(alone.payload));
-                has_failure = true;
-            } else {
-                kept.push(payload);
-                has_failure |= is_failure;
-                own_severity = own_severity.or((index == 0).then_some(row.severity));
-            }
-        }
-        if kept.is_empty() {
-            return dropped;
-        }
-
-        let severity = own_severity.unwrap_or_else(|| severity_of_rest(row, has_failure));
-        let mut rest = Row { payload: "", severity, ..row.clone() };
-        forget_former_lines(&mut rest);
-        // The own fields are those of the dropped message. Without shared fields, they are also those of its file.
-        if has_only_guesses && !rest.shared.is_empty() {
-            rest.own.retain(|(key, _)| *key == service::FIELD);
-        }
-        let message = Message { payload: kept.join("\n"), ..rest.to_message() };
-        let mut rest = Row { received_at: row.received_at, constants: row.constants, ..Row::from_message(&message) };
-        Some(match self.apply_in_order(&mut rest, &mut Drops::Nothing, |_| ()) {
-            Verdict::Unchanged | Verdict::Changed => Verdict::Covered(Box::new(rest.to_message())),
-            verdict => verdict,
-        })
-    }
-}
-
 /// True if the row's later lines have a failure that the filter would not select as a message of its own.
 pub(super) fn has_spared_failure(row: &Row<'_>, filter: &RowFilter) -> bool {
     failure_in(row.payload).is_some_and(|payload| {
@@ -139,7 +77,7 @@ pub(super) fn keep_failure(row: &mut Row<'_>) {
 
 /// The severity of a row's later lines: with a failure at least an error, and otherwise that of a line that states
 /// none.
-fn severity_of_rest(row: &Row<'_>, has_failure: bool) -> Severity {
+pub(super) fn severity_of_rest(row: &Row<'_>, has_failure: bool) -> Severity {
     match has_failure {
         false => Severity::default(),
         // As in syslog, a higher number is less severe.
@@ -149,12 +87,12 @@ fn severity_of_rest(row: &Row<'_>, has_failure: bool) -> Severity {
 }
 
 /// Removes the fields that repeat or count the lines which the payload had before some were dropped.
-fn forget_former_lines(row: &mut Row<'_>) {
+pub(super) fn forget_former_lines(row: &mut Row<'_>) {
     row.own.retain(|(key, _)| ![ORIGINAL_FIELD, GUESSED_FIELD].contains(key));
 }
 
 /// True if any of the lines, including the first, begins an exception or reports a crash.
-fn is_or_has_failure(lines: &str) -> bool {
+pub(super) fn is_or_has_failure(lines: &str) -> bool {
     let mut all = lines.lines();
     all.next().is_some_and(begins_failure) || all.any(|line| FRAME.is_match(line) || begins_failure(line))
 }
@@ -187,7 +125,7 @@ pub(super) fn replace_payload<'a>(row: &mut Row<'a>, text: &'a str) {
 
 /// The payload from the start of a failure on. `None` if no failure follows the first line, or the first line itself
 /// begins an exception.
-fn failure_in(payload: &str) -> Option<&str> {
+pub(super) fn failure_in(payload: &str) -> Option<&str> {
     let (first, mut rest) = payload.split_once('\n')?;
     if EXCEPTION.is_match(first.trim_ascii_end()) {
         return None;

@@ -5,9 +5,11 @@
 //! field that a rule writes (`privacy::written`).
 //!
 //! `actions` changes a single row. `rewriter` takes a batch of datagrams through all rules, using `messages` and
-//! `spans` for the two tables. `joined` keeps exceptions when a rule drops the line that they were joined to.
+//! `spans` for the two tables. `joined` keeps exceptions when a rule drops the line that they were joined to, and
+//! `guessed` keeps the other lines next to it.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 mod actions;
+mod guessed;
 mod joined;
 mod messages;
 pub mod privacy;
