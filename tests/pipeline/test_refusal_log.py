@@ -17,7 +17,7 @@ def test_each_reason_is_logged_once(start_metlog, extra):
         for path, status in [("/v1/logs", 400), ("/ann@example.org", 404)]:
             response = requests.post(f"http://127.0.0.1:{port}{path}", json={"resourceLogs": "ann@"}, timeout=60)
             assert response.status_code == status
-    assert metlog.ledger()["rejected_by_reason"] == {"otlp_unreadable": 3, "wrong_path": 3}
+    assert metlog.ledger()["rejected_by_reason"] == {"otlp_unreadable": 3, "misdirected": 3}
     unreadable, wrong_path = (line for line in metlog.log().splitlines() if "refused a request from 127.0.0.1" in line)
     assert "listener.otlp_http" in unreadable and "otlp_unreadable" in unreadable
     assert "the paths are /v1/traces" in wrong_path

@@ -192,6 +192,17 @@ def test_a_request_that_cannot_be_repeated_fails_status(start_metlog, clock, siz
     assert words not in status(metlog).stdout
 
 
+def test_a_misdirected_export_fails_status_and_a_scanners_form_does_not(start_metlog):
+    port = free_port()
+    metlog = start_metlog(listener=f'otlp_http = "127.0.0.1:{port}"\n')
+    for path, body, expected in ("/v1/traces", {"a": "b"}, 415), ("/v1/logs", b"x", 415), ("/", {"a": "b"}, 404):
+        assert requests.post(f"http://127.0.0.1:{port}{path}", body, timeout=60).status_code == expected
+    assert signals(metlog) == [False] * 3
+    assert requests.post(f"http://127.0.0.1:{port}/", json={"resourceSpans": []}, timeout=60).status_code == 404
+    assert signals(metlog) == [True] * 3
+    assert metlog.ledger()["rejected_by_reason"] == {"wrong_content": 2, "wrong_path": 1, "misdirected": 1}
+
+
 def test_an_expired_token_fails_status_and_a_stranger_does_not(start_metlog):
     port = free_port()
     token = f'name = "old"\nsha256 = "{hashlib.sha256(b"old").hexdigest()}"\nloggers = ["*"]\nexpires = "2020-01-01"\n'
@@ -202,7 +213,7 @@ def test_an_expired_token_fails_status_and_a_stranger_does_not(start_metlog):
 
     assert [post("/api/messages"), post("/api/messages", Authorization="Bearer x"), post("/login")] == [403, 403, 404]
     assert signals(metlog) == [False] * 3
-    assert "- 3 requests refused for a wrong path, token or origin" in status(metlog).stdout
+    assert "- 3 requests refused for a wrong path, content, token or origin" in status(metlog).stdout
     assert post("/api/messages", Authorization="Bearer old") == 403
     assert signals(metlog) == [True] * 3
 

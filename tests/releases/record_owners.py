@@ -58,7 +58,10 @@ def lose(metlog: Metlog) -> None:
         for sequence in 0, 5:
             head = bytes([0xF5, 0x4D, 0x4C, 1, 0, 39, 0, 1, *bytes(7), sequence])
             out.sendto(head + bytes(23) + b"\x01\0\0\0\x01h\0", ("127.0.0.1", metlog.metlog))
-    refused = requests.post(f"http://127.0.0.1:{metlog.intake}/api/v1/write", b"no snappy", timeout=120)
+    headers = {"Content-Encoding": "snappy"}
+    refused = requests.post(
+        f"http://127.0.0.1:{metlog.intake}/api/v1/write", b"no snappy", headers=headers, timeout=120
+    )
     assert refused.status_code == 400
     until("the losses are counted", lambda: {"lost", "refused"} <= set(metlog.ledger()["recent_losses"]))
 

@@ -139,7 +139,7 @@ async fn invalid_requests_get_an_error_in_their_own_encoding_and_are_counted() {
     }
     let ledger = listener.ledger();
     let rejected: Vec<_> = ledger.rejected_by_reason.into_iter().collect();
-    let expected = [("otlp_too_long", 1), ("otlp_unreadable", 9), ("wrong_path", 1)];
+    let expected = [("misdirected", 1), ("otlp_too_long", 1), ("otlp_unreadable", 8), ("wrong_content", 1)];
     assert_eq!(rejected, expected.map(|(reason, count)| (reason.to_owned(), count)));
     stop(&listener).await;
 }

@@ -111,7 +111,7 @@ async fn every_http_route_counts_each_final_refusal_once() {
         send_and_close(&to, half.as_bytes());
         server.assert_one_more("request_cut_off");
         assert_eq!(post(&to, &format!("/wrong{path}"), content_type, b"x").0, 404, "{path}");
-        server.assert_one_more(if content_type.contains("application/x-") { "misdirected" } else { "wrong_path" });
+        server.assert_one_more(if key == "http" && content_type == JSON { "wrong_path" } else { "misdirected" });
     }
     assert_eq!(post(&server.address("jaeger_http"), "/api/traces", JSON, b"{}").0, 400);
     server.assert_one_more("jaeger_unreadable");

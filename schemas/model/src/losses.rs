@@ -14,7 +14,7 @@ pub const UNKNOWN_POD: &str = "unknown_pod";
 /// The reasons for refusing a request that shows by its token or its content type that a real sender has made it.
 const OF_SENDERS: [&str; 3] = ["expired_token", "wrong_logger", "misdirected"];
 /// The reasons for refusing a request that anybody who reaches the port can make.
-const OF_STRANGERS: [&str; 4] = ["wrong_path", "no_token", "wrong_token", "wrong_origin"];
+const OF_STRANGERS: [&str; 5] = ["wrong_path", "wrong_content", "no_token", "wrong_token", "wrong_origin"];
 
 /// What a count of some [`Kind`] proves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,7 +50,7 @@ pub enum Kind {
     TooLarge,
     /// Senders' requests that were unreadable, misdirected or not allowed, so that sending them again cannot help.
     Refused,
-    /// Requests without a valid token, or for a path that does not exist.
+    /// Requests without a valid token, for a path that does not exist, or with content such as a form.
     Strangers,
     /// [`Ledger::unknown`].
     Unknown,
@@ -164,7 +164,7 @@ impl Kind {
             Kind::Refused => {
                 ("request", "refused as unreadable, misdirected or not allowed, which senders do not repeat")
             }
-            Kind::Strangers => ("request", "refused for a wrong path, token or origin, as a stranger's"),
+            Kind::Strangers => ("request", "refused for a wrong path, content, token or origin, as a stranger's"),
             Kind::Unknown => (
                 "datagram",
                 "sent before this listener first heard their senders: unknown whether lost, or received by another",

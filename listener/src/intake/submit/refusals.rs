@@ -22,6 +22,24 @@ const GRPC_SERVICES: &str = "/grpc.";
 /// How the content types begin that exporters send, and scanners do not.
 const EXPORTERS_TYPES: [&str; 4] =
     ["application/x-protobuf", "application/grpc", "application/x-thrift", "application/x-ndjson"];
+/// How the content types begin that scanners send, and exporters do not.
+const SCANNERS_TYPES: [&str; 3] = ["application/x-www-form-urlencoded", "multipart/form-data", "text/html"];
+
+fn has_type(request: &Request, starts: &[&str]) -> bool {
+    let content_type = request.headers().get(header::CONTENT_TYPE).map_or(&[][..], |value| value.as_bytes());
+    starts.iter().any(|start| content_type.starts_with(start.as_bytes()))
+}
+
+impl Reasons {
+    /// The reasons for one request, whose unreadable body is a stranger's if no exporter would have sent its headers.
+    pub(in crate::intake) fn for_request(self, request: &Request) -> Reasons {
+        let has = |name| request.headers().contains_key(name);
+        // Remote write may lack a content type, but is always compressed.
+        let is_strangers =
+            !has(header::CONTENT_ENCODING) && (!has(header::CONTENT_TYPE) || has_type(request, &SCANNERS_TYPES));
+        if is_strangers { Reasons { unreadable: "wrong_content", ..self } } else { self }
+    }
+}
 
 /// The refusals since the start, by reason.
 #[derive(Debug, Default)]
@@ -63,6 +81,7 @@ impl Submit {
     ) -> Result<T, Failure> {
         let source = peer_of(&request);
         let uri = request.uri().clone();
+        let reasons = reasons.for_request(&request);
         handle(request).await.inspect_err(|failure| self.note_refusal(reasons, source, uri.path(), failure))
     }
 
@@ -71,8 +90,10 @@ impl Submit {
     pub(in crate::intake) fn note_wrong_path(&self, request: &Request, advice: &'static str) {
         let path = request.uri().path();
         if matches!(*request.method(), Method::POST | Method::PUT) && !path.starts_with(GRPC_SERVICES) {
-            let content_type = request.headers().get(header::CONTENT_TYPE).map_or(&[][..], |value| value.as_bytes());
-            let is_exporter = EXPORTERS_TYPES.iter().any(|start| content_type.starts_with(start.as_bytes()));
+            // JSON is an exporter's too at the port of a single protocol, such as OTLP's.
+            let is_for_one_protocol = self.input.is_some_and(|input| input != "http");
+            let is_exporter = has_type(request, &EXPORTERS_TYPES)
+                || (is_for_one_protocol && has_type(request, &["application/json"]));
             let failure = if is_exporter { Failure::Misdirected(advice) } else { Failure::NotFound(advice) };
             self.note_refusal(Reasons::GENERAL, peer_of(request), path, &failure);
         }

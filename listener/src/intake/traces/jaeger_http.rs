@@ -46,6 +46,6 @@ async fn traces(State(submit): State<Submit>, request: Request) -> Response {
         Some(other) => format!("Unsupported content type: {other}"),
     };
     let failure = Failure::Invalid(cause);
-    submit.note_refusal(JAEGER_REASONS, peer_of(&request), request.uri().path(), &failure);
+    submit.note_refusal(JAEGER_REASONS.for_request(&request), peer_of(&request), request.uri().path(), &failure);
     failure.respond_with(format!("{failure}\n").into_response())
 }
