@@ -1,7 +1,7 @@
 """Months of statsd values give the same numbers in `/render`, charts, alerts, PromQL and whisper as in one plain model.
 
 The model: a counter's counts add up. A set has its largest size. A timer's percentile is the smallest value that at
-least that share of the values do not exceed. A gauge has its last value, until it has been silent for a week.
+least that share of the values do not exceed. A gauge has its last value, until its rhythm ends it.
 
 These differences are intended:
 
@@ -11,8 +11,8 @@ These differences are intended:
 3. A gauge ends after `idle_after` in whisper, because the listener frees its room unless `repeat_gauges` is set.
 4. In a step with several reports, `/render` has their plain mean, which rollups can give. A chart weighs each by its
    time, and whisper has the mean of its finer points.
-5. A gauge that begins or ends within a chart's bucket counts for the whole bucket in a sum, so that the newest point is
-   not too low.
+5. A gauge that begins within a chart's bucket counts for the whole bucket in a sum, so that the newest point is not too
+   low. If one ends there, each counts for its time.
 6. PromQL has only gauges for a set's size and a timer's quantiles, so these are of the last window.
 7. Graphite's `upper_90` has the rank of Etsy's statsd, which rounds to the nearest, and a longer step has the largest.
 8. A sketch's percentile is within 1 % of the value.
@@ -31,6 +31,7 @@ from pathlib import Path
 
 import pytest
 from carbon_cache import SHIPPED
+from gauge_model import gauge_end
 from metlog_process import Carbon, all_stored, until
 from saved_reports import NEW, save
 from shifted_clock import START
@@ -108,6 +109,10 @@ class Model:
     def windows(self, name, start, end):
         return [values for own in self.sent[name].values() for at, values in own.items() if start < at <= end]
 
+    def gauge_end(self, worker, latest):
+        """When a gauge's last report up to a time stops counting."""
+        return gauge_end(at for at in self.sent["queue"][worker] if at <= latest)
+
     def gauge_spells(self, worker, start, end):
         """Each value that a gauge has between two times, with the times from which and until which it has that."""
         reports = list(self.sent["queue"][worker].items())
@@ -115,7 +120,7 @@ class Model:
         for (at, values), (following, _) in zip(reports, [*reports[1:], (math.inf, None)], strict=False):
             since, up_to = (
                 max(at - WINDOW, start),
-                min(following - WINDOW, at + GAUGE_LIFE, end),
+                min(following - WINDOW, self.gauge_end(worker, at), end),
             )
             if since < up_to:
                 spells.append((values[-1], since, up_to))
@@ -127,10 +132,14 @@ class Model:
             return None
         weighted = [[(value, up_to - since) for value, since, up_to in own] for own in series]
         pooled = [pair for own in weighted for pair in own]
-        latest = max(own[-1][2] for own in series)
+        spells = [spell for own in series for spell in own]
+        lasts = [value for value, _, up_to in spells if up_to == end]
+        has_ended = any({up_to for *_, up_to in own} - {end, *(since for _, since, _ in own)} for own in series)
+        seconds = max(up_to for *_, up_to in spells) - min(since for _, since, _ in spells)
+        total = sum(value * weight for value, weight in pooled) / seconds if has_ended else sum(map(mean, weighted))
         return {
-            "sum": sum(map(mean, weighted)),  # Difference 5.
-            "last": sum(own[-1][0] for own in series if own[-1][2] == latest),
+            "sum": total,  # Difference 5.
+            "last": sum(lasts) if lasts else None,
             "mean": mean(pooled),
             "min": min(pooled)[0],
             "max": max(pooled)[0],
@@ -152,7 +161,7 @@ class Model:
             return None
         return max(values) if statistic == "max" else percentile(int(statistic[1:]), [(it, 1) for it in values])
 
-    def points(self, path, worker, step, gauge_life):
+    def points(self, path, worker, step, gauge_life=None):
         """The points of a Graphite path, by time. See differences 1, 2 and 4."""
         name, of_window, combine = PATHS[path]
         steps = defaultdict(list)
@@ -161,7 +170,8 @@ class Model:
         points = {}
         for (at, own), following in zip(steps.items(), [*list(steps)[1:], math.inf], strict=False):
             if name == "queue":
-                points |= dict.fromkeys(range(at, min(at + gauge_life, following), step), own[-1])
+                ended = at + gauge_life if gauge_life else math.ceil(self.gauge_end(worker, at + step - 1))
+                points |= dict.fromkeys(range(at, min(ended, following), step), own[-1])
             elif path.endswith(".count"):
                 points |= dict.fromkeys(range(at, min(at + IDLE_AFTER, following), step), 0)
             points[at] = combine(own)
@@ -240,7 +250,7 @@ def check_render(metlog, model, start, end):
     step = next(step for days, step in [(100, HOUR), (14, 600), (2, 60), (0, WINDOW)] if end - start > days * DAY)
     for path in PATHS:
         for worker in WORKERS:
-            points = model.points(path, worker, step, GAUGE_LIFE)
+            points = model.points(path, worker, step)
             expected = {at: value for at, value in points.items() if start < at <= end}
             assert found.get(";".join([path, *TAGS[worker]]), {}) == pytest.approx(expected), (path, worker, start, end)
 
