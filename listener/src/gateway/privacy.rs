@@ -179,3 +179,28 @@ fn texts_of(column: &ArrayRef, positions: Range<usize>) -> impl Iterator<Item = 
     let texts = column.as_string::<i32>();
     positions.map(move |at| texts.value(at))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metlog_model::wire::Message;
+    use metlog_rules::privacy::{Action, Target};
+
+    #[test]
+    fn a_hash_is_spared_if_the_host_names_the_rule_or_is_too_old_to_name_any() {
+        let target = Target::Fields("email".parse().unwrap());
+        let rule = Rule { r#type: None, logger: None, service: None, target, action: Action::Hash(b"pepper".into()) };
+        let variants = Variants::new(&[rule]).unwrap();
+        let is_spared = |value: &str, applied: Option<&[String]>| {
+            let mut message = Message { fields: vec![("email".into(), value.into())], ..Message::default() };
+            variants.after(applied).rules.privacy.message(&mut message).unwrap();
+            message.fields[0].1 == value
+        };
+
+        // The rule's fingerprint as journals have it.
+        let named = ["97280a89c043c6422ce7ed4c2a3610f9".to_owned()];
+        let hosts = [Some(&named[..]), None, Some(&[][..])];
+        assert_eq!(hosts.map(|applied| is_spared(&"a".repeat(32), applied)), [true, true, false]);
+        assert_eq!(hosts.map(|applied| is_spared("ann@example.org", applied)), [false; 3]);
+    }
+}
