@@ -91,7 +91,7 @@ def test_random_retries_are_stored_once_through_kills_and_stops(start, rules):
 def test_what_makes_a_retry_known(start, clock):
     metlog, post = start(roll="1h")
     requests = [
-        bulk(dated(["two", "lines"], f"{SECOND}Z")),
+        bulk(dated(["two"], f"{SECOND}Z") + dated(["seconds"], "2025-03-04T05:06:08Z")),
         bulk(dated(["with a time"]) + [{"message": "without"}]),
         bulk([{"message": "an ID"}], action={"_id": "7"}),
         ("/elasticsearch/shop/_doc/8", json.dumps({"message": "an ID in the path"})),
@@ -121,10 +121,12 @@ def test_equal_lines_that_are_no_retry_all_stay(start, rules):
         post(bulk([{"message": "no time"}, {"message": "no time either"}]))
         post(("/api/messages?format=lines", "text\nmore text\n"))
         post(bulk(dated(["whole second"] * 2, f"{SECOND}Z")))
+        post(bulk(dated(["job started", "job done"], f"{SECOND}Z")))
         post(loki(["whole second"], NANOSECONDS))
         post(loki(["later"], NANOSECONDS + 120_000 + nth))
         post(bulk(dated(["other index"]), index=f"shop{nth}"))
         post(bulk(dated(["other ID"]), action={"_id": str(nth)}))
     twice = ["no time", "no time either", "text", "more text", "later", "other index", "other ID"]
+    twice += ["job started", "job done"]
     all_stored(metlog)
     assert stored(metlog) == {"other sender": 4, "whole second": 6} | dict.fromkeys(twice, 2)

@@ -121,7 +121,7 @@ impl<'r> Batch<'r> {
         if let Parsed::Text(record) | Parsed::Json(record, _) = parsed
             && record.timestamp != self.received_at
         {
-            self.uniqueness.add(record.timestamp, &record.payload);
+            self.uniqueness.add(record.timestamp);
         }
         pack(&mut self.bulk, parsed);
         self.count_item()
@@ -160,7 +160,7 @@ impl<'r> Batch<'r> {
         if time.is_none() && timestamp == Some(default_time) {
             self.undated += 1;
         } else if let Some(time) = time.or(timestamp) {
-            self.uniqueness.add(time, line);
+            self.uniqueness.add(time);
         }
         self.count_item()
     }
@@ -173,7 +173,7 @@ impl<'r> Batch<'r> {
         if timestamp == Some(default_time) {
             self.undated += 1;
         } else if let Some(time) = self.relay.wrapper_time().or(timestamp) {
-            self.uniqueness.add(time, text);
+            self.uniqueness.add(time);
         }
         self.count_item()?;
         Ok(true)

@@ -7,7 +7,8 @@
 //! tick                                  not unique: no time
 //! 05:06:07 tick                         not unique: the next tick may be in the same second
 //! 05:06:07.120 tick                     unique
-//! 05:06:07 tick, 05:06:07 tock          unique: different lines with their times
+//! 05:06:07 tick, 05:06:07 tock          not unique: a short job may run twice in a second
+//! 05:06:07 tick, 05:06:08 tock          unique
 //! ```
 //!
 //! A document's ID makes a request unique too.
@@ -18,25 +19,18 @@ use metlog_model::time::SECOND;
 pub(crate) enum Uniqueness {
     #[default]
     Undated,
-    /// All items with a time have this text, and this whole second.
-    OneEvent {
-        time: i64,
-        text: String,
-    },
+    /// All items with a time have this whole second.
+    OneSecond(i64),
     Unique,
 }
 
 impl Uniqueness {
     /// Notes an item for which the sender has stated a time, in µs since 1970 UTC.
-    pub(crate) fn add(&mut self, time: i64, text: &str) {
-        match self {
-            Uniqueness::Undated if time % SECOND == 0 => *self = Uniqueness::OneEvent { time, text: text.to_owned() },
-            Uniqueness::OneEvent { time: first_time, text: first_text }
-                if *first_time == time && first_text == text =>
-            {
-                ()
-            }
-            _ => *self = Uniqueness::Unique,
-        }
+    pub(crate) fn add(&mut self, time: i64) {
+        *self = match *self {
+            Uniqueness::Undated if time % SECOND == 0 => Uniqueness::OneSecond(time),
+            Uniqueness::OneSecond(first) if first == time => Uniqueness::OneSecond(time),
+            _ => Uniqueness::Unique,
+        };
     }
 }
