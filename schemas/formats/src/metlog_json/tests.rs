@@ -274,7 +274,8 @@ fn logstash_events_are_read() {
 
     check_refused(r#"{"@timestamp":"yesterday","message":"a"}"#, Refusal::BadTimestamp);
     check_refused(r#"{"@version":"1","message":"a""#, Refusal::NotJson);
-    check_fields(r#""payload":"p","message":"a","@version":"1""#, &[("message", "a"), ("@version", "1")]);
+    check_fields(r#""payload":"p","@version":"1""#, &[("@version", "1")]);
+    check_fields(r#""env_version":"0.8","message":"a","@version":"1""#, &[("message", "a"), ("@version", "1")]);
     check_fields(r#""message":"a","fields":{"@version":"1"}"#, &[("message", "a"), ("@version", "1")]);
 }
 
