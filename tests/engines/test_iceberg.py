@@ -236,6 +236,8 @@ def test_damaged_object_fails_queries_instead_of_vanishing(warehouse):
 
 
 def test_tables_with_side_objects_can_be_erased_whole(exported):
+    # The stopped listener still has the names of its statsd series, so it would fail the erasure unless it is retired.
+    (exported.root / "listeners/test.json").unlink()
     tables = ("metrics", "spans", "samples")
     for table in tables:
         exported.run("delete", "--yes", "--table", table, "--where", "true")
