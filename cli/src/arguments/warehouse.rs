@@ -58,7 +58,8 @@ pub(crate) struct DeleteOptions {
     /// The rows to erase, as an SQL condition.
     #[arg(long = "where", value_name = "SQL", allow_hyphen_values = true, required_unless_present = "containing")]
     pub condition: Option<String>,
-    /// Only the rows that have this whole word or ID anywhere, such as in a field or in a span's event. Case matters.
+    /// Only the rows that have this whole word or ID anywhere, such as in a field or in a span's event. Case
+    /// matters, except in an email address.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true, value_parser = NonEmptyStringValueParser::new())]
     pub containing: Option<String>,
     /// Let --containing also match inside a longer word or ID, as `u-17` does in `u-170`.
