@@ -126,6 +126,8 @@ def test_only_distributed_servers_listen_for_each_other(render, tmp_path, fleet,
         ("DaemonSet", None, False),
         ("DaemonSet", {"address": "carbon:2003", "prefix": "prod"}, True),
         ("Deployment", {"address": "carbon:2003", "prefix": ""}, False),
+        ("Deployment", {"address": "carbon:2003"}, True),
+        ("Deployment", {"address": "127.0.0.1:2003"}, False),
     ],
 )
 def test_nodes_with_the_same_paths_in_carbon_are_refused(render, capfd, kind, graphite, is_refused):

@@ -114,6 +114,11 @@
 {{- if and (eq .Values.listener.kind "DaemonSet") $graphite.address (not $hasOwnPaths) (ne (toString $graphite.running_totals) "false") -}}
   {{- fail "the nodes would overwrite each other in carbon: set listener.config.sink.graphite.prefix to hosts.{hostname}" -}}
 {{- end -}}
+{{- /* The listener would refuse this too, but only once the previous pod is gone. */ -}}
+{{- $isInPod := regexMatch `^(localhost|127\.[0-9.]+|\[::1\]):` ($graphite.address | default "") -}}
+{{- if and $graphite.address (not $isInPod) (not (hasKey $graphite "prefix")) (ne (toString $graphite.running_totals) "false") -}}
+  {{- fail "set listener.config.sink.graphite.prefix: to an empty string if no other host sends to that carbon" -}}
+{{- end -}}
 {{- if .Values.listener.containerLogs -}}
   {{- if ne .Values.listener.kind "DaemonSet" }}{{ fail "listener.containerLogs needs listener.kind=DaemonSet" }}{{ end -}}
   {{- /* The listener's own log is left out: what it says about reading must not become more to read. */ -}}
