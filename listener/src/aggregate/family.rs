@@ -1,4 +1,4 @@
-//! Finds the *family* of series that takes the most room. A family is what one careless ID makes of one metric:
+//! Finds the *families* of series that take the most room. A family is what one careless ID makes of one metric:
 //!
 //! | series | family | its *overflow series* |
 //! |---|---|---|
@@ -9,16 +9,23 @@
 //! series, which differs in a replay.
 use super::identity::Identity;
 use crate::crowding::SEPARATORS;
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use metlog_formats::statsd::MetricKind;
 use metlog_model::table::metrics::with_constants;
 use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
 use std::hash::Hash;
 
 /// Takes the place of the ID in an overflow series' name, or is the key of its tag.
 const OVERFLOW: &str = "overflow";
-/// A family has at least 1/n of the room in use. A smaller one would not free enough to pay for the search.
-pub(super) const FAMILY_FRACTION: usize = 64;
+/// A search yields at least 1/n of the room in use. Less would not pay for it.
+const YIELD_FRACTION: usize = 64;
+/// Names that are too small alone give way if they have 1/n of the room together. If not, the cause is elsewhere.
+const SMALL_NAMES_FRACTION: usize = 8;
+/// A name with this many series is *tagged*: it owes them to its tags, and so has no ID in itself.
+const TAGGED_SERIES_MIN: usize = 4;
+/// How many families are remembered. More tagged names than this under one prefix do have an ID in them.
+pub(super) const FAMILIES_MAX: usize = 1_024;
 /// A part that 1/n of the names have in one place is a word, and not an ID.
 const WORD_FRACTION: usize = 8;
 /// The same for a part after the ID. One ID often has many metrics, whose totals should stay apart.
@@ -57,13 +64,44 @@ pub(super) struct Member<'s> {
 }
 
 impl Family {
-    /// Returns the largest family among `series`, with its members; `None` if there is none.
-    pub(super) fn largest(series: Vec<Member<'_>>) -> Option<(Family, Vec<Member<'_>>)> {
-        let (name, mut members) = largest_pattern(series)?;
-        let tags = shared_tags(&members);
-        let family = Family { name, tags };
+    /// Returns the families among `series` that should give way, with their members: the largest prefix, or else the
+    /// largest names in descending order. `has_given_way` is true for a name that is known to have an ID in its tags.
+    pub(super) fn largest<'s>(
+        series: Vec<Member<'s>>,
+        has_given_way: impl Fn(&str) -> bool,
+    ) -> Vec<(Family, Vec<Member<'s>>)> {
+        let room = size_of_all(&series);
+        let mut tagged = HashSet::new();
+        let mut names = Vec::new();
+        for (name, members) in grouped(series.clone(), |name| name) {
+            let is_tagged = members.len() >= TAGGED_SERIES_MIN || has_given_way(name);
+            if is_tagged {
+                tagged.insert(name);
+            }
+            if is_tagged || is_common(&members, room / YIELD_FRACTION) {
+                names.extend(Family::among(Pattern::Exact(name.to_owned()), members));
+            }
+        }
+
+        let names = largest_names(names, room);
+        let name_size = names.first().map_or(0, |(_, members)| size_of_all(members));
+        let prefix = largest_prefix(series, &tagged).filter(|(size, ..)| *size > name_size);
+        prefix.and_then(|(_, pattern, members)| Family::among(pattern, members)).map_or(names, |found| vec![found])
+    }
+
+    /// The family of those series with such a name that have the usual tags; `None` if there are not several.
+    fn among(name: Pattern, mut members: Vec<Member<'_>>) -> Option<(Family, Vec<Member<'_>>)> {
+        let family = Family { name, tags: shared_tags(&members) };
         members.retain(|member| family.has(member.identity));
         (members.len() > 1).then_some((family, members))
+    }
+
+    /// The one name that all members have; `None` for a prefix. Families sort by it, and the prefixes come last.
+    pub(super) fn exact_name(&self) -> Option<&str> {
+        match &self.name {
+            Pattern::Exact(name) => Some(name),
+            Pattern::Around { .. } => None,
+        }
     }
 
     pub(super) fn has(&self, identity: &Identity) -> bool {
@@ -109,13 +147,34 @@ impl Family {
     }
 }
 
+/// Keeps the largest name, those of at least half its size, and as many more as a search must yield.
+fn largest_names(mut names: Vec<(Family, Vec<Member<'_>>)>, room: usize) -> Vec<(Family, Vec<Member<'_>>)> {
+    names.sort_by_cached_key(|(family, members)| (Reverse(size_of_all(members)), family.clone()));
+    let sizes = Vec::from_iter(names.iter().map(|(_, members)| size_of_all(members)));
+    let largest = sizes.first().copied().unwrap_or_default();
+    if largest < room / YIELD_FRACTION && sizes.iter().sum::<usize>() < room / SMALL_NAMES_FRACTION {
+        return Vec::new();
+    }
+
+    let mut yielded = 0;
+    let kept = sizes.iter().take_while(|size| {
+        let is_needed = yielded < room / YIELD_FRACTION;
+        yielded += **size;
+        is_needed || **size * 2 >= largest
+    });
+    names.truncate(kept.count());
+    names
+}
+
 /// Walks down the tree of the names' parts. Each prefix has the series that continue with an ID, and not with a word.
-fn largest_pattern(series: Vec<Member<'_>>) -> Option<(Pattern, Vec<Member<'_>>)> {
-    let size_min = size_of_all(&series) / FAMILY_FRACTION;
+/// Returns the size of the largest, with the pattern and the series of its most common suffix.
+fn largest_prefix<'s>(series: Vec<Member<'s>>, tagged: &HashSet<&str>) -> Option<(usize, Pattern, Vec<Member<'s>>)> {
+    let size_min = size_of_all(&series) / YIELD_FRACTION;
     let mut largest: Option<(usize, Pattern, Vec<Member<'_>>)> = None;
-    let mut offer = |size: usize, pattern: Pattern, members: Vec<_>| {
+    let mut offer = |size: usize, pattern: Pattern, members: Vec<Member<'s>>| {
         let is_larger = largest.as_ref().is_none_or(|(most, other, _)| (size, &pattern) > (*most, other));
-        if is_larger && is_common(&members, size_min) {
+        let has_several_names = members.iter().any(|member| member.identity.name != members[0].identity.name);
+        if is_larger && has_several_names && is_common(&members, size_min) {
             largest = Some((size, pattern, members));
         }
     };
@@ -126,7 +185,6 @@ fn largest_pattern(series: Vec<Member<'_>>) -> Option<(Pattern, Vec<Member<'_>>)
         let mut with_ids = Vec::new();
         for (part, group) in grouped(members, |name| next_part(name, prefix.len())) {
             if part.is_empty() {
-                offer(size_of_all(&group), Pattern::Exact(prefix.to_owned()), group);
                 continue;
             }
             if !is_common(&group, word_size) {
@@ -137,6 +195,12 @@ fn largest_pattern(series: Vec<Member<'_>>) -> Option<(Pattern, Vec<Member<'_>>)
             }
         }
 
+        let names = with_ids.iter().map(|member| &*member.identity.name);
+        let tagged_here: HashSet<&str> = names.filter(|name| tagged.contains(name)).collect();
+        if tagged_here.len() <= FAMILIES_MAX {
+            with_ids.retain(|member| !tagged_here.contains(&*member.identity.name));
+        }
+
         let size = size_of_all(&with_ids);
         let (suffix, members) = common_suffix(with_ids, prefix.len());
         // Without a prefix, the names have nothing in common but the suffix.
@@ -145,7 +209,7 @@ fn largest_pattern(series: Vec<Member<'_>>) -> Option<(Pattern, Vec<Member<'_>>)
             offer(size, Pattern::Around { prefix: prefix.to_owned(), suffix: suffix.to_owned() }, members);
         }
     }
-    largest.map(|(_, pattern, members)| (pattern, members))
+    largest
 }
 
 /// Returns the most common words with which the names end after their IDs, and the series that have them.

@@ -13,7 +13,8 @@
 //! value, the new series takes over the value of the former series, which ends.
 //!
 //! A gauge is *relative* from its first value with a plus, for as long as its value is kept. A minus then lowers it, even
-//! in a line with tags, where it would set another gauge.
+//! in a line with tags, where it would set another gauge. Until the first plus, such a minus is also counted as a
+//! change, so that `10`, `-1`, `+1` reads 10, -1, 10.
 //!
 //! All of this follows from the journal alone, so a replay gives the same rows.
 //!
@@ -62,6 +63,24 @@ pub(crate) struct Gauges {
     /// which earlier releases did not write.
     #[serde(skip)]
     pub relative: Arc<HashSet<Key>>,
+    /// The other gauges that a minus has set. Each is alive or has a saved value. They too have their own section.
+    #[serde(skip)]
+    pub ambiguous: Arc<HashMap<Key, Readings>>,
+}
+
+/// The two readings of a gauge after a minus that may have been meant as a change.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Readings {
+    as_set: f64,
+    as_changed: f64,
+}
+
+impl Readings {
+    /// The value of a gauge if each minus was a change. The readings are out of date once the gauge has been set to
+    /// another value, which spares unsigned values a lookup.
+    fn by_changes(readings: Option<Readings>, gauge: f64) -> f64 {
+        readings.filter(|it| it.as_set.to_bits() == gauge.to_bits()).map_or(gauge, |it| it.as_changed)
+    }
 }
 
 /// The value of a gauge whose series has expired.
@@ -79,7 +98,9 @@ fn key(identity: &Identity) -> Key {
 
 impl Gauges {
     pub(super) fn memory_bytes(&self) -> usize {
-        self.saved.len() * SAVED_VALUE_BYTES + self.relative.len() * 2 * size_of::<Key>()
+        self.saved.len() * SAVED_VALUE_BYTES
+            + self.relative.len() * 2 * size_of::<Key>()
+            + self.ambiguous.len() * 2 * size_of::<(Key, Readings)>()
     }
 
     /// Removes and returns the saved value of a gauge.
@@ -99,8 +120,20 @@ impl Gauges {
         !self.relative.is_empty() && self.relative.contains(&key(identity))
     }
 
-    /// Passes on that a gauge is relative to the series that takes over its value.
-    fn move_relative(&mut self, from: &Identity, to: &Identity) {
+    fn take_readings(&mut self, identity: &Identity) -> Option<Readings> {
+        if self.ambiguous.is_empty() {
+            return None;
+        }
+        let key = key(identity);
+        // Check first, because `make_mut` copies a map that is shared.
+        self.ambiguous.contains_key(&key).then(|| Arc::make_mut(&mut self.ambiguous).remove(&key))?
+    }
+
+    /// Passes on what is known of a gauge's signs to the series that takes over its value.
+    fn move_signs(&mut self, from: &Identity, to: &Identity) {
+        if let Some(readings) = self.take_readings(from) {
+            Arc::make_mut(&mut self.ambiguous).insert(key(to), readings);
+        }
         if self.is_relative(from) {
             let relative = Arc::make_mut(&mut self.relative);
             relative.remove(&key(from));
@@ -119,9 +152,11 @@ impl Gauges {
         by_age.select_nth_unstable(excess - 1);
         let saved = Arc::make_mut(&mut self.saved);
         let relative = Arc::make_mut(&mut self.relative);
+        let ambiguous = Arc::make_mut(&mut self.ambiguous);
         for (_, key) in &by_age[..excess] {
             saved.remove(key);
             relative.remove(key);
+            ambiguous.remove(key);
         }
         self.forgotten += excess as u64;
     }
@@ -179,11 +214,20 @@ impl Aggregator {
             Value::Delta(delta) if delta.is_sign_positive() && series.is_relative != Some(true) => {
                 Arc::make_mut(&mut self.gauges.relative).insert(key(&series.identity));
                 series.is_relative = Some(true);
+                series.gauge = Readings::by_changes(self.gauges.take_readings(&series.identity), series.gauge);
                 value
             }
             Value::Negative(number) => {
                 let is_relative = *series.is_relative.get_or_insert_with(|| self.gauges.is_relative(&series.identity));
-                if is_relative { Value::Delta(number) } else { Value::Number(number) }
+                if is_relative {
+                    return Value::Delta(number);
+                }
+
+                let key = key(&series.identity);
+                let ambiguous = Arc::make_mut(&mut self.gauges.ambiguous);
+                let as_changed = Readings::by_changes(ambiguous.get(&key).copied(), series.gauge) + number;
+                ambiguous.insert(key, Readings { as_set: number, as_changed });
+                Value::Number(number)
             }
             _ => value,
         }
@@ -200,6 +244,8 @@ impl Aggregator {
         if series.gauge != 0.0 || self.gauges.is_relative(&series.identity) {
             let saved = SavedValue { value: series.gauge, since: series.last_value };
             Arc::make_mut(&mut self.gauges.saved).insert(key(&series.identity), saved);
+        } else {
+            self.gauges.take_readings(&series.identity);
         }
     }
 
@@ -221,7 +267,7 @@ impl Aggregator {
             for constants in former.iter().rev() {
                 let tags = with_constants(&sender_tags, constants).into_owned().into();
                 let former_identity = Identity { kind: MetricKind::Gauge, name: Arc::clone(&identity.name), tags };
-                self.gauges.move_relative(&former_identity, &identity);
+                self.gauges.move_signs(&former_identity, &identity);
                 // End every former series, but keep only the first value that is found.
                 let former_value = self.end_gauge(former_identity, revision);
                 if value.is_none() {

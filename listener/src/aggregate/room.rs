@@ -3,6 +3,9 @@ use super::portion::{Data, MEMBER_BYTES, SLOT_BYTES};
 use super::{Aggregator, Refused};
 use crate::crowding::{SHOWN_MAX, describe, sample};
 
+/// How many exploded metrics an explanation names.
+const EXPLOSIONS_NAMED_MAX: usize = 10;
+
 impl Aggregator {
     /// Returns the reason for a refusal of the metric `name`. Explains the refusal at once if that is impossible later.
     #[cold]
@@ -33,7 +36,7 @@ impl Aggregator {
                 self.series()
             ));
         }
-        causes.extend(self.explosion_warnings());
+        causes.extend(self.explosion_warnings().into_iter().take(EXPLOSIONS_NAMED_MAX));
         causes
     }
 

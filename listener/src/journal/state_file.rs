@@ -34,6 +34,7 @@ const TIMER_TYPES: (&str, u32) = ("timer_types", 1);
 const TIMER_WEIGHTS: (&str, u32) = ("timer_weights", 1);
 const GAUGES: (&str, u32) = ("gauges", 1);
 const RELATIVE_GAUGES: (&str, u32) = ("relative_gauges", 1);
+const AMBIGUOUS_GAUGES: (&str, u32) = ("ambiguous_gauges", 1);
 const EXPLOSIONS: (&str, u32) = ("explosions", 1);
 const REQUESTS: (&str, u32) = ("requests", 1);
 const POSITIONS: (&str, u32) = ("positions", 1);
@@ -96,6 +97,9 @@ pub(crate) fn encode(state: &StateAt) -> io::Result<Vec<u8>> {
     if !aggregate.gauges.relative.is_empty() {
         push_serialized(&mut bytes, RELATIVE_GAUGES, &aggregate.gauges.relative)?;
     }
+    if !aggregate.gauges.ambiguous.is_empty() {
+        push_serialized(&mut bytes, AMBIGUOUS_GAUGES, &aggregate.gauges.ambiguous)?;
+    }
     if aggregate.explosions != Explosions::default() {
         push_serialized(&mut bytes, EXPLOSIONS, &aggregate.explosions)?;
     }
@@ -127,6 +131,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<StateAt> {
     let mut timer_weights = Some(BTreeMap::new());
     let mut gauges = Some(Gauges::default());
     let mut relative_gauges = Some(Default::default());
+    let mut ambiguous_gauges = Some(Default::default());
     let mut explosions = Some(Explosions::default());
     let mut requests = None;
     let mut positions = Some(Positions::default());
@@ -143,6 +148,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<StateAt> {
             TIMER_WEIGHTS => timer_weights = deserialize(content),
             GAUGES => gauges = deserialize(content),
             RELATIVE_GAUGES => relative_gauges = deserialize(content),
+            AMBIGUOUS_GAUGES => ambiguous_gauges = deserialize(content),
             EXPLOSIONS => explosions = deserialize(content),
             REQUESTS => requests = deserialize(content),
             POSITIONS => positions = deserialize(content),
@@ -158,6 +164,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<StateAt> {
     aggregate.gauges = gauges?;
     aggregate.explosions = explosions?;
     aggregate.gauges.relative = relative_gauges?;
+    aggregate.gauges.ambiguous = ambiguous_gauges?;
     let mut totals = totals?;
     totals.histories = histories?.into();
     let mut senders = Senders { totals, requests: requests.unwrap_or_default(), positions: positions?, ..senders? };

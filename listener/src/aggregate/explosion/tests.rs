@@ -14,11 +14,15 @@ use std::time::Duration;
 const SERIES_MAX: usize = 64;
 
 fn new_windows(state: State, now: i64) -> Windows {
+    windows_for(SERIES_MAX, state, now)
+}
+
+fn windows_for(series_max: usize, state: State, now: i64) -> Windows {
     let config = WindowConfig {
         flush_interval: Duration::from_secs(10),
         percentiles: vec![90.0],
         idle_after: Duration::from_secs(20),
-        series_max: SERIES_MAX,
+        series_max,
         tags_max: 4,
         memory_bytes: Some(1 << 30),
     };
@@ -98,6 +102,50 @@ fn an_explosion_goes_to_one_series_and_spares_old_and_new_metrics() {
         assert_eq!(Vec::from_iter(counts.keys().filter(|it| it.contains("overflow"))), [overflow]);
         assert_eq!([counts["app.logins"], counts["app.jobs"]], [2.0, 1.0], "{line}");
         assert_eq!(counts.keys().filter(|it| it.starts_with("pay.failed;code=")).count(), 25, "{line}");
+    }
+}
+
+#[test]
+fn one_tag_on_many_names_leaves_each_its_total_and_spares_their_neighbours() {
+    let word = |nth: u8| format!("{}{}op", char::from(b'a' + nth / 26), char::from(b'a' + nth % 26));
+    for (count, users, form) in [(100, 30, "@"), (20, 300, "shop.@"), (200, 60, "shop.@"), (100, 60, "shop.op#.ok")] {
+        let names = Vec::from_iter((0..count).map(|nth| form.replace('@', &word(nth)).replace('#', &nth.to_string())));
+        let lines: String = names.iter().map(|name| format!("{name}:1|c|#user:%\n")).collect();
+        let mut running = windows_for(2_000, State::default(), 0);
+        let mut restarted = windows_for(2_000, State::default(), 0);
+        for first in (0..users).step_by(10) {
+            assert_eq!(send(&mut running, &lines, first..first + 10), 0, "{form}");
+            send(&mut restarted, &lines, first..first + 10);
+            let file = state_file::encode(&StateAt { aggregate: restarted.state(), ..StateAt::default() }).unwrap();
+            restarted = windows_for(2_000, state_file::decode(&file).unwrap().aggregate, 0);
+        }
+        for windows in [&mut running, &mut restarted] {
+            assert_eq!(send(windows, "fresh.x:7|c\nshop.payments:7|c\nshop.queue:3|g", 0..1), 0, "{form}");
+        }
+        // Each search ends a portion, and must have freed an eighth of the room.
+        let searches = running.aggregator.earlier_portions.len();
+        assert!(searches <= names.len() * users / 250, "{searches} searches for {form}");
+
+        let window = close(&mut running);
+        assert_eq!(close(&mut restarted), window);
+        let mut totals = BTreeMap::<String, f64>::new();
+        for (series, count) in counts(window) {
+            *totals.entry(series.split(';').next().unwrap().to_owned()).or_default() += count;
+        }
+        let others = [("fresh.x", 7.0), ("shop.payments", 7.0), ("shop.queue", 0.0)];
+        let expected = names.iter().map(|name| (name.as_str(), users as f64)).chain(others);
+        assert_eq!(totals, expected.map(|(name, total)| (name.to_owned(), total)).collect(), "{form}");
+    }
+}
+
+#[test]
+fn an_id_in_a_name_is_found_although_each_name_has_several_series() {
+    for (series_max, regions) in [(SERIES_MAX, 2), (6_000, 5)] {
+        let mut windows = windows_for(series_max, State::default(), 0);
+        let lines: String = (0..regions).map(|region| format!("user.%.clicks:1|c|#region:{region}\n")).collect();
+        assert_eq!(send(&mut windows, &lines, 0..series_max / regions + 10), 0);
+        let counts = counts(close(&mut windows));
+        assert_eq!(Vec::from_iter(counts.keys().filter(|it| it.contains("overflow"))), ["user.overflow.clicks"]);
     }
 }
 

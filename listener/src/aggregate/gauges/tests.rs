@@ -143,6 +143,39 @@ fn a_minus_lowers_only_a_gauge_that_has_had_a_plus() {
 }
 
 #[test]
+fn the_first_plus_turns_each_minus_since_the_last_unsigned_value_into_a_change() {
+    let (minus, plus) = (Value::Negative(-1.0), Value::Delta(1.0));
+    let cases: [&[(Value<'_>, f64)]; 3] = [
+        &[(minus, -1.0), (minus, -1.0), (plus, -1.0), (Value::Delta(6.0), 5.0)],
+        &[(Value::Number(10.0), 10.0), (minus, -1.0), (plus, 10.0), (minus, 9.0)],
+        &[(minus, -1.0), (minus, -1.0), (Value::Number(3.0), 3.0), (plus, 4.0)],
+    ];
+    for steps in cases {
+        // The gauge stays alive, or expires between its values, or also gets new constant fields.
+        for (skipped, releases) in [(0, [""; 4]), (10, [""; 4]), (10, ["r1", "r2", "r3", "r4"])] {
+            let mut fixture = Fixture::expiring(10);
+            for ((value, expected), release) in steps.iter().zip(releases) {
+                fixture.send_as(INPUT, release, "open", *value);
+                assert_eq!(Vec::from_iter(fixture.close_and_skip(skipped).into_values()), [*expected], "{steps:?}");
+                fixture.restart();
+            }
+            assert!(fixture.windows.aggregator.gauges.ambiguous.is_empty());
+        }
+    }
+}
+
+#[test]
+fn the_readings_of_a_gauge_go_with_its_value() {
+    let mut fixture = Fixture::expiring(2);
+    for (name, last) in [("a", 1.0), ("b", 1.0), ("c", 1.0), ("d", 0.0)] {
+        fixture.send_as(INPUT, "", name, Value::Negative(-1.0));
+        fixture.send_as(INPUT, "", name, Value::Number(last));
+        fixture.close_and_skip(10);
+    }
+    assert_eq!(fixture.windows.aggregator.gauges.ambiguous.len(), 2);
+}
+
+#[test]
 fn the_oldest_values_are_forgotten_and_counted_once() {
     let mut fixture = Fixture::expiring(2);
     for name in ["a", "b", "c"] {
