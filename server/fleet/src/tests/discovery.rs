@@ -73,15 +73,23 @@ async fn busy_listener_announces_itself_early_only_for_late_rows() {
 }
 
 #[tokio::test]
-async fn week_old_announcements_are_ignored_and_deleted() {
+async fn week_old_announcements_are_ignored_and_deleted_unless_their_listener_may_have_rows() {
     let warehouse = Warehouse::new();
-    warehouse.listener("old", &["o1"]).await;
-    let file = warehouse.store.folder.as_ref().unwrap().join("listeners/old.json");
+    warehouse.listener("killed", &["k1"]).await;
+    let mut stopped = warehouse.start(Warehouse::fake("stopped", &[]), Options::default()).await;
+    stopped.announcer.take().unwrap().stop().await;
+
+    let folder = warehouse.store.folder.as_ref().unwrap();
+    let [killed, stopped] = ["killed", "stopped"].map(|name| folder.join(format!("listeners/{name}.json")));
     let written = std::time::SystemTime::now() - Duration::from_secs(8 * 86_400);
-    std::fs::File::open(&file).unwrap().set_modified(written).unwrap();
+    for file in [&killed, &stopped] {
+        std::fs::File::open(file).unwrap().set_modified(written).unwrap();
+    }
     assert_eq!(states(&warehouse.fleet(config())).await, []);
+
     warehouse.listener("new", &[]).await;
-    until(async || !file.exists()).await;
+    until(async || !stopped.exists()).await;
+    assert!(killed.exists());
 }
 
 #[tokio::test]
