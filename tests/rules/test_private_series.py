@@ -16,7 +16,7 @@ import requests
 from http_stub import Stub
 from leaks import alert_on, notified, served, written
 from metlog_process import free_port, until
-from reloading import command, reload
+from reloading import command
 
 TARGETS = {
     "password": "fields = 'password'",
@@ -126,6 +126,15 @@ def send_oslo(path, all_series):
             sender.sendto(json.dumps(reading).encode(), str(path))
 
 
+def has_last_lines(metlog, all_series):
+    """Whether the last lines of statsd and of oslo are stored. They may fall into different windows."""
+    rows = metlog.sql(
+        "select name, sum(count) as n from metrics where name in ('shop.members', 'shop.oslo') group by 1"
+    )
+    expected = {"shop.members": SERIES, "shop.oslo": sum(series.value for series in all_series)}
+    return {row["name"]: row["n"] for row in rows} == expected
+
+
 def check_numbers(metlog, all_series):
     """Each name has the sum of the values that were sent, and each series that cannot be added up is still there."""
     values = sorted(series.value for series in all_series)
@@ -179,7 +188,7 @@ def test_random_series_keep_their_numbers_by_every_route_and_leave_no_secret(sta
             push(http, all_series, start + turn)
             if turn == 2:
                 # A running total must go on as the same series after a restart.
-                until("statsd's window is closed", lambda: metlog.sql("select 1 from metrics where name = 'shop.oslo'"))
+                until("statsd's windows are closed", lambda: has_last_lines(metlog, all_series))
                 metlog.kill()
                 metlog.start()
 
@@ -192,8 +201,6 @@ def test_random_series_keep_their_numbers_by_every_route_and_leave_no_secret(sta
             assert [it.secret for it in all_series if it.secret.encode() in content] == [], rules
 
         until("the target is scraped", lambda: metlog.sql("select 1 from samples where name = 'scraped'"))
-        # A stop would interrupt a scrape, which then counts as rejected.
-        reload(metlog, job, "")
         check()
         metlog.stop()
         assert command(metlog, "compact", "--config", str(metlog.config)).returncode == 0

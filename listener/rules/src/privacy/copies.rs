@@ -20,7 +20,7 @@ use super::members::{self, Place, unescaped};
 use super::pairs::{has_separator, pairs_in, quoted_length, without_framing};
 use super::pattern::{Key, NAMES};
 use super::values::OF_STATISTIC;
-use super::{Hashes, Inside, JSON_IN_STRINGS_MAX, Replacer, Rules, is_json, texts_of};
+use super::{Hashes, Inside, JSON_IN_STRINGS_MAX, Replacer, Rules, entries, is_json, texts_of};
 use metlog_formats::metlog_json::nested::{self, Unreadable};
 use metlog_model::privacy::Found;
 use metlog_model::wire::Message;
@@ -124,7 +124,7 @@ fn searchable(mut values: Vec<String>) -> Vec<String> {
         parts.extend(strings_in(json).map(|(_, string)| string.into_owned()));
         parts.extend(numbers_in(json).into_iter().map(|range| json[range].to_owned()));
     }
-    for value in &values {
+    for value in values.iter().filter(|value| !is_json(value)) {
         parts.extend(Some(without_framing(value)).filter(|bare| bare.len() < value.len()).map(str::to_owned));
     }
     values.append(&mut parts);
@@ -187,6 +187,11 @@ impl CopySearch<'_> {
         }
         let quoted = |string: String| serde_json::Value::from(string).to_string();
         let mut changes = Vec::new();
+        if let Within::Fields(key) = self.within {
+            for (range, value) in entries::covered(text, &|name| key.matches(name)) {
+                changes.push((range, quoted(self.replacer.replacement(&value).unwrap_or_default())));
+            }
+        }
         for (range, string) in strings_in(text) {
             changes.extend(self.redact_json_string(&string, depth + 1)?.map(|rewritten| (range, quoted(rewritten))));
         }

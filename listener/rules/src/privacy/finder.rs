@@ -11,6 +11,8 @@ const SEPARATE_FORMS_MAX: usize = 8;
 const MATCHES_PER_BYTE_MAX: usize = 4;
 /// A longer value is not looked for in its percent-encoded form.
 const URL_VALUE_BYTES_MAX: usize = 1_024;
+/// The most digits of a decimal number that are read on each side of a match.
+const DECIMAL_DIGITS_MAX: usize = 32;
 /// The characters that are percent-encoded in a part of a URL.
 const URL_ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
@@ -76,6 +78,7 @@ impl<'v> Finder<'v> {
 }
 
 /// The forms in which a value may appear: verbatim, escaped as in JSON and logfmt, and percent-encoded as in a URL.
+/// There, a `+` may stand for a space.
 pub(super) fn forms(value: &str) -> impl Iterator<Item = Cow<'_, str>> {
     let escaped = value.contains(|c: char| matches!(c, '"' | '\\') || c.is_control()).then(|| {
         let quoted = serde_json::Value::from(value).to_string();
@@ -83,7 +86,10 @@ pub(super) fn forms(value: &str) -> impl Iterator<Item = Cow<'_, str>> {
         Cow::Owned(quoted[1..quoted.len() - 1].to_owned())
     });
     let encoded = (value.len() <= URL_VALUE_BYTES_MAX).then(|| Cow::from(utf8_percent_encode(value, URL_ENCODED)));
-    [Cow::Borrowed(value)].into_iter().chain(escaped).chain(encoded.filter(|form| form.len() != value.len()))
+    let encoded = encoded.filter(|form| form.len() != value.len());
+    let with_plus = encoded.as_ref().filter(|_| value.contains(' ')).map(|form| Cow::Owned(form.replace("%20", "+")));
+    let with_spaces = (value.contains('+') && !value.starts_with('+')).then(|| Cow::Owned(value.replace('+', " ")));
+    [Some(Cow::Borrowed(value)), escaped, encoded, with_plus, with_spaces].into_iter().flatten()
 }
 
 /// True if a value occurs in a text as a whole word, in any of its forms.
@@ -92,7 +98,7 @@ pub(super) fn has_word(text: &str, value: &str) -> bool {
 }
 
 /// True if the range is a whole word: it neither begins nor ends within a run of letters and digits. The end of an
-/// escape sequence such as `\n` or `%20` does not count.
+/// escape sequence such as `\n` or `%20` does not count. A part of a decimal number is no word.
 pub(super) fn is_word(text: &str, range: &Range<usize>) -> bool {
     let splits_word = |at: usize| {
         let (before, after) = text.as_bytes().split_at(at);
@@ -100,5 +106,22 @@ pub(super) fn is_word(text: &str, range: &Range<usize>) -> bool {
         let is_plain = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
         is_plain(before.last()) && is_plain(after.first()) && !is_escape
     };
-    !splits_word(range.start) && !splits_word(range.end)
+    !splits_word(range.start) && !splits_word(range.end) && rest_of_decimal(text, range).is_none()
+}
+
+/// If the range has only digits, on one side of the point of a decimal number, the digits on the other side. `7.0` is
+/// the number 7, and neither `1.2.3` nor `v1.2` is a number.
+pub(super) fn rest_of_decimal<'t>(text: &'t str, range: &Range<usize>) -> Option<&'t str> {
+    let bytes = text.as_bytes();
+    if !bytes[range.clone()].iter().all(u8::is_ascii_digit) {
+        return None;
+    }
+
+    let is_part = |byte: &&u8| byte.is_ascii_digit() || **byte == b'.';
+    let start = range.start - bytes[..range.start].iter().rev().take(DECIMAL_DIGITS_MAX).take_while(is_part).count();
+    let end = range.end + bytes[range.end..].iter().take(DECIMAL_DIGITS_MAX).take_while(is_part).count();
+    let (whole, fraction) = text[start..end].trim_end_matches('.').split_once('.')?;
+    let is_in_word = bytes[..start].last().is_some_and(u8::is_ascii_alphanumeric);
+    let is_decimal = !is_in_word && !whole.is_empty() && !fraction.contains('.') && fraction.contains(|c| c != '0');
+    is_decimal.then_some(if range.start < start + whole.len() { fraction } else { whole })
 }

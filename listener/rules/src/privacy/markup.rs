@@ -17,7 +17,7 @@ use std::ops::Range;
 
 /// The attributes and elements that hold the key of an entry, and those that hold its value.
 const KEY_NAMES: [&str; 2] = ["name", "key"];
-const VALUE_NAME: &str = "value";
+pub(super) const VALUE_NAME: &str = "value";
 /// XML's escape sequences. The last one could make another.
 const ENTITIES: [(&str, &str); 5] = [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&apos;", "'"), ("&amp;", "&")];
 
@@ -91,7 +91,7 @@ fn split_name(text: &str) -> Option<(&str, &str)> {
     text.starts_with(is_name_start).then(|| text.split_at(text.len() - rest.len()))
 }
 
-fn is_key_name(name: &str) -> bool {
+pub(super) fn is_key_name(name: &str) -> bool {
     KEY_NAMES.iter().any(|known| name.eq_ignore_ascii_case(known))
 }
 

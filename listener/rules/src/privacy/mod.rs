@@ -5,10 +5,11 @@
 //! loggers, types and metric names are not fields, so no rule changes them.
 //!
 //! The submodules apply the rules to other places where covered data can appear: `copies` to the copies of a value,
-//! which `finder` searches for, `pairs` and `markup` to keys in free text, `members` to broken JSON, `unpacked` to the parts of a
-//! line, `series` to tags, and `written` to the fields that intake rules write. `values` applies a pattern to every
-//! value, `scan` applies the rules to log files that a query reads, and `selection` says which messages a rule is for.
-//! `precheck` finds the rows that need none of this, with the help of `prefilter` and `cache`.
+//! which `finder` searches for, `pairs`, `markup` and `escaped` to keys in free text, `members` to broken JSON,
+//! `entries` to JSON of names and values, `unpacked` to the parts of a line, `series` to tags, and `written` to the
+//! fields that intake rules write. `values` applies a pattern to every value, `scan` applies the rules to log files
+//! that a query reads, and `selection` says which messages a rule is for. `precheck` finds the rows that need none of
+//! this, with the help of `prefilter` and `cache`.
 //!
 //! A message's payload, fields and tokens can all hold JSON, which `nested::rewritten` walks: a visitor
 //! (`nested::Taken`) says which values are covered and what to put in their place, and the result is `None` if the text
@@ -17,6 +18,8 @@
 //! An error of the type `&'static str` is the reason under which a refused message is counted.
 mod cache;
 mod copies;
+mod entries;
+mod escaped;
 mod finder;
 mod markup;
 mod members;
@@ -46,6 +49,7 @@ use precheck::Precheck;
 use regex::Regex;
 use selection::Reach;
 use sha2::Sha256;
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::HashSet;
 use std::sync::OnceLock;
@@ -352,7 +356,12 @@ impl CompiledRule {
 /// and to the pairs and the copies of all covered values. Returns the values that it has searched for.
 fn redact_fields(message: &mut Message, key: &Key, replacer: Replacer<'_>) -> Result<Vec<String>, &'static str> {
     let inside = Inside::new(key, replacer);
-    inside.values.replace(rewrite(&mut message.fields, |name| key.matches(name), replacer));
+    let of_entries = entries::covered_fields(&message.fields, &|name| key.matches(name));
+    inside.values.replace(rewrite(
+        &mut message.fields,
+        |name| key.matches(name) || of_entries.contains(name),
+        replacer,
+    ));
 
     let fields = message.fields.iter_mut().map(|(name, value)| (name.as_str(), value));
     let without_key = message.tokens.iter_mut().chain([&mut message.payload]).map(|text| ("", text));
@@ -396,13 +405,18 @@ impl<'r> Inside<'r> {
     fn search(&self, field: &str, text: &str, depth: usize) -> Result<Option<String>, nested::Unreadable> {
         let Some(json) = nested::rewritten(field, text, self)? else {
             let places = copies::keyed_in(field, text, self.key)?;
-            self.values.borrow_mut().extend(places.into_iter().map(|(_, value)| value.into_owned()));
+            // An empty value has no copies, and still shows that the key must be searched for.
+            let values =
+                places.into_iter().map(|(at, value)| if pairs::is_prose(text, at) { "".into() } else { value });
+            self.values.borrow_mut().extend(values.map(Cow::into_owned));
             return Ok(None);
         };
         if depth == JSON_IN_STRINGS_MAX {
             return Err(nested::Unreadable);
         }
 
+        let entries = entries::covered(text, &|name| self.key.matches(name));
+        self.values.borrow_mut().extend(entries.into_iter().map(|(_, value)| value.into_owned()));
         for (_, string) in copies::strings_in(&json.text) {
             self.search("", &string, depth + 1)?;
         }

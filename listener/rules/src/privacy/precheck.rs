@@ -8,7 +8,7 @@
 use super::cache::Cache;
 use super::pairs::{has_separator, pairs_in};
 use super::prefilter::Prefilter;
-use super::{Action, Matcher, Rule, Rules, Target, is_json, members};
+use super::{Action, Matcher, Rule, Rules, Target, entries, is_json, members};
 use metlog_filter::service;
 use metlog_formats::metlog_json::nested;
 use metlog_logs::parse::unpacked::LIST_FIELD;
@@ -86,6 +86,7 @@ impl Rules {
     #[inline]
     pub(super) fn precheck_field(&self, key: &str, value: &str) -> bool {
         (key != TEXT_KEY && (self.may_cover_key(key) || self.precheck.selects_rules(key, value)))
+            || (entries::item_named_by(key).is_some() && self.may_cover_key(value))
             || self.precheck_text(key, value)
     }
 
@@ -111,13 +112,18 @@ impl Rules {
             match nested::rewritten(key, text, &visitor) {
                 Err(nested::Unreadable) => return true,
                 // An escape sequence may hide a match.
-                Ok(Some(_)) => return visitor.has_key.get() || text.contains('\\'),
+                Ok(Some(_)) => return visitor.has_key.get() || text.contains('\\') || self.has_entry(text),
                 // Broken JSON may have been meant as a message that a rule drops.
                 Ok(None) if !dropping.is_empty() && text.starts_with('{') && !is_json(text) => return true,
                 Ok(None) => (),
             }
         }
         self.may_have_key(key, text) || (*has_token_rules && text.contains("\"tokens\""))
+    }
+
+    /// True if valid JSON has an entry with a covered key.
+    fn has_entry(&self, json: &str) -> bool {
+        self.precheck.has_field_rules && !entries::covered(json, &|key| self.may_cover_key(key)).is_empty()
     }
 
     /// False if a text that is not valid JSON has no pair and no member with a covered key.

@@ -11,9 +11,9 @@
 //! **Invariant.** The screen *passes* a record only if the rules leave its wanted parts as they are. The screen
 //! predicts only how the rules treat plain texts, and leaves every other record to the rules themselves.
 use super::finder::forms;
-use super::pairs::{has_separator, pairs_in};
+use super::pairs::{has_separator, pairs_in, without_framing};
 use super::selection::Origin;
-use super::{Action, CompiledRule, KeepAll, Matcher, Rules, members};
+use super::{Action, CompiledRule, KeepAll, Matcher, Rules, entries, members};
 use metlog_formats::metlog_json::nested;
 use metlog_logs::files::{Redact, Redaction, WantedParts};
 use metlog_logs::parse::unpacked::{LIST_FIELD, ORIGINAL_FIELD, fields_within};
@@ -85,9 +85,13 @@ impl Shape {
         }));
         let wanted_fields = fields_where(&|key| is_wanted(key, wanted));
         // The screen cannot predict the rules for an item of a list (`LIST_FIELD`), or for a message that keeps the
-        // line from which its payload was taken (`ORIGINAL_FIELD`).
-        let needs_rules =
-            keys.iter().any(|key| key == LIST_FIELD || key == ORIGINAL_FIELD || key.len() > KEY_BYTES_MAX);
+        // line from which its payload was taken (`ORIGINAL_FIELD`), or for a key that is a field's value.
+        let needs_rules = keys.iter().any(|key| {
+            key == LIST_FIELD
+                || key == ORIGINAL_FIELD
+                || key.len() > KEY_BYTES_MAX
+                || entries::item_named_by(key).is_some()
+        });
         Shape { wanted: wanted_fields | payload_if(wanted.payload), covered, needs_rules, keys }
     }
 
@@ -260,6 +264,10 @@ fn changed_texts(compiled: &CompiledRule, covered: TextSet, record: &Record, exa
     let with_copies = |value: &str| -> TextSet {
         let has_copy = |text: &str| text.len() >= value.len() && forms(value).any(|form| text.contains(&*form));
         texts_in(record, examined).filter(|(_, text)| !value.is_empty() && has_copy(text)).map(|(bit, _)| bit).sum()
+    };
+    let with_copies = |value: &str| {
+        let bare = without_framing(value);
+        with_copies(value) | if bare.len() < value.len() { with_copies(bare) } else { 0 }
     };
     let mut changed = covered;
     match &compiled.matcher {

@@ -5,6 +5,7 @@ mod damaged;
 mod forms;
 mod scan;
 mod services;
+mod texts;
 mod unpacked;
 mod values;
 

@@ -1,5 +1,6 @@
 //! Applies a rule's pattern to the values of a message: its payload, its tokens and its fields.
 use super::copies::{self, CoveredValues, Within};
+use super::finder::rest_of_decimal;
 use super::pattern::NAMES;
 use super::prefilter::Prefilter;
 use super::{HASH_DIGITS, KeepAll, Replacer, is_json, unescape};
@@ -52,6 +53,9 @@ pub(super) fn redact(message: &mut Message, pattern: &Pattern, replacer: Replace
         if let Some(redacted) = redacted_text(token, pattern, replacer) {
             *token = redacted;
         }
+    }
+    if is_statistic && message.payload.trim().parse::<f64>().is_ok() {
+        return Ok(());
     }
     unescape(&mut message.payload)?;
     let Some(payload) = replaced(&message.payload, pattern, replacer) else { return Ok(()) };
@@ -118,7 +122,12 @@ fn replacements(text: &str, pattern: &Pattern, replacer: Replacer<'_>) -> impl I
 }
 
 fn matches<'t>(text: &'t str, pattern: &Pattern) -> impl Iterator<Item = Match<'t>> {
-    pattern.find_iter(text).filter(|found| !found.is_empty() && !is_chance_number(text, found))
+    // A pattern that matches both parts of a decimal number is meant for such numbers.
+    let is_in_decimal =
+        |found: &Match<'_>| rest_of_decimal(text, &found.range()).is_some_and(|it| !pattern.is_match(it));
+    pattern
+        .find_iter(text)
+        .filter(move |found| !found.is_empty() && !is_chance_number(text, found) && !is_in_decimal(found))
 }
 
 /// Whether a match is some digits within an earlier rule's hash, or within a trace ID, which has the same form.

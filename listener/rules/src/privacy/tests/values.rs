@@ -135,8 +135,8 @@ fn a_pattern_covers_what_is_no_id_under_the_key_of_one() {
 
 #[test]
 fn a_field_of_json_stays_valid_if_a_pattern_covers_a_number() {
-    let sent = with_fields("log", "", &[("order", &format!(r#"{{"a":[7,{CARD},-{CARD}.5],"b":"\" {CARD}"}}"#))]);
-    assert_eq!(redacted(vec![card(mask())], sent).fields[0].1, r#"{"a":[7,"*","-*.5"],"b":"\" *"}"#);
+    let sent = with_fields("log", "", &[("order", &format!(r#"{{"a":[7,{CARD},-{CARD}.0],"b":"\" {CARD}"}}"#))]);
+    assert_eq!(redacted(vec![card(mask())], sent).fields[0].1, r#"{"a":[7,"*","-*.0"],"b":"\" *"}"#);
 }
 
 #[test]
