@@ -366,7 +366,7 @@ pub enum Revision {
     /// row that ends it when the constant fields change.
     Fourth,
     /// A statsd name ends at its first colon, and a signed gauge value with a section of DogStatsD sets the gauge, even
-    /// if the sign is a plus.
+    /// if the sign is a plus. A timer's statistics ignore its sample rates, and no family of series gives way to a new one.
     Fifth,
     /// The current rules, as each format's documentation describes them.
     #[default]

@@ -111,7 +111,8 @@ pub struct Timer {
     pub count: f64,
     /// The number of samples as received, not scaled.
     pub samples: u64,
-    /// Sum of the samples as received. This and the remaining fields are not scaled.
+    /// Sum of the samples as received. This and the remaining fields are not scaled. If the samples' rates differ, they
+    /// weigh each sample by its rate, with weights that add up to `samples`.
     pub sum: f64,
     /// The sum of the squares of the samples.
     pub sum_squares: f64,
