@@ -128,7 +128,7 @@ async fn perform(
 /// tokens list loggers, so `UnknownLogger` means that no token is for this name.
 fn authorize(gateway: &Gateway, name: &str, headers: &HeaderMap) -> Result<(), Refusal> {
     gateway.tokens.lock().allow(name, headers, crate::clock::wall() / SECOND).map_err(|denied| match denied {
-        Denied::WrongToken => Refusal::OtherName(name.to_owned()),
+        Denied::WrongToken | Denied::WrongLogger => Refusal::OtherName(name.to_owned()),
         // Do not reveal to a client without a token which names have one.
         Denied::UnknownLogger => Refusal::Token(Denied::NoToken),
         denied => Refusal::Token(denied),
