@@ -148,10 +148,12 @@ impl Running {
         // A long `store_wait` keeps a slow store from making results partial. It is left out if the test names the
         // address `NOBODY`, since a store there never responds.
         let wait = if more.contains(&format!("{NOBODY}\"")) { "" } else { "store_wait = \"30s\"\n" };
+        // Carbon tells only whole seconds apart.
+        let window = if more.contains("[sink.graphite]") { "1s" } else { "100ms" };
         let listener = without_defaults(listener);
         let text = format!(
             "data = {data:?}\n[listener]\nmetlog = \"127.0.0.1:0\"\nstatsd = \"127.0.0.1:0\"\n{listener}[query]\nlisten = \"127.0.0.1:0\"\n{wait}{query}\
-             [statsd]\nflush_interval = \"100ms\"\n[sink.parquet]\n{roll}{more}"
+             [statsd]\nflush_interval = \"{window}\"\n[sink.parquet]\n{roll}{more}"
         );
         std::fs::write(&config, text).unwrap();
         let log = std::fs::File::create(folder.path().join("stderr")).unwrap();
