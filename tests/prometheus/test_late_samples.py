@@ -3,6 +3,7 @@
 import contextlib
 import json
 import signal
+import socket
 import threading
 
 import pytest
@@ -313,7 +314,7 @@ def test_a_hole_in_own_scrapes_changes_nothing_and_pauses_for(start, pager, cloc
         gone = {"alert": "Gone", "expr": "absent(up)", "for": "10s"}
         slow = {"alert": "Slow", "expr": "errors_total > 0", "for": "2m"}
         metlog = start(busy, gone, slow, WATCHDOG, extra=scraping(stub))
-        pager.expect(f"Busy {stub.address}", "Watchdog")
+        pager.expect(f"Busy {socket.gethostname()}:{stub.server_port}", "Watchdog")
         wait_for_rounds(metlog)
         [before], told = alerts_of(metlog, "Slow"), list(pager.told)
         restart(metlog, clock, 900)
