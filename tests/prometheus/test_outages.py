@@ -14,7 +14,7 @@ import pytest
 from http_stub import Stub
 from metlog_process import free_port, until
 from pager import SILENCE, Pager, name_of, wait_for_rounds
-from remote_write import api, prometheus
+from remote_write import api, prometheus, url_of
 
 pytestmark = pytest.mark.real_clock(reason="Prometheus is a Go program, and goes by the real clock")
 
@@ -107,6 +107,10 @@ def test_no_alert_resolves_that_prometheus_keeps_firing(start_metlog, tmp_path, 
         for name in failing:
             world.faults[name][0] = clock.now()
         pager.expect(*alerts_of(failing))
+        # Rules wait for a sender only once it has shown its rhythm.
+        regular = "min(count_over_time(up[1m])) >= 4"
+        until("metlog knows the sender", lambda: api(url_of(metlog), "query", query=regular)["result"], 60)
+        wait_for_rounds(metlog)
         settled = len(pager.told)
 
         def change_targets():

@@ -24,6 +24,7 @@ pub(super) struct Sender {
     pub labels: Labels,
     /// The time between two scrapes of a target.
     pub interval: Micros,
+    pub oldest: Micros,
     pub newest: Micros,
     /// The samples before and after each time in which nothing was scraped.
     pub holes: Vec<(Micros, Micros)>,
@@ -60,7 +61,7 @@ impl Sender {
         times.sort_unstable();
         let pairs = times.windows(2).map(|pair| (pair[0], pair[1]));
         let holes = pairs.filter(|(before, after)| after - before > interval * 5 / 2).collect();
-        Some(Sender { labels, interval, newest: *times.last()?, holes })
+        Some(Sender { labels, interval, oldest: *times.first()?, newest: *times.last()?, holes })
     }
 
     pub(super) fn job(&self) -> &str {
