@@ -45,7 +45,7 @@ impl Histogram {
         // Any other `show` is left over from another kind of chart.
         let is_heat_map = keys.get("show") == Some("heat");
         let every = if is_heat_map { keys.every()? } else { None };
-        Ok(Histogram { events, field, width, is_scaled: keys.is_set("scaled")?, unit, is_heat_map, every })
+        Ok(Histogram { events, field, width, is_scaled: keys.is_scaled(!is_heat_map)?, unit, is_heat_map, every })
     }
 
     /// Returns the bucket length in seconds for `range`, or `None` unless the chart is a heat map.
@@ -62,6 +62,15 @@ impl Histogram {
     /// Returns a title that names the field and the search.
     pub fn title(&self) -> String {
         self.events.titled(&format!("Distribution of {}", self.field.name))
+    }
+
+    /// Returns the query that counts the rows without a number, or `None` if no row is expected to lack one.
+    pub fn left_out_sql(&self) -> Option<String> {
+        let number = self.field.finite_number();
+        let rows = self.events.since(":from");
+        self.field
+            .may_be_missing()
+            .then(|| format!("select count(*) - count(x) as n from (select {number} as x from {rows})"))
     }
 
     /// Returns the query with the columns `at_least`, `below` and `count` for each bin that is not empty. The first and

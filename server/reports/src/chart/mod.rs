@@ -236,7 +236,7 @@ impl Description {
             Kind::Histogram(histogram) => (Language::Sql, histogram.sql(range)),
             Kind::Funnel(funnel) => (Language::Sql, funnel.sql()),
             Kind::Retention(retention) => (Language::Sql, retention.sql()),
-            Kind::List(list) => (Language::Sql, list.sql("", list::ROWS_SHOWN)),
+            Kind::List(list) => (Language::Sql, format!("{}\nlimit {}", list.sql(""), list::ROWS_SHOWN)),
             Kind::Metric(metric) => (Language::Sql, metric.sql(range, now, metric.buckets(range))),
             Kind::Exceptions(overview) | Kind::Incidents(overview) => (Language::Sql, overview.sql.clone()),
             Kind::Scraped(scraped) => {

@@ -13,7 +13,8 @@ use axum::response::{IntoResponse, Response};
 use metlog_api::responses::explained;
 use metlog_engine::output::{Format, Writer};
 use metlog_engine::{Error, ErrorKind, OutputBuffer, Query, Streamed};
-use metlog_reports::chart::{Description, Keys};
+use metlog_reports::chart::{Description, Keys, Kind};
+use metlog_reports::statement::{Language, Statement};
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -48,6 +49,10 @@ async fn rows(request: &RequestContext) -> Result<(Rows, SchemaRef), ViewError> 
     let keys = Keys::from_fields(&request.parameters, PREFIX);
     let chart = keys.get("kind").map(|_| Description::from_keys(&keys)).transpose()?;
     let prepared = match &chart {
+        // The chart's own query has only the rows that a page shows.
+        Some(Description { kind: Kind::List(list), .. }) => {
+            Statement { language: Language::Sql, text: list.sql("") }.over(&request.range)
+        }
         Some(chart) => match chart_kinds::numbers(request, chart).await? {
             Numbers::Query(prepared) => *prepared,
             Numbers::Read(ResultSet { schema, batches, .. }) => return Ok((Rows::Read(batches.into_iter()), schema)),
@@ -55,9 +60,10 @@ async fn rows(request: &RequestContext) -> Result<(Rows, SchemaRef), ViewError> 
         None => super::statement(request).over(&request.range),
     };
     let pool = request.site.pool.as_ref().ok_or_else(|| ViewError::new("SQL is not available"))?;
-    let streamed = pool.query_stream(request.query_of(&prepared, Query::streamed).await?, watch::Sender::default());
-    // Fail on a partial result, because a file cannot carry a warning.
-    let streamed = streamed.await?.complete()?;
+    let mut query = request.query_of(&prepared, Query::streamed).await?;
+    // A file cannot carry a warning.
+    query.is_strict = true;
+    let streamed = pool.query_stream(query, watch::Sender::default()).await?.complete()?;
     let schema = Arc::clone(&streamed.schema);
     Ok((Rows::Streamed(Box::new(streamed)), schema))
 }
