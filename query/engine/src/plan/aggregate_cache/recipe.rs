@@ -28,6 +28,7 @@ use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::unnest::{ListUnnest, UnnestExec};
 use datafusion::physical_plan::{ExecutionPlanProperties, Partitioning};
+use sha2::{Digest, Sha256};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
@@ -190,6 +191,18 @@ impl Recipe {
         recipe.steps.iter().for_each(|(_, expressions)| expressions.hash(&mut hasher));
         recipe.hash = hasher.finish();
         Ok((recipe, times))
+    }
+
+    /// Returns a digest that is equal for equal recipes, in all processes of one program. The description has each
+    /// operator, name and constant, and the hashes add what a function holds besides its name.
+    pub(super) fn digest(&self) -> [u8; 32] {
+        let mut functions = DefaultHasher::new();
+        for (step, _) in &self.steps {
+            if let Step::Aggregate { function, .. } = step {
+                function.fun().hash(&mut functions);
+            }
+        }
+        Sha256::digest(format!("{} {} {:?}", self.hash, functions.finish(), self.steps)).into()
     }
 
     fn then(mut self, step: Step, expressions: impl IntoIterator<Item = Expression>) -> Option<Recipe> {
