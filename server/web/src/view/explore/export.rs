@@ -60,10 +60,9 @@ async fn rows(request: &RequestContext) -> Result<(Rows, SchemaRef), ViewError> 
         None => super::statement(request).over(&request.range),
     };
     let pool = request.site.pool.as_ref().ok_or_else(|| ViewError::new("SQL is not available"))?;
-    let mut query = request.query_of(&prepared, Query::streamed).await?;
-    // A file cannot carry a warning.
-    query.is_strict = true;
-    let streamed = pool.query_stream(query, watch::Sender::default()).await?.complete()?;
+    let streamed = pool.query_stream(request.query_of(&prepared, Query::streamed).await?, watch::Sender::default());
+    // Fail on a partial result, because a file cannot carry a warning.
+    let streamed = streamed.await?.complete()?;
     let schema = Arc::clone(&streamed.schema);
     Ok((Rows::Streamed(Box::new(streamed)), schema))
 }
