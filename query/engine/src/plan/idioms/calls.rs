@@ -6,9 +6,9 @@ use crate::walk;
 use arrow::array::timezone::Tz;
 use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
 use datafusion::sql::sqlparser::ast::{
-    Array, BinaryOperator, CaseWhen, CastKind, DataType, DuplicateTreatment, Expr, Function, FunctionArg,
-    FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, NullTreatment, ObjectName, TimezoneInfo, Value,
-    Visit,
+    Array, BinaryOperator, CaseWhen, CastKind, CharacterLength, DataType, DuplicateTreatment, Expr, Function,
+    FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, NullTreatment, ObjectName,
+    TimezoneInfo, Value, Visit,
 };
 use std::mem::take;
 
@@ -46,6 +46,19 @@ pub(super) fn translate(expr: &mut Expr) -> Result<(), Error> {
                 return Err(invalid(format!("'{zone}' is not a time zone such as 'Asia/Tokyo' or '+09:00'")));
             }
         }
+        Expr::BinaryOp { left, op: op @ (BinaryOperator::Arrow | BinaryOperator::LongArrow), right } => {
+            if let Some(steps) = json_path(right)? {
+                let function = if *op == BinaryOperator::Arrow { "json_get_json" } else { "json_get" };
+                *expr = plain_call(function, [vec![Expr::clone(left)], steps].concat());
+            }
+        }
+        // DataFusion ignores the length.
+        Expr::Cast { expr: value, data_type: DataType::Varchar(length) | DataType::Char(length), .. } => {
+            if let Some(CharacterLength::IntegerLength { length, .. }) = length {
+                let length = Expr::value(Value::Number(length.to_string(), false));
+                **value = plain_call("left", vec![cast(CastKind::Cast, value, DataType::Text), length]);
+            }
+        }
         Expr::Function(call) => match name(call).as_str() {
             "collect_list" => *expr = collected(call.clone(), None),
             "collect_set" => *expr = collected(call.clone(), Some(DuplicateTreatment::Distinct)),
@@ -59,8 +72,16 @@ pub(super) fn translate(expr: &mut Expr) -> Result<(), Error> {
             "get_json_object" => *expr = json_object(call)?,
             "percentile" => *expr = percentiles(call, "percentile_cont")?,
             "percentile_approx" => *expr = percentiles(call, "approx_percentile_cont")?,
+            "regexp_replace" => replace_all(call),
             "split" => arguments(call).into_iter().skip(1).for_each(unescape),
             "unix_timestamp" if arguments(call).is_empty() => call.args = list(vec![plain_call("now", Vec::new())]),
+            other if other.starts_with("json_") => {
+                if let [json, key] = &mut arguments(call)[..]
+                    && let Some(steps) = json_path(key)?
+                {
+                    call.args = list([vec![Expr::clone(json)], steps].concat());
+                }
+            }
             other => {
                 if let Some((_, ours)) = SYNONYMS.iter().find(|(hives, _)| *hives == other) {
                     call.name = object_name(ours);
@@ -110,6 +131,22 @@ fn cast(kind: CastKind, value: &Expr, data_type: DataType) -> Expr {
 fn unescape(pattern: &mut Expr) {
     if let Some(text) = text_in(pattern) {
         *text = text.replace(r"\\", r"\");
+    }
+}
+
+/// Makes `regexp_replace` without flags replace every match, as in Hive. Flags without `g` still ask for only the first
+/// match. They may be empty, which DataFusion takes only as no flags.
+fn replace_all(call: &mut Function) {
+    let mut given: Vec<Expr> = arguments(call).into_iter().map(|argument| argument.clone()).collect();
+    if given.len() == 3 {
+        given.push(Expr::value(Value::SingleQuotedString("g".to_owned())));
+    } else if given.get_mut(3).and_then(text_in).is_some_and(|flags| flags.is_empty()) {
+        given.remove(3);
+    } else {
+        return;
+    }
+    if let FunctionArguments::List(list) = &mut call.args {
+        list.args = unnamed(given);
     }
 }
 
@@ -208,6 +245,13 @@ fn json_object(call: &mut Function) -> Result<Expr, Error> {
     Ok(renamed(call, "json_get", given))
 }
 
+/// Returns the keys and indices that a constant key such as `'$.a[0]'` stands for, or `None` for a plain key.
+fn json_path(key: &mut Expr) -> Result<Option<Vec<Expr>>, Error> {
+    let Some(path) = text_in(key).filter(|key| key.starts_with("$.") || key.starts_with("$[")) else { return Ok(None) };
+    let usage = || invalid(format!("'{path}' is not a path without *, such as '$.items[0].sku'"));
+    Ok(Some(json_steps(path).ok_or_else(usage)?.into_iter().map(Expr::value).collect()))
+}
+
 /// Parses a path such as `$.items[0]['a.b']` into keys and indices.
 fn json_steps(path: &str) -> Option<Vec<Value>> {
     let mut rest = path.strip_prefix('$')?;
@@ -259,7 +303,7 @@ pub(super) fn arguments(call: &mut Function) -> Vec<&mut Expr> {
     plain.collect::<Option<_>>().unwrap_or_default()
 }
 
-fn text_in(literal: &mut Expr) -> Option<&mut String> {
+pub(super) fn text_in(literal: &mut Expr) -> Option<&mut String> {
     let Expr::Value(value) = literal else { return None };
     let Value::SingleQuotedString(text) = &mut value.value else { return None };
     Some(text)

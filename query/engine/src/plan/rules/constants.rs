@@ -3,6 +3,7 @@
 //! | comparison | treatment |
 //! |---|---|
 //! | `dt < '2026-3-1'` | the day is respelled as `'2026-03-01'`, since `dt` is text |
+//! | `dt > '202612'` | an error, since that text does not sort among the days |
 //! | a date `= 20261228` | an error, since the number would count days since 1970 |
 //! | `payload -> 'a' = 'x'` | an error, since `->` gives JSON, in which a string has quotes |
 use crate::plan::meaning::Scope;
@@ -29,6 +30,12 @@ pub(super) fn apply(expr: &mut Expr, schema: &DFSchema, scope: &Scope) -> Result
         }
     }
     let respelled = |value: &Expr| text(value).and_then(respelled_day);
+    let is_misspelt =
+        |value: &Expr| text(value).is_some_and(|day| !sorts_among_days(day) && respelled_day(day).is_none());
+    if values.iter().any(|value| is_misspelt(value)) && constants_meet_only_days(&values, scope) {
+        let instead = "write a day as '2026-12-28', and compare a time with timestamp";
+        return Err(refused("comparing dt with a text that is not a day, a month or a year", instead).into());
+    }
     let has_days = values.iter().any(|value| respelled(value).is_some()) && constants_meet_only_days(&values, scope);
     for value in values.into_iter().filter(|_| has_days) {
         if let Some(day) = respelled(value) {
@@ -48,6 +55,12 @@ fn constants_meet_only_days(operands: &[&mut Expr], scope: &Scope) -> bool {
     }
     let mut columns = others.iter().filter(|other| other.as_literal().is_none()).peekable();
     columns.peek().is_some() && columns.all(|column| scope.source_of(column).is_day())
+}
+
+/// True for a year, a month or a day in the format of `dt`.
+fn sorts_among_days(text: &str) -> bool {
+    let form = text.replace(|letter: char| letter.is_ascii_digit(), "0");
+    matches!(form.as_str(), "" | "0000" | "0000-00" | "0000-00-00")
 }
 
 /// True for an unquoted `20261228` or `2026-12-28`. Either is an integer, which would be read as days since 1970.
