@@ -12,11 +12,13 @@ mod derived;
 mod documents;
 pub(crate) mod duration;
 mod exception;
+mod extract;
 mod extreme;
 mod formats;
 mod growth;
 pub(crate) mod hive;
 mod json;
+mod left_values;
 pub(crate) mod listed;
 pub(crate) mod of_others;
 pub(crate) mod operators;
@@ -60,8 +62,11 @@ fn own_scalar() -> Vec<Arc<ScalarUDF>> {
         Arc::new(charts::hash::function()),
         Arc::new(attributes::values()),
         Arc::new(attributes::names()),
+        Arc::new(left_values::function()),
         Arc::new(attributes::exception_text()),
         Arc::new(attributes::any_field_matches()),
+        Arc::new(attributes::field_matches()),
+        Arc::new(extract::function()),
     ];
     json::functions().into_iter().chain(exception::functions()).chain(hive::functions()).chain(others).collect()
 }
@@ -132,7 +137,8 @@ pub(crate) fn of_operators() -> Vec<Arc<ScalarUDF>> {
     let mut functions = growth::Operators::new().into_functions();
     functions.extend(operators::number_order::functions());
     functions.extend([operators::row_key::function(), operators::seconds::function()].map(Arc::new));
-    functions.push(Arc::new(operators::nested_text::function()));
+    functions.extend([operators::exponents::function(), operators::quotient::function()].map(Arc::new));
+    functions.extend([Arc::new(operators::nested_text::function()), hive::substring()]);
     functions
 }
 

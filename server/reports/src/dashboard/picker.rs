@@ -104,7 +104,11 @@ impl Dashboard {
                 continue;
             }
             let field = field.filter(|field| self.variables_filter_all || self.pickers.contains(field));
-            let terms = |field| Vec::from_iter(chosen(text).map(|value| format!("{field}={}", quoted(value))));
+            let terms = |field: String| {
+                // With a colon, a field such as `host_name` is not taken for a misspelt column.
+                let sign = if Field::new(Table::Messages, &field).entries().is_empty() { "=" } else { ":=" };
+                Vec::from_iter(chosen(text).map(|value| format!("{field}{sign}{}", quoted(value))))
+            };
             picked.push(Picked { parameter: parameter.clone(), search: field.map(|field| terms(field).join(" or ")) });
         }
         picked

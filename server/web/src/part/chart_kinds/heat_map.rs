@@ -179,7 +179,7 @@ pub(super) async fn draw(request: &RequestContext, chart: &Description, style: &
             div.below { details.numbers { summary { "Data table" } (heat::heat(&chart.title(), &names, &table)) } }
         }
         (block::footnotes(html! { @match &chart.kind {
-            Kind::Histogram(histogram) => (histogram::notes(histogram)),
+            Kind::Histogram(histogram) => (histogram::notes(request, histogram).await?),
             Kind::Scraped(_) => p.note { "As in Prometheus, a number that equals a bound is in the row below." },
             _ => p.note { "A timer's numbers are accurate to 2 %, and those of a histogram only to its buckets." },
         } }))

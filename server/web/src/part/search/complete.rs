@@ -1,5 +1,5 @@
-//! Finds the fields and values that occur in the time range, for completion in a search box and for resolving short
-//! field names.
+//! Finds the fields and values that occur in the time range, for completion in a search box and for saying which
+//! names the rows lack.
 //!
 //! A *field* is a key in a map column, and its full name has that column as a *prefix*: `fields.user` in messages, or
 //! `attributes.user` in spans. Users usually type only the short name, `user`.
@@ -25,7 +25,7 @@ const OFFERED_MAX: usize = 30;
 const VALUE_MAX: usize = 200;
 
 /// Returns the map columns to look in for a field that was typed without a prefix.
-pub(super) fn maps(table: Table) -> Vec<String> {
+fn maps(table: Table) -> Vec<String> {
     filter::names(table).iter().filter_map(|name| Some(name.strip_suffix(".<key>")?.to_owned())).take(2).collect()
 }
 
