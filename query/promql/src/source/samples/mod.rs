@@ -16,7 +16,7 @@ use arrow::array::{StringArray, TimestampMicrosecondArray};
 use arrow::buffer::ScalarBuffer;
 use hashbrown::{HashMap, HashSet};
 use keys::Pairs;
-use metlog_engine::{Error, SeriesScan, TextCondition, Values};
+use metlog_engine::{Detail, Error, SeriesScan, TextCondition, Values};
 use metlog_model::table::Table;
 use replicas::Replica;
 
@@ -175,7 +175,8 @@ impl<'s> Samples<'s> {
             dictionary: Some("labels"),
             times: self.times(),
             conditions: of_columns.chain(keys::conditions(&self.selection)).collect(),
-            needs_all_rows: has_values,
+            tags: Vec::new(),
+            detail: if has_values { Detail::Rows } else { Detail::Listing },
         })
     }
 
