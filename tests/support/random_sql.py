@@ -31,7 +31,7 @@ def for_duckdb(sql: str) -> str:
 
 
 def in_text_order(value: str) -> str:
-    """Casts a field that has numbers among its texts, which DuckDB orders as text. `random_values` has their own order."""
+    """Casts a field that mixes numbers and words, which DuckDB orders as text. `random_values` tests numbers."""
     return f"{value}::text" if re.fullmatch(r"(nullif\()*\w+\.fields\['(n|mixed)'\](, 'ann'\))*", value) else value
 
 

@@ -1,7 +1,7 @@
-"""Seeded queries on division, decimals, time zones and the order of fields, which mean the same in metlog and in DuckDB.
+"""Seeded queries on division, decimals, zones and the order of fields, which mean the same in metlog and in DuckDB.
 
-The messages are those of `random_sql`, with three more fields. `price` has two places, and sometimes an exponent. `size`
-is a number of any sign and magnitude, and `bound` is often the same number in another spelling.
+The messages are those of `random_sql`, with three more fields. `price` has two places, and sometimes an exponent.
+`size` is a number of any sign and magnitude, and `bound` is often the same number in another spelling.
 """
 
 import random
@@ -60,7 +60,7 @@ class Values:
         return self.pick(
             f"select pid, {fraction} as f, {whole} as w, 1 + {whole} * 2 as x from messages",
             f"select pid from messages where {fraction} {self.pick(*COMPARISONS)} {whole}",
-            f"select pid div 20 as k, {share} as share, sum({fraction}) as f, sum({whole}) as w from messages group by 1",
+            f"select pid div 20, {share} as s, sum({fraction}) as f, sum({whole}) as w from messages group by 1",
             f"select severity, sum(pid) / sum(sum(pid)) over () as f from messages group by 1 having {share} > 0.05",
             f"select pid, row_number() over (order by pid) / {self._divisor()} as f from messages",
         )
@@ -88,7 +88,7 @@ class Values:
         instant = f"timestamptz '2026-03-28T{self.source.randrange(15, 24)}:30:00Z'"
         day = f"date '2026-03-{self.pick('28', '29')}'"
         return self.pick(
-            f"select {bucket}::date as day, extract(hour from {bucket}) as h, count(*) as n from messages group by 1, 2",
+            f"select {bucket}::date as d, extract(hour from {bucket}) as h, count(*) as n from messages group by 1, 2",
             f"select pid, {self.pick(bucket, local)}::timestamp::time as clock from messages",
             f"select count(*) from messages where {bucket} {self.pick(*COMPARISONS)} {day}",
             f"select count(*) from (select timestamp at time zone '{zone}'{AS_INSTANT} as t from messages) "
