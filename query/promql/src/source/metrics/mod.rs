@@ -165,7 +165,7 @@ impl<'s> Metrics<'s> {
             let kind = key.kind();
             let (is_gauge, is_timer) = (kind == "gauge", kind == "timer");
             let mut last = None;
-            for at in run {
+            for at in run.clone() {
                 let row = columns.row(at, is_timer);
                 // Rows before `first_alive` were read only to find the running totals of cumulative series. Skip the
                 // other rows of that time, except those of gauges, which may be kept for longer.
@@ -180,7 +180,13 @@ impl<'s> Metrics<'s> {
                 let form = row.form();
                 let place = match last {
                     Some((known, place)) if known == form => place,
-                    _ => last.insert((form, self.place(key, &row))).1,
+                    _ => {
+                        let place = self.place(key, &row);
+                        if let Some(place) = place.filter(|_| last.is_none()) {
+                            self.reserve(place, &row, run.end - at);
+                        }
+                        last.insert((form, place)).1
+                    }
                 };
                 place.map(|place| self.add_row(place, &row)).transpose()?;
             }

@@ -236,6 +236,20 @@ impl Metrics<'_> {
         Routes { form, id: 0, gauge, count, sum, buckets, native, resource: None, summary, quantiles: Vec::new() }
     }
 
+    /// Makes room for a run of this many rows like `row`, so that a counter's list is not copied as it grows.
+    pub(super) fn reserve(&mut self, at: usize, row: &Row<'_>, rows: usize) {
+        let routes = &self.routes[at];
+        for counter in [routes.count, routes.sum].into_iter().flatten().filter(|_| self.reading.has_values) {
+            let counter = &mut self.output.counters.list[counter];
+            self.output.bytes -= counter.memory_bytes();
+            match routes.stamp(row).point {
+                Some(_) => counter.points.reserve(rows),
+                None => counter.increments.reserve(rows),
+            }
+            self.output.bytes += counter.memory_bytes();
+        }
+    }
+
     /// Adds a row to each output series in `self.routes[at]`. Unless `has_values`, the query wants only the labels of
     /// the series, and no samples.
     pub(super) fn add_row(&mut self, at: usize, row: &Row<'_>) -> Result<(), Error> {
