@@ -41,6 +41,10 @@ const FILES_TIME_MAX: Duration = Duration::from_secs(7 * 86_400);
 /// How often progress is drawn.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
+/// How much output is collected for one write to a terminal, and to a file or a pipe.
+const TERMINAL_BUFFER_BYTES: usize = 8 << 10;
+const FILE_BUFFER_BYTES: usize = 64 << 10;
+
 /// The first bytes of the JSON error line with which the server ends a response if the query fails after rows were
 /// sent.
 const ERROR_START: &[u8] = br#"{"error":{"#;
@@ -423,8 +427,9 @@ impl Take for Printer {
         metlog_engine::notes(schema).for_each(logs::say);
         // Escape control characters only for a terminal. Files and pipes get the exact bytes.
         let out = stdout().lock();
+        let buffer_bytes = if out.is_terminal() { TERMINAL_BUFFER_BYTES } else { FILE_BUFFER_BYTES };
         let out: Box<dyn Write> = if out.is_terminal() { Box::new(Escaping::new(out)) } else { Box::new(out) };
-        let out = BufWriter::new(out);
+        let out = BufWriter::with_capacity(buffer_bytes, out);
         self.writer = Some(Writer::with_options(self.format, schema, out, self.layout).map_err(unprintable)?);
         Ok(())
     }
