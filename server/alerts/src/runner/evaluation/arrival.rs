@@ -307,7 +307,7 @@ impl Alerts {
             targets = read_targets(&run(&columns("'{}'", "date_trunc('second', timestamp)"), since, &sent).await?)?;
         }
 
-        let mut senders = Sender::from_targets(targets, metlog_promql::Settings::installed().replica_label.as_deref());
+        let mut senders = Sender::from_targets(targets, &metlog_promql::Settings::installed().replica_labels());
         let started = self.schedule.started.get().copied().unwrap_or(now);
         let newest = senders.iter().map(|it| it.newest).max().unwrap_or(now);
         senders.retain(|it| now - it.newest < WAIT_MAX && newest - it.newest.max(started) < WAIT_BESIDE_OTHERS);
