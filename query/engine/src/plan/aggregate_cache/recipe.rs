@@ -193,16 +193,27 @@ impl Recipe {
         Ok((recipe, times))
     }
 
-    /// Returns a digest that is equal for equal recipes, in all processes of one program. The description has each
-    /// operator, name and constant, and the hashes add what a function holds besides its name.
+    /// Returns a digest that is equal for equal recipes, in all processes of one program.
+    ///
+    /// An expression's text has its operators, names and constants, and its hash adds what the text leaves out. Its
+    /// `Debug` form will not do, since that of a `case` lists a hash table in random order.
     pub(super) fn digest(&self) -> [u8; 32] {
-        let mut functions = DefaultHasher::new();
-        for (step, _) in &self.steps {
-            if let Step::Aggregate { function, .. } = step {
-                function.fun().hash(&mut functions);
-            }
+        let mut text = String::new();
+        let mut hasher = DefaultHasher::new();
+        for (step, expressions) in &self.steps {
+            let mut expressions = expressions.clone();
+            text += &match step {
+                Step::Aggregate { function, is_distinct, ignores_nulls } => {
+                    function.fun().hash(&mut hasher);
+                    expressions.extend(function.expressions());
+                    format!("\n{:?} {is_distinct} {ignores_nulls}", function.field())
+                }
+                _ => format!("\n{step:?}"),
+            };
+            text.extend(expressions.iter().map(|expression| format!("\n{expression}")));
+            expressions.hash(&mut hasher);
         }
-        Sha256::digest(format!("{} {} {:?}", self.hash, functions.finish(), self.steps)).into()
+        Sha256::new().chain_update(text).chain_update(hasher.finish().to_le_bytes()).finalize().into()
     }
 
     fn then(mut self, step: Step, expressions: impl IntoIterator<Item = Expression>) -> Option<Recipe> {

@@ -163,6 +163,8 @@ async fn shared_states_serve_only_the_same_computation_and_times() {
         "select count(*) as n from messages where RANGE and fields['status'] = '1'",
         "select count(*) as n from messages where RANGE and fields['status'] in ('1', '2', '3', '4', '5')",
         "select count(*) as n from messages where RANGE and fields['status'] in ('1', '2', '3', '6', '5')",
+        "select case logger when 'l0' then 0 when 'l1' then 1 when 'l3' then 3 when 'l4' then 4 else 2 end as place, \
+         count(*) as n from messages where RANGE group by 1 order by 1",
         "select min(payload) as p from messages where RANGE and payload ~ '^2'",
         "select max(payload) as p from messages where RANGE and payload ~ '^2'",
         "select max(payload) as p from messages where RANGE and payload ~ '^1'",
@@ -171,6 +173,8 @@ async fn shared_states_serve_only_the_same_computation_and_times() {
             fixture.start_worker(&cache);
             fixture.ask(sql, range).await;
         }
+        fixture.start_worker(&cache);
+        assert_eq!(fixture.ask(sql, -2..402).await.rows, 0, "{sql}");
     }
 }
 

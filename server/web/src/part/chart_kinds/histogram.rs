@@ -10,7 +10,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Html, html};
-use metlog_reports::chart::{BINS_MAX, Description, Histogram, Source, all_of};
+use metlog_reports::chart::{BINS_MAX, Description, Histogram, Kind, Source, all_of};
 use metlog_reports::number::with_unit;
 use metlog_reports::range::Micros;
 use metlog_reports::unit::exactly;
@@ -69,13 +69,28 @@ pub(super) fn filled(found: Vec<Bin>, scale: &[f64]) -> Vec<Bin> {
     all
 }
 
+/// Reads the bins that are not empty. A histogram of a field finds their width first, so that its counts are cached.
+pub(super) async fn read(request: &RequestContext, chart: &Description) -> Result<Vec<Bin>, ViewError> {
+    let mut step = chart.clone();
+    if let Kind::Histogram(histogram) = &chart.kind
+        && let Some(finding) = histogram.finding_width()
+    {
+        step.kind = Kind::Histogram(finding.into());
+        let Some(width) = request.run(&described::prepared(request, &step)).await?.number() else {
+            return Ok(Vec::new());
+        };
+        step.kind = Kind::Histogram(histogram.with_found_width(width).into());
+    }
+    request.run(&described::prepared(request, &step)).await?.parse()
+}
+
 pub(super) async fn draw(
     request: &RequestContext,
     chart: &Description,
     histogram: &Histogram,
     unit: &str,
 ) -> Result<Html, ViewError> {
-    let bins = filled(request.run(&described::prepared(request, chart)).await?.parse()?, &[]);
+    let bins = filled(read(request, chart).await?, &[]);
     if bins.is_empty() {
         return Ok(empty(request, chart).await);
     }
