@@ -24,6 +24,8 @@ pub(crate) struct Identity {
     pub is_kept: bool,
     /// The tags of the series' paths: `;key=value` for each, sorted.
     pub tags: String,
+    /// The keys and values of the `tags` column.
+    pub stored_tags: Vec<(String, String)>,
     /// The key that identifies the series' rows.
     pub key: String,
     /// The configured prefix of the series' paths, with any hostname filled in.

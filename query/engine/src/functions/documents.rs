@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// Each function's name, syntax, and a description of its result.
-const OWN: [(&str, &str, &str); 71] = [
+const OWN: [(&str, &str, &str); 72] = [
     (
         "any_field_matches",
         "any_field_matches(fields, pattern)",
@@ -60,6 +60,11 @@ const OWN: [(&str, &str, &str); 71] = [
         "funnel_steps",
         "funnel_steps(events, within[, before])",
         "How many steps were taken in order, within a time of the first.",
+    ),
+    (
+        "gauge_points",
+        "gauge_points(from, until, interval, zone, statistic, ...)",
+        "For a group of the gauges in metrics, a list with the time and the statistics of each bucket.",
     ),
     ("gauge_end", "gauge_end(timestamp)", "When a statsd gauge with reports at these times stops counting."),
     ("hashed_distinct", "hashed_distinct(hash)", "The number of distinct results of text_hash."),

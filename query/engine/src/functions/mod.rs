@@ -6,7 +6,7 @@
 //! compares the list with DataFusion's registry, in both directions.
 mod aggregates;
 pub(crate) mod attributes;
-mod charts;
+pub(crate) mod charts;
 mod checked;
 mod derived;
 mod documents;
@@ -28,7 +28,7 @@ mod regex_list;
 pub(crate) mod scaled;
 pub(crate) mod short_circuit;
 pub(crate) mod simple;
-mod sketch;
+pub(crate) mod sketch;
 pub(crate) mod time;
 pub(crate) mod trace_calls;
 mod trace_tree;
@@ -77,6 +77,7 @@ fn own_aggregate(idle_after: Duration) -> Vec<Arc<AggregateUDF>> {
         sketch::merge(),
         charts::cohorts::function(),
         charts::distinct::function(),
+        charts::gauges::function(),
         charts::quantile::function(),
         charts::rhythm::gauge_end(idle_after),
         charts::rhythm::last_reports(),

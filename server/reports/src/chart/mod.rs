@@ -33,7 +33,6 @@ mod template;
 pub use events::{Events, POINTS_MAX, Source, all_of, in_words};
 pub use field::Field;
 pub use funnel::{Funnel, STEPS_MAX};
-pub use gauges::Lookback;
 pub use grouped::{Column, Group, Grouped, Show};
 pub use histogram::{BINS_MAX, Histogram, LOGARITHMIC_STEPS};
 pub use keys::{COMPARISONS, InvalidChart, Keys, MEASURE_KEYS, is_search};

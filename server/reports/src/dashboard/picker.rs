@@ -3,6 +3,7 @@ use super::Dashboard;
 use crate::chart::Field;
 use crate::report::{Parameter, Report, chosen, is_built_in};
 use crate::statement::Language;
+use metlog_engine::SERIES;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_read::filter::quoted;
@@ -49,8 +50,10 @@ fn choices_query(field: &str, reports: &[Report]) -> String {
     let select = |value: &str, table: &str, time: &str| {
         format!("select {value} as v from {table} where {time} >= :from and {time} < :to")
     };
-    let of_table =
-        |table: Table, name: &str| select(&Field::new(table, name).text(), table.name(), table.definition().time);
+    let of_table = |table: Table, name: &str| {
+        let rows = if table == Table::Metrics { SERIES } else { table.name() };
+        select(&Field::new(table, name).text(), rows, table.definition().time)
+    };
     let of_series = |value: &str| select(value, "sample_series", "timestamp");
     let label = |name: &str| format!("json_get_str(labels, {})", string(name));
     let mut selects = BTreeSet::new();

@@ -54,13 +54,13 @@ fn first_instant(zone: Tz, local: NaiveDateTime) -> Option<i64> {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Length {
+pub(crate) enum Length {
     Micros(i64),
     Months(i32),
 }
 
 impl Length {
-    fn start(self, at: i64, zone: Tz) -> Option<i64> {
+    pub(crate) fn start(self, at: i64, zone: Tz) -> Option<i64> {
         match self {
             Length::Micros(length) => calendar_bucket(length, at, zone),
             Length::Months(months) => month_bucket(months, at, zone),
@@ -105,7 +105,7 @@ pub(in crate::functions) fn function() -> ScalarUDF {
     ScalarUDF::new_from_impl(CalendarBucket { signature: Signature::exact(takes, Volatility::Immutable) })
 }
 
-fn read_length(interval: &ScalarValue) -> Result<Length> {
+pub(crate) fn read_length(interval: &ScalarValue) -> Result<Length> {
     if let ScalarValue::IntervalMonthDayNano(Some(interval)) = interval {
         if interval.months > 0 && interval.days == 0 && interval.nanoseconds == 0 {
             return Ok(Length::Months(interval.months));
@@ -121,7 +121,7 @@ fn read_length(interval: &ScalarValue) -> Result<Length> {
     plan_err!("{NAME} needs a positive interval of whole microseconds, or of whole months")
 }
 
-fn read_zone(name: &ScalarValue) -> Result<Tz> {
+pub(crate) fn read_zone(name: &ScalarValue) -> Result<Tz> {
     match name.try_as_str().flatten().map(str::parse::<Tz>) {
         Some(Ok(zone)) => Ok(zone),
         _ => plan_err!("{NAME} needs a time zone such as 'Asia/Tokyo', not '{name}'"),

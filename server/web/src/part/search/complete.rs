@@ -6,6 +6,7 @@
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use axum::Json;
+use metlog_engine::SERIES;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_model::wire::Severity;
@@ -48,11 +49,12 @@ pub(super) async fn fields_where(
 ) -> Result<Option<Vec<String>>, ViewError> {
     let time = table.definition().time;
     let limit = newest.map(|count| format!("order by {time} desc limit {count}")).unwrap_or_default();
+    // The list of series has all tags, in far fewer rows.
+    let rows = if table == Table::Metrics && newest.is_none() { SERIES } else { table.name() };
     let each = maps(table).into_iter().map(|map| {
         format!(
             "select concat('{map}.', k) as field, count(*) as n from (select unnest(map_keys({map})) as k \
-             from (select {map} from {} where {within} {limit})) group by k",
-            table.name()
+             from (select {map} from {rows} where {within} {limit})) group by k"
         )
     });
     let all = each.collect::<Vec<_>>().join(" union all ");

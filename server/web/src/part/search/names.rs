@@ -191,7 +191,9 @@ async fn fields(request: &RequestContext, chart: &Keys, newest: Option<usize>) -
             return Some(rows.schema.fields().iter().map(|label| format!("tags.{}", label.name())).collect());
         }
         Ok(Kind::Metric(metric)) => {
-            format!("{} and {}", overlapping(&request.range, request.now), metric.condition(None))
+            let within = format!("{} and {}", overlapping(&request.range, request.now), metric.condition(None));
+            // Listing a metric's series costs less than finding its newest rows.
+            return complete::fields_where(request, table, &within, None).await.ok()?;
         }
         _ => {
             let own = Filter::parse(table, chart.get("filter").unwrap_or_default()).ok()?;
