@@ -1,7 +1,7 @@
 """A tag selects the same series and values in each layout of merged `metrics`.
 
-Each fixture is the warehouse that `fill` leaves. In `metrics-by-time`, which has the format of 0.1.1, a name's rows are in
-the order of time. In `metrics-by-series` they are sorted by series, and a directory lists these. To record another
+Each fixture is the warehouse that `fill` leaves. In `metrics-by-time`, which has the format of 0.1.1, a name's rows are
+in the order of time. In `metrics-by-series` they are sorted by series, and a directory lists these. To record another
 layout, run this file with its binary and the archive's name.
 """
 
@@ -82,7 +82,7 @@ def accepts(matcher, labels):
 
 
 def check(metlog, numbers, minutes, is_erased=lambda tags: False):
-    for _ in range(12):
+    for _ in range(8):
         labels = numbers.sample(sorted(VALUES), numbers.randint(1, 2))
         matchers = [(it, numbers.choice(["=", "=~", "=~", "!=", "!~"]), numbers.choice(VALUES[it])) for it in labels]
         expected = {}

@@ -9,7 +9,7 @@
 //! result            cpu, cpu, load, mem
 //! ```
 use super::decode::decode_as;
-use super::encode::{config, merged_properties};
+use super::encode::{config, merged_properties, side_properties};
 use super::series_keys::finish_with_directory;
 use crate::error::Result;
 use crate::layout::{self, Side};
@@ -38,7 +38,7 @@ pub(crate) fn combine_sides(table: Table, side: Side, parts: Vec<Bytes>, compres
         summary_properties(&config(compression_level))?
     } else {
         let rows = parts.iter().map(|(rows, _)| rows).sum();
-        merged_properties(table, rows, compression_level)?.set_sorting_columns(None).build()
+        side_properties(table, side, merged_properties(table, rows, compression_level)?.set_sorting_columns(None))
     };
     let mut writer = ArrowWriter::try_new(Vec::new(), schema.clone(), Some(properties))?;
     let mut directory = DirectoryWriter::default();

@@ -10,6 +10,7 @@ use super::side::Sides;
 use super::sort::Order;
 use crate::error::Result;
 use crate::layout::{self, Kind, Side};
+use crate::rollup::Resolution;
 use arrow::array::RecordBatch;
 use bytes::Bytes;
 use metlog_catalog::series::directory::DirectoryWriter;
@@ -23,7 +24,7 @@ use metlog_writer::Writer;
 use parquet::arrow::ArrowWriter;
 use parquet::errors::ParquetError;
 use parquet::file::metadata::ParquetMetaData;
-use parquet::file::properties::WriterPropertiesBuilder;
+use parquet::file::properties::{WriterProperties, WriterPropertiesBuilder};
 
 /// A row group ends at this many encoded bytes. If the rows are collected in memory first, the limit applies to the
 /// decoded bytes.
@@ -77,6 +78,14 @@ pub(super) fn merged_properties(table: Table, rows: u64, compression_level: i32)
         true => properties.set_sorting_columns(None).set_data_page_row_count_limit(SERIES_PAGE_ROWS),
         false => properties,
     })
+}
+
+/// Adapts the properties of a merged object to one of its side objects. Where that has about one row for each series of
+/// metrics, its times are in no order but few, so they get a dictionary.
+pub(super) fn side_properties(table: Table, side: Side, properties: WriterPropertiesBuilder) -> WriterProperties {
+    let is_by_series = table == Table::Metrics && matches!(side, Side::Summary | Side::Rollup(Resolution::Hour));
+    let times = ["timestamp", "window_start"].into_iter().filter(|_| is_by_series);
+    times.fold(properties, |properties, time| properties.set_column_dictionary_enabled(time.into(), true)).build()
 }
 
 /// Writes one object, and builds its summaries and rollups from the same rows.
