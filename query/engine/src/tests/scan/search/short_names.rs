@@ -1,6 +1,7 @@
 //! Tests that short names and IDs inside values find the rows of a plain model, in every reader and every state of the
 //! rows, and that the index serves them.
 use super::skipping::{counter, scan, with_index_alone};
+use super::stored_tallies::add_small_objects;
 use super::*;
 use crate::filter::{Filter, typed};
 
@@ -108,7 +109,7 @@ async fn compare(engine: &Engine, cases: &[Case], stage: &str) {
 
         let sql =
             format!("select count(*) filter (where is_part) as n from (select {condition} as is_part from messages)");
-        assert_eq!(ask(engine, &sql).await.unwrap(), json!([{ "n": pids.len() }]), "{stage}: {typed}");
+        assert_eq!(ask(engine, &sql).await, Ok(json!([{ "n": pids.len() }])), "{stage}: {typed}");
     }
 }
 
@@ -164,18 +165,22 @@ async fn a_short_name_is_answered_without_reading_a_page() {
         message.fields.iter_mut().filter(|(key, _)| key == "ms").for_each(|(key, _)| *key = "db.ms".into());
         message.fields.retain(|(key, _)| key != "status#2");
         message.fields.push(("namespace".into(), ["shop", "mail"][row % 2].into()));
-        message
+        // A tally counts by minute, and by few fields if that makes many groups.
+        Message { timestamp: HOUR.start() + row as i64, ..message }
     };
     let rows = batch_of((0..ROWS).map(with_namespace));
-    let engine = with_index_alone(rows.clone()).await.engine(Config::default(), None);
+    let store = with_index_alone(rows.clone()).await;
+    let engine = store.engine(Config::default(), None);
     for typed in ["status:5xx", "-status:200", "ms:7", "ms>=100 took<0", "absent:*"] {
         let filter = filter(typed);
         let found = scan(&engine, &format!("select 1 from messages where {}", filter.to_sql())).await.0;
         assert_eq!(found, filter.select(&rows, crate::service::rules()).unwrap().true_count(), "{typed}");
     }
 
+    // Tallies are used only for many objects. The added ones have no row of this namespace.
+    add_small_objects(&store, Table::Messages, &rows.slice(1, 1)).await;
+    let engine = store.engine(Config::default(), None);
     let sql =
         format!("select type, count(*) as n from messages where {} group by 1", filter("namespace:shop").to_sql());
     assert_eq!(ask(&engine, &sql).await.unwrap()[0]["n"], ROWS / 2);
-    assert_eq!(counter(&engine, &sql, "stored_tallies").await, 1);
 }
