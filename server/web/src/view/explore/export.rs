@@ -46,6 +46,12 @@ enum Rows {
 
 /// Returns the rows that the URL asks for, and the schema.
 async fn rows(request: &RequestContext) -> Result<(Rows, SchemaRef), ViewError> {
+    // No link has an empty end of the range. A script with an unset variable does, and must not get the default.
+    let is_unset = |(key, value): &&(String, String)| matches!(key.as_str(), "from" | "to") && value.is_empty();
+    if let Some((end, _)) = request.parameters.iter().find(is_unset) {
+        return Err(ViewError::new(format!("`{end}` has no value: write a time such as 2026-01-02 or -1d")));
+    }
+
     let keys = Keys::from_fields(&request.parameters, PREFIX);
     let chart = keys.get("kind").map(|_| Description::from_keys(&keys)).transpose()?;
     let prepared = match &chart {
