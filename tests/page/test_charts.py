@@ -311,6 +311,12 @@ def test_spans_are_weighted_by_sampling(start_metlog):
     errors = json.loads(metlog.get("/api/metrics/errors?service=shop"))["metrics"][0]["metricPoints"]
     assert max(it["gaugeValue"]["doubleValue"] for it in errors) == pytest.approx(1 / 6)
 
+    # The map cannot weight its calls.
+    called = spans[2] | {"spanId": "f" * 16, "parentSpanId": spans[2]["spanId"]}
+    batch = {"resource": resource("bank"), "scopeSpans": [{"spans": [called]}]}
+    send_otlp(metlog, "traces", {"resourceSpans": [batch]})
+    assert rows(card(metlog, "/traces/map", "calls-between-services")) == ["shop bank 1 1"]
+
 
 def test_a_relative_range_has_all_of_its_first_day(start_metlog):
     metlog = start_metlog()
