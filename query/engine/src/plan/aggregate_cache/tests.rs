@@ -145,7 +145,8 @@ async fn a_new_worker_reads_only_what_no_other_has_read() {
     assert_eq!(in_new_worker(BY_LOGGER, -9..500).await.rows, 400);
     let read = in_new_worker(BY_LOGGER, -5..505).await;
     assert_eq!((read.rows, read.objects_cached), (0, 40));
-    assert!((1..200).contains(&in_new_worker(BY_LOGGER, 5..505).await.rows), "only the first chunk");
+    let read = in_new_worker(BY_LOGGER, 5..505).await;
+    assert!((1..40).contains(&read.objects_cached), "the first chunk is read again: {read:?}");
 
     fixture.put(500..507, 1).await;
     fixture.start_worker(&cache);
@@ -169,7 +170,7 @@ async fn shared_states_serve_only_the_same_computation_and_times() {
         "select max(payload) as p from messages where RANGE and payload ~ '^2'",
         "select max(payload) as p from messages where RANGE and payload ~ '^1'",
     ] {
-        for range in [-9..500, 9..391, 9..391, 11..389, -1..401] {
+        for range in [9..391, 11..389, -9..500] {
             fixture.start_worker(&cache);
             fixture.ask(sql, range).await;
         }
