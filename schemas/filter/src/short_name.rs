@@ -56,13 +56,13 @@ pub(crate) fn sought(table: Table, name: &str) -> Vec<Sought> {
     // Spans have a third map, with the attributes of the instrumentation library, which is left out.
     let maps = column::maps(table).into_iter().take(2);
     let mut all = Vec::from_iter(maps.map(|map| Sought { map, name: name.to_owned() }));
-    let other = match (table, name.strip_prefix("resource.")) {
-        (Table::Spans, Some(key)) => Some(("resource_attributes", key.to_owned())),
-        // Prometheus writes OpenTelemetry's names with `_` for each dot.
-        (Table::Metrics, _) if name.contains('.') => Some(("tags", name.replace('.', "_"))),
-        _ => None,
-    };
-    all.extend(other.map(|(map, name)| Sought { map: map.to_owned(), name }));
+    if let Some(key) = name.strip_prefix("resource.").filter(|_| table == Table::Spans) {
+        all.push(Sought { map: "resource_attributes".to_owned(), name: key.to_owned() });
+    }
+    // Prometheus writes OpenTelemetry's names with `_` for each dot.
+    if table == Table::Metrics && name.contains('.') {
+        all.push(Sought { map: "tags".to_owned(), name: name.replace('.', "_") });
+    }
     all
 }
 

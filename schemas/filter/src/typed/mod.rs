@@ -136,9 +136,10 @@ fn search(table: Table, value: &Value) -> String {
         other_cases.push(id.to_ascii_uppercase());
     }
     let in_fields = term(ANY_FIELD, Operator::Matches, id);
-    let mut terms = match table {
-        Table::Metrics => vec![term(TEXT, Operator::Equal, id), in_fields.clone()],
-        _ => vec![term(ANYWHERE, Operator::Equal, id)],
+    let mut terms = if table == Table::Metrics {
+        vec![term(TEXT, Operator::Equal, id), in_fields.clone()]
+    } else {
+        vec![term(ANYWHERE, Operator::Equal, id)]
     };
     // The labels that say where a row comes from are searched only for their whole value.
     terms.push(term(ANY_FIELD, Operator::Equal, id));

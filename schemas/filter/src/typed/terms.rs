@@ -217,7 +217,11 @@ fn spaced_colon(table: Table, pieces: &[(usize, Piece)]) -> Option<SpacedColon> 
     let word = |at: usize| if let Some((_, Piece::Word(word))) = pieces.get(at) { Some(word) } else { None };
     let last = if word(1)?.is(":") { 2 } else { 1 };
     let mut words = (0..=last).map(|at| word(at).cloned()).collect::<Option<Vec<Word>>>()?;
-    let is_negated = negated(&words[0]).map(|rest| words[0] = rest).is_some();
+    let without_sign = negated(&words[0]);
+    let is_negated = without_sign.is_some();
+    if let Some(rest) = without_sign {
+        words[0] = rest;
+    }
 
     let name = String::from_iter(words[..last].iter().map(Word::text));
     let has_name = !words[0].is_quoted && name.strip_suffix(':').is_some_and(is_name);
