@@ -71,7 +71,7 @@ pub struct FieldTest {
 #[derive(Debug, Clone)]
 pub(super) enum Wanted {
     Plain(Test),
-    /// The value has a unit. `took>1s` is about the fields whose keys have a unit too, such as `took_ms`.
+    /// The value has a unit. `took>1s` is about the fields that have a unit too, as `took_ms=9` and `took=9ms` do.
     WithUnit(Order),
 }
 

@@ -131,12 +131,15 @@ pub(crate) fn nanos(text: &str) -> Option<f64> {
     amount(Dimension::Time, text)
 }
 
-/// Splits a name such as `duration_ms`, `took.ms` or `ms` into the stem and the unit.
+/// Splits a name such as `duration_ms`, `took.ms`, `tookMs` or `ms` into the stem and the unit.
 pub(crate) fn split(name: &str) -> Option<(&str, Unit)> {
     let (stem, last) = name.rsplit_once(['_', '.']).unwrap_or(("", name));
+    let hump = last.rfind(|c: char| c.is_ascii_uppercase()).filter(|at| *at > 0 && last.len() - at > 1);
+    let (stem, last) = hump.map_or((stem, last), |at| name.split_at(name.len() - last.len() + at));
+
     // Units above a second are ignored, because `distance_m` and `price_min` are not durations.
     let of_time = || Unit::find(Dimension::Time, last).filter(|unit| unit.size <= SECOND.size);
-    Some((stem, if last == BYTE.symbol() { BYTE } else { of_time()? }))
+    Some((stem, if last.eq_ignore_ascii_case(BYTE.symbol()) { BYTE } else { of_time()? }))
 }
 
 /// Converts a duration or size to a number in the column's unit. Returns `None` if the value or the column has no unit.

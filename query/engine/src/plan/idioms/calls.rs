@@ -10,7 +10,9 @@ use datafusion::sql::sqlparser::ast::{
     FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, NullTreatment, ObjectName,
     TimezoneInfo, Value, Visit,
 };
+use regex::{Captures, Regex};
 use std::mem::take;
+use std::sync::LazyLock;
 
 /// An expression with more nodes than this is never copied, since copies of copies would let a short query grow
 /// exponentially.
@@ -59,6 +61,11 @@ pub(super) fn translate(expr: &mut Expr) -> Result<(), Error> {
                 **value = plain_call("left", vec![cast(CastKind::Cast, value, DataType::Text), length]);
             }
         }
+        Expr::Cast {
+            expr: value, data_type: DataType::Decimal(_) | DataType::Numeric(_) | DataType::Dec(_), ..
+        } => {
+            quote_fraction(value);
+        }
         Expr::Function(call) => match name(call).as_str() {
             "collect_list" => *expr = collected(call.clone(), None),
             "collect_set" => *expr = collected(call.clone(), Some(DuplicateTreatment::Distinct)),
@@ -72,7 +79,10 @@ pub(super) fn translate(expr: &mut Expr) -> Result<(), Error> {
             "get_json_object" => *expr = json_object(call)?,
             "percentile" => *expr = percentiles(call, "percentile_cont")?,
             "percentile_approx" => *expr = percentiles(call, "approx_percentile_cont")?,
-            "regexp_replace" => replace_all(call),
+            "regexp_replace" => {
+                arguments(call).into_iter().skip(2).take(1).for_each(close_group_numbers);
+                replace_all(call);
+            }
             "split" => arguments(call).into_iter().skip(1).for_each(unescape),
             "unix_timestamp" if arguments(call).is_empty() => call.args = list(vec![plain_call("now", Vec::new())]),
             other if other.starts_with("json_") => {
@@ -125,6 +135,28 @@ fn as_syntax(name: &str, call: &mut Function) -> Result<Option<Expr>, Error> {
 
 fn cast(kind: CastKind, value: &Expr, data_type: DataType) -> Expr {
     Expr::Cast { kind, expr: Box::new(value.clone()), data_type, array: false, format: None }
+}
+
+/// Turns a constant with a fraction into a text, since it would lose digits as a double on its way to a decimal.
+fn quote_fraction(constant: &mut Expr) {
+    let written = match &*constant {
+        Expr::Value(value) => value.to_string(),
+        Expr::UnaryOp { op, expr } if matches!(**expr, Expr::Value(_)) => format!("{op}{expr}"),
+        _ => return,
+    };
+    if written.contains('.') && written.parse::<f64>().is_ok() {
+        *constant = Expr::value(Value::SingleQuotedString(written));
+    }
+}
+
+/// Writes `$1_x` in a replacement as `${1}_x`. DataFusion would look for a group with the name `1_x`, and insert nothing.
+fn close_group_numbers(replacement: &mut Expr) {
+    static GROUP: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"\$\$|\$([0-9]+)").expect("a constant pattern is valid"));
+    if let Some(text) = text_in(replacement) {
+        let closed = |found: &Captures| found.get(1).map_or("$$".to_owned(), |it| format!("${{{}}}", it.as_str()));
+        *text = GROUP.replace_all(text, closed).into_owned();
+    }
 }
 
 /// Undoes Hive's string escapes in a regular expression: Hive's users write the pattern `\d` as `'\\d'`.
@@ -218,11 +250,7 @@ fn percentiles(call: &mut Function, ours: &str) -> Result<Expr, Error> {
 fn formatted_time(call: &mut Function) -> Result<Option<Expr>, Error> {
     let given: Vec<Expr> = arguments(call).into_iter().map(|argument| argument.clone()).collect();
     let [seconds, second_argument] = &given[..] else { return Ok(None) };
-    let mut constant = second_argument;
-    while let Expr::Nested(inner) = constant {
-        constant = inner.as_ref();
-    }
-    let Expr::Value(constant) = constant else { return Ok(None) };
+    let Expr::Value(constant) = without_parentheses(second_argument) else { return Ok(None) };
     let Some(pattern) = constant.value.clone().into_string().filter(|text| text.parse::<Tz>().is_err()) else {
         return Ok(None);
     };
@@ -301,6 +329,13 @@ pub(super) fn arguments(call: &mut Function) -> Vec<&mut Expr> {
         _ => None,
     });
     plain.collect::<Option<_>>().unwrap_or_default()
+}
+
+pub(super) fn without_parentheses(mut expr: &Expr) -> &Expr {
+    while let Expr::Nested(inner) = expr {
+        expr = inner;
+    }
+    expr
 }
 
 pub(super) fn text_in(literal: &mut Expr) -> Option<&mut String> {

@@ -18,16 +18,18 @@ pub(super) fn check(expr: &mut Expr) -> Result<(), Error> {
         Expr::BinaryOp { op: BinaryOperator::BitwiseXor, .. } => {
             Err(refused("a ^ b", "write power(a, b) for a power, or a XOR b for exclusive or"))
         }
-        Expr::CompoundFieldAccess { root, access_chain } => match (&**root, access_chain.first()) {
-            (Expr::Function(call), Some(AccessExpr::Subscript(Subscript::Index { index: Expr::Value(_) })))
-                if LISTS_OF_HIVE.contains(&calls::name(call).as_str()) =>
-            {
-                let list = format!("{}(…)", calls::name(call));
-                let instead = format!("Hive counts from 0, so write array_element({list}, n), which counts from 1");
-                Err(refused(&format!("{list}[n]"), &instead))
+        Expr::CompoundFieldAccess { root, access_chain } => {
+            match (calls::without_parentheses(root), access_chain.first()) {
+                (Expr::Function(call), Some(AccessExpr::Subscript(Subscript::Index { index: Expr::Value(_) })))
+                    if LISTS_OF_HIVE.contains(&calls::name(call).as_str()) =>
+                {
+                    let list = format!("{}(…)", calls::name(call));
+                    let instead = format!("Hive counts from 0, so write array_element({list}, n), which counts from 1");
+                    Err(refused(&format!("{list}[n]"), &instead))
+                }
+                _ => Ok(()),
             }
-            _ => Ok(()),
-        },
+        }
         Expr::Function(call) => check_pattern(call),
         _ => Ok(()),
     }

@@ -32,6 +32,22 @@ const COLLECTING: [&str; 2] = ["array_agg", "string_agg"];
 const PICKING: [&str; 8] = ["any_value", "arg_max", "arg_min", "first_value", "lag", "last_value", "lead", "nth_value"];
 /// The functions that take a value out of JSON as a text.
 const READING_JSON: [&str; 3] = ["json_get", "json_get_json", "json_get_str"];
+/// The functions that return their first argument's text, or a part of it.
+const PASSING_TEXT: [&str; 13] = [
+    "array_element",
+    "btrim",
+    "left",
+    "lower",
+    "ltrim",
+    "regexp_extract",
+    "regexp_replace",
+    "replace",
+    "right",
+    "rtrim",
+    "split_part",
+    "substr",
+    "upper",
+];
 
 /// What is known of a column or an expression.
 #[derive(Debug, Clone, Default)]
@@ -216,6 +232,9 @@ impl Lineage<'_> {
         }
         origin.source.may_spell_numbers &= !is_cast_to_text(expr);
         origin.source.is_number_ordered = is_number_ordered(expr, &operands);
+        origin.source.is_number_extreme &= origin.source.is_number_ordered;
+        origin.source.is_number_extreme |=
+            matches!(expr, Expr::ScalarFunction(call) if [TO_KEY, FROM_KEY].contains(&call.name()));
         origin.source.is_in_utc = is_in_utc(expr, origin.source);
         origin
     }
@@ -261,7 +280,7 @@ fn is_number_ordered(operation: &Expr, operands: &[Origin]) -> bool {
     match call.name() {
         TO_KEY | FROM_KEY => true,
         "get_field" | "map_extract" | "map_values" => first.source.has_nested,
-        "array_element" | "btrim" => first.source.is_number_ordered,
+        name if PASSING_TEXT.contains(&name) => first.source.is_number_ordered,
         "nvl2" => any(others),
         name => READING_JSON.contains(&name) || (is_choice(operation) && any(operands)),
     }

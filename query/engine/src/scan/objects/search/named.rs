@@ -62,7 +62,7 @@ impl Reader {
             }
 
             let mut input = Input::Number { column: column.to_owned(), key: key.clone() };
-            if !outcomes.test.is_numeric() || !self.load_stored(&input, row_range, selection, columns).await? {
+            if !outcomes.test.is_numeric(&key) || !self.load_stored(&input, row_range, selection, columns).await? {
                 input = Input::Field { column: column.to_owned(), key: key.clone() };
                 self.load_stored(&input, row_range, selection, columns).await?;
             }
