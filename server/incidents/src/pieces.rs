@@ -7,7 +7,7 @@ use crate::describe::sentence::{Phrase, time_of_day};
 use crate::judge::figures::Micros;
 use crate::judge::harm::LASTING;
 use crate::judge::memory::Memory;
-use crate::read::ahead::ReadAhead;
+use crate::read::ahead::{PIECE, ReadAhead};
 use crate::read::peers::Answers;
 use crate::read::survey::Survey;
 use crate::read::warehouse::{Error, Warehouse};
@@ -18,8 +18,6 @@ use std::cmp::Reverse;
 use std::ops::Range;
 use std::task::Poll;
 
-/// The length of a piece, which leaves two of the hours that a judgement reads for comparison.
-pub(crate) const PIECE: Micros = 4 * HOUR;
 /// A piece begins this long before its seam, since both the beginning and the end of a fault show only minutes later.
 const OVERLAP: Micros = 30 * MINUTE;
 

@@ -1,4 +1,4 @@
-//! Runs each query of a long time range once, instead of once for each of the range's [pieces](crate::pieces).
+//! Runs each query of a long time range once, instead of once for each of the range's pieces.
 //!
 //! All pieces ask the same queries, each about times that are four hours later than those of the piece before. So the
 //! first piece's query reads on to the times of the last. Its result is a *window*, from which each piece takes the
@@ -19,7 +19,6 @@ use super::operations::COUNTED_MAX;
 use super::survey::{Survey, covers, hour_of, merged};
 use super::warehouse::{Error, NewException, Reply, Rows, SqlForTime, Warehouse, normalised, union};
 use crate::judge::figures::Micros;
-use crate::pieces::PIECE;
 use arrow::array::RecordBatch;
 use futures::lock::Mutex;
 use metlog_model::table::Table;
@@ -27,6 +26,8 @@ use metlog_model::time::HOUR;
 use std::collections::HashMap;
 use std::ops::Range;
 
+/// The length of a piece, which leaves two of the hours that a judgement reads for comparison.
+pub(crate) const PIECE: Micros = 4 * HOUR;
 /// The memory for all windows. A new one may take half of what is free.
 const BYTES_MAX: usize = 48 << 20;
 /// The most rows that the query for a window reads, so that it ends well within a query's time limit.

@@ -32,22 +32,23 @@ impl Survey {
         let days = DAYS.map(|days| start - AROUND[0] - days * DAY..end + AROUND[1] - days * DAY);
         let times = merged(days.into_iter().chain(std::iter::once(start - BEFORE..end)));
 
-        let count = |table: Table| {
-            let wanted = match table {
-                Table::Metrics => format!(" and {}", timers::of_requests()),
-                Table::Samples => format!(" and {}", histograms::of_requests()),
-                _ => String::new(),
-            };
+        let conditions = [
+            (Table::Spans, "true".to_owned()),
+            (Table::Messages, "true".to_owned()),
+            (Table::Metrics, timers::of_requests()),
+            (Table::Samples, histograms::of_requests()),
+        ];
+        let count = |(table, wanted): (Table, String)| {
             let name = table.name();
             union(&times, &|time| {
                 format!(
                     "select '{name}' as source, time_bucket(interval '3600 seconds', timestamp) as at, count(*) as n \
-                     from {name} where {}{wanted} group by 2",
+                     from {name} where {} and {wanted} group by 2",
                     within(time)
                 )
             })
         };
-        let sql = TABLES.map(count).join(" union all ");
+        let sql = conditions.map(count).join(" union all ");
         let counted = select(warehouse, sql, |row| {
             let table = Table::from_name(&row.text("source")?).ok_or_else(|| Error::from_column("source"))?;
             Ok(((table.name(), row.time("at")?), row.number("n")? as u64))

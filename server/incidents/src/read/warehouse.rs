@@ -39,8 +39,8 @@ pub trait Warehouse: Sync {
         true
     }
 
-    /// Runs a query of `table` for each of `times`. The query must group rows by a time bucket `at` whose length divides
-    /// an hour, so that an implementation can cache the result hour by hour, or read further hours with it.
+    /// Runs a query of `table` for each of `times`. The query must group rows by a time bucket `at` whose length
+    /// divides an hour, so that an implementation can cache the result hour by hour, or read further hours with it.
     fn query_buckets<'q>(&'q self, table: Table, times: &'q [Range<Micros>], sql: SqlForTime<'q>) -> Rows<'q> {
         self.query_or_buckets(union(times, sql), table, times, sql)
     }

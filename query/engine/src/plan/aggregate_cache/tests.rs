@@ -150,7 +150,8 @@ async fn a_new_worker_reads_only_what_no_other_has_read() {
 
     fixture.put(500..507, 1).await;
     fixture.start_worker(&cache);
-    assert_eq!(fixture.ask(BY_LOGGER, 5..600).await.rows, 7);
+    let read = fixture.ask(BY_LOGGER, 5..600).await;
+    assert_eq!(read.rows, 7 + 10, "the new object, and the one with which it forms a block");
 }
 
 /// Each query runs in a new worker, so that all cached states are copies.

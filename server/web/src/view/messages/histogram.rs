@@ -27,11 +27,14 @@ pub(super) fn part(page: &mut Page, request: &RequestContext, search: &Search) -
         } }
     };
     let counts = SharedQuery::new({
-        let (request, search) = (request.clone(), search.clone());
+        let request = request.clone();
+        let search = search.clone();
         async move { Counts::read(&request, &search, by, request.range.bucket_seconds(BUCKETS)).await.map(Arc::new) }
     });
     page.card("Over time", choice, {
-        let (request, search, counts) = (request.clone(), search.clone(), counts.clone());
+        let request = request.clone();
+        let search = search.clone();
+        let counts = counts.clone();
         async move {
             let counts = counts.get().await?;
             over_time(&request, &search, by, &counts.rows, counts.total)

@@ -89,7 +89,8 @@ async fn show(request: RequestContext) -> Page {
     }
     page.now(html! { a.skip href="#fields" { "Skip to the fields" } });
     let newest = SharedQuery::new({
-        let (request, search) = (request.clone(), search.clone());
+        let request = request.clone();
+        let search = search.clone();
         async move { Newest::read(&request, &search).await.map(Arc::new) }
     });
     // The rows are sent first so that they do not wait for the histogram, which the style sheet moves above them.

@@ -124,7 +124,8 @@ impl Newest {
         let sql = |limit: usize| {
             format!(
                 "select *{after_sort} from ( \
-                   select {columns}, {is_abridged} as is_abridged, cast(cardinality(fields) as bigint) as width{before_sort} \
+                   select {columns}, {is_abridged} as is_abridged, \
+                     cast(cardinality(fields) as bigint) as width{before_sort} \
                    from messages where {condition} order by {order} limit {}) \
                  order by {order}",
                 limit + 1
