@@ -33,10 +33,9 @@ LOCAL_HOURS = "calendar_bucket(interval '6 hours', timestamp, 'Asia/Kolkata')"
 
 
 def with_earlier_meaning(sql):
-    """These releases ordered fields as text, and gave a local bucket in UTC. Applies the changelog's upgrade steps."""
+    """These releases sorted fields as text, and gave a local bucket in UTC. Applies the changelog's upgrade steps."""
     sql = sql.replace(f"select {LOCAL_HOURS},", f"select {LOCAL_HOURS} at time zone 'UTC',")
-    is_ordered = r"(?= [<>]=? '\d+'| as s,| from messages order by 1)"
-    return re.sub(rf"fields\['(n|mixed|next)'\](, 'ann'\))*{is_ordered}", r"\g<0>::text", sql)
+    return re.sub(r"fields\['(mixed|next)'\](?= as s,| from messages order by 1)", r"\g<0>::text", sql)
 
 
 @pytest.mark.parametrize("stride", [10, pytest.param(1, marks=pytest.mark.full)], ids=["few", "all"])

@@ -125,7 +125,7 @@ class Queries:
             lambda: f"{self.integer(tables)} {sign} {number}",
             lambda: f"{self.integer(tables)} {sign} {self.integer(tables)}",
             lambda: f"{self.integer(tables)} {negation}in (1, {number}, {self.pick('5', 'null')})",
-            lambda: f"{in_text_order(self.text(tables))} {sign} '{self.pick('ann', '10', 'few')}'",
+            lambda: f"{self.text(tables)} {sign} '{self.pick('ann', '10', 'few')}'",
             lambda: f"{self.text(tables)} is {negation}null",
             lambda: f"({self.text(tables)} is {negation}distinct from {self.text(tables)})",
             lambda: f"{self.date(tables)} {sign} '2026-03-{self.pick('28', '29')}'",

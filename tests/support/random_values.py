@@ -105,6 +105,6 @@ class Values:
             f"select pid from messages order by fields['size']::text{direction}, pid limit 30",
             f"select pid from {renamed} order by s{AS_NUMBER}{direction}, pid limit 30",
             f"select pid from messages where {size} {sign} fields['bound']{AS_NUMBER}",
-            f"select pid from messages where {size} {sign} '{self.pick('9', '10.50', '-2')}'",
+            f"select pid from messages where fields['size'] {sign} '{self.pick('9', '10.50', '-2')}'",
             f"select pid, rank() over (partition by logger order by s{AS_NUMBER}{direction}) as place from {renamed}",
         )

@@ -25,6 +25,8 @@ pub(crate) struct Source {
     /// True for a field, a value from JSON, and the `min` or `max` of a text that may spell numbers. These are sorted and
     /// compared as in `functions::operators::number_order`.
     pub(crate) is_number_ordered: bool,
+    /// True if that is so because the value is such a `min` or `max`.
+    pub(crate) is_number_extreme: bool,
     /// True for the `min` or `max` of a text that is in text order, in which `'9'` beats `'10'`.
     pub(crate) is_text_extreme: bool,
     /// True if the value is computed from a stored map or list.
@@ -63,6 +65,7 @@ impl Source {
             is_in_utc: self.is_in_utc || other.is_in_utc,
             may_spell_numbers: self.may_spell_numbers || other.may_spell_numbers,
             is_number_ordered: self.is_number_ordered || other.is_number_ordered,
+            is_number_extreme: self.is_number_extreme || other.is_number_extreme,
             is_text_extreme: self.is_text_extreme || other.is_text_extreme,
             has_nested: self.has_nested || other.has_nested,
             has_severity: self.has_severity || other.has_severity,
@@ -77,6 +80,7 @@ impl Source {
             has_day: false,
             may_spell_numbers: true,
             is_number_ordered: false,
+            is_number_extreme: false,
             is_text_extreme: false,
             ..self
         }

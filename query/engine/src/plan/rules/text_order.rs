@@ -9,7 +9,7 @@ use super::{argument_of, replace_calls};
 use crate::functions::hive;
 use crate::functions::operators::number_order::{from_key, from_keys, to_key, to_value};
 use crate::plan::meaning::Scope;
-use crate::plan::operands::{compared, text};
+use crate::plan::operands::compared;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
@@ -89,8 +89,7 @@ pub(super) fn apply(expr: &mut Expr, schema: &DFSchema, scope: &Scope) -> Result
         Expr::BinaryExpr(BinaryExpr { op, .. }) if !is_ordering(*op) => false,
         Expr::BinaryExpr(_) | Expr::Between(_) => {
             let values = compared(expr);
-            values.iter().filter(|value| !is_beyond_numbers(value)).count() > 1
-                && key_all(values, to_value, schema, scope)
+            !is_with_constants(&values, schema, scope) && key_all(values, to_value, schema, scope)
         }
         Expr::SetComparison(test) if is_ordering(test.op) => key_with_rows(test, schema, scope)?,
         Expr::ScalarFunction(call) if matches!(call.name(), "greatest" | "least") => {
@@ -118,10 +117,12 @@ fn is_ordering(operator: Operator) -> bool {
     matches!(operator, Operator::Gt | Operator::GtEq | Operator::Lt | Operator::LtEq)
 }
 
-/// True for a constant that compares with any text as it does in text order, such as `'ann'`. A comparison with it
-/// needs no keys, and so can still be answered from an index.
-fn is_beyond_numbers(value: &Expr) -> bool {
-    text(value).is_some_and(|constant| constant.bytes().next().is_none_or(|first| first > b'9'))
+/// True for a comparison with constants alone, as in `fields['code'] < '5'`. Their quotes ask for text order, which an
+/// index can answer. The result of `min` or `max` keeps its order even there.
+fn is_with_constants(values: &[&mut Expr], schema: &DFSchema, scope: &Scope) -> bool {
+    let mut others = values.iter().filter(|value| value.as_literal().is_none());
+    let is_extreme = |value: &Expr| is_text(value, schema) && scope.source_of(value).is_number_extreme;
+    others.next().is_none_or(|only| others.next().is_none() && !is_extreme(only))
 }
 
 fn is_text(value: &Expr, schema: &DFSchema) -> bool {
