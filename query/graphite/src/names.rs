@@ -20,7 +20,7 @@
 mod narrowed;
 
 use super::rows::{MetricSource, list_of, text_of};
-use super::tree::{Identity, Tree};
+use super::tree::{Identity, Tree, key_of};
 use arrow::array::AsArray;
 use arrow::datatypes::{Float64Type, TimestampMicrosecondType};
 use metlog_engine::SERIES;
@@ -51,15 +51,6 @@ const ROWS_AT_ONCE: i64 = 100_000;
 /// Maximum number of separate indexes. There is one for each *reader*: a set of users who are allowed to see the same
 /// rows.
 const READERS_MAX: usize = 16;
-
-/// Builds the key that identifies a series, which is the same for all rows of the series.
-pub(crate) fn key_of<'t>(name: &str, kind: &str, host: &str, tags: impl Iterator<Item = (&'t str, &'t str)>) -> String {
-    let mut key = [name, "\u{1f}", kind, "\u{1f}", host].concat();
-    for (tag, value) in tags {
-        key.extend(["\u{1f}", tag, "\u{1e}", value]);
-    }
-    key
-}
 
 /// Parses a value from the `kind` column.
 pub(crate) fn kind_of(word: &str) -> Option<MetricKind> {

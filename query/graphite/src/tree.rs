@@ -44,6 +44,15 @@ impl Identity {
     }
 }
 
+/// Builds the key that identifies a series, which is the same for all rows of the series.
+pub(crate) fn key_of<'t>(name: &str, kind: &str, host: &str, tags: impl Iterator<Item = (&'t str, &'t str)>) -> String {
+    let mut key = [name, "\u{1f}", kind, "\u{1f}", host].concat();
+    for (tag, value) in tags {
+        key.extend(["\u{1f}", tag, "\u{1e}", value]);
+    }
+    key
+}
+
 /// The statistic of a series that a path names.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Wanted {

@@ -1,6 +1,5 @@
 //! Narrows a scan to the series of some leaves, and finds each run of its rows among them.
-use crate::names::key_of;
-use crate::tree::{Identity, Leaf};
+use crate::tree::{Identity, Leaf, key_of};
 use arrow::array::RecordBatch;
 use metlog_engine::{SeriesScan, TagCondition, TextCondition, Values, series_runs};
 use metlog_read::error::Error;
