@@ -77,7 +77,11 @@ fn misses_days_of_period(comparison: &mut Expr) -> bool {
         Expr::BinaryExpr(BinaryExpr { op: Operator::LtEq, right: last, .. })
         | Expr::BinaryExpr(BinaryExpr { op: Operator::GtEq, left: last, .. })
         | Expr::Between(Between { high: last, .. }) => is_period(last),
-        other => compared(other).into_iter().any(|value| is_period(value)),
+        // In `'2026-12-28' in (dt, '1999')`, only the first constant is compared with `dt`.
+        other => match &compared(other)[..] {
+            [first, ..] if first.as_literal().is_some() => is_period(first),
+            values => values.iter().any(|value| is_period(value)),
+        },
     }
 }
 
