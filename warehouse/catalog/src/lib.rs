@@ -31,7 +31,6 @@ mod lru;
 mod place;
 pub mod read;
 pub mod rollup;
-pub mod series;
 pub mod storage;
 pub mod tally;
 

@@ -29,36 +29,16 @@ struct Bin {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Bins {
+struct Bins {
     bins: HashMap<u64, Bin>,
     q: Option<f64>,
 }
 
 impl Bins {
-    /// Ignores a value that is not finite, or has no weight.
-    pub(super) fn add(&mut self, value: f64, weight: f64) {
-        if !(value.is_finite() && weight > 0.0) {
-            return;
-        }
+    fn add(&mut self, value: f64, weight: f64) {
         let bin = self.bins.entry(value.to_bits() >> IGNORED_BITS).or_insert(Bin { least: value, weight: 0.0 });
         bin.least = bin.least.min(value);
         bin.weight += weight;
-    }
-
-    pub(super) fn quantile(&self, q: f64) -> Option<f64> {
-        let mut bins = Vec::from_iter(self.bins.values());
-        bins.sort_unstable_by(|one, two| one.least.total_cmp(&two.least));
-        let rank = (q - TOLERANCE) * bins.iter().map(|bin| bin.weight).sum::<f64>();
-        let mut so_far = 0.0;
-        let found = bins.iter().find(|bin| {
-            so_far += bin.weight;
-            so_far >= rank
-        });
-        found.map(|bin| bin.least)
-    }
-
-    pub(super) fn heap_bytes(&self) -> usize {
-        self.bins.allocation_size()
     }
 
     fn set_q(&mut self, column: &ArrayRef) -> Result<()> {
@@ -74,7 +54,10 @@ impl Bins {
 impl Accumulator for Bins {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
         for row in as_float64_array(&values[0])?.iter().zip(as_float64_array(&values[2])?) {
-            if let (Some(value), Some(weight)) = row {
+            if let (Some(value), Some(weight)) = row
+                && value.is_finite()
+                && weight > 0.0
+            {
                 self.add(value, weight);
             }
         }
@@ -97,10 +80,19 @@ impl Accumulator for Bins {
     }
 
     fn evaluate(&mut self) -> Result<ScalarValue> {
-        Ok(ScalarValue::Float64(self.q.and_then(|q| self.quantile(q))))
+        let Some(q) = self.q else { return Ok(ScalarValue::Float64(None)) };
+        let mut bins = Vec::from_iter(self.bins.values());
+        bins.sort_unstable_by(|one, two| one.least.total_cmp(&two.least));
+        let rank = (q - TOLERANCE) * bins.iter().map(|bin| bin.weight).sum::<f64>();
+        let mut so_far = 0.0;
+        let found = bins.iter().find(|bin| {
+            so_far += bin.weight;
+            so_far >= rank
+        });
+        Ok(ScalarValue::Float64(found.map(|bin| bin.least)))
     }
 
     fn size(&self) -> usize {
-        size_of_val(self) + self.heap_bytes()
+        size_of_val(self) + self.bins.allocation_size()
     }
 }

@@ -3,7 +3,6 @@ mod aggregate_cache;
 mod checksums;
 mod counts;
 mod daily;
-mod gauges;
 mod hot;
 mod map_values;
 mod merged;
@@ -18,7 +17,6 @@ mod stages;
 mod store_outage;
 #[path = "../../../../traces/src/find/tag_condition.rs"]
 mod tag_condition;
-mod tagged;
 mod trace_summaries;
 mod traces;
 mod unpartitioned;

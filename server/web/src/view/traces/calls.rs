@@ -58,6 +58,5 @@ pub(super) fn graph(request: &RequestContext, outline: &Outline) -> Html {
         }
     }
     let edges = edges.into_iter().map(|((parent, child), (calls, errors))| Dependency { parent, child, calls, errors });
-    let shows_shares = true;
-    draw(request, &Vec::from_iter(edges), &BTreeMap::new(), shows_shares)
+    draw(request, &Vec::from_iter(edges), &BTreeMap::new())
 }

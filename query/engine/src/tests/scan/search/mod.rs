@@ -4,7 +4,6 @@
 //! row.
 mod dictionaries;
 mod restricted;
-mod short_names;
 mod skipping;
 mod stored_tallies;
 mod streams;
