@@ -33,7 +33,10 @@ fn main() -> ExitCode {
         metlog_net::inherited::inherit_sockets();
     }
     let reads_files = matches!(&arguments.command, Command::Query(options) if !options.files.from_files.is_empty());
-    if reads_files || matches!(arguments.command, Command::Up(_) | Command::Listen(_) | Command::Open(_)) {
+    // A client of a server needs less memory than the kernel would clear for huge pages.
+    let is_client = matches!(&arguments.command, Command::Query(options) if options.warehouse.is_none())
+        || matches!(arguments.command, Command::Import(_) | Command::Replay(_) | Command::Send(_) | Command::Tail(_));
+    if reads_files || is_client || matches!(arguments.command, Command::Up(_) | Command::Listen(_) | Command::Open(_)) {
         footprint::allow_huge_pages(false);
     }
     heaps::keep_free(C_FREE_BYTES);

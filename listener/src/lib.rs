@@ -194,6 +194,11 @@ impl Listener {
         self.inner.addresses.clone()
     }
 
+    /// The bytes of receive buffer that the kernel has granted at one of the [`Listener::addresses`] of datagrams.
+    pub fn receive_buffer(&self, address: &str) -> Option<usize> {
+        self.inner.sockets.iter().filter(|socket| socket.address == address).map(|socket| socket.receive_buffer).min()
+    }
+
     /// An exact snapshot of the ledger. Waits for batches in progress, a few ms at most.
     pub fn ledger(&self) -> ledger::Ledger {
         self.inner.pipeline.ledger()

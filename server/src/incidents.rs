@@ -8,7 +8,7 @@ use futures::FutureExt;
 use metlog_alerts::Alerts;
 use metlog_engine::{Permissions, Pool, Query};
 use metlog_http::error;
-use metlog_incidents::{Incident, Loss, Member, Phrase, Severity, left_out};
+use metlog_incidents::{Incident, Loss, Member, Phrase, Severity};
 use metlog_reports::incidents::Reader;
 use metlog_reports::number::iso;
 use metlog_reports::range::{FROM, Range};
@@ -49,8 +49,7 @@ async fn incidents(
     let reader = Reader { run: Box::new(run), baselines, user: &user, is_partial: &|| partial.get().is_some() };
     match reader.incidents(&range).await {
         Ok(all) => {
-            let reasons = partial.get().cloned().into_iter().chain(left_out(&(range.start..range.end), now));
-            let partial = reasons.reduce(|one, two| format!("{one}. {two}"));
+            let partial = partial.get();
             Json(json!({ "incidents": Value::from_iter(all.iter().map(to_json)), "partial": partial })).into_response()
         }
         Err(why) if why.kind == metlog_engine::ErrorKind::Request => {

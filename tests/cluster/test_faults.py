@@ -117,21 +117,19 @@ def test_graphite_gets_its_time_again_after_waiting_for_another_server(cluster):
         with urllib.request.urlopen(request, timeout=120) as response:
             return json.load(response)
 
-    listener = cluster.listener
-    listener.send(listener.statsd, ["orders:7|c"])
-    until("the window closes", lambda: listener.rows("select 1 from metrics where name = 'orders'"))
-    cluster.store([])
-    cluster.warehouse.table = "metrics"
+    # Of Graphite's queries, only those for events are distributed.
+    cluster.store([{"type": "release", "logger": "shop", "payload": "version 7"}])
     # Without a share of its own, the coordinator waits for b until its time is up.
     a = cluster.add_server("a", distribute_from=0, query=f'{UNCACHED}time_max = "15s"\nstore_wait = "5m"\n')
     cluster.add_server("b")
     cluster.wait_until_joined()
     cluster.warehouse.delays = {"a": 0.6}
     with cluster.warehouse.hold("b") as hold, ThreadPoolExecutor() as pool:
-        names = pool.submit(get, "/metrics/find?query=stats.counters.ord*")
-        [series] = get("/render?target=stats.counters.orders.count&from=-10min&format=json")
-    assert hold.waiting and [name["text"] for name in names.result()] == ["orders"]
-    assert sum(value or 0 for value, _ in series["datapoints"]) == 7
+        times = "from=-10min&until=now%2B1min"
+        events = pool.submit(get, f"/events/get_data?tags=release&{times}")
+        [series] = get(f"/render?target=events('release')&{times}&format=json")
+    assert hold.waiting and [event["data"] for event in events.result()] == ["version 7"]
+    assert sum(value or 0 for value, _ in series["datapoints"]) == 1
 
 
 def test_a_satisfied_limit_waits_for_nobody(cluster):

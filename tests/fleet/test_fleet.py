@@ -15,6 +15,7 @@ from collections import Counter
 
 import clock
 import pytest
+import requests
 from http_stub import Stub
 from metlog_process import Metlog, all_stored, until
 from reloading import token
@@ -68,8 +69,8 @@ def request(server, path, token=None):
 
 
 def query(server, sql, token=None):
-    """The first column, and why it is partial."""
-    with request(server, "/api/sql?" + urllib.parse.urlencode({"query": sql}), token) as response:
+    """The first column of the rows at hand, and why they are partial."""
+    with request(server, "/api/sql?" + urllib.parse.urlencode({"query": sql, "partial": "true"}), token) as response:
         return [next(iter(row.values())) for row in json.load(response)], response.headers["metlog-partial"]
 
 
@@ -134,6 +135,53 @@ def test_killed_listener_is_named_and_stopped_one_is_not(start):
 
     start_again(killed)
     assert query(server, PAYLOADS) == (["k1", "k2", "s1"], None)
+
+
+def test_scripts_fail_beside_a_dead_listener_until_it_is_retired(start, tmp_path):
+    dead, alive, server = start("dead"), start("alive"), start("server", "serve")
+    send(dead, "d")
+    send(alive, "a")
+    dead.kill()
+    url = f"http://127.0.0.1:{server.http}"
+
+    def post(address="", headers=None, **body):
+        return requests.post(f"{url}/api/sql{address}", json={"query": PAYLOADS} | body, headers=headers, timeout=90)
+
+    def command(*options):
+        words = [server.binary, "query", "--server", url, "--format", "csv", *options, PAYLOADS]
+        return subprocess.run(words, capture_output=True, text=True, check=False)
+
+    refused = [post(), post("?format=frames"), post("?format=parquet"), post("?partial=true", strict=True)]
+    refused += [requests.get(f"{url}/api/sql", {"query": PAYLOADS}, timeout=90), post(partial=False)]
+    refused += [requests.get(f"{url}/explore/export", {"sql": PAYLOADS, "partial": "true"}, timeout=90)]
+    for response in refused:
+        assert response.status_code == 503 and "delete `listeners/dead.json`" in response.text, response.text
+    assert "add `partial=true`" in refused[0].text
+    for response in [post("?partial=true"), post(partial=True), post(headers={"metlog-partial": "true"})]:
+        assert response.json() == [{"payload": "a"}] and "the listener dead" in response.headers["metlog-partial"]
+    failed, at_hand = command(), command("--partial")
+    assert (failed.returncode, failed.stdout) == (1, "") and "listeners/dead.json" in failed.stderr
+    assert "add --partial" in failed.stderr
+    assert (at_hand.returncode, at_hand.stdout) == (0, "payload\na\n") and "partial result" in at_hand.stderr
+    assert post(query="select state from listeners order by name").json() == [{"state": "up"}, {"state": "down"}]
+
+    (tmp_path / "warehouse/listeners/dead.json").unlink()
+    assert (command().stdout, post().status_code) == ("payload\na\n", 200)
+
+
+def test_a_clean_stop_fails_no_query_that_is_running(start):
+    listener, server = start("a"), start("server", "serve")
+    # The scan of `messages` begins only once the other side of the join is done, and so long after the snapshot.
+    slow = "select count(*) from (select max(value % 7) as m from range(500000)) join messages on m = 6"
+    for number in range(1, 4):
+        send(listener, str(number))
+        stopping = threading.Timer(0, listener.stop)
+        assert query(server, slow) == ([number], None)
+        stopping.start()
+        while stopping.is_alive():
+            assert query(server, slow) == ([number], None)
+        assert listener.process.returncode == 0
+        start_again(listener)
 
 
 def test_status_explains_what_a_server_lacks(start):
@@ -283,8 +331,9 @@ def test_apis_answer_beside_a_dead_listener_as_far_as_their_clients_can_be_told(
         with pytest.raises(urllib.error.HTTPError, match="503"):
             request(server, path)
     command = [server.binary, "query", "--server", f"127.0.0.1:{server.http}", "--promql", "depth"]
-    assert "partial result" in subprocess.run(command, capture_output=True, text=True, check=True).stderr
-    assert subprocess.run([*command, "--strict"], capture_output=True, check=False).returncode == 1
+    at_hand = subprocess.run([*command, "--partial"], capture_output=True, text=True, check=True)
+    assert "partial result" in at_hand.stderr
+    assert subprocess.run(command, capture_output=True, check=False).returncode == 1
 
 
 def test_rules_fire_beside_a_dead_listener_unless_its_rows_could_be_the_cause(start, tmp_path):
@@ -292,7 +341,6 @@ def test_rules_fire_beside_a_dead_listener_unless_its_rows_could_be_the_cause(st
     rules = {
         "errors": f'sql = "{count.format("error")}"\n[alert]\nthreshold = "> 0"',
         "silence": f'sql = "{count.format("alive")}"\n[alert]\nthreshold = "< 1"',
-        "text": "sql = \"select max(greatest(fields['ms'], '0')), count(*) from messages\"\n[alert]\nthreshold = 9",
         "depth": 'promql = "depth > 5"\n[alert]',
         "absence": 'promql = "absent(alive)"\n[alert]',
     }
@@ -316,7 +364,6 @@ def test_rules_fire_beside_a_dead_listener_unless_its_rows_could_be_the_cause(st
         assert len(hook.requests) == 3 and all("the listener dead" in text for text in told("firing").values())
         assert 'metlog_alert_rule_lateness_seconds{rule="silence"}' in server.get("/metrics").decode()
         assert ">partial<" in server.get("/alerts").decode()
-        assert "ordered as text" in server.get("/api/alerts").decode()
         start_again(dead)
         until("the outage ends", lambda: "metlog/outage" in told("resolved") and "absence" in told("firing"))
         assert "silence" not in told("firing")

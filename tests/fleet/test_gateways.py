@@ -107,8 +107,8 @@ def listeners(server):
 
 
 def query(server, sql):
-    """The first column, and why it is partial."""
-    url = f"http://127.0.0.1:{server.http}/api/sql?" + urllib.parse.urlencode({"query": sql})
+    """The first column of the rows at hand, and why they are partial."""
+    url = f"http://127.0.0.1:{server.http}/api/sql?" + urllib.parse.urlencode({"query": sql, "partial": "true"})
     with urllib.request.urlopen(url, timeout=90) as response:
         return [next(iter(row.values())) for row in json.load(response)], response.headers["metlog-partial"]
 

@@ -208,7 +208,7 @@ def test_copies_of_entries_are_not_stored_again(start_metlog, tmp_path):
 
 def test_cursor_of_an_earlier_release_carries_on(start_metlog, tmp_path):
     metlog = following(start_metlog, tmp_path)
-    metlog.kill()
+    metlog.stop()
     shutil.rmtree(metlog.folder / "data")
     shutil.copytree(OLD_CURSOR / "data", metlog.folder / "data")
     for packed in OLD_CURSOR.glob("*.xz"):

@@ -1,6 +1,7 @@
 """`metlog replay` against a real server, with the real logrotate and an unreliable network."""
 
 import contextlib
+import http.server
 import json
 import os
 import socket
@@ -133,3 +134,39 @@ def test_dry_run_prints_rows_without_a_server(binary, tmp_path):
     fields = {"user": "jo", "log.file.path": str(log.resolve())}
     expected = {"timestamp": "2025-07-04T10:06:07.500Z", "severity": 4, "payload": "café", "fields": fields}
     assert {key: row[key] for key in expected} == expected
+
+
+@pytest.mark.parametrize("receive_buffer", ["128KiB", "8MiB"])
+def test_local_import_fills_large_datagrams_without_overflowing_the_socket(start_metlog, tmp_path, receive_buffer):
+    metlog, log = start_metlog(listener=f'receive_buffer = "{receive_buffer}"\n'), tmp_path / "app.log"
+    # Neighbours differ in their keys, so that a line would show what is left of another.
+    rows = [{"msg": f"{n:05} " + "x" * (n % 300), f"key{n % 7}": str(n)} for n in range(8_000)]
+    log.write_text("".join(json.dumps(row) + "\n" for row in rows))
+
+    run([metlog.binary, "import", "--to", f"127.0.0.1:{metlog.metlog}", "--server", f"127.0.0.1:{metlog.http}", log])
+
+    stored = metlog.sql("select payload, fields from messages order by payload")
+    path = {"log.file.path": str(log.resolve())}
+    assert [{"msg": row["payload"], **row["fields"]} for row in stored] == [row | path for row in rows]
+    [sender] = json.loads(metlog.get("/api/senders"))
+    assert sender["datagrams"] < len(rows) / 15
+    assert metlog.ledger()["dropped_by_kernel"] == 0
+
+
+def test_command_follows_a_redirect_to_the_server(start_metlog):
+    metlog = start_metlog()
+
+    class Redirect(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            self.rfile.read(int(self.headers["Content-Length"]))
+            self.send_response(307)
+            self.send_header("Location", f"http://127.0.0.1:{metlog.http}{self.path}")
+            self.send_header("Content-Length", "0")
+            self.end_headers()
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Redirect) as proxy:
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        server = f"127.0.0.1:{proxy.server_port}"
+        done = run([metlog.binary, "query", "--server", server, "--format", "json", "select 1 + 1 as n"])
+        proxy.shutdown()
+    assert json.loads(done.stdout) == [{"n": 2}]

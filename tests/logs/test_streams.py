@@ -122,7 +122,7 @@ def test_rows_are_the_same_when_stored_from_memory(start, tmp_path):
 @pytest.mark.parametrize("name", ["without-streams", "with-streams"])
 def test_a_released_journal_gives_the_same_rows(start, name):
     metlog = start()
-    metlog.kill()
+    metlog.stop()
     shutil.rmtree(metlog.folder / "data")
     shutil.copytree(FIXTURES / name, metlog.folder / "data/journal")
     metlog.start()

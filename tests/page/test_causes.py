@@ -320,7 +320,7 @@ def test_silence_pages_after_two_minutes_unless_its_rows_may_be_late(start, cloc
     yesterday = range(LAST_MINUTE - 86_400 - 4500, LAST_MINUTE - 86_400 + 6300, 15)
     metlog.send(metlog.statsd, ["\n".join(["statsd.request:7|ms"] * 40)] * 50)
     until("the windows", lambda: metlog.one("select sum(count) from metrics") == 2000)
-    deaths["statsd"] = metlog.one("select cast(max(timestamp) as bigint) / 1000000 from metrics")
+    deaths["statsd"] = metlog.one("select cast(max(timestamp) as bigint) div 1000000 from metrics")
     clock.set(LAST_MINUTE + 3600)
     export("statsd", yesterday)
     export("otlp", alive("otlp"))

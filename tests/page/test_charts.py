@@ -226,7 +226,7 @@ class Reader:
         assert {row[:10]: [int(it) for it in row.split()[1::3]] for row in rows(markup)} == expected
         # The file has the query that can spill.
         in_file = [(int(row["users"]), int(row["returned"])) for row in table_in_file(self.metlog, markup)]
-        cells = [[tuple(it[:2])] + [(count, count) for count in it[2:] if count] for _, it in sorted(expected.items())]
+        cells = [[tuple(it[:2])] + [(it[0], count) for count in it[2:] if count] for _, it in sorted(expected.items())]
         assert in_file == list(itertools.chain(*cells))
 
 
@@ -271,6 +271,8 @@ def test_spans_are_weighted_by_sampling(start_metlog):
             "spanId": f"{ms:016x}",
             "name": "pay",
             "traceState": state,
+            "kind": 2,
+            "status": {"code": 2 if ms == 160 else 0},
         }
         | {"startTimeUnixNano": str(start), "endTimeUnixNano": str(start + ms * 10**6)}
         # The first stands for four.
@@ -295,6 +297,25 @@ def test_spans_are_weighted_by_sampling(start_metlog):
             "show": "top",
         }
         assert top_list(result(metlog, "/traces/chart", **keys)) == {"shop · pay": [value]}
+
+    # One request of six has failed, and one stored span of three.
+    divided = {"measure2": "count", "only2": "status=error", "divide": "2/1"}
+    for keys in [divided, {"kind": "ratio", "part": "status=error"}]:
+        for scaled, share in [("", 100 / 6), ("false", 100 / 3)]:
+            found = top_list(result(metlog, "/traces/chart", **keys, scaled=scaled, by="service", show="top"))
+            assert found["shop"][-1] == pytest.approx(share, abs=0.01)
+    bins = table_in_file(metlog, result(metlog, "/traces/chart", kind="histogram", field="duration", width=100))
+    assert [float(it["count"]) for it in bins] == [4, 2]
+    [operation] = rows(metlog.get("/traces/services?service=shop").decode())
+    assert operation.startswith("pay 3 ") and " 16.7 % " in operation
+    errors = json.loads(metlog.get("/api/metrics/errors?service=shop"))["metrics"][0]["metricPoints"]
+    assert max(it["gaugeValue"]["doubleValue"] for it in errors) == pytest.approx(1 / 6)
+
+    # The map cannot weight its calls.
+    called = spans[2] | {"spanId": "f" * 16, "parentSpanId": spans[2]["spanId"]}
+    batch = {"resource": resource("bank"), "scopeSpans": [{"spans": [called]}]}
+    send_otlp(metlog, "traces", {"resourceSpans": [batch]})
+    assert rows(card(metlog, "/traces/map", "calls-between-services")) == ["shop bank 1 1"]
 
 
 def test_a_relative_range_has_all_of_its_first_day(start_metlog):

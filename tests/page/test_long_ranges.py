@@ -1,14 +1,15 @@
-"""A long time range is judged whole, and each reader is told where that ends."""
+"""A long time range is judged whole."""
 
 import datetime
 import json
 import random
 
-import requests
+from metlog_process import free_port
+from remote_write import series, write
 from traced_requests import PAST, Traffic, incidents, listed
 from web_pages import text
 
-HOUR = 3600
+HOUR, DAY = 3600, 86400
 
 
 def seconds(time):
@@ -55,11 +56,27 @@ def test_each_fault_of_a_day_is_listed_once_wherever_the_pieces_meet(start):
     assert sorted(row["cause"] for row in in_sql) == sorted(faults)
 
 
-def test_each_reader_is_told_what_was_left_out(start):
-    metlog, words = start(), "only the last 3 days"
-    sql = "sql=select+cause+from+:incidents"
-    for path in ["/api/incidents?", "/incidents?", "/overview?", "/services?service=web&", f"/explore?{sql}&"]:
-        assert words in metlog.get(f"{path}from=-4d").decode(), path
-    assert json.loads(metlog.get("/api/incidents?from=-3d"))["partial"] is None
-    download = requests.get(f"http://127.0.0.1:{metlog.http}/explore/export?format=json&{sql}&from=-4d", timeout=60)
-    assert download.status_code == 400 and words in download.text
+def test_a_fault_of_any_source_is_listed_however_old(start):
+    port = free_port()
+    metlog = start(listener=f'http = "127.0.0.1:{port}"\n')
+    # Both services run for ten hours, which is more than two pieces, and fail for one of them.
+    began = {"traced": PAST - 20 * DAY, "scraped": PAST - 5 * DAY}
+    traffic = Traffic(began["traced"] + 3 * HOUR)
+    for _ in traffic.requests(10 * HOUR, 20):
+        traffic.span("traced", "GET /", 9, fails=0 <= traffic.at - began["traced"] < HOUR)
+    traffic.send(metlog)
+    scrapes = range(began["scraped"] - 7 * HOUR, began["scraped"] + 3 * HOUR, 30)
+    failed = [min(max(at - began["scraped"], 0), HOUR) for at in scrapes]
+    served = [at - scrapes[0] - count for at, count in zip(scrapes, failed, strict=True)]
+    for code, counts in [("200", served), ("500", failed)]:
+        samples = list(zip(scrapes, counts, strict=True))
+        write(port, series("http_request_duration_seconds_count", samples, job="scraped", instance="a", code=code))
+
+    month = f"from={PAST - 30 * DAY}&to={PAST}"
+    failures = [it for it in incidents(metlog, month) if it["affected"][0]["symptom"] == "failing"]
+    assert [it["cause"] for it in failures] == ["scraped", "traced"]
+    for it in failures:
+        assert abs(seconds(it["since"]) - began[it["cause"]]) <= 120, it["sentence"]
+        assert abs(seconds(it["until"]) - began[it["cause"]] - HOUR) <= 120, it["sentence"]
+    in_sql = json.loads(metlog.get(f"/explore/export?format=json&sql=select+cause+from+:incidents&{month}"))
+    assert {row["cause"] for row in in_sql} == set(began)

@@ -1,8 +1,6 @@
 """The list of messages: one search gives the same rows wherever it is shown, in any order of any column."""
 
-import csv
 import html
-import io
 import json
 import random
 import re
@@ -13,6 +11,7 @@ import pytest
 import requests
 from metlog_process import free_port, until
 from saved_reports import dashboard, minutes_ago, save
+from searches import downloaded, follow_live
 from web_pages import PostedForm, card, links, resource, send_otlp, text
 
 SEVERITIES = {"error": 17, "warning": 13, "info": 9}
@@ -88,10 +87,6 @@ def names(rows):
     return [re.search(r"job\d+", row)[0] for row in rows]
 
 
-def downloaded(metlog, page):
-    return list(csv.DictReader(io.StringIO(metlog.get(dict(links(page))["CSV"]).decode("utf-8-sig"))))
-
-
 def saved(metlog, form, **changes):
     fields = dict(PostedForm(metlog.get(form).decode()).fields)
     return save(metlog, form, fields | changes)
@@ -101,13 +96,6 @@ def in_a_panel(metlog, page, title):
     form = dict(links(metlog.get(dict(links(page))["Save as report"]).decode()))["Newest messages"]
     board = dashboard(metlog, saved(metlog, form, title=title).split("?")[0])
     return listed(card(metlog, board, title))
-
-
-def follow_live(metlog, path):
-    """Opens the tail as the script of a live page does."""
-    wanted = html.unescape(re.search(r'data-filter="([^"]*)"', metlog.get(path).decode())[1])
-    tail = f"http://127.0.0.1:{metlog.http}/api/tail"
-    return requests.get(tail, {"filter": wanted, "rate": 1_000}, stream=True, timeout=60)
 
 
 def shown_live(metlog, path, tail, sent):
@@ -276,6 +264,6 @@ def test_a_selected_part_is_a_column_a_filter_a_measure_and_a_group(metlog):
     patterns = re.findall(r'data-pattern="([^"]*)"', card(metlog, "/messages/patterns", "patterns"))
     [pattern] = [html.unescape(it) for it in patterns if "took" in it]
     of_mask = named("/messages", name="ms2", pattern=pattern, mask=pattern.count("<*>") - 1)
-    assert search(of_mask) == 'extract="took <ms2:number> ms"'
-    for part, template in [("123 ms", "took <ms:number> ms"), ("35ms", "took <ms:number>ms")]:
-        assert search(named("/messages", name="ms", before="job took ", part=part)) == f'extract="{template}"'
+    assert search(of_mask) == 'extract="took <ms2:duration>"'
+    for part in ["123 ms", "35ms", "1.5s"]:
+        assert search(named("/messages", name="ms", before="job took ", part=part)) == 'extract="took <ms:duration>"'

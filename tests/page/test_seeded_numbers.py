@@ -192,7 +192,7 @@ def check_other_reports(reader):
     timers = {it["name"]: it for it in reader.report("slowest-names")}
     counters = {it["name"]: list(it.values())[1:] for it in reader.report("counters-changed")}
     for logger, events in grouped(within, lambda event: event.logger).items():
-        sizes = [len(event.payload) for event in events]
+        sizes = [len(event.payload) + sum(len(key + value) for key, value in event.fields.items()) for event in events]
         expected = [len(sizes), sum(sizes), statistics.mean(sizes), max(sizes), 1]
         assert list(volumes[logger].values())[1:6] == pytest.approx(expected)
         timer = timers[f"{logger}.request_time"]

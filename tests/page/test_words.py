@@ -13,11 +13,11 @@ import clock
 import requests
 from metlog_process import all_stored, free_port, until
 from saved_reports import NEW, dashboard, save
-from web_pages import PostedForm, links, resource, rows, send_otlp, text
+from searches import address, count, link, page, post_messages, search
+from web_pages import PostedForm, resource, rows, send_otlp
 
 LINES = 60
 AGENTS = ["Mozilla/5.0 (iPhone15; Mobile)", "Googlebot/2.1", "curl/8.4", "Zoë's Reader 100%", "python3-requests"]
-# An ID is found only as a whole value, so no random word is cut from it.
 ORDER = "ORD-ABC123456"
 AGENTS += ["Gecko/20100101", ORDER]
 NOUNS = ["Products", "cart_items", "Google", "checkout", "Größe", "mobile"]
@@ -73,39 +73,10 @@ def values(event):
     return [event["text"], event["agent"], event["path"]]
 
 
-def address(metlog, path):
-    return f"http://127.0.0.1:{metlog.http}{path}"
-
-
-def page(metlog, path, **parameters):
-    response = requests.get(address(metlog, path), parameters, timeout=60)
-    assert response.status_code == 200, response.text
-    return response.text
-
-
-def search(metlog, typed, path="/messages", table="messages", **more):
-    return page(metlog, path, typed=table, filter=typed, **more)
-
-
-def count(markup):
-    stated = re.search(r"<strong>([\d,]+) \w+</strong>", markup)
-    assert stated or 'class="empty"' in markup, markup
-    return int(stated[1].replace(",", "")) if stated else 0
-
-
 def box(markup, name="filter"):
     # The form that names a part of the text has a hidden copy of the filter.
     main = re.sub(r'(?s)<form class="extract".*?</form>', "", markup.split("<main")[1])
     return html.unescape(re.findall(f'<input [^>]*name="{name}"[^>]* value="([^"]*)"', main)[-1])
-
-
-def link(markup, label):
-    return next(target for found, target in links(markup) if text(found) == label)
-
-
-def post_messages(port, messages):
-    body = "\n".join(json.dumps({"type": "log", "logger": "shop"} | message) for message in messages)
-    requests.post(f"http://127.0.0.1:{port}/api/messages", body, timeout=60).raise_for_status()
 
 
 def crawled(start_metlog, **options):
@@ -133,7 +104,7 @@ def test_random_words_and_exclusions_count_the_lines_that_grep_finds(start_metlo
     until("all lines", lambda: metlog.one("select count(*) from messages") == LINES * len(FORMATS))
 
     def random_word():
-        value = chance.choice([it for it in values(chance.choice(written["lines"])) if it != ORDER])
+        value = chance.choice(values(chance.choice(written["lines"])))
         start = chance.randrange(len(value) - 3)
         word = value[start : start + chance.randrange(4, 12)].strip()
         return "".join(chance.choice([it, it.upper()]) if it != "ß" else it for it in word)
@@ -178,8 +149,7 @@ def test_a_row_shows_the_field_that_matched_and_old_addresses_keep_their_meaning
     # A typed text that is not the filter's is not shown.
     assert box(page(metlog, "/messages", filter="text=curl", **{"as": "googlebot"})) == "text=curl"
 
-    of_id = search(metlog, "4bf92f3577b34da6")
-    assert (count(of_id), count(page(metlog, link(of_id, "Search inside the fields too")))) == (0, 1)
+    assert "path=<b>/o/<mark>4bf92f3577b34da6</mark></b>" in search(metlog, "4BF92F3577B34DA6")
 
 
 def test_panels_alerts_and_files_keep_a_word_and_its_meaning(start_metlog, tmp_path):

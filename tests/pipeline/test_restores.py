@@ -61,7 +61,11 @@ def restart(metlog, old, new):
 
 
 def payloads(metlog):
-    return [row["payload"] for row in metlog.sql("select payload from messages order by 1")]
+    """The rows at hand, since a listener that was killed for a restore is down under its former name."""
+    return [
+        row["payload"]
+        for row in json.loads(metlog.get("/api/sql?partial=true&query=select+payload+from+messages+order+by+1"))
+    ]
 
 
 def compact(metlog):

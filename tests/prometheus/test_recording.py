@@ -226,6 +226,22 @@ def test_random_handovers_double_nothing_and_leave_no_hole(start, replica_label)
             assert 3 <= recent <= 6, (case, at)
 
 
+def test_a_scraped_series_hides_no_result(start):
+    metlog, now = start(), int(clock.now())
+    times = range(now - 60, now, 15)
+    target = {"job": "node", "instance": "web-1"}
+    for name, labels, expected in [
+        ("threshold", {}, [80, 95]),
+        ("threshold_of_job", {"job": "node"}, [80, 95]),
+        # These are a Prometheus's results of the same rule.
+        ("threshold_of_target", target, [95]),
+        ("job:threshold:max", {"job": "node"}, [95]),
+    ]:
+        recorded = series(name, [(at, 80) for at in times], __recorded__="true", **labels)
+        write(metlog.port, recorded + series(name, [(at + 1, 95) for at in times], site="a", **target))
+        assert values(metlog, name) == expected, name
+
+
 def test_two_servers_record_each_result_once(start, file, tmp_path):
     put(file, group("main", record("r:time", "vector(time())"), record("r:next", "r:time + 1"), interval="2s"))
     fleet = '[fleet]\ntimeout = "30s"\n'

@@ -1,20 +1,23 @@
-"""`query.replica_label`, on generated samples. `beside_prometheus.py` has two real replicas."""
+"""Replicas of Prometheus, on generated samples. `beside_prometheus.py` has two real replicas."""
 
 import json
 import subprocess
 
 import clock
+import pytest
 from metlog_process import free_port, until
 from remote_write import api, series, url_of, write
 
-SETTINGS = 'replica_label = "replica"\n[warehouse]\ncompactor = "none"\n[fleet]\ntimeout = "30s"\n'
+SETTINGS = '[warehouse]\ncompactor = "none"\n[fleet]\ntimeout = "30s"\n'
 
 
-def test_replicas_count_once_through_failures_on_any_listener(start_metlog, tmp_path):
+@pytest.mark.parametrize(("label", "setting"), [("replica", 'replica_label = "replica"\n'), ("prometheus_replica", "")])
+def test_replicas_count_once_through_failures_on_any_listener(start_metlog, tmp_path, label, setting):
+    extra = setting + SETTINGS
     start = int(clock.now()) - 620
     ports = [free_port(), free_port()]
     first, second = (
-        start_metlog(name=f"l{port}", listener=f'http = "127.0.0.1:{port}"\n', warehouse=tmp_path, extra=SETTINGS)
+        start_metlog(name=f"l{port}", listener=f'http = "127.0.0.1:{port}"\n', warehouse=tmp_path, extra=extra)
         for port in ports
     )
     # a fails to scrape at 90 s, and is down from 300 to 420 s. b is 4 s behind, and stops at 510 s.
@@ -23,7 +26,7 @@ def test_replicas_count_once_through_failures_on_any_listener(start_metlog, tmp_
         for host in ("x", "y"):
             samples = [(start + t, None if t == 90 else t) for t in times]
             for port, half in zip(ports, (samples[::2], samples[1::2]), strict=True):
-                labels = {"instance": host, "replica": replica}
+                labels = {"instance": host, label: replica}
                 ones = [(t, None if value is None else 1) for t, value in half]
                 write(port, series("sent_total", half, **labels) + series("info", ones, os="linux", **labels))
 
@@ -41,10 +44,12 @@ def test_replicas_count_once_through_failures_on_any_listener(start_metlog, tmp_
             [found] = api(url_of(metlog), "query", query='sent_total{instance="x"}', time=start + second)["result"]
             assert found["metric"] == {"__name__": "sent_total", "instance": "x"}
             assert second - 19 < float(found["value"][1]) <= second
-        each = api(url_of(metlog), "query", query='count by (replica) (info{replica!=""})', time=start + 60)["result"]
-        assert [(it["metric"]["replica"], it["value"][1]) for it in each] == [("a", "2"), ("b", "2")]
+        each = api(url_of(metlog), "query", query=f'count by ({label}) (info{{{label}!=""}})', time=start + 60)[
+            "result"
+        ]
+        assert [(it["metric"][label], it["value"][1]) for it in each] == [("a", "2"), ("b", "2")]
         assert api(url_of(metlog), "labels") == ["__name__", "instance", "os"]
-        assert api(url_of(metlog), "label/replica/values") == ["a", "b"]
+        assert api(url_of(metlog), f"label/{label}/values") == ["a", "b"]
         assert len(api(url_of(metlog), "series", **{"match[]": "info"})) == 2
 
     rows = 4 * sum(map(len, scrapes.values()))
@@ -59,3 +64,16 @@ def test_replicas_count_once_through_failures_on_any_listener(start_metlog, tmp_
     assert json.loads(subprocess.check_output([*command, "--promql", "sum(info)"])) == [{"value": 2}]
     second.start()
     check(second)
+
+
+@pytest.mark.parametrize(("setting", "expected"), [("", "1"), ('replica_label = ""\n', "2")])
+def test_the_usual_labels_apply_unless_they_are_turned_off(start_metlog, setting, expected):
+    port, now = free_port(), int(clock.now())
+    metlog = start_metlog(listener=f'http = "127.0.0.1:{port}"\n', extra=setting)
+    for name, label in [("operator", "prometheus_replica"), ("mimir", "__replica__")]:
+        write(port, b"".join(series(name, [(now - 9, 1)], **{label: replica}) for replica in "ab"))
+        assert api(url_of(metlog), "query", query=f"sum({name})")["result"][0]["value"][1] == expected
+    # These only look like the label.
+    for labels in [{"x": 'prometheus_replica":"'}, {"my_prometheus_replica": ""}]:
+        write(port, b"".join(series("other", [(now - 9, 1)], **{k: v + it for k, v in labels.items()}) for it in "ab"))
+    assert api(url_of(metlog), "query", query="sum(other)")["result"][0]["value"][1] == "4"

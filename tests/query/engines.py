@@ -7,7 +7,7 @@ alone. For Hive 4, Spark stands in with that dialect's statements and its own re
 Hive DDL and that the declared types fit the files, not that Hive 4's reader takes them. Sessions of plain DataFusion,
 DuckDB and Spark also stay open while a warehouse grows and is merged.
 """
-import json, os, subprocess, sys, types, urllib.request
+import json, os, pathlib, re, shutil, subprocess, sys, tempfile, types, urllib.request
 from open_session import check_open_session
 from metlog_process import balanced, free_port, running, until
 from wire import wire_datagram
@@ -46,11 +46,26 @@ EXPECTED = {"messages": MESSAGES + STRAYS + SORTED, "rows of many hours": STRAYS
             "hour of the event": MESSAGES // 2, "a field": 1, "increments": MESSAGES,
             "spans": SPANS, "spans of an attribute": 1, "a number as text": 1, "spans of a resource": SPANS,
             "durations": SPANS * 1000, "a trace": 1}
+# What an export can hold that Spark has no type for, and how Spark shows it.
+EXPORTED = {
+    "time_bucket(interval '1 hour', at)": "2026-01-02 03:00:00",
+    "at at time zone 'Europe/Berlin'": "2026-01-02 03:00:00.000002",
+    "timestamp '2026-01-02 03:04:05.123456789'": "2026-01-02 03:04:05.123456",
+    "arrow_cast(at, 'Timestamp(Second, None)')": "2026-01-02 03:00:00",
+    "arrow_cast(cast(at as date), 'Date64')": "2026-01-02",
+    "time '03:04:05.5'": "03:04:05.500",
+    "interval '1 month 2 days'": "1 mons 2 days",
+    "arrow_cast(1.5, 'Float16')": "1.5",
+    "cast('1.5' as decimal(50, 2))": "1.50",
+    "[time_bucket(interval '1 day', at)]": "[2026-01-02 00:00:00]",
+    "map(['k'], [time_bucket(interval '1 day', at)])": "{k -> 2026-01-02 00:00:00}",
+    "named_struct('a', time_bucket(interval '1 day', at), 'A', 2)": "{2026-01-02 00:00:00, 2}",
+}
 TIME = "select cast(min({}) as varchar({})) from messages"
 
 
-def statements(metlog, dialect):
-    url = f"file://{metlog.folder}/warehouse"
+def statements(metlog, dialect, warehouse=None):
+    url = f"file://{warehouse or f'{metlog.folder}/warehouse'}"
     text = subprocess.run([metlog.binary, "ddl", "--dialect", dialect, "--warehouse", url], check=True, capture_output=True, text=True).stdout
     lines = [line for line in text.splitlines() if not line.lstrip().startswith("--")]
     return [statement.strip() for statement in "\n".join(lines).split(";") if statement.strip()]
@@ -91,6 +106,48 @@ def check(ask, engine):
     return f"{len(EXPECTED)} answers agree"
 
 
+def check_pruning(metlog, dialect, execute):
+    """Neither the statements nor a query of some hours open another hour. `execute` returns a statement's rows."""
+    with tempfile.TemporaryDirectory() as folder:
+        warehouse = shutil.copytree(f"{metlog.folder}/warehouse", pathlib.Path(folder, "warehouse"))
+        for hour in ["dt=1970-01-01/hour=00", "dt=2026-01-02/hour=11", "dt=2026-01-03/hour=03"]:
+            (warehouse / "messages" / hour).mkdir(parents=True)
+            (warehouse / "messages" / hour / "damaged.parquet").write_text("no Parquet")
+        for statement in statements(metlog, dialect, warehouse):
+            execute(statement)
+        for condition, expected in [
+            ("dt = '2026-01-02' and hour = 3", MESSAGES // 2),
+            ("dt between date '2026-01-03' - 7 and date '2026-01-02' and hour < 5", MESSAGES),
+            ("dt = date '2026-01-02' and hour in (4, 5)", MESSAGES // 2 + SORTED),
+        ]:
+            assert (found := execute(f"select count(payload) from messages where {condition}")[0][0]) == expected, (condition, found)
+
+
+def check_documented_partitions(metlog):
+    """DataFusion finds the hours of one digit with the types that the manual lists."""
+    import pyarrow
+    from datafusion import SessionContext
+    section = (pathlib.Path(__file__).parents[2] / "schemas/tables.md").read_text().split("\n## Partitions\n")[1]
+    listed = re.findall(r"^\| `(dt|hour)` \| (\w+) ", section, re.MULTILINE)[:2]
+    columns = [(name, {"string": pyarrow.string(), "int": pyarrow.int32()}[kind]) for name, kind in listed]
+    context = SessionContext()
+    context.register_parquet("messages", f"{metlog.folder}/warehouse/messages", table_partition_cols=columns)
+    for hours, expected in [("hour = 3", MESSAGES // 2), ("hour = '03'", MESSAGES // 2), ("hour < 10", MESSAGES + SORTED)]:
+        found = context.sql(f"select count(*) as n from messages where dt = '2026-01-02' and {hours}").to_pylist()
+        assert found == [{"n": expected}], (hours, found)
+
+
+def check_export(metlog, session):
+    # The last two names are the same to Spark.
+    columns = ", ".join(f"{expression} as c{at}" for at, expression in enumerate(EXPORTED)) + ', 1 as n, 2 as "N"'
+    query = f"select {columns} from (select timestamp as at from messages where payload = 'p2')"
+    path = pathlib.Path(metlog.folder, "export.parquet")
+    path.write_bytes(subprocess.check_output([metlog.binary, "query", "--warehouse", f"{metlog.folder}/warehouse", "--format", "parquet", query]))
+    frame = session.read.parquet(str(path))
+    [found] = frame.selectExpr(*(f"cast({name} as string)" for name in frame.columns)).collect()
+    assert list(found) == [*EXPORTED.values(), "1", "2"], found
+
+
 def datafusion(metlog):
     url = f"file://{metlog.folder}/warehouse"
     ask = lambda query: next(iter(json.loads(subprocess.run(
@@ -100,15 +157,25 @@ def datafusion(metlog):
 
 def plain_datafusion(metlog):
     from datafusion import SessionContext
-    context = SessionContext()
-    check_open_session(metlog.binary, "datafusion", lambda sql: [list(row.values()) for row in context.sql(sql).to_pylist()])
-    return "an open context follows the warehouse"
+
+    def session():
+        context = SessionContext()
+        return lambda sql: [list(row.values()) for row in context.sql(sql).to_pylist()]
+
+    check_open_session(metlog.binary, "datafusion", session())
+    check_pruning(metlog, "datafusion", session())
+    check_documented_partitions(metlog)
+    execute = session()
+    for statement in statements(metlog, "datafusion"):
+        execute(statement)
+    return check(lambda query: execute(query)[0][0], "datafusion")
 
 
 def duckdb(metlog):
     import duckdb
     with duckdb.connect() as connection:
         check_open_session(metlog.binary, "duckdb", lambda sql: connection.execute(sql).fetchall())
+        check_pruning(metlog, "duckdb", lambda sql: connection.execute(sql).fetchall())
         for statement in statements(metlog, "duckdb"):
             connection.execute(statement)
         ask = lambda query: connection.execute(query).fetchall()[0][0]
@@ -138,6 +205,7 @@ def in_spark(metlog, dialect, **options):
             session.sql("use changing")
             check_open_session(metlog.binary, "spark", lambda sql: session.sql(sql).collect())
             session.sql("use default")
+            check_export(metlog, session)
         for statement in statements(metlog, dialect):
             session.sql(statement)
         first = session.sql("select cast(min(timestamp) as string) from messages where type = 't'").collect()[0][0]

@@ -162,6 +162,27 @@ def checks_of(binary, jar):
         else:
             raise AssertionError(f"{options} gives a result")
 
+    def partial(_):
+        server = Server(binary)
+        with running(binary, **server.options) as metlog:
+            fill(metlog, server)
+            metlog.stop()
+            for path in metlog.folder.glob("warehouse/messages/*/*/*.parquet"):
+                path.write_bytes(path.read_bytes()[:200])
+            metlog.start()
+            metlog.send(metlog.metlog, ['{"type": "t", "payload": "later"}'])
+            until("it is received", lambda: metlog.ledger()["received"] == 3)
+            # An aggregate, so that the damage is known before the first row.
+            sql = "select min(payload || '') from messages"
+            with server.all() as connection:
+                code, message = fails(connection, sql)
+                assert code == status.IO and "metlog-partial: true" in message, (code, message)
+            headers = {DatabaseOptions.AUTHORIZATION_HEADER.value: f"Bearer {server.token}",
+                       DatabaseOptions.RPC_CALL_HEADER_PREFIX.value + "metlog-partial": "true"}
+            with server.connect(**headers) as connection:
+                assert rows(connection, sql) == [("later",)]
+            return "a damaged object fails a query, unless it asks for the rows at hand"
+
     def jdbc(_):
         server = Server(binary)
         source = pathlib.Path(__file__).with_name("Jdbc.java")
@@ -174,7 +195,7 @@ def checks_of(binary, jar):
             return "queries, prepared statements, lists and every question without parameters"
 
     everything.__name__ = "adbc"
-    return [everything, time_limit, jdbc, grafana]
+    return [everything, time_limit, partial, jdbc, grafana]
 
 
 if __name__ == "__main__":

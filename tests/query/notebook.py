@@ -13,7 +13,7 @@ BLOCKS = re.findall(r"```python\n(.*?)```", SECTION, re.DOTALL)
 def lines(binary):
     assert len(BLOCKS) >= 2, "docs/reference/querying.md has no lines of Python"
     with running(binary) as metlog:
-        metlog.send(metlog.metlog, ['{"type": "login", "logger": "shop", "payload": "jo"}'] * 3)
+        metlog.send(metlog.metlog, ['{"type": "login", "logger": "shop", "payload": "jo", "timestamp": "2026-01-02T03:00:00Z"}'] * 3)
         url = f"file://{metlog.folder}/warehouse"
         until("it is stored", lambda: metlog.ledger()["stored"] == 3 and list(metlog.folder.glob("warehouse/messages/dt=*/hour=*/*.parquet")))
         # Rows of scattered hours go to the unknown partition, whose null names some readers stumble over.

@@ -7,6 +7,7 @@ full tier has ten times as many.
 
 import collections
 import datetime
+import decimal
 import json
 import os
 import re
@@ -17,6 +18,7 @@ import urllib.request
 import duckdb
 import pytest
 import random_sql
+import random_values
 import recipes
 from metlog_process import ROOM_TO_SPILL, all_stored, free_port
 from random_chains import Chains
@@ -67,7 +69,7 @@ def load(binary, start_metlog, tmp_path):
         reference.execute("set TimeZone = 'UTC'")
         rows = f"read_json('{path}', columns = {COLUMNS})"
         reference.execute(f"create table messages as select *, timestamp::date as dt from {rows}")
-        for macro in random_sql.MACROS:
+        for macro in random_sql.MACROS + random_values.MACROS:
             reference.execute(macro)
         return metlog, reference
 
@@ -78,7 +80,7 @@ def comparable(value):
     if isinstance(value, TIMES):
         return value.isoformat()
     # The engines add up in different orders.
-    return round(value, 8) if isinstance(value, float) else value
+    return round(float(value), 8) if isinstance(value, float | decimal.Decimal) else value
 
 
 def difference(metlog, reference, sql, for_duckdb=random_sql.for_duckdb):
@@ -103,9 +105,9 @@ def difference(metlog, reference, sql, for_duckdb=random_sql.for_duckdb):
 ALLOWED_REFUSALS = []
 
 
-def check(metlog, reference, statements):
+def check(metlog, reference, statements, for_duckdb=random_sql.for_duckdb):
     """None may be wrong, or be refused for a reason that is not listed."""
-    differences = [found for sql in statements if (found := difference(metlog, reference, sql))]
+    differences = [found for sql in statements if (found := difference(metlog, reference, sql, for_duckdb))]
     refused = [found for found in differences if ": 400 b" in found and any(it in found for it in ALLOWED_REFUSALS)]
     print(
         *refused,
@@ -170,6 +172,13 @@ def test_any_and_an_earlier_range_need_not_hold_all_rows(load):
 def test_generated_queries_agree_with_duckdb(load, generate):
     queries = random_sql.Queries(SEED)
     check(*load(random_sql.messages(SEED, 400, payload_bytes=16)), generate(90, lambda: queries.query(is_large=False)))
+
+
+def test_division_decimals_zones_and_the_order_of_fields_agree_with_duckdb(load, generate):
+    values = random_values.Values(SEED)
+    kinds = [values.division, values.decimals, values.zones, values.fields]
+    statements = [sql for kind in kinds for sql in generate(15, kind)]
+    check(*load(random_values.messages(SEED, 240)), statements, random_values.for_duckdb)
 
 
 def check_forms(metlog, queries):

@@ -2,6 +2,7 @@
 
 import json
 import lzma
+import re
 from pathlib import Path
 
 import pytest
@@ -28,6 +29,14 @@ CORRECTED = {
     },
 }
 
+LOCAL_HOURS = "calendar_bucket(interval '6 hours', timestamp, 'Asia/Kolkata')"
+
+
+def with_earlier_meaning(sql):
+    """These releases sorted fields as text, and gave a local bucket in UTC. Applies the changelog's upgrade steps."""
+    sql = sql.replace(f"select {LOCAL_HOURS},", f"select {LOCAL_HOURS} at time zone 'UTC',")
+    return re.sub(r"fields\['(mixed|next)'\](?= as s,| from messages order by 1)", r"\g<0>::text", sql)
+
 
 @pytest.mark.parametrize("stride", [10, pytest.param(1, marks=pytest.mark.full)], ids=["few", "all"])
 @pytest.mark.parametrize("fixture", FIXTURES, ids=lambda path: path.name.split("-")[0])
@@ -43,7 +52,7 @@ def test_queries_give_the_results_of_the_release(start_metlog, fixture, stride):
     differences = []
     for sql in [*recorded["written"], *list(recorded["generated"])[::stride]]:
         expected = corrected.get(sql, released[sql])
-        found = query_results.result(metlog, sql)
+        found = query_results.result(metlog, with_earlier_meaning(sql))
         if found != expected:
             differences.append(f"{sql}\n  expected {str(expected)[:300]}\n  found {str(found)[:300]}")
     assert not differences, "\n\n".join(differences)

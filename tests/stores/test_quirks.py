@@ -45,6 +45,23 @@ def test_retention_works_without_bulk_delete(start, scheme):
         assert metlog.sql("select payload from messages") == [{"payload": "new"}]
 
 
+@pytest.mark.parametrize("url", ["az://logs/warehouse", "abfss://logs@dummy.dfs.core.windows.net/warehouse"])
+def test_other_engines_are_given_an_azure_url_with_the_account(start, url):
+    whole = "abfss://logs@dummy.dfs.core.windows.net/warehouse"
+    with StubStore("az") as store:
+        store.url = url
+        with start(store) as metlog:
+            metlog.store("a", 3)
+            code, output = metlog.run("compact")
+            assert code == 0, output
+            table = json.loads(metlog.get("/iceberg/v1/namespaces/warehouse/tables/messages"))
+            assert table["metadata-location"].startswith(f"{whole}/iceberg/messages/")
+            snapshot = table["metadata"]["snapshots"][-1]
+            assert "warehouse" + snapshot["manifest-list"].removeprefix(whole) in store.objects
+            assert f"LOCATION '{whole}/messages'" in metlog.run("ddl", "--dialect", "spark")[1]
+            assert f"'{whole}/iceberg/messages'" in metlog.run("ddl", "--dialect", "trino", "--iceberg")[1]
+
+
 @pytest.mark.parametrize(
     ("quirk", "cause"),
     [

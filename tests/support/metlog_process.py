@@ -171,14 +171,20 @@ class Metlog:
             return json.loads(error.read())
 
     def sql(self, query, timeout=60):
+        """The rows of a whole result. Waits for a peer that is restarting, or slow on a loaded machine."""
         request = urllib.request.Request(
             f"http://127.0.0.1:{self.http}/api/sql", json.dumps({"query": query}).encode(),
             {"Content-Type": "application/json", **self.headers})
-        try:
-            with urllib.request.urlopen(request, timeout=timeout) as answer:
-                return json.loads(answer.read())
-        except urllib.error.HTTPError as error:
-            raise AssertionError(f"{query}: {error.code} {error.read()[:500]}") from None
+        deadline = time.monotonic() + timeout / 2
+        while True:
+            try:
+                with urllib.request.urlopen(request, timeout=timeout) as answer:
+                    return json.loads(answer.read())
+            except urllib.error.HTTPError as error:
+                body = error.read()
+                if b"unstored rows of" not in body or time.monotonic() > deadline:
+                    raise AssertionError(f"{query}: {error.code} {body[:500]}") from None
+            time.sleep(0.1)
 
     def one(self, query):
         return next(iter(self.sql(query)[0].values()))

@@ -132,7 +132,7 @@ class Server(RemoteMetlog):
         """Sends a query. Closing the returned connection cancels the query."""
         connection = http.client.HTTPConnection("127.0.0.1", self.http, timeout=600)
         headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
-        connection.request("POST", f"/api/sql?format={form}", json.dumps({"query": sql}), headers)
+        connection.request("POST", f"/api/sql?format={form}", json.dumps({"query": sql, "partial": True}), headers)
         return connection
 
     def ask(self, sql, token="root"):

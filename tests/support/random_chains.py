@@ -2,7 +2,7 @@
 
 Every step has the same columns, so any can follow any other: the texts `k` and `s`, the integers `n` and `m`, and the
 time `t`. Wherever the order of rows matters, all of them are sort keys, so a query has only one right result. A cast
-to text gives `min` and `max` of `s` the order that DuckDB uses.
+to text gives `s`, and its `min` and `max`, the order that DuckDB uses.
 """
 
 import random
@@ -48,7 +48,7 @@ class Chains:
     def messages(self, condition: str) -> str:
         columns = select(
             k=self.pick("fields['user']", "fields['user']", "logger"),
-            s="payload" if self.is_large else self.pick("fields['mixed']", "fields['user']"),
+            s="payload" if self.is_large else self.pick("fields['mixed']::text", "fields['user']"),
             # A cast that can fail keeps a join from passing its keys to the scan.
             n=self.pick("fields['n']::bigint", "try_cast(fields['n'] as bigint)", "pid % 7"),
             m=self.pick("severity::bigint", "try_cast(fields['mixed'] as bigint)", "1"),

@@ -6,6 +6,7 @@ clocks. A few of them have the logger `few`, so that a subquery or a join has a 
 
 import datetime
 import random
+import re
 from collections.abc import Callable
 from typing import Any
 
@@ -27,6 +28,11 @@ FEW = "(select * from messages where logger = 'few')"
 
 def for_duckdb(sql: str) -> str:
     return sql.replace(AS_NUMBER, "::double").replace(OF_TEXT, "_of_text")
+
+
+def in_text_order(value: str) -> str:
+    """Casts a field that mixes numbers and words, which DuckDB orders as text. `random_values` tests numbers."""
+    return f"{value}::text" if re.fullmatch(r"(nullif\()*\w+\.fields\['(n|mixed)'\](, 'ann'\))*", value) else value
 
 
 def messages(seed: int, count: int, payload_bytes: int) -> list[dict[str, Any]]:
@@ -199,7 +205,7 @@ class Queries:
         ends = ", ".join(f"right({table}.payload, 8) as of_{table}" for table in tables)
         values = f"{self.value(tables)} as v, {self.value(tables)} as w"
         aggregates = f"{self.aggregate(tables)} as x, {self.aggregate(tables)} as y"
-        order = f"{self.value(tables)} {self.direction()}, {keys}"
+        order = f"{in_text_order(self.value(tables))} {self.direction()}, {keys}"
         window = self.pick("row_number()", "count(*)", f"sum({self.integer(tables)})", f"lag({self.text(tables)})")
         partition = self.pick(self.text(tables), self.date(tables))
         large = [

@@ -47,6 +47,9 @@ def test_loss_is_reported_until_it_is_accepted(start_metlog, size):
     lost.unlink() if size is None else os.truncate(lost, size)
 
     assert lost.name in count(metlog, code=1)
+    at_hand = ["--partial", "--warehouse", metlog.folder / "warehouse", "select max(type) as found from messages"]
+    said = run(metlog, "query", "--format", "csv", *at_hand)
+    assert "found\n" in said and "partial result" in said and lost.name in said
     for _ in range(2):
         assert lost.name in run(metlog, "compact", code=1)
     until("/health warns", lambda: any(lost.name in warning for warning in metlog.health()["warnings"]))

@@ -53,6 +53,7 @@ const SCRIPTS: &[(&str, Tool, &str, &[&str])] = &[
     ("otlp", PYTHON, "benches/pipeline/otlp_bench.py", &["--binary"]),
     ("points", PYTHON, "benches/pipeline/bench_points.py", &[]),
     ("series", PYTHON, "benches/query/bench_series.py", &[]),
+    ("tags", PYTHON, "benches/query/bench_tags.py", &[]),
     ("alerts", PYTHON, "benches/query/bench_alerts.py", &[]),
     ("shippers", PYTHON, "benches/pipeline/bench_shippers.py", &[]),
     ("rules", PYTHON, "benches/pipeline/bench_rules.py", &[]),

@@ -76,6 +76,8 @@ cargo xtask bench [--binary FILE] [--million N] [--batch N] [--lz4] [--logs DIR]
                                              six searches in a day of logs, beside ClickHouse and VictoriaLogs
 cargo xtask bench [--binary FILE] [--hosts N] [--hours N] [--prometheus FILE] [--victoria-metrics FILE] series
                                              remote write and PromQL, beside Prometheus and VictoriaMetrics
+cargo xtask bench [--binary FILE] [--against FILE] [--hosts N] [--hours N] tags
+                                             tagged statsd series through PromQL, Graphite and a page, beside another build
 cargo xtask bench [--binary FILE] [--against FILE] [--hosts N] [--hours N] [--minutes N] alerts
                                              the CPU time of 137 alerting rules, beside Debian's Prometheus
 cargo xtask bench [--binary FILE] [--against FILE] [--hosts N] [--hours N] points

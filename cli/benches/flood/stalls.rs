@@ -24,7 +24,7 @@ const DELAYS: &str = "select cast(received_at as bigint) - cast(timestamp as big
 /// microsecond apart. So the query rounds the times down to 0.1 ms, and takes only a gap of more than one such step for
 /// a pause.
 const PAUSES: &str = "select micros from (select t - lag(t) over (order by t) as micros \
-                      from (select distinct cast(received_at as bigint) / 100 * 100 as t from messages)) where micros > 100";
+                      from (select distinct cast(received_at as bigint) div 100 * 100 as t from messages)) where micros > 100";
 
 /// The header for the rows that [`run`] prints.
 pub(crate) const HEAD: &str = "| binary | pause p99.9 ms | delay p50 ms | p99 | p99.9 | max | dropped | `/metrics` p99 ms | peak MiB |\n|---|---|---|---|---|---|---|---|---|";
@@ -56,7 +56,7 @@ pub(crate) fn run(name: &str, binary: &Path) {
 /// milliseconds and its count, in ascending order.
 fn histogram(process: &Process, query: &str) -> Vec<(f64, u64)> {
     let counted = format!(
-        "select micros / 100 + 1 as tenths, count(*) as n from ({query}) where micros is not null group by 1 order by 1"
+        "select micros div 100 + 1 as tenths, count(*) as n from ({query}) where micros is not null group by 1 order by 1"
     );
     process
         .sql(&counted)

@@ -4,11 +4,13 @@ use crate::config;
 use crate::config::PORT_QUERY;
 use crate::failure::Failure;
 use metlog_runtime::boxed;
-use reqwest::{Client, Request, RequestBuilder, Response, StatusCode, Url};
+use reqwest::redirect::Policy;
+use reqwest::{Client, ClientBuilder, Request, RequestBuilder, Response, StatusCode, Url};
 use serde::de::DeserializeOwned;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use tokio::sync::OnceCell;
 
 /// The time limit for connecting. Only `get_with_timeout` also limits the wait for a response. Other requests rely on
 /// the server's own time limits.
@@ -22,6 +24,8 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
 pub struct ApiClient {
     base: Url,
     client: Client,
+    /// Repeats a request over plain HTTP that was redirected, and follows the redirect, also to HTTPS.
+    following: OnceCell<Client>,
     token: Option<String>,
 }
 
@@ -49,9 +53,11 @@ impl ApiClient {
             .ok()
             .filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host())
             .ok_or_else(|| Failure::usage(format!("--server: `{address}` is not a valid host:port")))?;
-        // Proxy variables in the environment are meant for the internet, not for requests to a metlog server.
-        let mut client = Client::builder().no_proxy().connect_timeout(CONNECT_TIMEOUT);
-        if base.scheme() == "https" {
+        let mut client = builder();
+        if base.scheme() == "http" {
+            // Reading the system's certificates costs more than most commands. Only a redirect can make them necessary.
+            client = client.tls_built_in_root_certs(false).redirect(Policy::none());
+        } else {
             for certificate in ca_file.as_deref().map(certificates).transpose()?.into_iter().flatten() {
                 client = client.add_root_certificate(certificate);
             }
@@ -61,7 +67,7 @@ impl ApiClient {
             .clone()
             .or_else(|| std::env::var("METLOG_TOKEN").ok())
             .filter(|token| !token.is_empty());
-        Ok(ApiClient { base, client: client.build().map_err(Failure::failed)?, token })
+        Ok(ApiClient { base, client: client.build().map_err(Failure::failed)?, following: OnceCell::new(), token })
     }
 
     /// The server's host and port, for use in messages.
@@ -136,7 +142,15 @@ impl ApiClient {
     }
 
     async fn execute(&self, request: Request) -> Result<Response, Failure> {
-        self.client.execute(request).await.map_err(|error| {
+        let repeated = request.try_clone().filter(|_| self.base.scheme() == "http");
+        let mut response = self.client.execute(request).await;
+        if let Some(request) = repeated
+            && response.as_ref().is_ok_and(|response| response.status().is_redirection())
+        {
+            let following = self.following.get_or_try_init(async || builder().build()).await;
+            response = following.map_err(Failure::failed)?.execute(request).await;
+        }
+        response.map_err(|error| {
             let address = self.address();
             if error.is_connect() {
                 return Failure::failed(format!("cannot connect to {address}: is `metlog up` running there?"));
@@ -183,6 +197,11 @@ impl ApiClient {
             _ => Failure::failed(message),
         }
     }
+}
+
+fn builder() -> ClientBuilder {
+    // Proxy variables in the environment are meant for the internet, not for requests to a metlog server.
+    Client::builder().no_proxy().connect_timeout(CONNECT_TIMEOUT)
 }
 
 /// True if metlog itself, and not a proxy, says that it has no such route.

@@ -245,8 +245,11 @@ pub(crate) struct QueryOptions {
     /// Output format: table, json, csv, spreadsheet (CSV with formulas escaped), ndjson or parquet.
     #[arg(long, value_parser = printable_format, default_value = "table")]
     pub format: Format,
-    /// Fail if the store cannot be read, instead of returning a partial result.
-    #[arg(long, conflicts_with = "warehouse")]
+    /// Print the rows at hand if others cannot be read, instead of failing. The prompt does so by default.
+    #[arg(long)]
+    pub partial: bool,
+    /// Fail on a partial result at the prompt too.
+    #[arg(long, conflicts_with = "partial")]
     pub strict: bool,
     /// Table width in columns; defaults to the terminal's. Output to a file or pipe is not truncated.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(20..).map(usize::from))]

@@ -49,7 +49,7 @@ pub(crate) struct OpenOptions {
 )]
 pub(crate) struct FromFilesOptions {
     /// Query these files, directories or patterns as the table `messages`, without a server; `-` is stdin.
-    #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["server", "warehouse", "strict"])]
+    #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["server", "warehouse", "partial"])]
     pub from_files: Vec<PathBuf>,
     /// Keep their rows in this directory, so that a later run reads only what is new.
     #[arg(long, value_name = "DIR", requires = "from_files")]

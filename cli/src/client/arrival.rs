@@ -69,6 +69,7 @@ pub(crate) struct Sent {
 struct Bound {
     name: String,
     address: String,
+    receive_buffer: Option<usize>,
 }
 
 impl Arrival {
@@ -85,10 +86,18 @@ impl Arrival {
         let Some(address) = beside(to) else { return Ok(None) };
         let server = ApiClient::new(&ServerOptions { server: Some(address.to_string()), ..options.clone() })?;
         let arrival = Arrival { server, runtime };
-        let bound: Result<Vec<Bound>, Failure> = arrival.get("/api/addresses", &[]);
-        let listens =
-            bound.is_ok_and(|bound| bound.iter().any(|bound| bound.name == "metlog" && is_at(&bound.address, to)));
-        Ok(listens.then_some(arrival))
+        Ok(arrival.socket_at(to).is_some().then_some(arrival))
+    }
+
+    /// The server's socket that receives what is sent to `to`; `None` if it has none there, or does not respond.
+    fn socket_at(&self, to: &str) -> Option<Bound> {
+        let bound: Vec<Bound> = self.get("/api/addresses", &[]).ok()?;
+        bound.into_iter().find(|bound| bound.name == "metlog" && is_at(&bound.address, to))
+    }
+
+    /// The bytes of receive buffer of the server's socket at `to`, if the server tells them.
+    pub(crate) fn receive_buffer(&self, to: &str) -> Option<usize> {
+        self.socket_at(to)?.receive_buffer
     }
 
     /// The server's HTTP host and port, for use in messages.

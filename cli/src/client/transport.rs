@@ -37,6 +37,14 @@ impl Transport {
         Ok(Transport::Udp(socket))
     }
 
+    /// True if the destination is on this host, so that no network limits the size or the rate of datagrams.
+    pub(crate) fn is_local(&self) -> bool {
+        match self {
+            Transport::Udp(socket) => socket.peer_addr().is_ok_and(|peer| peer.ip().is_loopback()),
+            Transport::Unix(_) => true,
+        }
+    }
+
     /// Sends one datagram.
     ///
     /// # Errors

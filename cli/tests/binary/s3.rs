@@ -203,29 +203,46 @@ fn what_is_only_in_the_journal_is_seen() {
     }
     let counts = "select (select count(*) from messages) as m, (select count(distinct payload) from messages) as d, \
                   (select cast(sum(count) as bigint) from metrics where name = 'hits') as h";
-    until("windows are closed", || metlog.ask(counts)[0]["h"] == 4);
-    assert_eq!(metlog.ask(counts), serde_json::json!([{"m": 1000, "d": 1000, "h": 4}]));
+    let at_hand = || -> serde_json::Value {
+        let query = ["query", "--server", &metlog.http(), "--format", "json", "--partial", counts];
+        serde_json::from_slice(&run(&query).stdout).unwrap()
+    };
+    until("windows are closed", || at_hand()[0]["h"] == 4);
+    assert_eq!(at_hand(), serde_json::json!([{"m": 1000, "d": 1000, "h": 4}]));
     metlog.kill();
 }
 
 /// Scenario: the store goes down while a segment is on its way.
-/// Guarantees: held rows are still returned, marked as partial; a strict query gets an error.
+/// Guarantees: a query fails; the prompt, and whoever asks for the rows at hand, get the held rows, marked as partial.
 #[test]
 fn what_is_held_is_seen_while_the_store_is_away() {
     let mut metlog = Running::up(&away());
     metlog.send("metlog", r#"{"type":"x","payload":"held"}"#);
     until("it is received", || metlog.ledger()["received"] == 1);
     let sql = "select payload from messages";
-    assert_eq!(metlog.ask(sql), serde_json::json!([{"payload": "held"}]));
+    assert_eq!(metlog.post_sql(sql).0, 503);
     let query = |more: &[&str]| {
         let ours = ["query", "--server", &metlog.http(), "--format", "csv", sql];
         run(&[&ours[..], more].concat())
     };
-    let lenient = query(&[]);
+    let lenient = query(&["--partial"]);
     assert_eq!(String::from_utf8_lossy(&lenient.stdout), "payload\nheld\n");
     let said = String::from_utf8_lossy(&lenient.stderr).into_owned();
     assert!(said.contains("partial result: stored rows are missing"), "{said}");
-    assert_eq!(query(&["--strict"]).status.code(), Some(1));
+    let failed = query(&[]);
+    assert_eq!((failed.status.code(), failed.stdout.len()), (Some(1), 0));
+
+    let home = tempfile::tempdir().unwrap();
+    let mut prompt = crate::running::metlog();
+    prompt.args(["query", "--server", &metlog.http()]);
+    prompt.env("HOME", home.path()).env_remove("XDG_STATE_HOME").env("TERM", "xterm");
+    let mut terminal = crate::terminal::Terminal::spawn(prompt);
+    for keys in [&format!("{sql};\n"), "\\q\n"] {
+        terminal.expect("\x1b[?2004h");
+        terminal.type_keys(keys);
+    }
+    let (_, shown) = terminal.finish();
+    assert!(shown.contains("partial result: stored rows are missing") && shown.contains("| held"), "{shown}");
     assert_eq!(metlog.get("/health").0, 200, "messages are taken");
     metlog.kill();
 }

@@ -64,6 +64,16 @@ def metlog_timing(port):
     return functools.partial(ours.timing, "db.query", 12.5), ours.flush
 
 
+def metlog_incr_tags(port):
+    ours = client(port)
+    return functools.partial(ours.incr, "logins", tags={"region": "eu", "tier": "web"}), ours.flush
+
+
+def metlog_timing_tags(port):
+    ours = client(port)
+    return functools.partial(ours.timing, "db.query", 12.5, tags={"region": "eu", "tier": "web"}), ours.flush
+
+
 def metlog_timer(port):
     ours = client(port)
 
@@ -313,6 +323,8 @@ SUBJECTS = {
     "metlog message, type and a field": (metlog_message, None),
     "metlog incr": (metlog_incr, "statsd incr"),
     "metlog timing": (metlog_timing, "statsd timing"),
+    "metlog incr, 2 tags": (metlog_incr_tags, "datadog increment, buffered, 2 tags"),
+    "metlog timing, 2 tags": (metlog_timing_tags, None),
     "metlog timer, with block": (metlog_timer, None),
     "metlog.compat.statsd incr": (facade_statsd_incr, "statsd incr"),
     "statsd incr": (statsd_incr, None),

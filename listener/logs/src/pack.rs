@@ -64,7 +64,7 @@ impl Origin {
 pub struct Packer {
     encoder: Encoder,
     origin: Origin,
-    /// The room for messages in a datagram of the default size, in bytes.
+    /// The room for messages in a datagram, in bytes.
     room: usize,
     /// The batch that is being filled, and the size of its messages.
     open: Batch,
@@ -74,12 +74,17 @@ pub struct Packer {
 impl Packer {
     /// Creates an empty packer.
     pub fn new(origin: &Origin) -> Packer {
+        Packer::for_datagrams_of(DATAGRAM_BYTES_DEFAULT, origin)
+    }
+
+    /// Creates an empty packer that fills datagrams of up to this many bytes.
+    pub(crate) fn for_datagrams_of(bytes: usize, origin: &Origin) -> Packer {
         let Origin { hostname, key, .. } = origin;
         let header = HEADER_BYTES + hostname.len() + key.as_ref().map_or(0, |key| key.id.len() + MAC_BYTES);
         Packer {
             encoder: origin.encoder(BATCH_BYTES_MAX),
             origin: origin.clone(),
-            room: DATAGRAM_BYTES_DEFAULT.saturating_sub(header),
+            room: bytes.saturating_sub(header),
             open: Vec::new(),
             open_bytes: 0,
         }
@@ -97,8 +102,8 @@ impl Packer {
     /// Takes the open batch, unless it is empty.
     pub fn close(&mut self) -> Option<Batch> {
         self.open_bytes = 0;
-        let batch = std::mem::take(&mut self.open);
-        if batch.is_empty() { None } else { Some(batch) }
+        let records = self.open.len();
+        (records > 0).then(|| std::mem::replace(&mut self.open, Vec::with_capacity(records)))
     }
 
     /// Encodes and signs a batch, as one datagram or else as fragments. Returns `None` if the batch cannot be encoded,

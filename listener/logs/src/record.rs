@@ -3,7 +3,7 @@
 use metlog_model::colours::without_colours;
 use metlog_model::wire::message::ENV_VERSION_WIRE;
 use metlog_model::wire::{Message, Severity, short};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use std::fmt::{Display, Write};
 use std::ops::Range;
 use std::sync::Arc;
@@ -77,6 +77,28 @@ impl Record {
         }
     }
 
+    /// Makes this record equal to another, in its own buffers.
+    pub(crate) fn copy_from(&mut self, other: &Record) {
+        let Record { timestamp, r#type, logger, severity, hostname, pid, env_version, tokens, payload, fields } = other;
+        self.timestamp = *timestamp;
+        self.r#type.clone_from(r#type);
+        self.logger.clone_from(logger);
+        self.severity = *severity;
+        self.hostname.clone_from(hostname);
+        self.pid = *pid;
+        self.env_version.clone_from(env_version);
+        self.tokens.clone_from(tokens);
+        self.payload.clone_from(payload);
+        self.fields.text.clone_from(&fields.text);
+        self.fields.spans.clone_from(&fields.spans);
+        self.fields.shared.clone_from(&fields.shared);
+    }
+
+    /// The bytes that the payload and the fields have allocated.
+    pub(crate) fn capacity(&self) -> usize {
+        self.payload.capacity() + self.fields.text.capacity() + self.fields.spans.capacity() * size_of::<Span>()
+    }
+
     /// Converts the record to a message. A missing host name becomes empty, and a missing pid becomes 0.
     pub fn to_message(&self) -> Message {
         Message {
@@ -108,8 +130,8 @@ impl Record {
 ///
 /// A record's *own* fields may be followed by *shared* fields, such as its file's path, which many records refer to
 /// without copying them.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(from = "Vec<(String, String)>", into = "Vec<(String, String)>")]
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(from = "Vec<(String, String)>")]
 pub struct Fields {
     /// The text that contains the own keys and values, at the ranges in `spans`.
     text: String,
@@ -360,6 +382,12 @@ impl PartialEq for Fields {
         }
         let is_copy = self.text == other.text && self.spans == other.spans && self.shared == other.shared;
         is_copy || self.iter().eq(other.iter())
+    }
+}
+
+impl Serialize for Fields {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.iter())
     }
 }
 

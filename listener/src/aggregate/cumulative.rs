@@ -27,11 +27,11 @@ mod succession;
 
 pub(crate) use succession::Histories;
 
+use hashbrown::HashMap;
 use metlog_formats::{Buckets, Delta, SeriesId, Total};
 use metlog_model::sent::rescaled;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use std::collections::HashMap;
 use std::sync::Arc;
 use succession::History;
 
@@ -63,7 +63,7 @@ impl PartialEq for Totals {
 }
 
 /// A writer's last total, with the fields of [`Total`], and when it was received (µs).
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Last {
     start: u64,
     time: u64,
@@ -250,18 +250,22 @@ impl Totals {
 
     /// Saves a writer's latest total. Returns `increase`, or the whole total if `increase` is `None`.
     fn record(&mut self, key: Key, total: Total, increase: Option<Delta>, received_at: i64) -> Delta {
-        let writers = Arc::make_mut(&mut self.writers);
-        let Total { start, time, mut numbers, scale, buckets, .. } = total.clone();
+        let Total { start, time, scale, .. } = total;
+        let last = Arc::make_mut(&mut self.writers).entry(key).or_default();
+        let mut numbers = std::mem::take(&mut last.numbers);
+        numbers.reserve_exact(total.numbers.len().saturating_sub(numbers.len()));
+        numbers.resize(total.numbers.len(), f64::NAN);
         // For a missing (NaN) number, keep the amount that was counted so far, so that the next increase covers the
         // gap.
-        for (index, number) in numbers.iter_mut().enumerate().filter(|(_, number)| number.is_nan()) {
-            *number = match (&increase, writers.get(&key)) {
+        for (kept, number) in numbers.iter_mut().zip(&total.numbers) {
+            if !number.is_nan() {
+                *kept = *number;
+            } else if increase.is_none() {
                 // The count has begun anew, so nothing has been counted yet.
-                (None, _) => 0.0,
-                (Some(_), last) => last.and_then(|last| last.numbers.get(index).copied()).unwrap_or(f64::NAN),
-            };
+                *kept = 0.0;
+            }
         }
-        writers.insert(key, Last { start, time, numbers, scale, buckets, received_at });
+        *last = Last { start, time, numbers, scale, buckets: total.buckets.clone(), received_at };
         self.next_idle_at = self.next_idle_at.min(received_at + IDLE_MICROS);
         increase.unwrap_or(Delta { since: start, by: total, is_whole: true })
     }

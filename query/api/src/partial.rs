@@ -3,7 +3,7 @@
 //! The mark is a header. Many clients ignore it, and their users would take a partial response for a complete one. So
 //! an endpoint sends a partial response only in two cases:
 //!
-//! - Its users are shown the reason, as with SQL, PromQL and Jaeger's API.
+//! - Its users are shown the reason, as with PromQL and Jaeger's API.
 //! - Its users lose nothing by overlooking the mark, as with endpoints that only list names.
 //!
 //! Every other endpoint fails with 503 instead, unless the request allows partial results.
@@ -12,7 +12,16 @@ use axum::http::HeaderMap;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use metlog_engine::output::{MaybePartial, PARTIAL, mark_partial};
+use metlog_read::error::{Error, ErrorKind};
 use tonic::metadata::MetadataMap;
+
+/// Adds to the error of a strict query how to ask for the rows at hand, if it is about rows that cannot be read.
+pub(crate) fn with_advice(mut error: Error, how: &str) -> Error {
+    if error.kind == ErrorKind::Storage {
+        error.message = format!("{}. For the rows at hand, {how}", error.message);
+    }
+    error
+}
 
 /// Builds a gRPC response. If the message is partial, the reason goes into the response's metadata.
 pub fn grpc_response<T>(message: MaybePartial<T>) -> tonic::Response<T> {

@@ -1,12 +1,12 @@
 //! Evaluates targets into series. The evaluator finds the series that paths such as `a.*` match, fetches all their
-//! points in one query, and calls the functions innermost first. Some functions cause further fetches, for example of
+//! points in one scan, and calls the functions innermost first. Some functions cause further fetches, for example of
 //! an earlier range.
 use super::budget::Budget;
 use super::events;
 use super::fetch::{Lives, Points, Span, fetch};
 use super::functions::{self, Args, Context, Read, RequestState, Spec, Value};
 use super::names::{FIND_HOURS, INDEXED_HOURS_MAX, Names};
-use super::rows::MetricSource;
+use super::rows::{MetricSource, OfEngine};
 use super::series::Series;
 use super::tags::Tagged;
 use super::target::{self, Call, Expression};
@@ -56,7 +56,10 @@ struct Scope<'s> {
 
 /// Evaluates the targets of one request.
 pub(crate) struct Evaluator<'r> {
+    /// Runs the SQL for names and events.
     pub(super) rows: &'r dyn MetricSource,
+    /// Scans series.
+    engine: &'r OfEngine,
     pub(super) names: &'r Names,
     pub(super) lives: Lives,
     /// The request's values for template variables.
@@ -72,11 +75,12 @@ impl<'r> Evaluator<'r> {
     /// Creates an evaluator with an empty cache and an unused budget.
     pub(crate) fn new(
         rows: &'r dyn MetricSource,
+        engine: &'r OfEngine,
         names: &'r Names,
         lives: Lives,
         templates: Vec<(String, String)>,
     ) -> Evaluator<'r> {
-        Evaluator { rows, names, lives, templates, state: Mutex::default() }
+        Evaluator { rows, engine, names, lives, templates, state: Mutex::default() }
     }
 
     /// Evaluates the targets, and returns all their series in one list. Blank targets are skipped.
@@ -116,6 +120,15 @@ impl<'r> Evaluator<'r> {
             if context.keeps_empty { idle_after_seconds.max(FIND_HOURS * 3_600) } else { idle_after_seconds };
         let first = context.from - remembered;
         let last = if context.keeps_empty { context.now.min(context.until + remembered) } else { context.until };
+
+        let hour = |seconds: i64| seconds.div_euclid(3_600);
+        let last_hour = hour(last.min(context.now + 3_600));
+        let hours = hour(first).min(last_hour)..=last_hour;
+        let gauges_since = hour(context.from - kept_gauge_seconds);
+        if let Some(tree) = self.names.narrowed_tree(self.engine, paths, hours, gauges_since).await? {
+            return Ok(vec![Arc::new(tree)]);
+        }
+
         let first_indexed = first.max(context.until.min(context.now) - INDEXED_HOURS_MAX * 3_600);
         let mut trees = vec![self.names.tree_for(paths, self.rows, first_indexed, last, context.now).await?];
         if first < first_indexed {
@@ -131,7 +144,7 @@ impl<'r> Evaluator<'r> {
         Ok(trees)
     }
 
-    /// Looks up the paths that are not yet cached, fetches their points in one query, and caches the series.
+    /// Looks up the paths that are not yet cached, fetches their points in one scan, and caches the series.
     async fn prefetch(&self, context: &Context, mut paths: Vec<String>) -> Result<(), Error> {
         paths.sort_unstable();
         paths.dedup();
@@ -163,7 +176,7 @@ impl<'r> Evaluator<'r> {
             step_range: context.step_range,
         };
         // A *leaf* is one statistic of one series, such as a counter's rate. `fetch` omits the leaves without values.
-        let mut points = fetch(self.rows, &leaves, span, self.names.naming().names_hosts()).await?;
+        let mut points = fetch(self.engine, &leaves, span, self.names.naming().names_hosts()).await?;
         if context.keeps_empty {
             leaves.retain(|leaf| !points.contains_key(&leaf.path));
             points.extend(leaves.iter().filter_map(|leaf| Some((leaf.path.clone(), span.nulls(leaf)?))));

@@ -16,15 +16,18 @@
 //!
 //! A name search covers [`FIND_HOURS`] hours unless the request gives a range. The index serves at most
 //! [`INDEXED_HOURS_MAX`] hours of a request. `/render` reads the names of any earlier part [as a whole](Names::older).
+//! It needs no index for a target that [names its metric and chooses by tag](narrowed).
+mod narrowed;
+
 use super::rows::{MetricSource, list_of, text_of};
-use super::tree::{Identity, Tree};
+use super::tree::{Identity, Tree, key_of};
 use arrow::array::AsArray;
 use arrow::datatypes::{Float64Type, TimestampMicrosecondType};
 use metlog_engine::SERIES;
 use metlog_model::carbon::{self, Naming};
 use metlog_model::omitted_tags::OmittedTags;
 use metlog_model::sent::idle;
-use metlog_model::time::{HOUR, Hour, SECOND};
+use metlog_model::time::{HOUR, SECOND};
 use metlog_model::window::MetricKind;
 use metlog_read::error::{Error, ErrorKind};
 use parking_lot::Mutex;
@@ -48,15 +51,6 @@ const ROWS_AT_ONCE: i64 = 100_000;
 /// Maximum number of separate indexes. There is one for each *reader*: a set of users who are allowed to see the same
 /// rows.
 const READERS_MAX: usize = 16;
-
-/// Builds the key that identifies a series, which is the same for all rows of the series.
-pub(crate) fn key_of<'t>(name: &str, kind: &str, host: &str, tags: impl Iterator<Item = (&'t str, &'t str)>) -> String {
-    let mut key = [name, "\u{1f}", kind, "\u{1f}", host].concat();
-    for (tag, value) in tags {
-        key.extend(["\u{1f}", tag, "\u{1e}", value]);
-    }
-    key
-}
 
 /// Parses a value from the `kind` column.
 pub(crate) fn kind_of(word: &str) -> Option<MetricKind> {
@@ -91,6 +85,19 @@ struct Read {
     series: BTreeSet<u32>,
     /// When the hour was read, in seconds since 1970 UTC.
     at: i64,
+}
+
+/// What one or more rows say of a series.
+struct Listed<'r> {
+    name: &'r str,
+    kind: MetricKind,
+    host: &'r str,
+    tags: Vec<(&'r str, &'r str)>,
+    hour: i64,
+    /// The longest window in that hour.
+    seconds: f64,
+    /// The keys of the column `percentiles`.
+    percentiles: Vec<String>,
 }
 
 /// The index, kept separately for readers with different permissions.
@@ -391,51 +398,70 @@ impl Names {
             let Some(kind) = kind_of(kind.value(row)) else { continue };
             let tag_names = keys.texts(row);
             let tag_values = values.texts(row);
-            let tags = || tag_names.iter().map(String::as_str).zip(tag_values.iter().map(String::as_str));
-            let is_kept = idle::is_kept(kind.name(), host.value(row), tags());
-            let host = if self.naming.names_hosts() { host.value(row) } else { "" };
-            let key = key_of(name.value(row), kind.name(), host, tags());
+            let tags = tag_names.iter().map(String::as_str).zip(tag_values.iter().map(String::as_str)).collect();
             let hour = hour.value(row).div_euclid(HOUR);
-            let (place, latest) = known.places.entry(key.clone()).or_insert_with(|| {
-                known.version += 1;
-                known.series.push(Arc::new(Identity {
-                    name: name.value(row).to_owned(),
-                    kind,
-                    is_kept,
-                    tags: sorted_tags(tags().filter(|(key, value)| !self.omitted_tags.has(key, value))),
-                    key,
-                    prefix: self.naming.prefix_of(host),
-                    percentiles: Vec::new(),
-                    seconds: 0.0,
-                }));
-                ((known.series.len() - 1) as u32, hour)
-            });
-            let identity = known.series.get_mut(*place as usize)?;
-            // `seconds` is the length of time that each row of the series sums up, which can change. Use the value from
-            // the latest hour, in whatever order the hours are read.
-            let seconds = match hour.cmp(latest) {
-                Ordering::Less => identity.seconds,
-                Ordering::Equal => identity.seconds.max(seconds.value(row)),
-                Ordering::Greater => seconds.value(row),
+            let listed = Listed {
+                name: name.value(row),
+                kind,
+                host: host.value(row),
+                tags,
+                hour,
+                seconds: seconds.value(row),
+                percentiles: parts.texts(row),
             };
-            *latest = hour.max(*latest);
-            let mut percentiles = parts.texts(row);
-            // A metric from OpenTelemetry also uses the `percentiles` map for details of how it was sent. Those keys
-            // are not statistics.
-            percentiles.retain(|key| !key.starts_with(metlog_model::sent::PREFIX));
-            if identity.seconds != seconds || percentiles.iter().any(|p| !identity.percentiles.contains(p)) {
-                known.version += 1;
-                let identity = Arc::make_mut(identity);
-                identity.seconds = seconds;
-                identity.percentiles.extend(percentiles);
-                identity.percentiles.sort_unstable();
-                identity.percentiles.dedup();
-            }
+            let place = self.note(known, listed);
             if let Some(series) = hours.get_mut(&hour) {
-                series.insert(*place);
+                series.insert(place);
             }
         }
         Some(())
+    }
+
+    /// Adds or updates a series, and returns its index in [`SeriesIndex::series`].
+    fn note(&self, known: &mut SeriesIndex, listed: Listed<'_>) -> u32 {
+        let Listed { name, kind, host, tags, hour, seconds, mut percentiles } = listed;
+        let tags = || tags.iter().copied();
+        let is_kept = idle::is_kept(kind.name(), host, tags());
+        let host = if self.naming.names_hosts() { host } else { "" };
+        let key = key_of(name, kind.name(), host, tags());
+        let (place, latest) = known.places.entry(key.clone()).or_insert_with(|| {
+            known.version += 1;
+            known.series.push(Arc::new(Identity {
+                name: name.to_owned(),
+                kind,
+                is_kept,
+                tags: sorted_tags(tags().filter(|(key, value)| !self.omitted_tags.has(key, value))),
+                stored_tags: tags().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+                key,
+                prefix: self.naming.prefix_of(host),
+                percentiles: Vec::new(),
+                seconds: 0.0,
+            }));
+            ((known.series.len() - 1) as u32, hour)
+        });
+
+        let identity = &mut known.series[*place as usize];
+        // `seconds` is the length of time that each row of the series sums up, which can change. Use the value from the
+        // latest hour, in whatever order the hours are read.
+        let seconds = match hour.cmp(latest) {
+            Ordering::Less => identity.seconds,
+            Ordering::Equal => identity.seconds.max(seconds),
+            Ordering::Greater => seconds,
+        };
+        *latest = hour.max(*latest);
+
+        // A metric from OpenTelemetry also uses the `percentiles` map for details of how it was sent. Those keys are not
+        // statistics.
+        percentiles.retain(|key| !key.starts_with(metlog_model::sent::PREFIX));
+        if identity.seconds != seconds || percentiles.iter().any(|p| !identity.percentiles.contains(p)) {
+            known.version += 1;
+            let identity = Arc::make_mut(identity);
+            identity.seconds = seconds;
+            identity.percentiles.extend(percentiles);
+            identity.percentiles.sort_unstable();
+            identity.percentiles.dedup();
+        }
+        *place
     }
 }
 
@@ -461,7 +487,5 @@ fn unexpected_columns() -> Error {
 /// Returns the SQL condition for the hours `begin..=end`.
 fn within(begin: i64, end: i64) -> String {
     let time = |hour: i64| format!("to_timestamp_micros({})", hour * 3_600 * SECOND);
-    let first = Hour(begin).date();
-    let last = Hour(end).date();
-    format!("dt >= '{first}' and dt <= '{last}' and timestamp >= {} and timestamp < {}", time(begin), time(end + 1))
+    format!("timestamp >= {} and timestamp < {}", time(begin), time(end + 1))
 }

@@ -1,14 +1,15 @@
-//! Runs the SQL behind a Graphite request with the user's permissions. Queries run in separate worker processes: the
-//! server sends them there ([`OfPool`]), and code that is already in a worker runs them directly ([`OfEngine`]). This
-//! file also has helpers that read the result's columns.
+//! Runs the SQL and the scans behind a Graphite request with the user's permissions. Queries run in separate worker
+//! processes: the server sends them there ([`OfPool`]), and code that is already in a worker runs them directly
+//! ([`OfEngine`]). Only that code can scan series. This file also has helpers that read the result's columns.
 use arrow::array::{Array, AsArray, ListArray, RecordBatch, StringArray};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use metlog_engine::output::MaybePartial;
-use metlog_engine::{Engine, Pool, Query};
+use metlog_engine::{Engine, Pool, Query, SeriesScan};
 pub(crate) use metlog_model::sql::string as quoted;
 use metlog_read::error::{Error, ErrorKind, too_late};
 use metlog_read::permissions::Permissions;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::{Instant, timeout_at};
 
@@ -97,6 +98,26 @@ impl OfEngine {
     pub(crate) fn new(engine: Engine, permissions: Permissions, deadline: std::time::Instant) -> OfEngine {
         OfEngine { engine, reader: reader(&permissions), permissions, deadline }
     }
+
+    /// Passes the batches of `scans` to `add`, with a collection that `new` makes.
+    ///
+    /// # Errors
+    /// If a scan or `add` fails, or rows cannot be read and the request allows no partial result.
+    pub(crate) async fn gather<G>(
+        &self,
+        scans: &[SeriesScan],
+        new: impl Fn() -> G,
+        add: impl Fn(&mut G, &RecordBatch) -> Result<(), Error>,
+    ) -> Result<G, Error> {
+        let add = |gathered: &mut G, _, rows: &RecordBatch| add(gathered, rows);
+        let gathered = self.engine.gather_series_at_hand(scans, &self.permissions, self.deadline, new, add).await?;
+        gathered.complete_unless_allowed()
+    }
+
+    /// See [`Engine::gone_hosts`].
+    pub(crate) async fn gone_hosts(&self) -> Result<BTreeMap<String, i64>, Error> {
+        self.engine.gone_hosts(&self.permissions).await
+    }
 }
 
 impl MetricSource for OfEngine {
@@ -117,6 +138,12 @@ impl MetricSource for OfEngine {
 /// alone decides which metrics the user may see.
 fn reader(permissions: &Permissions) -> String {
     format!("{:?}", permissions.loggers())
+}
+
+/// Returns a column of a scan.
+pub(crate) fn column<'r, A: 'static>(rows: &'r RecordBatch, name: &str) -> Result<&'r A, Error> {
+    let column = rows.column_by_name(name).and_then(|column| column.as_any().downcast_ref());
+    column.ok_or_else(|| Error::new(ErrorKind::Internal, format!("a scan of series lacks the column `{name}`")))
 }
 
 /// Returns a column of strings, or `None` if the column is missing or has another type.

@@ -6,6 +6,8 @@
 use super::functions::{InvalidRegex, compile};
 use super::target::{self, Expression};
 use super::tree::{Leaf, Tree};
+use metlog_engine::TagCondition;
+use metlog_model::carbon;
 use regex::Regex;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,14 +34,14 @@ pub(crate) struct Tagged {
     conditions: Vec<Condition>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Condition {
     tag: String,
     is_negated: bool,
     test: Test,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 enum Test {
     Equal(String),
     Matches(Regex),
@@ -100,6 +102,38 @@ impl Tagged {
             .collect();
         let texts = texts.ok_or(TagError::NotStrings)?;
         Tagged::new(texts).map_err(|why| TagError::InCall(Box::new(why)))
+    }
+
+    /// Returns conditions that the series of an exact path with tags meets, such as `a.b;env=prod`.
+    pub(crate) fn of_path(path: &str) -> Option<Tagged> {
+        let (_, tags) = path.split_once(';')?;
+        let equal = |(tag, value): (&str, &str)| Condition {
+            tag: tag.to_owned(),
+            is_negated: false,
+            test: Test::Equal(value.to_owned()),
+        };
+        Some(Tagged { conditions: [("name", name_of(path))].into_iter().chain(pairs(tags)).map(equal).collect() })
+    }
+
+    /// Returns the only value that `name` can have, if a condition says so.
+    pub(crate) fn name(&self) -> Option<&str> {
+        self.conditions.iter().find_map(|condition| match condition {
+            Condition { tag, is_negated: false, test: Test::Equal(name) } if tag == "name" => Some(name.as_str()),
+            _ => None,
+        })
+    }
+
+    /// Returns conditions on the tags as they are stored, which keep at least the series that match.
+    pub(crate) fn of_stored_tags(&self) -> Vec<TagCondition> {
+        let of = |condition: &Condition| {
+            let tag = condition.tag.clone();
+            let condition = condition.clone();
+            TagCondition::new(
+                move |key| pairs(&carbon::tags([(key, "")])).contains_key(tag.as_str()),
+                move |value| pairs(&carbon::tags([("", value)])).values().any(|value| condition.holds(value)),
+            )
+        };
+        self.conditions.iter().filter(|condition| condition.tag != "name" && !condition.holds("")).map(of).collect()
     }
 
     /// Returns the leaves that match all conditions. A [`Leaf`] is one statistic of one series, such as a counter's

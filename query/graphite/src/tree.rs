@@ -24,6 +24,8 @@ pub(crate) struct Identity {
     pub is_kept: bool,
     /// The tags of the series' paths: `;key=value` for each, sorted.
     pub tags: String,
+    /// The keys and values of the `tags` column.
+    pub stored_tags: Vec<(String, String)>,
     /// The key that identifies the series' rows.
     pub key: String,
     /// The configured prefix of the series' paths, with any hostname filled in.
@@ -40,6 +42,15 @@ impl Identity {
     pub(crate) fn step(&self) -> i64 {
         (self.seconds.round() as i64).max(1)
     }
+}
+
+/// Builds the key that identifies a series, which is the same for all rows of the series.
+pub(crate) fn key_of<'t>(name: &str, kind: &str, host: &str, tags: impl Iterator<Item = (&'t str, &'t str)>) -> String {
+    let mut key = [name, "\u{1f}", kind, "\u{1f}", host].concat();
+    for (tag, value) in tags {
+        key.extend(["\u{1f}", tag, "\u{1e}", value]);
+    }
+    key
 }
 
 /// The statistic of a series that a path names.

@@ -114,7 +114,7 @@ pub fn evaluate(engine: Engine, task: Task) -> Result<RecordBatch, Error> {
     let rows_max = engine.config().rows_max;
     let names = NAMES.get(Naming { prefix, legacy_namespace }, omitted_tags, erasure_epoch);
     let rows = OfEngine::new(engine, task.permissions, task.deadline);
-    let evaluator = Evaluator::new(&rows, &names, Lives::new(idle_after_seconds), parameters.templates());
+    let evaluator = Evaluator::new(&rows, &rows, &names, Lives::new(idle_after_seconds), parameters.templates());
     // Why some of the data could not be read, if the result is partial.
     let mut gap = None;
     let series = tokio::runtime::Handle::current().block_on(async {

@@ -17,6 +17,9 @@ pub(crate) fn write_value(out: &mut String, value: f64) {
     if (1.0..1e15).contains(&size) && (value as i64) as f64 == value {
         // Formatting an integer is several times faster than formatting a float.
         _ = write!(out, "{}", value as i64);
+    } else if let Some(number) = serde_json::Number::from_f64(value).filter(|_| (1e-4..1e15).contains(&size)) {
+        // In this range JSON has the same digits and no exponent, and its formatter is several times faster.
+        _ = write!(out, "{number}");
     } else if size == 0.0 || (1e-6..1e21).contains(&size) {
         _ = write!(out, "{value}");
     } else if let Some((digits, exponent)) = format!("{value:e}").split_once('e') {
@@ -43,6 +46,11 @@ mod tests {
     #[test]
     fn numbers_are_written_as_prometheus_writes_them() {
         for written in ["0", "-0", "-12", "0.1", "1e-09", "1.5e+21", "100000000000000000000", "+Inf", "-Inf", "NaN"] {
+            let mut out = String::new();
+            write_value(&mut out, written.parse().unwrap());
+            assert_eq!(out, written);
+        }
+        for written in ["0.0001", "0.00009", "-0.30000000000000004", "999999999999999.9", "1000000000000000"] {
             let mut out = String::new();
             write_value(&mut out, written.parse().unwrap());
             assert_eq!(out, written);

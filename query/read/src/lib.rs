@@ -24,4 +24,4 @@ pub use metlog_filter::{
 pub use metlog_model::hot::{ColdSegment, Decoder, HotRows};
 pub use permissions::Permissions;
 pub use request::Session;
-pub use text::escape;
+pub use text::{escape, push_escaped};

@@ -3,16 +3,26 @@
 /// Escapes control characters (`\n`, `\u{1b}`) and invisible characters, such as the bidirectional override `\u{202e}`,
 /// so that text is displayed in the order it is stored.
 pub fn escape(text: &str) -> String {
-    text.chars().fold(String::with_capacity(text.len()), |mut text, c| {
+    let mut escaped = String::with_capacity(text.len());
+    push_escaped(text, &mut escaped);
+    escaped
+}
+
+/// Appends what [`escape`] returns.
+pub fn push_escaped(text: &str, to: &mut String) {
+    // Without an early exit, the compiler checks many bytes at once.
+    if text.bytes().fold(true, |is_plain, byte| is_plain & matches!(byte, b' '..=b'~')) {
+        return to.push_str(text);
+    }
+    for c in text.chars() {
         if c.is_control() {
-            text.extend(c.escape_default());
+            to.extend(c.escape_default());
         } else if is_invisible(c) {
-            text.extend(c.escape_unicode());
+            to.extend(c.escape_unicode());
         } else {
-            text.push(c);
+            to.push(c);
         }
-        text
-    })
+    }
 }
 
 /// Directional marks, line and paragraph separators, and zero-width characters other than joiners.

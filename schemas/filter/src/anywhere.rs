@@ -1,6 +1,6 @@
 //! The filter terms that search several columns at once. `text=timeout` searches a row's text and exception, ignoring
 //! case. `anywhere=timeout` also searches the values of its [fields](field_values). `any_field=42` finds that whole
-//! value under any key of the row's map columns.
+//! value under any key of the row's map columns, and `any_field~42` searches inside these values as `anywhere` does.
 use super::column::{self, Column, ColumnType};
 use super::field_values;
 use arrow::array::{Array, AsArray, BooleanArray, RecordBatch, StringArray};
@@ -79,7 +79,19 @@ impl Anywhere {
         self
     }
 
-    /// True for an `anywhere` term.
+    /// Builds the term `any_field~value`. Returns `None` if the table has no map.
+    pub(super) fn from_field_pattern(table: Table, pattern: Regex, value: &str) -> Option<Anywhere> {
+        let maps = column::maps(table).into_iter().filter(|map| is_required(table, map));
+        let sources = Vec::from_iter(maps.map(Source::Fields));
+        (!sources.is_empty()).then(|| Anywhere { value: value.to_owned(), kind: Kind::Matches(pattern), sources })
+    }
+
+    /// True for a `text` or `anywhere` term.
+    pub(super) fn has_text(&self) -> bool {
+        self.sources.iter().any(|source| matches!(source, Source::Text(_)))
+    }
+
+    /// True for a term that searches inside the values of fields.
     pub(super) fn has_fields(&self) -> bool {
         self.sources.iter().any(|source| matches!(source, Source::Fields(_)))
     }

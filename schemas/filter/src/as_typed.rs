@@ -4,8 +4,9 @@
 //! Addresses and reports keep the typed text beside the filter, under the name [`KEY`]. The filter alone decides what
 //! is searched. A typed text is shown only where it is written out as that filter or as a part of it, so an outdated
 //! or forged text cannot misstate a search.
-use crate::typed::{compared_names, write_out, write_out_among};
-use crate::{FILTER_BYTES_MAX, Filter, TERMS_MAX};
+use crate::expression::Expression;
+use crate::typed::{compared_names, write_out};
+use crate::{FILTER_BYTES_MAX, Filter, TERMS_MAX, short_name, term, text};
 use metlog_model::table::Table;
 use regex::regex;
 
@@ -22,7 +23,7 @@ pub fn shown<'t>(table: Table, written: &str, typed: impl IntoIterator<Item = &'
     }
     let parsed = if typed.is_empty() { None } else { Filter::parse(table, written).ok() };
     let Some(filter) = parsed else { return written.to_owned() };
-    if let Some(text) = typed.iter().find(|text| means(text, &filter)) {
+    if let Some(text) = typed.iter().find(|text| Meaning::new(table, text).is_some_and(|it| it.is(&filter))) {
         return (*text).to_owned();
     }
     // A filter that is printed again has its variables in quotes, where they are no variables any more.
@@ -46,14 +47,13 @@ fn by_parts(filter: &Filter, typed: &[&str]) -> Option<String> {
     // A term may have spaces in quotes and brackets.
     let one_term = regex!(r#"(?:"(?:\\"|[^"])*"|\([^()]*\)|\[[^\[\]]*\]|\S)+"#);
     let terms = typed.iter().flat_map(|text| one_term.find_iter(text)).map(|term| term.as_str()).take(TERMS_MAX);
-    let names = compared_names(filter.table, &filter.to_string());
-    let meanings = Vec::from_iter(terms.map(|term| (term, meanings(filter.table, term, &names))));
+    let meanings = Vec::from_iter(terms.filter_map(|term| Some((term, Meaning::new(filter.table, term)?))));
     let parts = filter.parts();
     let mut is_found = false;
     let mut texts = Vec::new();
     for part in &parts {
         let written = part.to_string();
-        let term = meanings.iter().find(|(_, meanings)| meanings.contains(&written));
+        let term = meanings.iter().find(|(_, meaning)| meaning.is(part));
         is_found |= term.is_some();
         texts.push(match term {
             Some((term, _)) => (*term).to_owned(),
@@ -64,23 +64,47 @@ fn by_parts(filter: &Filter, typed: &[&str]) -> Option<String> {
     is_found.then(|| texts.join(" "))
 }
 
-fn means(typed: &str, filter: &Filter) -> bool {
-    let written = filter.to_string();
-    meanings(filter.table, typed, &compared_names(filter.table, &written)).contains(&written)
+/// What a typed text is written out as.
+///
+/// Saved filters may list the fields of a short name one by one, as in `fields.route=/ or fields.http.route=/`. They
+/// keep their typed text too, because a chart's columns are named after it.
+struct Meaning {
+    table: Table,
+    /// The columns with a short name that the text compares, such as `field.route`.
+    short: Vec<String>,
+    outline: String,
 }
 
-/// Returns the filters that `typed` may have been written out as, if the result compares the columns `names`.
-///
-/// A short name such as `route` was resolved among the fields that the rows had then. These are not recorded, so
-/// the likely lists are tried: none, all `names`, and those that the short name does not stand for by itself.
-fn meanings(table: Table, typed: &str, names: &[String]) -> Vec<String> {
-    if typed.len() > FILTER_BYTES_MAX {
-        return Vec::new();
+impl Meaning {
+    fn new(table: Table, typed: &str) -> Option<Meaning> {
+        let written = (typed.len() <= FILTER_BYTES_MAX).then(|| write_out(table, typed))?;
+        let filter = Filter::parse(table, &written).ok()?;
+        let mut meaning = Meaning { table, short: compared_names(table, &written), outline: String::new() };
+        meaning.outline = meaning.outline(filter.predicate.as_ref()?);
+        Some(meaning)
     }
-    let alone = write_out(table, typed);
-    let implied = compared_names(table, &alone);
-    let others = Vec::from_iter(names.iter().filter(|name| !implied.contains(name)).cloned());
-    let mut all = vec![alone, write_out_among(table, typed, names), write_out_among(table, typed, &others)];
-    all.dedup();
-    all.iter().filter_map(|written| Some(Filter::parse(table, written).ok()?.to_string())).collect()
+
+    fn is(&self, filter: &Filter) -> bool {
+        filter.predicate.as_ref().is_some_and(|predicate| self.outline(predicate) == self.outline)
+    }
+
+    /// Prints a condition with the short name in place of each field that it stands for.
+    fn outline(&self, expression: &Expression) -> String {
+        match (expression, text::comparison(expression)) {
+            (Expression::Not(inner), _) => format!("not ({})", self.outline(inner)),
+            (Expression::And(parts) | Expression::Or(parts), _) => {
+                let mut parts = Vec::from_iter(parts.iter().map(|part| self.outline(part)));
+                parts.dedup();
+                let joint = if matches!(expression, Expression::And(_)) { " and " } else { " or " };
+                if parts.len() == 1 { parts.concat() } else { format!("({})", parts.join(joint)) }
+            }
+            (_, Some(it)) => {
+                let covers = |name: &str| short_name::covers(self.table, name, &it.column);
+                let short =
+                    self.short.iter().find(|short| short_name::in_column(self.table, short).is_some_and(covers));
+                term(short.unwrap_or(&it.column), it.operator, &it.value)
+            }
+            (_, None) => text::written(expression),
+        }
+    }
 }

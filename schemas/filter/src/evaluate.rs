@@ -13,6 +13,7 @@ use arrow::datatypes::Float64Type;
 use arrow::error::ArrowError;
 use metlog_model::table::timestamp_type;
 use metlog_search::pattern::patterns;
+use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -33,7 +34,11 @@ pub(super) fn select(
         Expression::Not(inner) => not(&select(inner, batch, services)?),
         Expression::Extract(_) => Ok(vec![true; batch.num_rows()].into()),
         Expression::Anywhere(search) => search.select(batch),
-        Expression::Rotation { meaning, .. } => select(meaning, batch, services),
+        Expression::Named { map, test } => {
+            let other_type = || ArrowError::SchemaError(format!("the column `{map}` has an unexpected type"));
+            Ok(BooleanArray::new(test.select(stored(batch, map)?).ok_or_else(other_type)?, None))
+        }
+        Expression::Shorthand { meaning, .. } => select(meaning, batch, services),
         Expression::Is(column, test) => {
             let found = passes(column, test, batch, services)?;
             Ok(if found.null_count() > 0 { prep_null_mask_filter(&found) } else { found })
@@ -133,8 +138,9 @@ fn of_key(column: &Column, array: &ArrayRef, key: &str) -> Result<ArrayRef, Arro
 /// Returns the value that the column's extractions find in each payload, or else the value of the stored `field`.
 fn extracted(column: &Column, batch: &RecordBatch, field: &ArrayRef) -> Result<ArrayRef, ArrowError> {
     let both = texts(column, stored(batch, "payload")?)?.iter().zip(texts(column, field)?);
-    let values =
-        both.map(|(payload, field)| extraction::value(&column.extractions, payload.unwrap_or_default()).or(field));
+    let values = both.map(|(payload, field)| {
+        extraction::value(&column.extractions, payload.unwrap_or_default()).or(field.map(Cow::Borrowed))
+    });
     Ok(Arc::new(values.collect::<StringArray>()))
 }
 

@@ -20,10 +20,17 @@ pub(super) enum Expression {
     Anywhere(Anywhere),
     /// An `extract` term, which matches every row.
     Extract(Extraction),
-    /// `logger=name`, where `name` could be the name of a rotated log file, such as `app.log.1`. `meaning` is the
-    /// condition that the `rotation` module expands the term to.
-    Rotation {
-        name: String,
+    /// A test of the fields of a map that have a short name.
+    Named {
+        map: String,
+        test: FieldTest,
+    },
+    /// A comparison that stands for a longer condition, its `meaning`: one with a short name, such as `field.env=prod`,
+    /// or with the name of a rotated log file, such as `logger=app.log.1`. The operator is never negative.
+    Shorthand {
+        column: String,
+        operator: Operator,
+        value: String,
         meaning: Box<Expression>,
     },
 }
@@ -35,8 +42,8 @@ impl Expression {
             Expression::And(parts) | Expression::Or(parts) => {
                 parts.iter().for_each(|part| part.searches(column, visit))
             }
-            // Negated terms and comparisons of the logger have nothing to highlight.
-            Expression::Not(_) | Expression::Extract(_) | Expression::Rotation { .. } => (),
+            // Negated terms and comparisons of the logger or of fields have nothing to highlight.
+            Expression::Not(_) | Expression::Extract(_) | Expression::Named { .. } | Expression::Shorthand { .. } => (),
             Expression::Anywhere(search) => {
                 if let Some(pattern) = search.pattern(column) {
                     visit(&Test::Matches(pattern.clone()));
@@ -49,6 +56,23 @@ impl Expression {
             }
         }
     }
+}
+
+/// A comparison of every field that has a short name, such as `route` for `http.route`.
+#[derive(Debug, Clone)]
+pub struct FieldTest {
+    pub(super) name: String,
+    /// Never negative.
+    pub(super) operator: Operator,
+    pub(super) value: String,
+    pub(super) wanted: Wanted,
+}
+
+#[derive(Debug, Clone)]
+pub(super) enum Wanted {
+    Plain(Test),
+    /// The value has a unit. `took>1s` is about the fields that have a unit too, as `took_ms=9` and `took=9ms` do.
+    WithUnit(Order),
 }
 
 /// A condition on a value or, for a list, on any of its items.
@@ -69,6 +93,10 @@ pub(super) enum Order {
 }
 
 impl Order {
+    pub(super) fn from_operator(operator: Operator) -> Option<Order> {
+        [Order::Less, Order::AtMost, Order::Greater, Order::AtLeast].into_iter().find(|it| it.operator() == operator)
+    }
+
     pub(super) fn operator(self) -> Operator {
         match self {
             Order::Less => Operator::Less,

@@ -1,8 +1,10 @@
 //! The fields that a filter's `extract` terms take from a message's text. An [`Extraction`] is one such term.
 use crate::expression::Expression;
-use crate::{Filter, as_typed};
+use crate::parse::resolved;
+use crate::{Filter, as_typed, units};
+use metlog_model::table::Table;
 
-pub use crate::extraction::{EXTRACT, Extraction, fields_in, sql, value};
+pub use crate::extraction::{EXTRACT, Extraction, FUNCTION, fields_in, sql, value};
 
 /// Returns the fields that a filter extracts. Several templates can give the same field.
 pub fn all(filter: &Filter) -> Vec<Extraction> {
@@ -35,10 +37,30 @@ pub fn applied(mut filter: Filter, extractions: &[Extraction]) -> Filter {
                 let own = extractions.iter().filter(|extraction| Some(&extraction.name) == column.key.as_ref());
                 column.extractions.extend(own.cloned());
             }
+            Expression::Shorthand { meaning, .. } => {
+                if let Some(extracted) = of_extracted(meaning, extractions) {
+                    **meaning = extracted;
+                }
+                pending.push(meaning);
+            }
             _ => (),
         }
     }
     filter
+}
+
+/// Returns what a short name means if it is that of an extracted field: a comparison of that field alone.
+fn of_extracted(meaning: &Expression, extractions: &[Extraction]) -> Option<Expression> {
+    let first = if let Expression::Or(parts) = meaning { parts.first()? } else { meaning };
+    let Expression::Named { test, .. } = first else { return None };
+    extractions.iter().find_map(|extraction| {
+        let name = extraction.name.as_str();
+        let in_name = units::split(name);
+        let has_bound_with_unit = test.in_unit(None).is_none();
+        let is_meant = name == test.name || (has_bound_with_unit && in_name?.0 == test.name);
+        let own = test.in_unit(extraction.unit.or(in_name.map(|(_, unit)| unit))).filter(|_| is_meant)?;
+        Some(Expression::Is(resolved(Table::Messages, &format!("fields.{name}"))?, own.into_owned()))
+    })
 }
 
 /// Returns the filter for a title: without the parts that only define a field, and otherwise as it was typed.

@@ -1,11 +1,25 @@
-//! What a filter's words do in fields: where they match, and how a search is narrowed to the text or widened.
-use crate::Filter;
-use crate::anywhere::{Anywhere, Kind};
+//! What a filter's words do in fields: where they match, and how a search is narrowed to the text. Also has what
+//! the engine needs to evaluate the terms about fields.
+use crate::anywhere::Anywhere;
 use crate::expression::Expression;
-use regex::Regex;
+use crate::{Comparison, Filter, FilterError, parse};
+use metlog_search::fields::is_id;
+use metlog_search::keys::TEXT_BYTES_MIN;
 use std::ops::Range;
 
+pub use crate::expression::FieldTest;
+pub use crate::field_test::BY_NAME;
 pub use crate::field_values::{FUNCTION, is_label, matching};
+
+impl FieldTest {
+    /// Compiles a comparison whose column is a short name without a prefix, such as `route`.
+    ///
+    /// # Errors
+    /// If the operator is negative, or the value does not suit it.
+    pub fn new(comparison: &Comparison) -> Result<FieldTest, FilterError> {
+        parse::field_test(&comparison.column, comparison.operator, &comparison.value)
+    }
+}
 
 /// Returns the first byte range of a field's value that one of the filter's words or IDs matches, unless excluded.
 pub fn place(filter: &Filter, key: &str, value: &str) -> Option<Range<usize>> {
@@ -21,21 +35,13 @@ pub fn place(filter: &Filter, key: &str, value: &str) -> Option<Range<usize>> {
     found.into_iter().filter(|place| !place.is_empty()).min_by_key(|place| place.start)
 }
 
-/// Returns the filter with `text` in place of each `anywhere`, or `None` if it searches no fields for a word.
+/// Returns the filter with `text` in place of each `anywhere`, or `None` if it searches no fields for a word. A search
+/// for an ID stays, because the index answers it.
 pub fn in_text_only(filter: &Filter) -> Option<Filter> {
     replaced(filter, &|search| {
-        search.has_fields().then(|| Anywhere::new(filter.table, search.kind.clone(), &search.value))?
-    })
-}
-
-/// Returns the filter with `anywhere` in place of each `any_field`, which finds only a whole value. Returns `None` if
-/// the filter has no such term.
-pub fn within_values(filter: &Filter) -> Option<Filter> {
-    replaced(filter, &|search| {
-        let Kind::Field = search.kind else { return None };
-        let pattern = Regex::new(&format!("(?i){}", regex::escape(&search.value))).ok()?;
-        let wider = Anywhere::new(filter.table, Kind::Contains(pattern), &search.value)?.with_fields(filter.table);
-        wider.has_fields().then_some(wider)
+        let is_indexed = is_id(&search.value) && search.value.len() >= TEXT_BYTES_MIN;
+        let is_slow = search.has_fields() && search.has_text() && !is_indexed;
+        is_slow.then(|| Anywhere::new(filter.table, search.kind.clone(), &search.value))?
     })
 }
 
@@ -61,7 +67,7 @@ fn replaced(filter: &Filter, replace: &dyn Fn(&Anywhere) -> Option<Anywhere>) ->
                     is_changed = true;
                 }
             }
-            Expression::Is(..) | Expression::Extract(_) | Expression::Rotation { .. } => (),
+            Expression::Is(..) | Expression::Extract(_) | Expression::Named { .. } | Expression::Shorthand { .. } => (),
         }
     }
     is_changed.then(|| Filter::new(filter.table, Some(wanted)))

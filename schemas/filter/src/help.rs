@@ -6,7 +6,7 @@ pub const TERMS: [(&str, &str); 18] = [
     ("text:refused", "in the text or the exception only, which is faster"),
     ("-health pool*", "without a word; a word that starts so"),
     ("4bf92f3577b34da6", "a trace or request ID, in the text or in any field"),
-    ("user:u3", "a field has this value, the same as user=u3"),
+    ("user:u3", "a field named user, or ending in .user, has this value"),
     ("service:(web OR api)", "one of several values"),
     ("amount:[50 TO 100]", "a range, with * for an open end; also took_ms>1.5s"),
     ("type=login", "equal; also logger, hostname, pid, env_version, token, fields.<key>"),
@@ -17,7 +17,7 @@ pub const TERMS: [(&str, &str); 18] = [
     ("timestamp>=2026-01-31T12:00:00Z", "times"),
     ("fields.ms>500", "field values compared as numbers"),
     ("pattern=\"took <*>\"", "the payload, with numbers, IDs and addresses masked"),
-    ("extract=\"took <ms:number> ms\"", "makes a part of the text a field"),
+    ("extract=\"took <ms:duration>\"", "makes a part of the text a field; also :number, :size, :text"),
     ("token=login logger=web", "both must match, the same as and"),
     ("not (type=page or token=health)", "not, or, and parentheses"),
 ];

@@ -71,8 +71,8 @@ pub fn is_of_names(filter: &Filter) -> bool {
     fn tests_names(expression: &Expression) -> bool {
         match expression {
             Expression::And(parts) | Expression::Or(parts) => parts.iter().all(tests_names),
-            Expression::Not(inner) | Expression::Rotation { meaning: inner, .. } => tests_names(inner),
-            Expression::Extract(_) => false,
+            Expression::Not(inner) | Expression::Shorthand { meaning: inner, .. } => tests_names(inner),
+            Expression::Extract(_) | Expression::Named { .. } => false,
             Expression::Is(column, _) => ["name", "kind"].contains(&column.name.as_str()),
             Expression::Anywhere(search) => search.pattern("name").is_some(),
         }
@@ -110,33 +110,44 @@ fn stated(expression: &Expression) -> Option<Condition> {
                 (None, "hostname") => OF_HOST.into(),
                 _ => return None,
             };
-            let (operator, value) = match test {
-                // Allow a port after the host, because an `instance` usually has one. Also accept the host with `_` for
-                // its punctuation, which is how a listener's name is written in `scraped_by`.
-                Test::Equal(Literal::Text(host)) if column.name == "hostname" => {
-                    let listener = host.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
-                    (Operator::Matches, format!("^({}|{listener})(:[0-9]+)?$", regex::escape(host)))
-                }
-                Test::Equal(Literal::Text(value)) => (Operator::Equal, value.clone()),
-                // An empty pattern, as in `tags.mode~""`, asks for the series that have the label.
-                Test::Matches(pattern) if pattern.as_str().is_empty() => (Operator::NotEqual, String::new()),
-                Test::Matches(pattern) => (Operator::Matches, pattern.to_string()),
-                _ => return None,
-            };
-            let is = |label: &str, operator, value: &str| {
-                Condition::Is(Matcher { label: label.to_owned(), operator, value: value.to_owned() })
-            };
-            any_of(labels.into_iter().map(|label| match (column.name.as_str(), label) {
-                // `service_name` counts only for a series without a `service` label, as when a chart is grouped by
-                // service. `job` always counts, because saved filters rely on that.
-                ("service", "service_name") => {
-                    Condition::All(vec![is("service", Operator::Equal, ""), is(label, operator, &value)])
-                }
-                _ => is(label, operator, &value),
-            }))
+            of_labels(&column.name, labels, test)?
         }
-        Expression::Anywhere(_) | Expression::Extract(_) | Expression::Rotation { .. } => return None,
+        // A selector must name its label, and the names of labels have no dots to end after.
+        Expression::Named { map, test } => {
+            let of_values = test.in_unit(None)?;
+            of_labels(map, vec![&test.name], &of_values)?
+        }
+        Expression::Shorthand { meaning, .. } => stated(meaning)?,
+        Expression::Anywhere(_) | Expression::Extract(_) => return None,
     })
+}
+
+/// Translates a test of `column`, whose value is in any of the `labels`.
+fn of_labels(column: &str, labels: Vec<&str>, test: &Test) -> Option<Condition> {
+    let (operator, value) = match test {
+        // Allow a port after the host, because an `instance` usually has one. Also accept the host with `_` for
+        // its punctuation, which is how a listener's name is written in `scraped_by`.
+        Test::Equal(Literal::Text(host)) if column == "hostname" => {
+            let listener = host.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+            (Operator::Matches, format!("^({}|{listener})(:[0-9]+)?$", regex::escape(host)))
+        }
+        Test::Equal(Literal::Text(value)) => (Operator::Equal, value.clone()),
+        // An empty pattern, as in `tags.mode~""`, asks for the series that have the label.
+        Test::Matches(pattern) if pattern.as_str().is_empty() => (Operator::NotEqual, String::new()),
+        Test::Matches(pattern) => (Operator::Matches, pattern.to_string()),
+        _ => return None,
+    };
+    let is = |label: &str, operator, value: &str| {
+        Condition::Is(Matcher { label: label.to_owned(), operator, value: value.to_owned() })
+    };
+    Some(any_of(labels.into_iter().map(|label| match (column, label) {
+        // `service_name` counts only for a series without a `service` label, as when a chart is grouped by
+        // service. `job` always counts, because saved filters rely on that.
+        ("service", "service_name") => {
+            Condition::All(vec![is("service", Operator::Equal, ""), is(label, operator, &value)])
+        }
+        _ => is(label, operator, &value),
+    })))
 }
 
 /// Merges two alternatives that differ only in the value of their last label: `a=1 and b=x` or `a=1 and b=y` becomes

@@ -10,6 +10,7 @@
 //! not     = "not" not | "(" filter ")" | term
 //! term    = column operator value | text        text is searched in the payload (or in the name, without payloads)
 //! column  = name | map "." key | list           `fields.user.id`, `tags.host`; a list matches if any item does
+//!         | singular "." name                   `field.route`: any field whose key is, or ends in, that name
 //!         | "anywhere" | "text" | "any_field"   several columns at once
 //!         | "extract"                           makes a part of the text a field
 //! operator = "=" "!=" "~" "!~" "<" "<=" ">" ">="
@@ -35,6 +36,7 @@ pub mod exception;
 mod expression;
 pub mod extract;
 mod extraction;
+mod field_test;
 mod field_values;
 pub mod fields;
 pub mod help;
@@ -48,11 +50,13 @@ pub mod places;
 mod rotation;
 pub mod row;
 pub mod service;
+mod short_name;
 mod sql;
 #[cfg(test)]
 mod tests;
 mod text;
 pub mod typed;
+mod units;
 mod words;
 
 pub use anywhere::has_case;

@@ -2,7 +2,7 @@
 use std::fmt;
 
 /// How a term compares a column with a value.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Operator {
     /// `=`
     Equal,

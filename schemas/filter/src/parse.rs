@@ -2,14 +2,16 @@
 //!
 //! Users save filters, so a text that is valid today must keep its meaning. That is why some texts that look like
 //! comparisons are searched for as plain words.
-use super::anywhere::{ANYWHERE, Anywhere, Kind, NAMES, TEXT};
+use super::anywhere::{ANY_FIELD, ANYWHERE, Anywhere, Kind, NAMES, TEXT};
 use super::column::{self, Column, ColumnType};
 use super::error::FilterError;
 use super::exception::Group;
-use super::expression::{Expression, Literal, Order, Test};
+use super::expression::{Expression, FieldTest, Literal, Order, Test, Wanted};
 use super::extraction::{EXTRACT, Extraction};
 use super::long_integer;
 use super::rotation;
+use super::short_name::{self, Sought};
+use super::units::Dimension;
 use super::words::{Letter, Piece, Word, cut};
 use super::{DEPTH_MAX, FILTER_BYTES_MAX, PATTERN_BYTES_MAX, PATTERN_MEMORY_BYTES_MAX, TERMS_MAX};
 use crate::Operator;
@@ -39,6 +41,11 @@ pub(super) fn parse(table: Table, text: &str) -> Result<Option<Expression>, Filt
 pub(super) fn containing(table: Table, text: &str) -> Result<Expression, FilterError> {
     let none = || FilterError::new(0, format!("{} has no text to search: specify a column", table.name()));
     Ok(Expression::Is(column::searched(table).ok_or_else(none)?, Test::Contains(text.to_owned())))
+}
+
+/// Compiles the comparison of a short name, such as `route`, with a value.
+pub(super) fn field_test(name: &str, operator: Operator, value: &str) -> Result<FieldTest, FilterError> {
+    Term { text: format!("{name}{operator}{value}"), position: 0 }.field_test(name, operator, value)
 }
 
 struct Parser<'p> {
@@ -138,7 +145,7 @@ impl<'p> Parser<'p> {
 
     /// Parses a word as a comparison if it names a column, and otherwise as text to search for.
     fn term(&mut self, word: &Word, position: usize) -> Result<Expression, FilterError> {
-        let term = Term { word, position };
+        let term = Term { text: word.text(), position };
         if let Some((left, operator, right)) = compared(word) {
             // `text=x` and the like search several columns only in exactly this form. In quotes, or with spaces around
             // the operator, they are plain words to search for, because saved filters rely on that meaning.
@@ -152,6 +159,9 @@ impl<'p> Parser<'p> {
                     return Err(FilterError::new(position, message));
                 }
                 return Ok(Expression::Extract(extraction));
+            }
+            if let Some(name) = short_name::in_column(self.table, &left).filter(|_| !word.is_quoted) {
+                return term.by_short_name(self.table, &left, name, operator, &right);
             }
             if let Some(column) = named(self.table, &left, word, position)? {
                 return term.compare(self.table, column, operator, &right);
@@ -266,14 +276,14 @@ fn is_map(table: Table, name: &str) -> bool {
 }
 
 /// A term that names a column.
-struct Term<'t> {
-    word: &'t Word,
+struct Term {
+    text: String,
     position: usize,
 }
 
-impl Term<'_> {
+impl Term {
     fn wrong(&self, what: impl std::fmt::Display) -> FilterError {
-        FilterError::new(self.position, format!("in `{}`, {what}", self.word.text()))
+        FilterError::new(self.position, format!("in `{}`, {what}", self.text))
     }
 
     fn compare(
@@ -307,6 +317,48 @@ impl Term<'_> {
         Ok(if operator.is_negative() { Expression::Not(Box::new(is)) } else { is })
     }
 
+    /// Builds a term such as `field.route=/pay`, whose `column` has the short name `name`.
+    fn by_short_name(
+        &self,
+        table: Table,
+        column: &str,
+        name: &str,
+        operator: Operator,
+        value: &str,
+    ) -> Result<Expression, FilterError> {
+        if operator.is_negative() {
+            let is = self.by_short_name(table, column, name, operator.negated(), value)?;
+            return Ok(Expression::Not(Box::new(is)));
+        }
+
+        let sought = short_name::sought(table, name);
+        let mut parts = Vec::new();
+        for Sought { map, name } in &sought {
+            parts.push(Expression::Named { map: map.clone(), test: self.field_test(name, operator, value)? });
+        }
+        let others = short_name::standard(name).iter().filter(|place| !short_name::is_sought(&sought, place));
+        for other in others.filter_map(|place| resolved(table, place)) {
+            parts.push(self.compare(table, other, operator, value)?);
+        }
+
+        let meaning = Box::new(one_or(parts, Expression::Or));
+        Ok(Expression::Shorthand { column: column.to_owned(), operator, value: value.to_owned(), meaning })
+    }
+
+    fn field_test(&self, name: &str, operator: Operator, value: &str) -> Result<FieldTest, FilterError> {
+        if name.is_empty() || name.contains('#') {
+            return Err(self.wrong("a short name is not empty, and has no `#`: it covers a key's repetitions"));
+        }
+        let wanted = match (operator, Order::from_operator(operator)) {
+            (Operator::Equal, _) => Wanted::Plain(Test::Equal(Literal::Text(value.to_owned()))),
+            (Operator::Matches, _) => Wanted::Plain(Test::Matches(self.pattern("", value)?)),
+            (_, Some(order)) if Dimension::from_text(value).is_some() => Wanted::WithUnit(order),
+            (_, Some(order)) => Wanted::Plain(Test::Order(order, self.field_bound(value)?)),
+            (_, None) => return Err(self.wrong("the operator must be =, ~, <, <=, > or >=")),
+        };
+        Ok(FieldTest { name: name.to_owned(), operator, value: value.to_owned(), wanted })
+    }
+
     /// Builds a `text`, `anywhere` or `any_field` term.
     fn anywhere(&self, table: Table, name: &str, operator: Operator, value: &str) -> Result<Expression, FilterError> {
         let kind = match (name, operator) {
@@ -316,10 +368,15 @@ impl Term<'_> {
             (TEXT | ANYWHERE, Operator::Matches | Operator::NotMatches) => Kind::Matches(self.pattern("(?i)", value)?),
             (TEXT | ANYWHERE, _) => return Err(self.wrong(format!("{name} needs =, !=, ~ or !~"))),
             (_, Operator::Equal | Operator::NotEqual) => Kind::Field,
-            _ => return Err(self.wrong("any_field needs = or !=")),
+            (_, Operator::Matches | Operator::NotMatches) => Kind::Matches(self.pattern("(?i)", value)?),
+            _ => return Err(self.wrong("any_field needs =, !=, ~ or !~")),
         };
         let nothing = || self.wrong(format!("{} has nothing that `{name}` searches", table.name()));
-        let search = Anywhere::new(table, kind, value).ok_or_else(nothing)?;
+        let search = match kind {
+            Kind::Matches(pattern) if name == ANY_FIELD => Anywhere::from_field_pattern(table, pattern, value),
+            kind => Anywhere::new(table, kind, value),
+        };
+        let search = search.ok_or_else(nothing)?;
         let is = Expression::Anywhere(if name == ANYWHERE { search.with_fields(table) } else { search });
         Ok(if operator.is_negative() { Expression::Not(Box::new(is)) } else { is })
     }
@@ -329,11 +386,15 @@ impl Term<'_> {
     fn bound(&self, column: &Column, value: &str) -> Result<Literal, FilterError> {
         match column.kind {
             ColumnType::Whole | ColumnType::Time | ColumnType::Number => self.literal(column, value),
-            ColumnType::Map => match long_integer::parse(value) {
-                Some(bound) => Ok(Literal::Long(bound)),
-                None => self.number(value).map(Literal::Number),
-            },
+            ColumnType::Map => self.field_bound(value),
             kind => Err(self.wrong(format!("{} needs =, !=, ~ or !~: it is {}", column.name, kind.noun()))),
+        }
+    }
+
+    fn field_bound(&self, value: &str) -> Result<Literal, FilterError> {
+        match long_integer::parse(value) {
+            Some(bound) => Ok(Literal::Long(bound)),
+            None => self.number(value).map(Literal::Number),
         }
     }
 

@@ -1,6 +1,6 @@
-//! Resolves a name that a person typed to its *places*: the columns and fields in which rows hold the value. Search
-//! boxes, dashboard filters, the grouping of charts and alerts all use this module, so that a name means the same in
-//! each.
+//! Resolves a name that a person typed to its *places*: the columns and fields in which rows hold the value. A chart
+//! measures and groups by the first place that a row has. A search compares all fields of a
+//! [short name](crate::short_name) instead.
 //!
 //! | name | in messages | in spans |
 //! |---|---|---|
@@ -16,6 +16,7 @@ use crate::column;
 use crate::extraction::EXTRACT;
 use crate::nearest::{called_elsewhere, nearest};
 use crate::parse::resolved;
+use crate::short_name::{self, standard};
 use metlog_model::table::Table;
 
 /// The names that mean the same in every table, besides `service`, which every table has as a column.
@@ -27,51 +28,6 @@ pub(crate) const LONGER_NAMES_MAX: usize = 5;
 /// attributes as `fields.resource.…`.
 const OF_RESOURCE: [&str; 9] =
     ["service.", "deployment.", "host.", "k8s.", "container.", "cloud.", "process.", "os.", "telemetry."];
-
-/// Returns the places, across all tables, in which senders usually put one of the [`STANDARD`] values. Some appear
-/// twice, because Prometheus writes OpenTelemetry's names with `_` for each dot.
-fn standard(name: &str) -> &'static [&'static str] {
-    match name {
-        "host" | "hostname" | "host.name" => {
-            &["hostname", "resource_attributes.host.name", "resource_attributes.hostname", "attributes.host.name"]
-        }
-        "version" => &[
-            "fields.service.version",
-            "fields.resource.service.version",
-            "fields.label.app.kubernetes.io/version",
-            "fields.label.version",
-            "fields.service_version",
-            "fields.kubernetes.labels.app.kubernetes.io/version",
-            "resource_attributes.service.version",
-            "attributes.service.version",
-            "tags.service.version",
-            "tags.service_version",
-        ],
-        "service.version" => &["tags.service_version"],
-        "environment" | "env" => &[
-            "fields.resource.deployment.environment.name",
-            "fields.resource.deployment.environment",
-            "fields.deployment.environment.name",
-            "fields.deployment.environment",
-            "fields.service.environment",
-            "fields.environment",
-            "fields.env",
-            "resource_attributes.deployment.environment.name",
-            "resource_attributes.deployment.environment",
-            "resource_attributes.environment",
-            "resource_attributes.env",
-            "attributes.environment",
-            "attributes.env",
-            "tags.deployment.environment.name",
-            "tags.deployment.environment",
-            "tags.deployment_environment_name",
-            "tags.deployment_environment",
-            "tags.environment",
-            "tags.env",
-        ],
-        _ => &[],
-    }
-}
 
 /// Returns the places of a name such as `user`, which is not a column and has no prefix. The field with exactly that
 /// name comes first.
@@ -99,26 +55,33 @@ pub fn of(table: Table, name: &str, known: &[String]) -> Vec<String> {
     // for each dot, as Prometheus does. If there are no such fields, add all standard places.
     let ending = format!(".{name}");
     let as_label = format!("tags.{}", name.replace('.', "_"));
-    // Do not expand `version` to the version of the SDK, runtime or OS. `telemetry.sdk.version` is on most rows from
-    // OpenTelemetry, but people mean the version of their service.
-    let is_of_platform = |field: &str| ["telemetry.", "scope.", "runtime.", "os."].iter().any(|it| field.contains(it));
-    let longer = known.iter().filter(|field| field.ends_with(&ending) || **field == as_label);
-    let longer = Vec::from_iter(longer.filter(|field| name != "version" || !is_of_platform(field)).cloned());
+    let longer = known.iter().filter(|field| short_name::covers(table, name, field) && field.ends_with(&ending));
+    let longer = Vec::from_iter(longer.chain(known.iter().filter(|field| **field == as_label)).cloned());
     places.extend(if longer.is_empty() { usual } else { longer.into_iter().take(LONGER_NAMES_MAX).collect() });
     places
 }
 
-/// Returns true if a place is a column, or one of the `known` fields.
+/// Returns true if a place is a column, one of the `known` fields, or the short name of either.
 pub fn exists(table: Table, place: &str, known: &[String]) -> bool {
+    if let Some(name) = short_name::in_column(table, place) {
+        let sought = short_name::sought(table, name);
+        return standard(name).iter().any(|place| exists(table, place, known))
+            || known.iter().any(|field| short_name::is_sought(&sought, field));
+    }
     NAMES.contains(&place)
         || (place == EXTRACT && table == Table::Messages)
         || known.iter().any(|field| field == place)
         || resolved(table, place).is_some_and(|column| column.key.is_none())
 }
 
-/// Returns the key of a field that is named with its prefix: `user` for `fields.user`.
+/// Returns the key of a field that is named with its prefix: `user` for `fields.user` and for `field.user`.
 pub fn key_of(table: Table, name: &str) -> Option<String> {
-    resolved(table, name)?.key
+    short_name::in_column(table, name).map(str::to_owned).or_else(|| resolved(table, name)?.key)
+}
+
+/// Returns true if any of the `known` fields has this short name.
+pub fn has_short_name(table: Table, name: &str, known: &[String]) -> bool {
+    short_name::column(table, name).is_some_and(|column| exists(table, &column, known))
 }
 
 /// Returns a form of `name` that can be saved, because it resolves without a list of `known` fields.

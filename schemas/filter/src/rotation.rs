@@ -4,12 +4,13 @@
 //! miss these rows. The term therefore also selects the rows of `app.log` whose file path ends in `/app.log.1`.
 use super::column::{self, Column};
 use super::expression::{Expression, Literal, Test};
+use super::operator::Operator;
 use metlog_model::rotation::{PATH_FIELD, logs_of_logger};
 use metlog_model::table::Table;
 use regex::Regex;
 use std::collections::BTreeSet;
 
-pub(super) const LOGGER: &str = "logger";
+const LOGGER: &str = "logger";
 
 /// Returns the expanded term, or `None` unless the test compares a message's logger with a name that a rotated file
 /// could have.
@@ -31,5 +32,6 @@ pub(super) fn term(table: Table, column: &Column, test: &Test) -> Option<Express
         // If the log line already had a path field, the file's path is stored under the same key with `#2`.
         Expression::Or(vec![has_logger(name), has_path(PATH_FIELD.to_owned()), has_path(format!("{PATH_FIELD}#2"))]),
     ]);
-    Some(Expression::Rotation { name: name.clone(), meaning: Box::new(meaning) })
+    let meaning = Box::new(meaning);
+    Some(Expression::Shorthand { column: LOGGER.to_owned(), operator: Operator::Equal, value: name.clone(), meaning })
 }

@@ -2,7 +2,7 @@
 //! the stored row.
 use crate::anywhere::Kind;
 use crate::column::{Column, ColumnType, EXCEPTION, EXCEPTION_ID, PATTERN, SERVICE};
-use crate::expression::{Expression, Literal, Test};
+use crate::expression::{Expression, FieldTest, Literal, Test};
 use crate::extraction::{self, Extraction};
 use crate::{Filter, exception, field_values, long_integer, service};
 use arrow::compute::kernels::cast_utils::Parser;
@@ -117,6 +117,7 @@ enum Node {
     /// Like `Number`, for a text column.
     Text(for<'a> fn(&Row<'a>) -> &'a str, Test),
     Field(String, Test),
+    Named(FieldTest),
     /// A test of a repeated field, by a key such as `tag#2`.
     NumberedField(String, Test),
     /// A test of a field that the filter extracts from the payload.
@@ -128,8 +129,8 @@ enum Node {
     ExceptionId(Test),
     /// A `text` term, which searches the payload and the fields that describe an exception.
     AnyText(Regex),
-    /// An `anywhere` term, which searches the payload and the fields that are no labels.
-    Anywhere(Regex),
+    /// A search in the fields that are no labels.
+    InFields(Regex),
     /// An `any_field` term: some field has this value.
     AnyField(String),
 }
@@ -161,10 +162,13 @@ impl Node {
             Expression::Not(inner) => Node::Not(Box::new(Node::compile(inner)?)),
             Expression::Is(column, test) => Node::of_column(column, test.clone())?,
             Expression::Extract(_) => Node::And(Vec::new()),
-            Expression::Rotation { meaning, .. } => Node::compile(meaning)?,
+            Expression::Named { test, .. } => Node::Named(test.clone()),
+            Expression::Shorthand { meaning, .. } => Node::compile(meaning)?,
             Expression::Anywhere(search) => match &search.kind {
                 Kind::Contains(pattern) | Kind::Matches(pattern) if search.has_fields() => {
-                    Node::Anywhere(pattern.clone())
+                    let in_payload = Node::Text(|row| row.payload, Test::Matches(pattern.clone()));
+                    let in_payload = search.has_text().then_some(in_payload);
+                    Node::Or(in_payload.into_iter().chain([Node::InFields(pattern.clone())]).collect())
                 }
                 Kind::Contains(pattern) | Kind::Matches(pattern) => Node::AnyText(pattern.clone()),
                 Kind::Field => Node::AnyField(search.value.clone()),
@@ -203,9 +207,9 @@ impl Node {
             Node::Not(inner) => inner.cost(),
             Node::Number(_, test) | Node::Text(_, test) => of_test(test),
             Node::Field(_, test) | Node::Token(test) => 1 + of_test(test),
-            Node::AnyField(_) | Node::AnyText(_) => 10,
+            Node::Named(_) | Node::AnyField(_) | Node::AnyText(_) => 10,
             Node::Extracted(..) => 20,
-            Node::Anywhere(_) => 30,
+            Node::InFields(_) => 25,
             Node::NumberedField(..) | Node::Pattern(_) | Node::Exception(_) | Node::ExceptionId(_) => 50,
         }
     }
@@ -218,10 +222,11 @@ impl Node {
             Node::Number(column, test) => test.passes_number(column(row)),
             Node::Text(column, test) => test.passes(column(row)),
             Node::Field(key, test) => row.field(key).is_some_and(|value| test.passes(value)),
+            Node::Named(test) => row.fields().any(|(key, value)| test.passes(key, value)),
             Node::NumberedField(key, test) => row.numbered_field(key).is_some_and(|value| test.passes(value)),
             Node::Extracted(extractions, test) => {
-                let value = extraction::value(extractions, row.payload).or_else(|| row.field(&extractions[0].name));
-                value.is_some_and(|value| test.passes(value))
+                let stored = || row.field(&extractions[0].name).map(Cow::Borrowed);
+                extraction::value(extractions, row.payload).or_else(stored).is_some_and(|value| test.passes(&value))
             }
             Node::Token(test) => row.tokens.iter().any(|token| test.passes(token)),
             Node::Pattern(test) => {
@@ -239,11 +244,8 @@ impl Node {
                 pattern.is_match(row.payload)
                     || pattern.is_match(&Vec::from_iter(exceptions.map(|(_, value)| value)).join(SEPARATOR))
             }
-            Node::Anywhere(pattern) => {
-                pattern.is_match(row.payload)
-                    || row
-                        .fields()
-                        .any(|(key, value)| pattern.is_match(value) && !field_values::is_label(key.as_bytes()))
+            Node::InFields(pattern) => {
+                row.fields().any(|(key, value)| pattern.is_match(value) && !field_values::is_label(key.as_bytes()))
             }
             Node::AnyField(wanted) => row.fields().any(|(_, value)| value == wanted),
         }
@@ -252,18 +254,21 @@ impl Node {
 
 impl Test {
     #[inline]
-    fn passes(&self, text: &str) -> bool {
+    pub(crate) fn passes(&self, text: &str) -> bool {
         match self {
             Test::Equal(Literal::Text(wanted)) => text == wanted,
             Test::Matches(pattern) => pattern.is_match(text),
             Test::Contains(part) => text.contains(part.as_str()),
-            // Cast and compare in the same way as SQL. Adding zero turns -0 into 0.
-            Test::Order(order, Literal::Number(bound)) => {
-                Float64Type::parse(text).is_some_and(|number| order.allows((number + 0.0).total_cmp(bound)))
-            }
+            // Cast in the same way as SQL.
+            Test::Order(_, Literal::Number(_)) => Float64Type::parse(text).is_some_and(|it| self.passes_double(it)),
             Test::Order(order, Literal::Long(bound)) => long_integer::passes(text, *order, *bound),
             Test::Equal(_) | Test::Order(..) => false,
         }
+    }
+
+    pub(crate) fn passes_double(&self, number: f64) -> bool {
+        // Compare in the same way as SQL. Adding zero turns -0 into 0.
+        matches!(self, Test::Order(order, Literal::Number(bound)) if order.allows((number + 0.0).total_cmp(bound)))
     }
 
     fn passes_number(&self, number: i64) -> bool {

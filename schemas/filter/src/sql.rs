@@ -30,7 +30,8 @@ pub(super) fn stated(expression: &Expression, is_wanted: bool) -> String {
         Expression::Is(column, test) => negated(column, test),
         Expression::Extract(_) => is_wanted.to_string(),
         Expression::Anywhere(search) => search.sql(is_wanted),
-        Expression::Rotation { meaning, .. } => stated(meaning, is_wanted),
+        Expression::Named { map, test } => format!("{}{}", if is_wanted { "" } else { "not " }, test.sql(map)),
+        Expression::Shorthand { meaning, .. } => stated(meaning, is_wanted),
         Expression::And(parts) => joined(parts, is_wanted, if is_wanted { " and " } else { " or " }),
         Expression::Or(parts) => joined(parts, is_wanted, if is_wanted { " or " } else { " and " }),
     }
@@ -60,7 +61,7 @@ fn joined(parts: &[Expression], is_wanted: bool, with: &str) -> String {
         return [left, right].map(|half| in_parentheses(joined(half, is_wanted, with))).join(with);
     }
     let part = |part: &Expression| match part {
-        Expression::Is(..) => stated(part, is_wanted),
+        Expression::Is(..) | Expression::Named { .. } => stated(part, is_wanted),
         Expression::Not(inner) if matches!(**inner, Expression::Is(..)) => stated(part, is_wanted),
         _ => in_parentheses(stated(part, is_wanted)),
     };

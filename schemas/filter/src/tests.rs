@@ -261,8 +261,10 @@ fn what_is_wrong_is_named_with_its_place() {
         ("quux=x", 0, None, "available: timestamp, received_at, type"),
         ("user=u3", 0, None, "for a field, write fields.user=u3"),
         ("text>a", 0, None, "text needs =, !=, ~ or !~"),
-        ("any_field~a", 0, None, "any_field needs = or !="),
-        ("field.user=25", 0, Some("fields"), "`field` is not a column"),
+        ("any_field>a", 0, None, "any_field needs =, !=, ~ or !~"),
+        ("feilds.user=25", 0, Some("fields"), "`feilds` is not a column"),
+        ("field.user#2=25", 0, None, "has no `#`"),
+        ("field.ms>slow", 0, None, "`slow` is not a number"),
         ("severity=high", 0, None, "`high` is not a severity"),
         ("severity~1", 0, None, "has no text to search"),
         ("type<x", 0, None, "needs =, !=, ~ or !~"),
@@ -344,8 +346,7 @@ fn a_search_of_fields_is_narrowed_and_widened() {
     let filter = read("anywhere=a not anywhere~b pid=1 any_field=c");
     assert_eq!(fields::in_text_only(&filter).unwrap().to_string(), "text=a and not text~b and pid=1 and any_field=c");
     assert_eq!(fields::without_words(&filter).to_string(), "pid=1 and any_field=c");
-    assert_eq!(fields::within_values(&read("any_field=c")).unwrap().to_string(), "anywhere=c");
-    assert!(fields::in_text_only(&read("text=a")).is_none());
+    assert!(fields::in_text_only(&read("anywhere=4bf92f3577b34da6 any_field~a")).is_none());
 }
 
 #[test]

@@ -5,7 +5,6 @@ use super::expression::{Expression, Literal, Test};
 use super::extraction::EXTRACT;
 use super::long_integer;
 use super::operator::Operator;
-use super::rotation::LOGGER;
 use metlog_model::time::rfc3339;
 
 /// Returns a value in filter syntax, quoted if necessary.
@@ -58,6 +57,7 @@ pub(super) fn written(expression: &Expression) -> String {
         Expression::Not(inner) => format!("not {}", part(inner)),
         Expression::Extract(extraction) => term(EXTRACT, Operator::Equal, &extraction.template),
         Expression::Anywhere(search) => match search.kind {
+            Kind::Matches(_) if !search.has_text() => term(ANY_FIELD, Operator::Matches, &search.value),
             Kind::Contains(_) if search.has_fields() => term(ANYWHERE, Operator::Equal, &search.value),
             Kind::Matches(_) if search.has_fields() => term(ANYWHERE, Operator::Matches, &search.value),
             Kind::Contains(_) => term(TEXT, Operator::Equal, &search.value),
@@ -65,12 +65,13 @@ pub(super) fn written(expression: &Expression) -> String {
             Kind::Field => term(ANY_FIELD, Operator::Equal, &search.value),
         },
         Expression::Is(column, Test::Contains(text)) => searched(column, text),
-        Expression::Is(..) | Expression::Rotation { .. } => unreachable!("these are comparisons"),
+        Expression::Is(..) | Expression::Shorthand { .. } => unreachable!("these are comparisons"),
+        Expression::Named { .. } => unreachable!("this is only the meaning of a shorthand"),
     }
 }
 
 /// A term that compares one column with a value, such as `service=shop`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Comparison {
     /// The column as a filter names it, such as `fields.user`.
     pub column: String,
@@ -85,7 +86,7 @@ pub(super) fn comparison(expression: &Expression) -> Option<Comparison> {
         Expression::Is(column, Test::Equal(literal)) => (name(column), Operator::Equal, value(literal)),
         Expression::Is(column, Test::Order(order, literal)) => (name(column), order.operator(), value(literal)),
         Expression::Is(column, Test::Matches(pattern)) => (name(column), Operator::Matches, pattern.to_string()),
-        Expression::Rotation { name, .. } => (LOGGER.to_owned(), Operator::Equal, name.clone()),
+        Expression::Shorthand { column, operator, value, .. } => (column.clone(), *operator, value.clone()),
         Expression::Not(inner) => {
             // `not a<1` also selects the rows that lack `a`, so it is not `a>=1`.
             let inner = comparison(inner).filter(|it| matches!(it.operator, Operator::Equal | Operator::Matches))?;

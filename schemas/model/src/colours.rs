@@ -4,6 +4,8 @@ use std::borrow::Cow;
 
 /// How every colour code begins.
 const START: &str = "\u{1b}[";
+/// How a colour code ends. grep and gcc follow each colour with `K`, which clears the rest of the line.
+const ENDS: [char; 2] = ['m', 'K'];
 
 /// Removes the ANSI escape sequences that set colours. Other sequences, such as cursor movements, stay in the text.
 pub fn without_colours(text: &str) -> Cow<'_, str> {
@@ -31,8 +33,16 @@ pub fn after_colours(mut text: &str) -> &str {
     text
 }
 
+/// True if a text ends in a colour code, however its first character is written: JSON has `\u001b`, and a shell `\e`.
+pub fn ends_in_colour(text: &str) -> bool {
+    text.strip_suffix(ENDS).is_some_and(|rest| rest.trim_end_matches(is_parameter).ends_with('['))
+}
+
 /// What follows a colour code, given the text after its [`START`]; `None` for any other escape sequence.
 fn after_parameters(text: &str) -> Option<&str> {
-    // grep and gcc follow each colour with `K`, which clears the rest of the line.
-    text.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';' || c == ':').strip_prefix(['m', 'K'])
+    text.trim_start_matches(is_parameter).strip_prefix(ENDS)
+}
+
+fn is_parameter(character: char) -> bool {
+    character.is_ascii_digit() || character == ';' || character == ':'
 }

@@ -8,6 +8,7 @@
 //! Each section is a complete index with one [`Section`]. A section records neither its own offset nor that of its
 //! rows, so it can be copied into another object together with its row group, unchanged.
 use crate::column::{self, compress};
+use crate::inner_ids::InnerIds;
 use crate::numbers::{self, Bounds};
 use crate::postings::Postings;
 use crate::tally::Tally;
@@ -92,6 +93,17 @@ pub enum CodesOf {
     Streams,
 }
 
+/// What a writer has found out about a column of maps. See [`MapSummary`].
+#[derive(Debug)]
+#[allow(missing_docs)]
+pub struct MapContents {
+    pub has_exceptions: bool,
+    pub id_keys: Option<BTreeSet<String>>,
+    pub keys: Option<BTreeSet<String>>,
+    /// What has made the keys of all the values.
+    pub inner_ids: InnerIds,
+}
+
 /// Encodes the section of one row group, a part at a time.
 #[derive(Debug)]
 pub struct Builder {
@@ -143,17 +155,20 @@ impl Builder {
 
     /// Adds the [`MapSummary`] of the column of maps `name`. If any of the map's keys was added with
     /// [`CodesOf::Streams`], `streams` must have the number of streams and each row's stream.
-    pub fn map(
-        &mut self,
-        name: &str,
-        has_exceptions: bool,
-        id_keys: Option<BTreeSet<String>>,
-        streams: Option<(usize, &[u32])>,
-    ) -> Result<()> {
+    pub fn map(&mut self, name: &str, contents: MapContents, streams: Option<(usize, &[u32])>) -> Result<()> {
         // The streams are stored as a column whose codes are the streams' numbers, and whose values are all empty.
         let encode = |(count, of_rows): (usize, &[u32])| compress(&column::encode(&vec![&[][..]; count - 1], of_rows));
         let streams = streams.map(encode).transpose()?.map(|content| append_part(&mut self.bytes, &content));
-        self.section.maps.push(MapSummary { name: name.to_owned(), has_exceptions, id_keys, streams });
+        let MapContents { has_exceptions, id_keys, keys, inner_ids } = contents;
+        let has_long_ids = Some(inner_ids.has_long);
+        self.section.maps.push(MapSummary {
+            name: name.to_owned(),
+            has_exceptions,
+            id_keys,
+            keys,
+            has_long_ids,
+            streams,
+        });
         Ok(())
     }
 

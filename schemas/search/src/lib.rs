@@ -39,6 +39,7 @@ pub mod dimensions;
 pub mod embedded;
 pub mod fields;
 pub mod hybrid;
+pub mod inner_ids;
 pub mod keys;
 mod numbers;
 pub mod pattern;
@@ -52,6 +53,7 @@ pub use column::Column;
 pub use numbers::parse as parse_number;
 pub use postings::Postings;
 
+use inner_ids::InPlainIds;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -105,9 +107,23 @@ pub struct MapSummary {
     pub has_exceptions: bool,
     /// The names of the map's fields in which any row has a value that looks like an ID; `None` if there are too many.
     pub id_keys: Option<BTreeSet<String>>,
+    /// The names of all the map's fields; `None` if there are too many, or the section does not list them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys: Option<BTreeSet<String>>,
+    /// Whether any value is 32 hexadecimal digits; `None` if the section has no keys for [`inner_ids`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    has_long_ids: Option<bool>,
     /// The byte range of the column that gives each row's stream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     streams: Option<Range<u64>>,
+}
+
+impl MapSummary {
+    /// Returns where a value that contains `text` may be, besides in the blocks with the keys of that text's IDs.
+    /// Returns `None` if it may be in any block.
+    pub fn in_plain_ids(&self, text: &str) -> Option<InPlainIds> {
+        InPlainIds::new(text, self.has_long_ids?)
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -107,3 +107,27 @@ fn substrings_keep_their_keys_and_preserved_literals_their_matches() {
     }
     assert!(preserved > 10_000, "{preserved}");
 }
+
+#[test]
+fn a_section_without_keys_for_inner_ids_rules_out_no_block() {
+    let stored = r#"{"name":"fields","has_exceptions":false,"id_keys":["id"]}"#;
+    let summary: MapSummary = serde_json::from_str(stored).unwrap();
+    assert!(summary.keys.is_none() && summary.in_plain_ids("3b67191e8eac21e4").is_none());
+}
+
+#[test]
+fn a_value_has_the_keys_of_a_text_unless_it_is_a_plain_id() {
+    let keys = |value: &str| {
+        let mut keys = Vec::new();
+        inner_ids::InnerIds::default().keys(value, |key| keys.push(key));
+        keys
+    };
+    assert_eq!(keys("/orders/3b67191e8eac21e4/refund"), id_keys("3b67191e8eac21e4"));
+    assert_eq!(
+        keys("4bf92f3577b34da6a3ce929d0e0e4736"),
+        ["77b34da6", "a3ce929d"].map(|it| Keys::of("payload").item(it))
+    );
+    for plain in ["3b67191e8eac21e4", "550e8400-e29b-41d4-a716-446655440000"] {
+        assert_eq!(keys(plain), [0; 0]);
+    }
+}

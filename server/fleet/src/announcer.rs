@@ -37,7 +37,7 @@ use tokio::time::{Instant, sleep, timeout};
 const TICK: Duration = Duration::from_secs(1);
 /// The default announce intervals: for a local directory, where writes are free, and for a remote store.
 const INTERVALS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
-/// How often the other listeners are looked for, except while a listener is alone in a local directory.
+/// How often a listener that has peers looks whether it still has them.
 const PEERS_INTERVAL: Duration = Duration::from_hours(1);
 /// The longest wait after a failed write.
 const RETRY_AFTER: Duration = Duration::from_secs(15);
@@ -62,8 +62,8 @@ impl Announcer {
         let usual = if store.folder.is_some() { INTERVALS.0 } else { INTERVALS.1 };
         let interval = config.announce_interval.unwrap_or(usual).min(heartbeat);
         let sweep = delete_expired(store.clone());
-        let peers = watch_peers(Arc::clone(&member), store.clone(), config.gone_after);
         let poll_interval = usual.min(interval);
+        let peers = watch_peers(Arc::clone(&member), store.clone(), usual, config.gone_after);
         let (completions, flush) = watch::channel(FlushStatus::new(poll_interval, member.local.window_length()));
         let flushes = flush_on_request(Arc::clone(&member), store.clone(), poll_interval, completions);
         let name = member.name();
@@ -227,8 +227,9 @@ async fn flush_on_request(member: Arc<Member>, store: Store, interval: Duration,
     }
 }
 
-/// Keeps telling the listener whether another one has announced itself within `gone_after`.
-async fn watch_peers(member: Arc<Member>, store: Store, gone_after: Duration) {
+/// Keeps telling the listener whether another one has announced itself within `gone_after`. While it is alone, it
+/// looks at every `interval`, since it would count the datagrams that a new peer has received as lost.
+async fn watch_peers(member: Arc<Member>, store: Store, interval: Duration, gone_after: Duration) {
     loop {
         let own = member.name();
         let since = now().saturating_sub(i64::try_from(gone_after.as_micros()).unwrap_or(i64::MAX));
@@ -242,8 +243,7 @@ async fn watch_peers(member: Arc<Member>, store: Store, gone_after: Duration) {
             member.local.set_has_peers(has_peers);
         }
 
-        let is_alone_here = store.folder.is_some() && has_peers == Some(false);
-        sleep(if is_alone_here { TICK } else { PEERS_INTERVAL }).await;
+        sleep(if has_peers == Some(true) { PEERS_INTERVAL } else { interval }).await;
     }
 }
 

@@ -14,6 +14,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
+/// The longest that a stop waits for the queries that are reading this listener's rows.
+const READERS_WAIT: Duration = Duration::from_secs(10);
+
 /// What the fleet needs from the running listener of this process.
 pub trait Local: Hot {
     /// The listener's counts of received and stored rows, and its lag. This call can block for a few ms.
@@ -40,6 +43,8 @@ pub struct Member {
     pub(crate) local: Arc<dyn Local>,
     /// Makes the announcer look for a request for a flush before its next poll.
     pub(crate) wake: Notify,
+    /// Has a receiver for each open snapshot with rows, which a peer's query may yet ask for.
+    pub(crate) readers: watch::Sender<()>,
 }
 
 impl Member {
@@ -53,7 +58,14 @@ impl Member {
             address,
             local,
             wake: Notify::new(),
+            readers: watch::Sender::new(()),
         })
+    }
+
+    /// Waits briefly for the queries that began while rows were still unstored. They skip the objects of those rows,
+    /// and so would be partial if the listener left now, although it has stored everything.
+    pub async fn finish_reads(&self) {
+        let _ = tokio::time::timeout(READERS_WAIT, self.readers.closed()).await;
     }
 
     /// Sets the profile to announce. If the profile names a carbon server (Graphite's receiver), that name is looked up

@@ -154,6 +154,7 @@ impl Service {
             return Err(Status::not_found("it has another name now"));
         }
         let has_rows = |table: &Table| !rows.cold.is_empty() || !rows.batches[*table].is_empty();
+        let reader = (is_snapshot && Table::ALL.iter().any(has_rows)).then(|| self.member.readers.subscribe());
         let tables = Table::ALL.into_iter().filter(has_rows).map(|table| table.name()).chain([SENDERS]);
         let summary = Summary {
             snapshot: rand::random(),
@@ -165,7 +166,7 @@ impl Service {
         };
         let kept = is_snapshot.then(|| self.keep(summary.snapshot, rows)).transpose()?;
         let first = FlightData::new().with_app_metadata(serde_json::to_vec(&summary).map_err(internal)?);
-        Ok(holding(stream::once(ready(Ok(first))).chain(rest), kept).boxed())
+        Ok(holding(stream::once(ready(Ok(first))).chain(rest), (kept, reader)).boxed())
     }
 
     /// Registers `rows` as the snapshot `number`, which stays open for as long as the returned value exists.

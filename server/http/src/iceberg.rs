@@ -126,7 +126,7 @@ fn store_properties(address: Address) -> BTreeMap<&'static str, String> {
             ("client.region", region),
         ],
         Address::Gs { endpoint } => vec![("gcs.service.host", endpoint)],
-        Address::Az { account } => vec![("adls.account-name", account)],
+        Address::Az { account, .. } => vec![("adls.account-name", account)],
     };
     properties.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }

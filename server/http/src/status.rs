@@ -83,10 +83,16 @@ async fn senders(
 }
 
 /// Lists this listener's bound addresses, so that a sender that asks this server how many of its messages arrived can
-/// check that it sends to the same one.
+/// check that it sends to the same one. The receive buffer tells the sender how much it may send at once.
 async fn addresses(_: Permissions, State(listener): State<Listener>) -> Response {
-    let bound = listener.addresses().into_iter();
-    let bound: Vec<_> = bound.map(|(name, address)| json!({"name": name, "address": address})).collect();
+    let row = |(name, address): (String, String)| {
+        let mut row = json!({"name": name, "address": address});
+        if let Some(bytes) = listener.receive_buffer(&address).filter(|_| name == "metlog") {
+            row["receive_buffer"] = bytes.into();
+        }
+        row
+    };
+    let bound: Vec<_> = listener.addresses().into_iter().map(row).collect();
     Json(bound).into_response()
 }
 

@@ -24,7 +24,6 @@ pub use judge::sample::{Role, Span};
 pub use judge::system::{Charts, Earlier, Node, Operation, Operations, Peer, Sent, Source, System, Target};
 pub use judge::{activity, deploys, figures};
 pub use metlog_filter::conventions;
-pub use pieces::left_out;
 pub use read::cache::Cache;
 pub use read::earlier::earlier_times;
 pub use read::peers::dependencies;

@@ -1,38 +1,42 @@
 //! Judges a long time range in pieces. What is usual depends on the time of day, so one judgement can cover only a few
 //! hours. The pieces are judged from the oldest on, and each continues the findings of the one before.
+//!
+//! The pieces [share their queries](crate::read::ahead), except those that explain an incident.
 use crate::describe::incident::Incident;
 use crate::describe::sentence::{Phrase, time_of_day};
 use crate::judge::figures::Micros;
 use crate::judge::harm::LASTING;
 use crate::judge::memory::Memory;
-use crate::read::warehouse::{Error, Warehouse, iso};
+use crate::read::ahead::{PIECE, ReadAhead};
+use crate::read::peers::Answers;
+use crate::read::survey::Survey;
+use crate::read::warehouse::{Error, Warehouse};
 use crate::report::Report;
 use futures::future::BoxFuture;
-use metlog_model::time::{DAY, HOUR, MINUTE, minute_of};
+use metlog_model::time::{HOUR, MINUTE};
 use std::cmp::Reverse;
 use std::ops::Range;
+use std::task::Poll;
 
-/// The most days of a range that are judged. Each piece takes as long as a judgement of the present without its caches.
-const DAYS_MAX: i64 = 3;
-/// The length of a piece, which leaves two of the hours that a judgement reads for comparison.
-const PIECE: Micros = 4 * HOUR;
 /// A piece begins this long before its seam, since both the beginning and the end of a fault show only minutes later.
 const OVERLAP: Micros = 30 * MINUTE;
 
-/// Returns a sentence for the reader if a range is too long to be judged whole.
-pub fn left_out(range: &Range<Micros>, now: Micros) -> Option<String> {
-    let start = range.end.min(now) - DAYS_MAX * DAY;
-    (range.start < minute_of(start)).then(|| {
-        let start = iso(minute_of(start));
-        format!(
-            "Incidents are listed for only the last {DAYS_MAX} days of a range. For those before {start}, end it there."
-        )
-    })
+/// Lets other tasks run. Most pieces wait for no query, so a long range would otherwise hold its thread throughout.
+async fn yield_now() {
+    let mut has_yielded = false;
+    let once = std::future::poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    });
+    once.await;
 }
 
 impl Report {
-    /// Judges a time range, except what is [`left_out`]. `uncached` reads all pieces but the last, whose results would
-    /// fill the caches that judgements of the present rely on. The future is boxed so that it is compiled once.
+    /// Judges a time range. `uncached` reads all pieces but the last, whose results would fill the caches that
+    /// judgements of the present rely on. The future is boxed so that it is compiled once.
     ///
     /// # Errors
     /// If the figures cannot be read.
@@ -45,19 +49,35 @@ impl Report {
     ) -> BoxFuture<'w, Result<Report, Error>> {
         Box::pin(async move {
             let end = range.end.min(now);
-            let mut start = range.start.max(minute_of(end - DAYS_MAX * DAY));
             let last_seam = end.div_euclid(HOUR) * HOUR + HOUR - PIECE;
-            let seams = (0..).map(|back| last_seam - back * PIECE);
-            let seams = Vec::from_iter(seams.take_while(|seam| *seam > start + OVERLAP));
+            let seams = (last_seam - range.start - OVERLAP - 1).div_euclid(PIECE) + 1;
+            if seams <= 0 {
+                return Report::read_piece(warehouse, range, end, now, memory, &mut Answers::default()).await;
+            }
+
+            let survey = Survey::read(uncached, &(range.start..end)).await?;
+            let mut ahead = ReadAhead::new(uncached, &survey);
+            let mut answers = Answers::default();
             let mut known = memory.clone();
             let mut before = None;
-            for seam in seams.into_iter().rev() {
-                let piece = Report::read_piece(uncached, start..seam, end, now, &known).await?.after(before);
+            for back in (0..seams).rev() {
+                let seam = last_seam - back * PIECE;
+                if !survey.has_rows_before(seam) {
+                    continue;
+                }
+                let start = if back == seams - 1 { range.start } else { seam - PIECE - OVERLAP };
+                ahead.next_piece(last_seam - seam);
+                let piece =
+                    Report::read_piece(&ahead, start..seam, end, now, &known, &mut answers).await?.after(before);
                 known = piece.learnt.clone().with(memory);
                 before = Some(piece);
-                start = seam - OVERLAP;
+                yield_now().await;
             }
-            Ok(Report::read_piece(warehouse, start..range.end, end, now, &known).await?.after(before))
+            drop(ahead);
+
+            let cached = ReadAhead::new(warehouse, &survey);
+            let time = last_seam - OVERLAP..range.end;
+            Ok(Report::read_piece(&cached, time, end, now, &known, &mut Answers::default()).await?.after(before))
         })
     }
 

@@ -16,6 +16,7 @@ use crate::judge::sample::{Sample, Span};
 use crate::judge::search;
 use crate::judge::system::{Node, System};
 use crate::read::evidence::{self, Evidence};
+use crate::read::peers::Answers;
 use crate::read::system::Observed;
 use crate::read::warehouse::{Error, Warehouse};
 use crate::read::{self, traces};
@@ -59,9 +60,10 @@ impl Report {
         asked_until: Micros,
         now: Micros,
         memory: &Memory,
+        answers: &mut Answers,
     ) -> Result<Report, Error> {
         let Observed { mut system, traced, is_routine, histogram_error, deploys } =
-            read::system::read(warehouse, &range, now, memory).await?;
+            read::system::read(warehouse, &range, now, memory, answers).await?;
         system.asked_until = asked_until;
         let mut search = Search::new(&mut system, memory, &|service| warehouse.may_see(service));
         let may_lack_known_incident = histogram_error.is_some() && memory.relies_on_metrics();

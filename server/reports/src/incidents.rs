@@ -135,8 +135,8 @@ impl Warehouse for Reader<'_> {
         (self.run)(Prepared::from_text(&sql, None)).map_err(from_engine).boxed()
     }
 
-    fn promql(&self, expression: String, first: Micros, last: Micros) -> Rows<'_> {
-        let timing = Timing::range(first / 1_000, last / 1_000, MINUTE / 1_000);
+    fn promql(&self, expression: String, first: Micros, last: Micros, step: Micros) -> Rows<'_> {
+        let timing = Timing::range(first / 1_000, last / 1_000, step / 1_000);
         (self.run)(Prepared::from_text(&expression, Some(timing))).map_err(from_engine).boxed()
     }
 
@@ -221,11 +221,6 @@ impl Reader<'_> {
 }
 
 impl Prepared {
-    /// Says what the table `:incidents` lacks, if the query uses it with too long a range.
-    pub fn incidents_left_out(&self, now: Micros) -> Option<String> {
-        metlog_incidents::left_out(&(self.range.start..self.range.end), now).filter(|_| is_read_by(&self.filled.sql))
-    }
-
     /// Fills in the table `:incidents` if the query uses it. Returns the query and the incidents in the table.
     ///
     /// # Errors

@@ -311,7 +311,7 @@ mod tests {
     fn a_value_is_one_literal_whatever_it_holds() {
         assert_eq!(
             fill("select :a, :n, :at", &values()).sql,
-            "select 'o''x; drop', 2.5, timestamp '1970-01-01T00:00:00Z'"
+            "select 'o''x; drop', 2.5, timestamptz '1970-01-01T00:00:00Z'"
         );
         let hostile = vec![("a".to_owned(), Value::Text("'' or 1=1 --\n'\\".to_owned()))];
         assert_eq!(fill("x = :a", &hostile).sql, "x = ''''' or 1=1 --\n''\\'");

@@ -167,9 +167,9 @@ pub(crate) fn within(period: &std::ops::Range<Micros>) -> String {
     Range::from_instants(period.start, period.end).condition("timestamp")
 }
 
-/// Formats a time as an SQL literal.
+/// Formats a time as an SQL literal for an instant. One without a zone could take the zone of a local time beside it.
 pub fn timestamp(micros: Micros) -> String {
-    format!("timestamp '{}'", crate::number::iso(micros))
+    format!("timestamptz '{}'", crate::number::iso(micros))
 }
 
 /// Reads one end of a range: `now`, `-1h`, `now-90s`, `today`, `last week`, a date, a date with a time, or a number of

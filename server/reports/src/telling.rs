@@ -1,4 +1,6 @@
 //! Picks the most informative fields of a message, for a row in the web UI and a line of `metlog tail`.
+use std::collections::HashSet;
+use std::sync::LazyLock;
 
 /// The most fields that are shown for one message.
 const FIELDS_MAX: usize = 6;
@@ -21,7 +23,7 @@ const ROUTINE: &str = "agent caller cloud code container dropped_attributes ecs 
     thread time timestamp trace trace_flags trace_id traceId traceid";
 
 fn last_segment(key: &str) -> &str {
-    key.rsplit('.').next().unwrap_or(key)
+    &key[key.bytes().rposition(|byte| byte == b'.').map_or(0, |dot| dot + 1)..]
 }
 
 /// Returns a message's type, unless the type is just the default that every log record or line of a file gets.
@@ -37,21 +39,34 @@ pub fn is_status(key: &str, value: &str) -> bool {
 /// Returns the fields to show: a request's status, method, path and duration, and then other short fields whose values
 /// are not already in the `payload`, the message's text.
 pub fn fields<'m>(payload: &str, all: impl Iterator<Item = (&'m str, &'m str)>) -> Vec<(&'m str, &'m str)> {
-    let is_routine = |key: &str| {
-        let first = key.split(['.', '[', '#']).next();
-        let is_exception = matches!(key, "err.type" | "err.message" | "error.type" | "error.message");
-        is_exception || key.contains("headers.") || ROUTINE.split(' ').any(|name| first == Some(name))
-    };
+    let ranked = all.filter_map(|(key, value)| Some((rank(key)?, (key, value))));
+    pick(payload, ranked)
+}
+
+/// Like [`fields`], for fields that come with the [`rank`] of their key.
+pub fn pick<'m>(payload: &str, ranked: impl Iterator<Item = (usize, (&'m str, &'m str))>) -> Vec<(&'m str, &'m str)> {
     let is_short =
         |value: &str| value.len() <= VALUE_BYTES_MAX && !value.contains('\n') && !value.starts_with(['{', '[']);
     // A very short value is kept even if the payload contains it, since that may be chance, but a method is not.
     let is_repeated =
         |key: &str, value: &str| (value.len() >= 4 || last_segment(key) == "method") && payload.contains(value);
     let is_news = |key: &str, value: &str| !matches!(value, "" | "-") && !is_repeated(key, value);
-    let mut telling: Vec<_> = all.filter(|(key, value)| !is_routine(key) && is_short(value)).collect();
-    let rank = |key: &str| OF_REQUEST.iter().position(|names| names.contains(&last_segment(key))).unwrap_or(usize::MAX);
-    telling.sort_by_key(|(key, _)| rank(key));
-    telling.into_iter().filter(|(key, value)| is_news(key, value)).take(FIELDS_MAX).collect()
+    let mut telling: Vec<_> = ranked.filter(|(_, (_, value))| is_short(value)).collect();
+    telling.sort_by_key(|(rank, _)| *rank);
+    telling.into_iter().map(|(_, field)| field).filter(|(key, value)| is_news(key, value)).take(FIELDS_MAX).collect()
+}
+
+/// Returns where the fields with this key are shown, with the lowest first, or `None` if they are left out.
+pub fn rank(key: &str) -> Option<usize> {
+    static ROUTINE_NAMES: LazyLock<HashSet<&str>> = LazyLock::new(|| ROUTINE.split(' ').collect());
+
+    let first = key.split(['.', '[', '#']).next().unwrap_or(key);
+    let is_exception = matches!(key, "err.type" | "err.message" | "error.type" | "error.message");
+    if is_exception || key.contains("headers.") || ROUTINE_NAMES.contains(first) {
+        return None;
+    }
+    let last = last_segment(key);
+    Some(OF_REQUEST.iter().position(|names| names.contains(&last)).unwrap_or(usize::MAX))
 }
 
 #[cfg(test)]

@@ -39,7 +39,7 @@ use metlog_read::headers;
 /// Returns all routes of the web UI, to merge into the server's router.
 pub fn router(site: Site) -> Router {
     let views = view::routes().into_iter().fold(Router::new(), |router, route| route.add_to(router));
-    let views = views.route_layer(axum::middleware::from_fn_with_state(site.clone(), part::search::typed::write_out));
+    let views = views.route_layer(axum::middleware::from_fn(part::search::typed::write_out));
     views.merge(assets::router()).layer(axum::middleware::map_response(headers::of_page)).with_state(site)
 }
 

@@ -28,6 +28,11 @@ impl ViewError {
         self.is_temporary && self.message.contains("memory")
     }
 
+    /// Returns true if a query or its result exceeded a limit on size, so that one for fewer rows may succeed.
+    pub(crate) fn is_too_large(&self) -> bool {
+        self.is_out_of_memory() || (self.is_temporary && self.message.contains("the result exceeds"))
+    }
+
     /// Creates a permanent error, for which retrying will not help.
     pub fn new(message: impl Into<String>) -> ViewError {
         ViewError { message: message.into(), position: None, is_temporary: false }

@@ -243,14 +243,10 @@ impl RequestContext {
         prepared: &Prepared,
         make: fn(String, &Permissions) -> Query,
     ) -> Result<Query, Error> {
+        self.check_range()?;
         let library = self.site.alerts.as_ref().map(|alerts| alerts.library().clone()).unwrap_or_default();
         let prepared = prepared.in_zone(self.calendar()).with_exceptions(&self.runner(), &library, None).await?;
-        let left_out = prepared.incidents_left_out(self.now);
-        if let Some(why) = left_out.as_deref().filter(|_| !crate::partial::can_be_shown()) {
-            return Err(Error::new(ErrorKind::Request, why));
-        }
         let (prepared, _) = prepared.with_incidents(&self.incident_reader()).await?;
-        crate::partial::note(left_out.as_deref());
         prepared.query(make, &self.rights)
     }
 
@@ -274,8 +270,23 @@ impl RequestContext {
         }
     }
 
-    /// Returns the workers that run queries, unless this server has none.
+    /// Fails if the time range cannot be read, so that no result is for another range than was asked for. An unknown
+    /// zone moves the range too. A page says that it shows UTC, but a download cannot.
+    fn check_range(&self) -> Result<(), Error> {
+        let unknown = self.get("zone").filter(|name| self.zone == Zone::Utc && *name != Zone::Utc.name());
+        let why = match (&self.range_error, unknown) {
+            (Some(why), _) => format!("the time range cannot be read: {why}"),
+            (None, Some(zone)) if !crate::partial::can_be_shown() => {
+                format!("the time zone `{zone}` is unknown: write utc, or a name such as Asia/Tokyo")
+            }
+            _ => return Ok(()),
+        };
+        Err(Error::new(ErrorKind::Request, why))
+    }
+
+    /// Returns the workers that run queries, unless this server has none, or the time range cannot be read.
     pub(crate) fn pool(&self) -> Result<&Arc<Pool>, Error> {
+        self.check_range()?;
         let message = "SQL is not available: this server was started with `metlog listen`";
         self.site.pool.as_ref().ok_or_else(|| Error::new(ErrorKind::Request, message))
     }
@@ -338,9 +349,11 @@ mod tests {
     }
 
     #[test]
-    fn a_range_that_cannot_be_read_is_said_and_replaced() {
-        let request = request("from=soon");
-        assert!(request.range_error.is_some_and(|why| why.contains("`soon`")));
-        assert_eq!(request.range.from, "-1h");
+    fn a_range_that_cannot_be_read_is_refused() {
+        for (query, cause) in [("from=soon", "`soon`"), ("from=today&to=today", "not before"), ("zone=Mars", "`Mars`")]
+        {
+            assert!(request(query).pool().is_err_and(|error| error.message.contains(cause)), "{query}");
+        }
+        assert!(request("from=-3h&zone=UTC").check_range().is_ok());
     }
 }

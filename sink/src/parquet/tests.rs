@@ -176,6 +176,10 @@ fn other_codecs_apply_to_every_column_and_keep_the_rows() {
         let config = Config { compression_level, ..Config::default() };
         let (_, bytes) = encode_object(&ordered, 0, &batch, &config);
         assert!(metadata(&bytes).row_group(0).columns().iter().all(|column| column.compression() == codec));
+        // Snappy is the way to Hive 2, which cannot read deltas of 64 bits.
+        let metadata = metadata(&bytes);
+        let mut encodings = metadata.row_group(0).columns().iter().flat_map(|column| column.encodings());
+        assert_eq!(encodings.any(|it| it == Encoding::DELTA_BINARY_PACKED), codec != Compression::SNAPPY);
         let mut rows = ::parquet::arrow::arrow_reader::ParquetRecordBatchReader::try_new(bytes, 1_000).unwrap();
         assert_eq!(rows.next().unwrap().unwrap().columns(), batch.rows[Table::Messages][0].columns());
     }

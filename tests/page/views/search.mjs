@@ -58,12 +58,12 @@ export default async function search(browser, server) {
   for (const [typed, written, count] of [
     ["RuntimeError logger=notes.app", "anywhere=RuntimeError logger=notes.app", 1],
     ["\"database timeout\" type:incident", "anywhere=\"database timeout\" type=incident", 1],
-    [TRACE, `text=${TRACE} or any_field=${TRACE}`, 3],
-    [REQUEST, `text=${REQUEST} or any_field=${REQUEST}`, 2],
+    [TRACE, `anywhere=${TRACE} or any_field=${TRACE}`, 3],
+    [REQUEST, `anywhere=${REQUEST} or any_field=${REQUEST}`, 2],
     ["logger=notes.main -pool", "logger=notes.main not anywhere=pool", 2],
     ["logger=notes.main !pool", "logger=notes.main not anywhere=pool", 2],
-    ["user:u3 type=incident", "fields.user=u3 type=incident", 1],
-    ["user=u3 type=incident", "fields.user=u3 type=incident", 1],
+    ["user:u3 type=incident", "field.user=u3 type=incident", 1],
+    ["user=u3 type=incident", "field.user=u3 type=incident", 1],
     ["logger=note*", "logger~\"^note\"", 5],
     ["pool* type=incident", "anywhere~\"\\bpool\" type=incident", 1],
   ]) {
@@ -95,7 +95,7 @@ export default async function search(browser, server) {
   await open("/messages/patterns", "logger=notes.main -pool");
   await suggests(["2 messages if this is typed into the box"], "a negation in a URL");
   await open("/messages", "user=u3");
-  same(await page.locator(".hint a").textContent(), "fields.user=u3", "a field without its prefix");
+  same(await page.locator(".hint a").textContent(), "field.user=u3", "a field without its prefix");
 
   for (const [typed, suggestion, count] of [
     ["certificate renewed", "2 messages outside this range", 2],

@@ -31,6 +31,7 @@ mod lru;
 mod place;
 pub mod read;
 pub mod rollup;
+pub mod series;
 pub mod storage;
 pub mod tally;
 

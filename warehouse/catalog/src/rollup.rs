@@ -101,7 +101,7 @@ pub const MEASURES: [Measure; 12] = [
     measure("value_max", "value", Combine::Max),
 ];
 
-/// The columns that identify a series.
+/// The columns that identify a [series](crate::series).
 pub const KEYS: [&str; 4] = ["name", "kind", "hostname", "tags"];
 
 /// A rollup's columns: [`KEYS`], the latest `timestamp`, the sum of `samples`, the merged `sketch`, the combined

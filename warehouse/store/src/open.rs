@@ -149,7 +149,8 @@ pub fn open_renewable(
         Some(Provider::Az) => {
             let builder = azure_builder(options, environment)?.with_url(given).with_http_connector(connector);
             let account = builder.get_config_value(&AzureConfigKey::AccountName);
-            (Box::new(builder.build().map_err(redacted)?), Address::Az { account })
+            let endpoint = builder.get_config_value(&AzureConfigKey::Endpoint).as_deref().and_then(public_endpoint);
+            (Box::new(builder.build().map_err(redacted)?), Address::Az { account, endpoint })
         }
         None => return Err(wrong(String::new())),
     };

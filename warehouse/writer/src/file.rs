@@ -1,10 +1,10 @@
 //! Writes one object: cuts rows into row groups, copies the row groups of other objects, and records where each group's
 //! section of the search index is.
 use crate::encode::Compressor;
-use crate::group::{self, Arrangement};
+use crate::group::{self, Arrangement, is_time};
 use crate::order::{Run, by_time, split};
 use arrow::array::RecordBatch;
-use arrow::datatypes::SchemaRef;
+use arrow::datatypes::{Schema, SchemaRef};
 use bytes::Bytes;
 use metlog_model::table::Table;
 use metlog_model::time::Hour;
@@ -33,6 +33,8 @@ const TIME_DICTIONARY_BYTES: usize = 64 << 10;
 pub struct Writer {
     file: SerializedFileWriter<Vec<u8>>,
     factory: ArrowRowGroupWriterFactory,
+    /// Makes a second writer for each time column; see [`Writer::with_repeating_times`].
+    rivals: Option<ArrowRowGroupWriterFactory>,
     schema: SchemaRef,
     compressor: Compressor,
     arrangement: Arrangement,
@@ -64,7 +66,8 @@ impl Writer {
         let (file, factory) = writer.into_serialized_writer()?;
         let arrangement = if is_indexed { Arrangement::Indexed } else { Arrangement::Plain };
         let schema = schema.clone();
-        Ok(Writer { file, factory, schema, compressor, arrangement, is_detailed: false, sections: Vec::new() })
+        let sections = Vec::new();
+        Ok(Writer { file, factory, rivals: None, schema, compressor, arrangement, is_detailed: false, sections })
     }
 
     /// Makes the writer record more about columns of sorted strings, as the `parquet` crate's own writer does.
@@ -76,6 +79,24 @@ impl Writer {
     #[must_use]
     pub fn with_details(self) -> Writer {
         Writer { is_detailed: true, ..self }
+    }
+
+    /// Makes the writer also encode each time column with a dictionary, and keep the smaller result in each row group.
+    ///
+    /// Rows that are sorted by series have the same times again in each series. Regular times are smallest as
+    /// differences, but irregular ones are much smaller if each is stored only once.
+    ///
+    /// # Errors
+    /// If Parquet does not support a column.
+    pub fn with_repeating_times(self) -> Result<Writer> {
+        let times = Schema::new(Vec::from_iter(self.schema.fields().iter().filter(|it| is_time(it)).cloned()));
+        let mut properties = self.file.properties().as_ref().clone().into_builder();
+        for time in times.fields() {
+            properties = properties.set_column_dictionary_enabled(time.name().as_str().into(), true);
+        }
+
+        let writer = ArrowWriter::try_new(Vec::new(), times.into(), Some(properties.build()))?;
+        Ok(Writer { rivals: Some(writer.into_serialized_writer()?.1), ..self })
     }
 
     /// Creates a writer for a table's objects with an index. Messages are cut into row groups by time, and each group
@@ -127,7 +148,8 @@ impl Writer {
         };
         for runs in split(runs, group_rows) {
             let writers = self.factory.create_column_writers(self.sections.len())?;
-            let rows = group::Input::new(&self.schema, batches, runs);
+            let rivals = self.rivals.as_ref().map(|it| it.create_column_writers(self.sections.len())).transpose()?;
+            let rows = group::Input::new(&self.schema, batches, runs).with_rivals(rivals.unwrap_or_default());
             let section =
                 rows.write(self.arrangement, self.is_detailed, &mut self.file, writers, &mut self.compressor)?;
             self.add_section(section.as_deref())?;
@@ -166,6 +188,15 @@ impl Writer {
     fn add_section(&mut self, section: Option<&[u8]>) -> Result<()> {
         self.sections.push(section.and_then(|section| Place::of(section, self.file.bytes_written() as u64)));
         Ok(self.file.write_all(section.unwrap_or_default())?)
+    }
+
+    /// Writes bytes that are no part of Parquet, and the footer's entry that locates them.
+    ///
+    /// # Errors
+    /// Never, since the object is in memory.
+    pub fn append(&mut self, bytes: &[u8], entry: KeyValue) -> Result<()> {
+        self.file.append_key_value_metadata(entry);
+        Ok(self.file.write_all(bytes)?)
     }
 
     /// Makes room for this many more bytes. Without this call the buffer grows by doubling, which can take three times

@@ -10,7 +10,7 @@ use crate::order::{Run, split};
 use crate::rows::Rows;
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, StringArray};
 use arrow::compute::interleave;
-use arrow::datatypes::{Field, Int32Type, Int64Type, Schema};
+use arrow::datatypes::{DataType, Field, Int32Type, Int64Type, Schema};
 use arrow::error::ArrowError;
 use metlog_model::streams::TextColumn;
 use metlog_model::table::map_type;
@@ -44,6 +44,12 @@ pub(crate) struct Input<'b> {
     columns: Vec<index::Column<'b>>,
     batches: usize,
     runs: Vec<Run>,
+    /// A second writer for each time column, or none at all.
+    rivals: Vec<ArrowColumnWriter>,
+}
+
+pub(crate) fn is_time(field: &Field) -> bool {
+    matches!(field.data_type(), DataType::Timestamp(..))
 }
 
 impl<'b> Input<'b> {
@@ -55,7 +61,12 @@ impl<'b> Input<'b> {
             index::Column { field, arrays, maps: None }
         };
         let columns = schema.fields().iter().map(AsRef::as_ref).enumerate().map(column).collect();
-        Input { columns, batches: sources.len(), runs }
+        Input { columns, batches: sources.len(), runs, rivals: Vec::new() }
+    }
+
+    /// Has each time column written by one of `rivals` too. The smaller result is stored.
+    pub(crate) fn with_rivals(self, rivals: Vec<ArrowColumnWriter>) -> Input<'b> {
+        Input { rivals, ..self }
     }
 
     /// Adds the row group to a file, and returns the group's section of the search index. `writers` has one writer for
@@ -74,6 +85,7 @@ impl<'b> Input<'b> {
         let schema = file.schema_descr().clone();
         let mut group = file.next_row_group()?;
         let mut writers = writers.into_iter();
+        let mut rivals = self.rivals.into_iter();
         let runs = &self.runs;
         let pieces = LazyCell::new(|| {
             Vec::from_iter(split(runs, GATHERED_ROWS).into_iter().map(|runs| Piece::new(self.batches, runs)))
@@ -81,6 +93,7 @@ impl<'b> Input<'b> {
         for (at, index::Column { field, arrays, maps }) in self.columns.into_iter().enumerate() {
             let leaves = leaves_of(at, &schema);
             let mut writers: Vec<_> = writers.by_ref().take(leaves.len()).collect();
+            let rival = if is_time(field) { rivals.next() } else { None };
             if let (Some(maps), [keys, values]) = (maps, leaves.as_slice())
                 && leaves.iter().all(|leaf| encode::is_bare(leaf, &layout))
             {
@@ -100,7 +113,14 @@ impl<'b> Input<'b> {
                 group.append_column(&pages, metadata)?;
             } else {
                 pieces.iter().try_for_each(|piece| column.write(piece, &mut writers))?;
-                writers.into_iter().try_for_each(|writer| writer.close()?.append_to_row_group(&mut group))?;
+                let mut chunks = writers.into_iter().map(ArrowColumnWriter::close).collect::<Result<Vec<_>, _>>()?;
+                if let Some(mut rival) = rival {
+                    pieces.iter().try_for_each(|piece| column.write(piece, std::slice::from_mut(&mut rival)))?;
+                    chunks.push(rival.close()?);
+                    chunks.sort_by_key(|chunk| chunk.close().metadata.compressed_size());
+                    chunks.pop();
+                }
+                chunks.into_iter().try_for_each(|chunk| chunk.append_to_row_group(&mut group))?;
             }
         }
         group.close()?;

@@ -121,7 +121,7 @@ pub fn run<Bound>(
         // A `?` leaves only this inner block. So `announcer.stop()` below runs after a failed start too, and withdraws
         // the listener's announcement.
         let serving = async {
-            let fleet = fleet::open(&config, &warehouse, member)?;
+            let fleet = fleet::open(&config, &warehouse, member.clone())?;
             let started = Started { config: &config, listener: &listener, warehouse, fleet, reloader };
             let mut serving = serve(bound, started).await?;
             reloader.start();
@@ -134,6 +134,9 @@ pub fn run<Bound>(
         let stopped = serving.await;
         if let Some(announcer) = announcer {
             announcer.stop().await;
+        }
+        if let Some(member) = member {
+            member.finish_reads().await;
         }
         stopped
     })?;

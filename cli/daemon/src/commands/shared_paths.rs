@@ -75,6 +75,7 @@ async fn shared_series(server: &ApiClient, hostnames: &BTreeSet<String>) -> Opti
          where timestamp > now() - interval '5 minutes' and hostname in ({hosts}) and name not in ({not_sent}) \
          and {OF_STATSD} group by name, kind, tags having min(hostname) <> max(hostname) order by name limit 1"
     );
-    let response = server.post("/api/sql", &json!({"query": query}), "application/json").await.ok()?;
+    // Any example will do, so take the rows at hand.
+    let response = server.post("/api/sql", &json!({"query": query, "strict": false}), "application/json").await.ok()?;
     response.json::<Vec<SharedSeries>>().await.ok()?.pop()
 }

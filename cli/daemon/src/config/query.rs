@@ -58,7 +58,7 @@ fn some_addresses(value: &DeValue<'_>) -> Result<Vec<SocketAddr>, ValueError> {
 }
 
 fn replica_label(value: &DeValue<'_>) -> Result<String, ValueError> {
-    match values::text(value)? {
+    match values::any_text(value)? {
         label if ["__name__", "job", "instance"].contains(&label.as_str()) => Err(ValueError::Malformed {
             expected: "an external label in which only the replicas differ, such as \"prometheus_replica\"",
         }),

@@ -196,7 +196,7 @@ fn store_url(value: &DeValue<'_>) -> Result<String, ValueError> {
         Some(("file", _)) => Err(ValueError::Constraint {
             rule: "a file URL needs three slashes and an absolute path: file:///var/lib/metlog",
         }),
-        Some(("s3" | "gs" | "az", bucket)) if !bucket.is_empty() && !bucket.starts_with('/') => Ok(url),
+        Some(("s3" | "gs" | "az" | "abfss", bucket)) if !bucket.is_empty() && !bucket.starts_with('/') => Ok(url),
         _ => Err(ValueError::unexpected_text("file:///directory, s3://bucket/prefix, gs://… or az://…", &url)),
     }
 }

@@ -58,7 +58,8 @@ impl WarehouseConfig {
     pub fn compactor_for(&self, store: Store, url: &str) -> Compactor {
         // A compactor's own process has read no configuration file.
         self.services.clone().install();
-        let compactor = Compactor::new(store, self.settings.clone()).with_export(url);
+        let url = store.address.as_ref().map_or_else(|| url.to_owned(), |address| address.url_for_engines(url));
+        let compactor = Compactor::new(store, self.settings.clone()).with_export(&url);
         let compactor = compactor
             .with_services(|loggers, fields| Ok(service::of_messages(loggers, service::field_values(fields)?)));
         let compactor = compactor.with_memory(self.memory_bytes).with_workers(self.workers);

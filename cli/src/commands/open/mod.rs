@@ -53,8 +53,7 @@ pub(crate) fn import(options: ImportOptions) -> Result<(), Failure> {
         state,
         files,
     };
-    let temporary = scratch.path().join("state");
-    let shipped = replay::ship(&options, options.state.as_deref().unwrap_or(&temporary))?;
+    let shipped = replay::ship(&options)?;
     report::files(&sources, &shipped.follower.summaries(), &Vec::from_iter(shipped.follower.problems().clone()));
     replay::unverified(shipped.unnumbered).iter().for_each(|remark| logs::say(&remark.to_string()));
     report::outcome(shipped.follower.problems().iter().cloned())

@@ -21,8 +21,8 @@ use arrow::ipc::reader::StreamDecoder;
 use console::Term;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use metlog_engine::output::{Format, Options as Layout, Writer};
-use metlog_engine::{Engine, MessageSource};
-use reqwest::Response;
+use metlog_engine::{Engine, MessageSource, Permissions};
+use reqwest::{Response, StatusCode};
 use serde_json::json;
 use statements::{Statement, statements};
 use std::io::{BufWriter, IsTerminal, Write, stdin, stdout};
@@ -40,6 +40,10 @@ const FILES_TIME_MAX: Duration = Duration::from_secs(7 * 86_400);
 
 /// How often progress is drawn.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How much output is collected for one write to a terminal, and to a file or a pipe.
+const TERMINAL_BUFFER_BYTES: usize = 8 << 10;
+const FILE_BUFFER_BYTES: usize = 64 << 10;
 
 /// The first bytes of the JSON error line with which the server ends a response if the query fails after rows were
 /// sent.
@@ -69,7 +73,8 @@ pub(crate) fn run_on(
     messages: Arc<dyn MessageSource>,
     reading: &ProgressBar,
 ) -> Result<(), Failure> {
-    let source = Source::Warehouse(Box::new(without_rows(empty_directory, options)?.with_messages(messages)));
+    let engine = without_rows(empty_directory, options)?.with_messages(messages);
+    let source = Source { place: Place::Warehouse(Box::new(engine)), is_strict: true };
     let runtime = Runtime::new().map_err(Failure::failed)?;
     run_with(options, &runtime, &source, &|| Printer { reading: reading.clone(), ..printer(options) })
 }
@@ -216,20 +221,30 @@ pub(crate) trait Take {
     fn rows(&mut self, batch: &RecordBatch) -> Result<(), Failure>;
 }
 
+/// Runs the queries of one command.
+pub(crate) struct Source {
+    place: Place,
+    /// True if a partial result is a failure.
+    is_strict: bool,
+}
+
 /// Where queries run.
-pub(crate) enum Source {
-    /// On a running server. The flag is `--strict`, which refuses partial results.
-    ApiClient(ApiClient, bool),
+enum Place {
+    /// On a running server.
+    Server(ApiClient),
     /// In this process, on a warehouse or on log files.
     Warehouse(Box<Engine>),
 }
 
 impl Source {
     fn from_options(options: &QueryOptions) -> Result<Source, Failure> {
-        match &options.warehouse {
-            Some(url) => Ok(Source::Warehouse(Box::new(warehouse(url, options, None)?))),
-            None => Ok(Source::ApiClient(ApiClient::new(&options.server)?, options.strict)),
-        }
+        let place = match &options.warehouse {
+            Some(url) => Place::Warehouse(Box::new(warehouse(url, options, None)?)),
+            None => Place::Server(ApiClient::new(&options.server)?),
+        };
+        // Only a person at the prompt is sure to see that a result is partial.
+        let is_prompt = options.sql.is_none() && options.file.is_none() && stdin().is_terminal();
+        Ok(Source { place, is_strict: options.strict || !(options.partial || is_prompt) })
     }
 
     /// Runs one query, and passes the result to `take`.
@@ -237,18 +252,23 @@ impl Source {
     /// # Errors
     /// If the query fails or its result is incomplete.
     pub(crate) async fn run(&self, query: &Statement<'_>, take: &mut impl Take) -> Result<(), Failure> {
-        match self {
-            Source::ApiClient(server, is_strict) => on_server(server, *is_strict, query, take).await,
-            Source::Warehouse(engine) => {
-                let refused = |error| refused(&error, query.place);
-                let mut answer = engine.query(query.text).await.map_err(refused)?.into_export();
-                take.begin(&answer.schema())?;
-                while let Some(batch) = answer.next().await {
-                    take.rows(&batch.map_err(refused)?)?;
-                }
-                Ok(())
-            }
+        let engine = match &self.place {
+            Place::Server(server) => return on_server(server, self.is_strict, query, take).await,
+            Place::Warehouse(engine) => engine,
+        };
+        let refused = |error| refused(&error, query.place);
+        let everything = Permissions::everything();
+        let started = engine.query_within(query.text, &everything, engine.config().time_max, self.is_strict);
+        let mut answer = started.await.map_err(refused)?.into_export();
+
+        take.begin(&answer.schema())?;
+        while let Some(batch) = answer.next().await {
+            take.rows(&batch.map_err(refused)?)?;
         }
+        if let Some(reason) = answer.partial() {
+            say_partial(&reason);
+        }
+        Ok(())
     }
 }
 
@@ -262,30 +282,34 @@ async fn on_server(
 ) -> Result<(), Failure> {
     let body = json!({ "query": query.text, "strict": is_strict });
     let response = server.post("/api/sql", &body, Format::Arrow.media_type()).await?;
-    received(server, response, query.place, take).await
+    received(server, is_strict, response, query.place, take).await
 }
 
 /// Passes on the rows of a response, or fails with its error. `place` is where the query starts.
 async fn received(
     server: &ApiClient,
+    is_strict: bool,
     response: Response,
     place: TextOffset,
     take: &mut impl Take,
 ) -> Result<(), Failure> {
     if !response.status().is_success() {
-        return Err(server.error_at(response, place).await);
+        let lacks_rows = is_strict && response.status() == StatusCode::SERVICE_UNAVAILABLE;
+        let failure = server.error_at(response, place).await;
+        let advice = "For the rows at hand, add --partial";
+        return Err(if lacks_rows { Failure::failed(format!("{failure}. {advice}")) } else { failure });
     }
-    say_if_partial(&response);
+    if let Some(reason) = response.headers().get(PARTIAL) {
+        say_partial(&String::from_utf8_lossy(reason.as_bytes()));
+    }
     stream(response, take).await.map_err(|failed| match failed {
         Cut::Taking(failure) => failure,
         Cut::Short(why) => Failure::failed(format!("{}: the result is truncated: {why}", server.address())),
     })
 }
 
-fn say_if_partial(response: &Response) {
-    if let Some(what) = response.headers().get(PARTIAL) {
-        logs::say(&format!("partial result: {}", String::from_utf8_lossy(what.as_bytes())));
-    }
+fn say_partial(reason: &str) {
+    logs::say(&format!("partial result: {reason}"));
 }
 
 /// Why a streamed result ended early.
@@ -403,8 +427,9 @@ impl Take for Printer {
         metlog_engine::notes(schema).for_each(logs::say);
         // Escape control characters only for a terminal. Files and pipes get the exact bytes.
         let out = stdout().lock();
+        let buffer_bytes = if out.is_terminal() { TERMINAL_BUFFER_BYTES } else { FILE_BUFFER_BYTES };
         let out: Box<dyn Write> = if out.is_terminal() { Box::new(Escaping::new(out)) } else { Box::new(out) };
-        let out = BufWriter::new(out);
+        let out = BufWriter::with_capacity(buffer_bytes, out);
         self.writer = Some(Writer::with_options(self.format, schema, out, self.layout).map_err(unprintable)?);
         Ok(())
     }

@@ -1,5 +1,5 @@
 //! `metlog query --promql`: one expression, at one time or over a range.
-use super::{Source, Take, received, refused};
+use super::{Place, Source, Take, received, refused, say_partial};
 use crate::arguments::PromqlOptions;
 use crate::client::TextOffset;
 use crate::failure::Failure;
@@ -32,10 +32,11 @@ pub(super) fn run(
     });
     let timing = steps.map_or_else(|| Timing::instant(end), |(start, step)| Timing::range(start, end, step));
     let timing = timing.map_err(|error| Failure::usage(error.message))?;
-    let (server, is_strict) = match source {
-        Source::ApiClient(server, is_strict) => (server, is_strict),
-        Source::Warehouse(engine) => {
-            let rows = locally(engine, metlog_promql::rows_request(expression, timing))?;
+    let is_strict = source.is_strict;
+    let server = match &source.place {
+        Place::Server(server) => server,
+        Place::Warehouse(engine) => {
+            let rows = locally(engine, is_strict, metlog_promql::rows_request(expression, timing))?;
             take.begin(&rows.schema())?;
             return take.rows(&rows);
         }
@@ -52,17 +53,18 @@ pub(super) fn run(
     crate::client::runtime()?.block_on(async {
         let response =
             server.post_form(&format!("/prometheus/api/v1/{route}"), &form, Format::Arrow.media_type()).await?;
-        received(server, response, TextOffset::default(), take).await
+        received(server, is_strict, response, TextOffset::default(), take).await
     })
 }
 
-fn locally(engine: &Engine, request: String) -> Result<RecordBatch, Failure> {
+fn locally(engine: &Engine, is_strict: bool, request: String) -> Result<RecordBatch, Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread().thread_stack_size(STACK_BYTES).enable_all().build();
     let runtime = runtime.map_err(Failure::failed)?;
     let task =
         Task { request, permissions: Permissions::everything(), deadline: Instant::now() + engine.config().time_max };
     let engine = engine.clone();
     let rows = runtime.block_on(runtime.spawn_blocking(move || metlog_promql::evaluate(engine, task)));
-    let rows = rows.map_err(Failure::failed)?.and_then(|rows| MaybePartial::from_marked(rows).complete());
+    let rows = rows.map_err(Failure::failed)?.map(MaybePartial::from_marked);
+    let rows = rows.and_then(|rows| if is_strict { rows.complete() } else { Ok(rows.report(say_partial)) });
     rows.map_err(|error| refused(&error, TextOffset::default()))
 }

@@ -16,6 +16,9 @@ use std::time::{Duration, Instant};
 
 /// No further batch is begun in a burst after this many bytes: Linux's default receive buffer holds 208 KiB.
 const BURST_BYTES: usize = 96 << 10;
+/// A burst may instead have the size of a known receive buffer divided by this number. The kernel counts a datagram as
+/// up to twice its size, and other senders need room too.
+const BUFFER_FRACTION: usize = 8;
 /// Datagrams in flight are considered lost once the server's response has not changed for this long.
 const QUIET: Duration = Duration::from_millis(50);
 /// Each burst starts this many places further into the list of missing batches. If the order stayed the same, a network
@@ -38,17 +41,22 @@ pub(super) struct Delivery<'o> {
     packer: Packer,
     /// How many batches were sent, including repeats.
     attempts: usize,
+    burst_bytes: usize,
 }
 
 impl<'o> Delivery<'o> {
-    /// Creates a delivery that sends through `transport`, and asks `arrival` for confirmation.
+    /// Creates a delivery that sends through `transport`, and asks `arrival` for confirmation. `receive_buffer` is the
+    /// size of the server's, if nothing else on the way can overflow.
     pub(super) fn new(
         options: &'o ReplayOptions,
         transport: Transport,
         arrival: Arrival,
         origin: &Origin,
+        receive_buffer: Option<usize>,
     ) -> Delivery<'o> {
-        Delivery { options, transport, arrival, sender: origin.sender, packer: Packer::new(origin), attempts: 0 }
+        let burst_bytes = BURST_BYTES.max(receive_buffer.unwrap_or(0) / BUFFER_FRACTION);
+        let packer = Packer::new(origin);
+        Delivery { options, transport, arrival, sender: origin.sender, packer, attempts: 0, burst_bytes }
     }
 
     /// Returns once the server has all batches of the window. The window's counters and timers have no sequence number,
@@ -61,7 +69,8 @@ impl<'o> Delivery<'o> {
             (0..window.batches.len()).filter(|at| !synced.contains(&(window.sequence + *at as u64))).collect()
         };
         let mut retries = Retries::new(self.options);
-        let mut synced = self.synced(window)?;
+        // Only the first window can have been sent before, by an earlier process.
+        let mut synced = if self.attempts == 0 { self.synced(window)? } else { Vec::new() };
         for burst in 0.. {
             let missing = missing_from(&synced);
             if missing.is_empty() {
@@ -98,7 +107,7 @@ impl<'o> Delivery<'o> {
                 bytes += datagram.len();
             }
             sent.push(at);
-            if bytes >= BURST_BYTES {
+            if bytes >= self.burst_bytes {
                 break;
             }
         }

@@ -14,8 +14,8 @@ use indicatif::ProgressBar;
 use metlog_logs::files::{self, Follower};
 use metlog_logs::parse::{Remark, Throttle};
 use metlog_logs::ship::{Error, Now, Shipper};
+use metlog_model::wire::limits::DATAGRAM_BYTES_JUMBO;
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::time::Instant;
 
 /// The most log files that are kept open is the process's limit of file descriptors divided by this number.
@@ -34,8 +34,8 @@ pub(crate) struct Shipped {
 ///
 /// # Errors
 /// As for [`ship`], and if a line was truncated or a file was left unread.
-pub(super) fn run(options: &ReplayOptions, state: &Path) -> Result<(), Failure> {
-    let Shipped { follower, unnumbered } = ship(options, state)?;
+pub(super) fn run(options: &ReplayOptions) -> Result<(), Failure> {
+    let Shipped { follower, unnumbered } = ship(options)?;
     let finished = report::finish(options, &follower.parsers()[0], unnumbered);
     match Vec::from_iter(follower.problems().iter().map(String::as_str)).as_slice() {
         [] => finished,
@@ -43,12 +43,12 @@ pub(super) fn run(options: &ReplayOptions, state: &Path) -> Result<(), Failure> 
     }
 }
 
-/// Sends the files until the server has confirmed every window. The positions are kept in the file `state`.
+/// Sends the files until the server has confirmed every window. The positions are kept in the state file, if any.
 ///
 /// # Errors
 /// If a file or the state cannot be read or written, or the server accepts nothing for a minute. Running the command
 /// again resumes at the saved position.
-pub(crate) fn ship(options: &ReplayOptions, state: &Path) -> Result<Shipped, Failure> {
+pub(crate) fn ship(options: &ReplayOptions) -> Result<Shipped, Failure> {
     let origin = origin()?;
     let transport = transport(options)?;
     let Some(arrival) = Arrival::from_options(&options.server, &options.to)? else {
@@ -65,11 +65,18 @@ pub(crate) fn ship(options: &ReplayOptions, state: &Path) -> Result<Shipped, Fai
     let inputs = vec![files::Input { paths, exclude: Vec::new(), encoding, parse: parse_options(options) }];
     let open_max = metlog_net::raise_descriptor_limit() / DESCRIPTOR_FRACTION;
     let files = files::Options { inputs, excluded: Vec::new(), follow, open_max };
-    let mut shipper = Shipper::open(state, files, origin).map_err(failure)?;
+    let mut shipper = Shipper::open(options.state.as_deref(), files, origin).map_err(failure)?;
     shipper.follower.set_services([options.service.clone()]);
     shipper.follower.set_keys([options.template.keys()]);
     let address = arrival.address().to_owned();
-    let mut delivery = Delivery::new(options, transport, arrival, &shipper.origin);
+    // Each datagram and each confirmation has a fixed cost, so both cover more lines where that is safe: straight into
+    // the server's socket on this host. A limited rate needs small windows to be even.
+    let is_unhindered = transport.is_local() && options.rate == 0;
+    let receive_buffer = is_unhindered.then(|| arrival.receive_buffer(&options.to)).flatten();
+    if receive_buffer.is_some() {
+        shipper.set_datagram_bytes(DATAGRAM_BYTES_JUMBO);
+    }
+    let mut delivery = Delivery::new(options, transport, arrival, &shipper.origin, receive_buffer);
     let started = Instant::now();
     let mut totals = Totals::default();
     let mut reporter = Reporter::default();

@@ -47,8 +47,8 @@ pub(crate) fn run(options: &ReplayOptions) -> Result<(), Failure> {
     if options.dry_run {
         return dry_run(options, &origin.hostname);
     }
-    if let Some(state) = &options.state {
-        return follow::run(options, state);
+    if options.state.is_some() {
+        return follow::run(options);
     }
     let transport = transport(options)?;
     let arrival = Arrival::from_options(&options.server, &options.to)?;

@@ -14,7 +14,7 @@ import weakref
 from time import time_ns
 from typing import Any, Callable, Mapping, Optional, Sequence, Union
 
-from . import _config, _lines, _messages, _severity, _spans, _switch, _values, _workers, sampling
+from . import _config, _lines, _messages, _severity, _spans, _switch, _tags, _values, _wire, _workers, sampling
 from ._lines import Number, Tags
 from ._messages import VARINTS, VERSION
 from ._outcome import DROPPED, FILTERED, OFF, OVERSIZE, QUEUED, SAMPLED_OUT, Outcome, Stats
@@ -28,6 +28,7 @@ _getpid = os.getpid
 _type = type
 _join = ",".join
 _keys = _messages.keys
+_known_tags = _tags.tree
 _current_span = _spans.current.get
 
 
@@ -217,16 +218,21 @@ class Client:
         ``{"region": "eu"}``, or a list of pairs or of strings such as ``"region:eu"``."""
         pipe = self._pipe
         try:
-            if (
-                count == 1
-                and tags is None
-                and rate >= 1.0
-                and type(name) is str
-                and len(name) < pipe.name_max
-                and len(pipe.values) < pipe.values_limit
-                and pipe.mine[0]
-            ):
-                pipe.values.append(name)
+            values = pipe.values
+            if count == 1 and rate >= 1.0 and type(name) is str and len(values) < pipe.values_limit and pipe.mine[0]:
+                if type(tags) is dict:
+                    # ``_tags.section`` for known tags, inlined to save a call. Unknown ones raise.
+                    node = _known_tags
+                    for key in tags:
+                        value = tags[key]
+                        if type(key) is not str or (type(value) is not str and type(value) is not int):
+                            return self._value(name, count, "c", rate, tags)
+                        node = node[key][value]
+                    values.append(f"{pipe.value_heads[name]}1|c{node[None]}".encode())
+                elif tags is None and len(name) < pipe.name_max:
+                    values.append(name)
+                else:
+                    return self._value(name, count, "c", rate, tags)
                 if pipe.asleep:
                     pipe.wake()
                 return QUEUED
@@ -255,22 +261,38 @@ class Client:
 
     def timing(self, name: str, milliseconds: Any, rate: float = 1.0, tags: Optional[Tags] = None) -> Outcome:
         """Records a duration, given in milliseconds or as a ``timedelta``."""
-        kind = type(milliseconds)
-        # x - x is 0 only for finite numbers.
-        if (kind is float or kind is int) and milliseconds - milliseconds == 0 and type(rate) is float and rate >= 1.0:
-            pipe = self._pipe
+        pipe = self._pipe
+        try:
+            values = pipe.values
             if (
-                self._all_timed
-                and tags is None
+                (type(milliseconds) is float or type(milliseconds) is int)
+                and rate >= 1.0
                 and type(name) is str
-                and len(name) < pipe.name_max
+                and self._all_timed
+                and len(values) < pipe.values_limit
                 and pipe.mine[0]
-                and len(pipe.values) < pipe.values_limit
             ):
-                pipe.values.append(("ms", name, milliseconds, 1.0))
+                # In this range, ``repr`` writes no exponent.
+                if type(tags) is dict and milliseconds >= 1e-4 and milliseconds < 1e16:
+                    # As in ``incr``.
+                    node = _known_tags
+                    for key in tags:
+                        value = tags[key]
+                        if type(key) is not str or (type(value) is not str and type(value) is not int):
+                            return self._value(name, milliseconds, "ms", rate, tags)
+                        node = node[key][value]
+                    text = f"{milliseconds!r}".removesuffix(".0")
+                    values.append(f"{pipe.value_heads[name]}{text}|ms{node[None]}".encode())
+                # x - x is 0 only for finite numbers.
+                elif tags is None and milliseconds - milliseconds == 0 and len(name) < pipe.name_max:
+                    values.append(("ms", name, milliseconds, 1.0))
+                else:
+                    return self._value(name, milliseconds, "ms", rate, tags)
                 if pipe.asleep:
                     pipe.wake()
                 return QUEUED
+        except Exception:  # noqa: BLE001 - the general path deals with it
+            pass
         return self._value(name, milliseconds, "ms", rate, tags)
 
     def histogram(self, name: str, value: Number, rate: float = 1.0, tags: Optional[Tags] = None) -> Outcome:
@@ -314,10 +336,13 @@ class Client:
                 return DROPPED
             if not (rate >= 1.0 or chance(rate)):
                 return SAMPLED_OUT
-            section = "" if tags is None else _lines.tag_section(tags)
+            section = "" if tags is None else _tags.section(tags, pipe.name_max)
             if len(name) + len(text) + len(section) > pipe.name_max:
                 pipe.count_dropped(is_oversize=True)
                 return OVERSIZE
+            if section and rate >= 1.0 and kind.__class__ is str:
+                head = pipe.value_heads.get(name) or pipe.value_head(name)
+                return _enqueue(pipe, pipe.values, pipe.values_limit, _wire.utf8(f"{head}{text}|{kind}{section}"))
             # Gauges and sets cannot be scaled up, so their lines carry no rate.
             line_rate = None if kind.__class__ is not str else 1.0 if kind == "s" else rate
             if section:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import re
-from collections import abc
 from typing import Any, Dict, Iterable, Mapping, Optional, Tuple, Union
 
 from ._values import as_text, decimal
@@ -26,8 +25,6 @@ def alone(text: str) -> bytes:
 
 #: Delimiters of the line format.
 _SPECIAL = re.compile(r"[:|@#\x00-\x1f\x7f]")
-_SPECIAL_IN_TAG = re.compile(r"[|,#\x00-\x1f\x7f]")
-_SPECIAL_IN_TAG_KEY = re.compile(r"[:=|,#\x00-\x1f\x7f]")
 #: A bounded cache of sanitized names.
 _names: Dict[str, str] = {}
 
@@ -44,24 +41,6 @@ def clean_name(name: Any) -> str:
 def clean_member(member: Any) -> str:
     """Replaces delimiters in a set member."""
     return _SPECIAL.sub("_", as_text(member))
-
-
-def tag_section(tags: Any) -> str:
-    """Formats tags as DogStatsD's section of a line, ``|#key:value,key:value``. Without tags, the section is empty.
-    A tag whose value is ``None`` is left out."""
-    items = tags.items() if isinstance(tags, abc.Mapping) else [tags] if isinstance(tags, str) else tags
-    text = ",".join(filter(None, map(_tag, items)))
-    return f"|#{text}" if text else ""
-
-
-def _tag(tag: Any) -> str:
-    """Formats a pair, or a whole tag such as ``region:eu``."""
-    if isinstance(tag, (tuple, list)):
-        key, value = tag
-        if value is None:
-            return ""
-        return f"{_SPECIAL_IN_TAG_KEY.sub('_', as_text(key))}:{_SPECIAL_IN_TAG.sub('_', as_text(value))}"
-    return _SPECIAL_IN_TAG.sub("_", as_text(tag))
 
 
 def number(value: Any) -> Optional[str]:

@@ -17,7 +17,7 @@ from collections import deque
 from itertools import compress
 from typing import TYPE_CHECKING, Any, Callable, Deque, Dict, List, Optional, Tuple
 
-from . import _messages, _native, _process, _switch, _wire, _workers
+from . import _lines, _messages, _native, _process, _switch, _tags, _wire, _workers
 from ._config import Filters, Settings
 from ._frames import FRAME_OVERHEAD, Frames
 from ._moves import Moves
@@ -49,10 +49,15 @@ STRETCH = 10
 #: A caller leaves the GIL to the sender for this many seconds at a time, and gives up after so many in all.
 _PAUSE = 0.0002
 _PAUSING_MAX = 0.2
+#: The longest number that a float's ``repr`` gives.
+_NUMBER_CHARACTERS_MAX = 24
 
 
 class Pipe:
     """One process's queues, sockets and sender thread."""
+
+    # What every statsd call reads. CPython looks up the attributes of an object with so many the slow way.
+    __slots__ = ("values", "values_limit", "value_heads", "name_max", "mine", "asleep", "__dict__", "__weakref__")
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
@@ -109,6 +114,8 @@ class Pipe:
         self._created_at = time.monotonic()
         #: Results of :meth:`head`, by its arguments.
         self.heads: Dict[Any, Tuple[str, str]] = {}
+        #: Results of :meth:`value_head`, by name.
+        self.value_heads: Dict[str, str] = {}
         self._inline_since = 0
         #: When to stop holding the queue back for the first DNS lookups; 0 once they are over.
         self._resolve_until: Optional[float] = None
@@ -153,6 +160,14 @@ class Pipe:
                 self.heads.clear()
             if len(head[1]) + len(type_name) + len(logger or "") <= _wire.CACHED_BYTES_MAX:
                 self.heads[key] = head
+        return head
+
+    def value_head(self, name: str) -> str:
+        """Formats ``<prefix><name>:``. Caches it if no cached tags can make the value oversize, so that a call which
+        finds both need not check."""
+        head = f"{self.settings.statsd_prefix}{_lines.clean_name(name)}:"
+        if len(name) + _NUMBER_CHARACTERS_MAX + _tags.CACHED_CHARACTERS_MAX <= self.name_max:
+            _wire.remember(self.value_heads, name, head)
         return head
 
     def count_dropped(self, is_oversize: bool = False, is_invalid: bool = False) -> None:

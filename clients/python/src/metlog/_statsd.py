@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import repeat
 from typing import Any, Callable, Deque, Dict, List, Optional
 
 from . import _lines, _wire
@@ -12,34 +13,45 @@ from ._stream import outlet as outlet_of
 
 
 class Lines:
-    """Consumes queue items: a bare name to increment, or ``(kind, name, value, rate)``. If ``rate`` is ``None``,
-    ``kind`` is a function that formats the lines."""
+    """Consumes queue items: a finished line as bytes, a bare name to increment, or ``(kind, name, value, rate)``. If
+    ``rate`` is ``None``, ``kind`` is a function that formats the lines."""
 
     def __init__(self, settings: Settings, count_dropped: Callable[..., None], on_refusal: Callable[[], None]) -> None:
         where = settings.statsd_destination
         self.outlet: Optional[Outlet] = outlet_of(where, settings.send_timeout) if where is not None else None
-        #: Values that were taken, datagrams that were sent or refused, values in refused ones.
-        self.taken = self.sent = self.refused = self.lost = 0
+        #: Datagrams that were sent or refused, and values in refused ones.
+        self.sent = self.refused = self.lost = 0
         self._prefix, self._room = settings.statsd_prefix, settings.statsd_datagram_bytes
         self._count_dropped = count_dropped
         self._on_refusal = on_refusal
         self._packed: List[bytes] = []
         self._packed_bytes = 0
+        #: Values that were taken, and are not in ``_packed``.
+        self._finished = 0
         #: Caches of ``<prefix><name>:``, and of whole increment lines.
         self._heads: Dict[str, bytes] = {}
         self._counted: Dict[str, bytes] = {}
 
+    @property
+    def taken(self) -> int:
+        """The number of values that were taken from the queue."""
+        return self._finished + len(self._packed)
+
     def take(self, values: "Deque[Any]", count: int) -> None:
         """Packs ``count`` items. The most common kinds are formatted inline, to save a call per value."""
         popleft, counted, heads = values.popleft, self._counted, self._heads
-        packed, room = self._packed, self._room
+        # The last line needs no newline.
+        packed, room = self._packed, self._room + 1
         prefix = self._prefix
-        for _ in range(count):
+        lines: Optional[bytes]
+        for _ in repeat(None, count):
             item = popleft()
-            lines = None
-            if type(item) is str:
+            if type(item) is bytes:
+                lines = item
+            elif type(item) is str:
                 lines = counted.get(item)
             elif item[3] == 1.0:
+                lines = None
                 kind, name, value, _rate = item
                 head = heads.get(name)
                 if head is not None and type(value) is float:
@@ -51,18 +63,20 @@ class Lines:
                     lines = item[0](prefix, item[1], item[2])
                 except Exception:  # noqa: BLE001 - tried again below, where it is counted
                     lines = None
-            if lines is not None and self._packed_bytes + len(lines) <= room:
-                self.taken += 1
+            else:
+                lines = None
+            if lines is not None and (size := self._packed_bytes + len(lines) + 1) <= room:
+                self._packed_bytes = size
                 packed.append(lines)
-                self._packed_bytes += len(lines) + 1
                 continue
             self._write(item)
             packed = self._packed
 
     def _write(self, item: Any) -> None:
-        self.taken += 1
         try:
-            if type(item) is str:
+            if type(item) is bytes:
+                lines = item
+            elif type(item) is str:
                 lines = self._counted.get(item) or self._once(item)
             else:
                 make, name, value, rate = item
@@ -75,6 +89,7 @@ class Lines:
                     text = value if type(value) is str else _lines.number(value) or ""
                     lines = _lines.line(self._prefix, name, text, make, rate)
         except Exception as error:  # noqa: BLE001 - one value that cannot be written costs that value
+            self._finished += 1
             self._count_dropped(is_invalid=True)
             complain("cannot encode a statsd value", error)
             return
@@ -90,6 +105,7 @@ class Lines:
     def _send_alone(self, lines: bytes) -> None:
         """Drops oversized lines, except a facade's, which get their own datagram as in the original library."""
         if type(lines) is not _lines.Alone or len(lines) > _wire.DATAGRAM_BYTES_MAX:
+            self._finished += 1
             self._count_dropped(is_oversize=True)
             return
         self.send()
@@ -108,7 +124,9 @@ class Lines:
     def send(self) -> None:
         if not self._packed:
             return
-        packed, self._packed = self._packed, []
+        packed = self._packed
+        # One step, so that another thread never finds ``taken`` too low.
+        self._finished, self._packed = self._finished + len(packed), []
         self._packed_bytes = 0
         self.sent += 1
         if self.outlet is not None and not self.outlet.send(b"\n".join(packed)):

@@ -27,6 +27,8 @@ use std::time::Instant;
 const WINDOW_DATAGRAMS: usize = 64;
 /// The size at which a window is closed early. Only long lines reach it.
 const WINDOW_BYTES: usize = 1 << 20;
+/// A record with larger buffers is not reused, or all buffers would grow to the size of the longest lines.
+const SPARE_BYTES_MAX: usize = 2 << 10;
 
 /// Why shipping cannot go on.
 #[derive(Debug, thiserror::Error)]
@@ -78,9 +80,10 @@ pub struct Shipper {
     pub origin: Origin,
     /// Collects records, and returns a batch whenever a datagram is full.
     packer: Packer,
-    /// The path of the state file.
-    path: PathBuf,
-    file: StateFile,
+    /// Without a state file, a later run begins anew.
+    file: Option<StateFile>,
+    /// Confirmed records, whose buffers the next window reuses.
+    spare: Vec<Record>,
     /// The window that the server has not confirmed yet.
     window: Window,
     /// The unconfirmed datagrams of a state file of version 1, until they are rebuilt as a window.
@@ -88,20 +91,26 @@ pub struct Shipper {
 }
 
 impl Shipper {
-    /// Locks and reads the state file.
+    /// Locks and reads the state file, if there is a `path` for it.
     ///
     /// # Errors
     /// If the state file is in use, unreadable, or from a newer version.
-    pub fn open(path: &Path, mut files: files::Options, mut origin: Origin) -> Result<Shipper, Error> {
-        let (file, state) = StateFile::open(path).map_err(|error| Error::State { path: path.to_owned(), error })?;
+    pub fn open(path: Option<&Path>, mut files: files::Options, mut origin: Origin) -> Result<Shipper, Error> {
+        let open = |path: &Path| StateFile::open(path).map_err(|error| Error::State { path: path.to_owned(), error });
+        let (file, state) = path.map(open).transpose()?.unzip();
+        let state = state.unwrap_or_default();
         origin.sender = state.sender.unwrap_or(origin.sender);
-        files.excluded.extend(StateFile::paths(path));
+        files.excluded.extend(path.into_iter().flat_map(StateFile::paths));
         let follower = Follower::new(files, state.tracked);
         let packer = Packer::new(&origin);
-        let path = path.to_owned();
         let window = Window { is_resumed: true, ..state.window };
         let parts_v1 = state.parts_v1;
-        Ok(Shipper { follower, origin, packer, path, file, window, parts_v1 })
+        Ok(Shipper { follower, origin, packer, file, spare: Vec::new(), window, parts_v1 })
+    }
+
+    /// Makes the batches of later windows fill datagrams of this size.
+    pub fn set_datagram_bytes(&mut self, bytes: usize) {
+        self.packer = Packer::for_datagrams_of(bytes, &self.origin);
     }
 
     /// The window to deliver, which stays the same until [`Shipper::confirm`]; `None` if there are no new lines.
@@ -126,14 +135,19 @@ impl Shipper {
             }
         }
         // Store the window with the positions after it, before the caller can send any of it.
-        let saved = self.file.save(self.origin.sender, &self.window, self.follower.tracked());
-        saved.map_err(|error| Error::State { path: self.path.clone(), error })?;
+        if let Some(file) = &mut self.file {
+            let saved = file.save(self.origin.sender, &self.window, self.follower.tracked());
+            saved.map_err(|error| Error::State { path: file.path.clone(), error })?;
+        }
         Ok(if self.window.batches.is_empty() { None } else { Some(&self.window) })
     }
 
     /// Records that the server has received the whole window.
     pub fn confirm(&mut self) {
-        self.window = Window { sequence: self.window.sequence + self.window.batches.len() as u64, ..Window::default() };
+        let Window { sequence, batches, .. } = std::mem::take(&mut self.window);
+        self.window.sequence = sequence + batches.len() as u64;
+        self.spare.clear();
+        self.spare.extend(batches.into_iter().flatten().filter(|record| record.capacity() <= SPARE_BYTES_MAX));
     }
 
     /// The sequence number of the first unconfirmed datagram.
@@ -150,7 +164,9 @@ impl Shipper {
             let has_more = self.follower.step(now, &mut |parsed| {
                 let Some(record) = record_or_statistic(parsed, &mut window.unnumbered) else { return };
                 bytes += record.bytes(0);
-                window.batches.extend(self.packer.push(record));
+                let mut copy = self.spare.pop().unwrap_or_default();
+                copy.copy_from(record);
+                window.batches.extend(self.packer.push(copy));
             });
             let datagrams = window.batches.len() + window.unnumbered.len();
             if !has_more || bytes >= WINDOW_BYTES || datagrams >= WINDOW_DATAGRAMS {
@@ -178,10 +194,10 @@ impl Shipper {
                 let record_bytes = record.bytes(NAME_BYTES_MAX);
                 // Version 1 skipped records that were too large for a datagram, so they are sent after its batches.
                 if bytes + record_bytes > BATCH_BYTES_MAX {
-                    never_sent.push(vec![record]);
+                    never_sent.push(vec![record.clone()]);
                 } else {
                     bytes += record_bytes;
-                    batch.push(record);
+                    batch.push(record.clone());
                 }
             });
             if !is_among_paths {
@@ -195,9 +211,9 @@ impl Shipper {
 }
 
 /// Returns the record of a message. A counter or timer is added to `unnumbered` instead.
-fn record_or_statistic(parsed: Parsed<'_>, unnumbered: &mut Vec<String>) -> Option<Record> {
+fn record_or_statistic<'r>(parsed: Parsed<'r>, unnumbered: &mut Vec<String>) -> Option<&'r Record> {
     match parsed {
-        Parsed::Text(record) | Parsed::Json(record, _) => Some(record.clone()),
+        Parsed::Text(record) | Parsed::Json(record, _) => Some(record),
         Parsed::Statistic(text) => {
             unnumbered.push(text.to_owned());
             None

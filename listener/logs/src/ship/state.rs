@@ -55,7 +55,7 @@ pub(super) struct State {
 /// A state file owned exclusively by this process.
 #[derive(Debug)]
 pub(super) struct StateFile {
-    path: PathBuf,
+    pub path: PathBuf,
     /// The file's current content.
     saved: Vec<u8>,
     /// The lock is released when this process exits.

@@ -71,7 +71,7 @@ impl Harness {
         let parse = parse::Options { format: self.format, ..Default::default() };
         let inputs = vec![files::Input { paths: self.paths.clone(), parse, ..Default::default() }];
         let files = files::Options { inputs, follow: self.follow, open_max: 100, ..Default::default() };
-        Shipper::open(&self.path("app.log.state"), files, Origin { sender: 7, ..Origin::default() })
+        Shipper::open(Some(&self.path("app.log.state")), files, Origin { sender: 7, ..Origin::default() })
     }
 
     /// Lets 400 ms pass, and sends the next window. Returns false if there is none. `arrives` decides whether a

@@ -12,9 +12,9 @@
 //! To count that much from zero would take 100,000 a second. So the new writer continues the old total, and the
 //! increase is 100.
 use super::{Key, Last};
+use hashbrown::HashMap;
 use metlog_formats::Total;
 use serde::{Deserialize, Serialize};
-use std::collections::HashMap;
 
 /// A total continues the previous one if counting it from zero would take more than this multiple of the series'
 /// highest known rate.

@@ -17,6 +17,7 @@ mod lists;
 mod running;
 mod types;
 
+use crate::partial::with_advice;
 use arrow::array::RecordBatch;
 use arrow::datatypes::{Schema, SchemaRef};
 use arrow::ipc::writer::IpcWriteOptions;
@@ -41,6 +42,7 @@ use futures::stream::{self, BoxStream, Stream, StreamExt, TryStreamExt};
 use metlog_engine::Pool;
 use metlog_engine::Query;
 use metlog_engine::Scanned;
+use metlog_engine::output::is_partial_allowed;
 use metlog_read::error::{Error, ErrorKind};
 use metlog_read::permissions::Permissions;
 use prost::Message;
@@ -159,11 +161,15 @@ impl Flight {
             let (schema, batches) = self.for_influxdb(Query::batches(sql_of(handle)?, &permissions)).await?;
             return all(schema, batches);
         }
-        let query = Query::streamed(sql_of(handle)?, &permissions);
+        let mut query = Query::streamed(sql_of(handle)?, &permissions);
+        let is_strict = !is_partial_allowed();
+        query.is_strict = is_strict;
+        let advise =
+            |error| if is_strict { with_advice(error, "send the header `metlog-partial: true`") } else { error };
         let (guard, cancelled) = self.running.begin(handle, &permissions);
         let streamed = self.pool.query_stream(query, watch::Sender::<Scanned>::default());
         let streamed = tokio::select! {
-            streamed = streamed => streamed.map_err(|error| status(&error))?,
+            streamed = streamed => streamed.map_err(|error| status(&advise(error)))?,
             () = cancelled.notified() => return Err(Status::cancelled("the query was cancelled")),
         };
         let (metadata, streamed, extensions) = super::partial::grpc_response(streamed).into_parts();

@@ -3,10 +3,12 @@
 //!
 //! A short result is complete before the first byte is sent, so that an error gets a status code. A longer result is
 //! streamed. If the query then fails, the error is the last line, and the transfer is aborted so that the client can
-//! tell that rows are missing. Status 200 with a complete body therefore means the whole result.
+//! tell that rows are missing. A result that would be [partial](crate::partial) is an error too, unless the request asks
+//! for the rows at hand. Status 200 with a complete body therefore means the whole result.
 mod frames;
 mod negotiate;
 
+use crate::partial::with_advice;
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::rejection::{BytesRejection, QueryRejection};
@@ -16,7 +18,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use futures::stream;
 use metlog_engine::Pool;
-use metlog_engine::output::{Format, mark_partial};
+use metlog_engine::output::{Format, is_partial_allowed, mark_partial};
 use metlog_engine::{Query, Reply};
 use metlog_read::error::{Error, ErrorKind};
 use metlog_read::permissions::Permissions;
@@ -47,9 +49,10 @@ pub const OPENAPI: Description = Description::new(include_str!("openapi.json"));
 #[serde(deny_unknown_fields)]
 struct Request {
     query: String,
-    /// True if the query must fail when some stored data is unreadable, instead of returning a partial result.
-    #[serde(default)]
-    strict: bool,
+    /// True if the caller takes the rows at hand when others cannot be read.
+    partial: Option<bool>,
+    /// The opposite of `partial`, over which it takes precedence.
+    strict: Option<bool>,
 }
 
 /// The URL parameters.
@@ -57,6 +60,7 @@ struct Request {
 #[serde(deny_unknown_fields)]
 struct Parameters {
     query: Option<String>,
+    partial: Option<bool>,
     strict: Option<bool>,
     /// Takes precedence over `Accept`.
     format: Option<String>,
@@ -74,8 +78,8 @@ async fn link(
     let Parsed(parameters) = parameters.map_err(unreadable_address)?;
     let form = form(&parameters, &headers)?;
     let missing = || Error::new(ErrorKind::Request, "a query is required: /api/sql?query=select+1, or a POST");
-    let request =
-        Request { query: parameters.query.ok_or_else(missing)?, strict: parameters.strict.unwrap_or_default() };
+    let Parameters { query, partial, strict, .. } = parameters;
+    let request = Request { query: query.ok_or_else(missing)?, partial, strict };
     let mut response = answer(&pool, permissions, version, request, form).await?;
     response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     Ok(response)
@@ -121,16 +125,20 @@ async fn answer(
     request: Request,
     form: Form,
 ) -> Result<Response, ApiError> {
+    let wish = request.strict.or(request.partial.map(|is_allowed| !is_allowed));
+    let is_strict = wish.unwrap_or(!is_partial_allowed());
+    let advise = |error| if wish.is_none() && is_strict { with_advice(error, "add `partial=true`") } else { error };
+
     let Form::Plain(format) = form else {
         let mut query = Query::streamed(request.query, &permissions);
-        query.is_strict = request.strict;
-        return Ok(frames::respond(pool, query).await?);
+        query.is_strict = is_strict;
+        return Ok(frames::respond(pool, query).await.map_err(advise)?);
     };
     // Before HTTP/1.1, a body of unknown length ends when the connection closes, so an aborted result would look
     // complete. Such a client therefore gets the result only once it is whole, and with its length.
     let is_whole = version < Version::HTTP_11;
-    let reply = pool.submit(Query::new(request.query, permissions, format, request.strict, is_whole)).await?;
-    Ok(response(reply, format))
+    let reply = pool.submit(Query::new(request.query, permissions, format, is_strict, is_whole)).await;
+    Ok(response(reply.map_err(advise)?, format))
 }
 
 fn response(reply: Reply, format: Format) -> Response {

@@ -224,6 +224,7 @@ impl Engine {
 
     /// Caches the byte ranges that the engine fetches from a remote store, and the rows in which it finds a word.
     pub(crate) fn with_cache(mut self, cache: Arc<dyn RangeCache>) -> Engine {
+        self.aggregates.share(Arc::clone(&cache));
         self.store.ranges = (!self.store.is_local()).then(|| Arc::clone(&cache));
         self.store.matches = Some(cache);
         self
@@ -372,6 +373,8 @@ fn state(runtime: Arc<RuntimeEnv>, &Config { memory_bytes, idle_after, .. }: &Co
     options.optimizer.repartition_joins = false;
     // If the sorts of subqueries were removed, `select … from (… order by n) limit 10` would get any ten rows.
     options.sql_parser.enable_subquery_sort_elimination = false;
+    // With PostgreSQL's order, the first row of `order by fields['ms'] desc` would be one that lacks the field.
+    options.sql_parser.default_null_ordering = "nulls_last".to_owned();
     options.sql_parser.collect_spans = true;
     options.execution.time_zone = Some("UTC".to_owned());
     // Avoid Arrow's view types, such as `Utf8View`, so that plans keep the tables' own types, which the result formats

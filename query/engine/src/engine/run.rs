@@ -28,7 +28,7 @@ use crate::plan::distribution::{Attempt, Distribution, LocalPasses, Terms};
 use crate::plan::failed_cast::RowSearch;
 use crate::plan::steps::Sharing;
 use crate::plan::workarounds::physical::joins::HeldSides;
-use crate::plan::{explain, guards, iox, passes, steps, workarounds};
+use crate::plan::{explain, gauges, guards, iox, passes, steps, workarounds};
 use crate::plan::{newest_first, orderings, rollups, single_stage, spilling, window_batches, window_memory};
 use crate::scan::objects::estimate::HasJoin;
 use crate::scan::snapshot::{Snapshot, Sources};
@@ -357,6 +357,7 @@ impl Run {
         sources: &Arc<Sources>,
     ) -> Result<Arc<dyn ExecutionPlan>, Error> {
         let Run { engine, permissions, .. } = self;
+        let optimized = gauges::apply(optimized, state, sources, engine.config.idle_after)?;
         let optimized = rollups::apply(optimized, state, sources, permissions)?;
         let optimized = rollups::counts::apply(optimized, state, sources).await?;
         let optimized = guards::apply(optimized, state)?;

@@ -1,5 +1,5 @@
 //! Functions that reach into a trace span's events, links and attributes: `attribute_values`, `event_names`,
-//! `exception_text` and `any_field_matches`.
+//! `exception_text`, `any_field_matches` and `field_matches`.
 //!
 //! `attribute_values(events, 'exception.type')` returns all values of a key as a list of strings. That is awkward in
 //! plain SQL, for two reasons. Each event has its own map of attributes, so the list of events would have to be
@@ -15,7 +15,8 @@ use datafusion::error::Result;
 use datafusion::logical_expr::{ReturnFieldArgs, ScalarUDF};
 use metlog_catalog::search::fields::exception_texts;
 use metlog_model::table::list_type;
-use metlog_read::fields;
+use metlog_read::fields::{self, FieldTest};
+use metlog_read::filter::{Comparison, Operator};
 use regex::Regex;
 use std::sync::Arc;
 
@@ -103,6 +104,41 @@ fn matching_fields(maps: &ArrayRef, pattern: &ScalarValue) -> Result<ArrayRef> {
         return plan_err!("any_field_matches(fields, 'pattern'): a map of strings is required");
     };
     Ok(Arc::new(BooleanArray::new(found, maps.logical_nulls())))
+}
+
+/// `field_matches(fields, name, operator, value)`: whether any field with a short name passes a comparison.
+pub(super) fn field_matches() -> ScalarUDF {
+    let check = |call: &ReturnFieldArgs| {
+        let test = field_test(call.scalar_arguments.iter().skip(1).map(|it| it.cloned()))?;
+        passing_fields(&without_rows(call)[0], &test).map(drop)
+    };
+    simple::with_check(fields::BY_NAME, 4, DataType::Boolean, check, |arguments| {
+        if arguments[0].is_empty() {
+            return Ok(new_empty_array(&DataType::Boolean));
+        }
+        let test = field_test(arguments[1..].iter().map(|it| ScalarValue::try_from_array(it, 0).ok()))?;
+        passing_fields(&arguments[0], &test)
+    })
+}
+
+/// Compiles the last three arguments of `field_matches`. One that is no constant is `None`.
+fn field_test(constants: impl Iterator<Item = Option<ScalarValue>>) -> Result<FieldTest> {
+    let texts: Option<Vec<String>> = constants.map(|it| Some(it?.try_as_str()??.to_owned())).collect();
+    let Some([column, sign, value]) = texts.and_then(|texts| <[String; 3]>::try_from(texts).ok()) else {
+        return plan_err!("field_matches(fields, 'name', '=', 'value'): the last three must be string constants");
+    };
+    let Some(operator) = Operator::from_sign(&sign) else {
+        return plan_err!("field_matches: '{sign}' is none of the operators =, ~, <, <=, > and >=");
+    };
+    let test = FieldTest::new(&Comparison { column, operator, value });
+    test.map_err(|error| plan_datafusion_err!("field_matches: {}", error.message))
+}
+
+fn passing_fields(maps: &ArrayRef, test: &FieldTest) -> Result<ArrayRef> {
+    match test.select(maps) {
+        Some(found) => Ok(Arc::new(BooleanArray::new(found, None))),
+        None => plan_err!("field_matches(fields, 'name', '=', 'value'): a map of strings is required"),
+    }
 }
 
 /// Returns empty arrays of the arguments' types. Calling a function on these checks the types at planning time.

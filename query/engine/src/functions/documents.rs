@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// Each function's name, syntax, and a description of its result.
-const OWN: [(&str, &str, &str); 68] = [
+const OWN: [(&str, &str, &str); 72] = [
     (
         "any_field_matches",
         "any_field_matches(fields, pattern)",
@@ -22,7 +22,7 @@ const OWN: [(&str, &str, &str); 68] = [
     (
         "calendar_bucket",
         "calendar_bucket(interval, timestamp, zone)",
-        "Like time_bucket, but by the clocks and the calendar of the time zone.",
+        "Like time_bucket, but by the clocks and the calendar of the time zone, and in that zone.",
     ),
     ("cohorts", "cohorts(hash, period, is_first, is_again)", "The users of each first period, and their return."),
     ("date_add", "date_add(date, days)", "The date that many days later."),
@@ -47,9 +47,24 @@ const OWN: [(&str, &str, &str); 68] = [
     ),
     ("exception_text", "exception_text(fields)", "The values of the fields that describe an exception, as one string."),
     (
+        "extract_field",
+        "extract_field(text, template)",
+        "The part of the text that a template such as 'took <ms:duration>' finds, or null.",
+    ),
+    (
+        "field_matches",
+        "field_matches(fields, name, operator, value)",
+        "True if any field whose key is the name, or ends in a dot and the name, passes the comparison.",
+    ),
+    (
         "funnel_steps",
         "funnel_steps(events, within[, before])",
         "How many steps were taken in order, within a time of the first.",
+    ),
+    (
+        "gauge_points",
+        "gauge_points(from, until, interval, zone, statistic, ...)",
+        "For a group of the gauges in metrics, a list with the time and the statistics of each bucket.",
     ),
     ("gauge_end", "gauge_end(timestamp)", "When a statsd gauge with reports at these times stops counting."),
     ("hashed_distinct", "hashed_distinct(hash)", "The number of distinct results of text_hash."),
@@ -67,6 +82,7 @@ const OWN: [(&str, &str, &str); 68] = [
     ("json_object_keys", "json_object_keys(json, key, …)", "The keys of an object."),
     ("last_reports", "last_reports(timestamp)", "The four latest different times, from the latest backwards."),
     ("locate", "locate(part, text[, start])", "The position of the part in the text, from 1; 0 if it is not there."),
+    ("left_values", "left_values(map, n)", "The map of strings with each value cut to its first n characters."),
     ("log_pattern", "log_pattern(text)", "The text with its numbers, IDs and addresses replaced by <*>."),
     ("lpad", "lpad(text, length[, filling])", "The text, filled on the left or cut to that many characters."),
     ("md5", "md5(text)", "The MD5 digest, in hexadecimal digits."),
@@ -77,7 +93,7 @@ const OWN: [(&str, &str, &str); 68] = [
     (
         "regexp_extract",
         "regexp_extract(text, pattern[, group])",
-        "The text matched by a capture group; by default the whole match.",
+        "The text matched by a group, by default the first; empty if nothing matches.",
     ),
     ("repeat", "repeat(text, count)", "The text, that many times."),
     ("request_failed", "request_failed(name, tags)", "Whether the requests of a series failed; null if unknown."),

@@ -7,12 +7,12 @@
 //! [`Growth`] says which estimate a function gets. The guard is a wrapper around the function, and also corrects a few
 //! functions that give wrong results in DataFusion.
 use super::listed::Growth;
-use super::{checked, documents, json, regex};
+use super::{checked, documents, hive, json, regex};
 use crate::error::{Error, ErrorKind};
 use crate::output::slice_bytes;
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, UInt32Array};
 use arrow::buffer::NullBuffer;
-use arrow::compute::take;
+use arrow::compute::{nullif, take};
 use arrow::datatypes::DataType;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::utils::list_ndims;
@@ -35,9 +35,9 @@ const FACTOR: usize = 4;
 /// The functions that return a part of a text, or a short value such as a digest. The size of the result cannot be
 /// estimated from the arguments, so the actual result is checked against the limit instead.
 #[rustfmt::skip]
-const SHORTENING: [&str; 13] = [
+const SHORTENING: [&str; 14] = [
     "btrim", "left", "locate", "ltrim", "md5", "parse_url", "regexp_extract", "right", "rtrim", "sha2", "split_part",
-    "substr", "substr_index",
+    "substr", "substr_index", hive::SUBSTRING,
 ];
 
 /// Wraps a function in the guard that it needs, or returns the function unchanged if it needs none.
@@ -115,7 +115,7 @@ impl ScalarUDFImpl for Guarded {
         check(self.name(), made(self.name(), self.growth, &given, rows))?;
         normalize(self.name(), &mut call.args)?;
         match self.name() {
-            "array_has_all" | "array_has_any" => null_for_null_lists(&self.inner, call),
+            "array_has_all" | "array_has_any" | "concat" => null_for_nulls(&self.inner, call),
             // For a text column, DataFusion's `to_timestamp` functions declare a time in UTC, but return a time without
             // a zone. So cast the result to the declared type.
             name if name.starts_with("to_timestamp") => {
@@ -177,24 +177,26 @@ fn normalize(function: &str, arguments: &mut [ColumnarValue]) -> Result<()> {
     Ok(())
 }
 
-/// Calls `array_has_all` or `array_has_any`, and makes the result null wherever either list is null. DataFusion
-/// overlooks the nulls of both arguments if one argument has no items in the whole batch.
-fn null_for_null_lists(test: &ScalarUDF, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
+/// Calls a function, and makes the result null wherever an argument is null.
+///
+/// DataFusion's `concat` skips nulls, unlike Hive's. Its `array_has_all` and `array_has_any` overlook the nulls of both
+/// arguments if one argument has no items in the whole batch.
+fn null_for_nulls(function: &ScalarUDF, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
     let rows = call.number_rows;
     let mut nulls = None;
-    for lists in &call.args {
-        match lists {
-            ColumnarValue::Array(lists) => nulls = NullBuffer::union(nulls.as_ref(), lists.logical_nulls().as_ref()),
-            ColumnarValue::Scalar(list) if list.is_null() => return Ok(ScalarValue::Boolean(None).into()),
+    for argument in &call.args {
+        match argument {
+            ColumnarValue::Array(values) => nulls = NullBuffer::union(nulls.as_ref(), values.logical_nulls().as_ref()),
+            ColumnarValue::Scalar(value) if value.is_null() => {
+                return Ok(ScalarValue::try_from(call.return_type())?.into());
+            }
             ColumnarValue::Scalar(_) => (),
         }
     }
-    let found = test.invoke_with_args(call)?;
-    if nulls.is_none() {
-        return Ok(found);
-    }
-    let values = found.into_array(rows)?.as_boolean().values().clone();
-    Ok(ColumnarValue::Array(Arc::new(BooleanArray::new(values, nulls))))
+
+    let found = function.invoke_with_args(call)?;
+    let Some(nulls) = nulls else { return Ok(found) };
+    Ok(nullif(&found.into_array(rows)?, &BooleanArray::new(!nulls.inner(), None))?.into())
 }
 
 /// The size of one argument across a whole batch: the total, and the longest and shortest value, all in bytes.

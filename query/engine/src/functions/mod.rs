@@ -6,17 +6,19 @@
 //! compares the list with DataFusion's registry, in both directions.
 mod aggregates;
 pub(crate) mod attributes;
-mod charts;
+pub(crate) mod charts;
 mod checked;
 mod derived;
 mod documents;
 pub(crate) mod duration;
 mod exception;
+mod extract;
 mod extreme;
 mod formats;
 mod growth;
 pub(crate) mod hive;
 mod json;
+mod left_values;
 pub(crate) mod listed;
 pub(crate) mod of_others;
 pub(crate) mod operators;
@@ -26,7 +28,7 @@ mod regex_list;
 pub(crate) mod scaled;
 pub(crate) mod short_circuit;
 pub(crate) mod simple;
-mod sketch;
+pub(crate) mod sketch;
 pub(crate) mod time;
 pub(crate) mod trace_calls;
 mod trace_tree;
@@ -60,8 +62,11 @@ fn own_scalar() -> Vec<Arc<ScalarUDF>> {
         Arc::new(charts::hash::function()),
         Arc::new(attributes::values()),
         Arc::new(attributes::names()),
+        Arc::new(left_values::function()),
         Arc::new(attributes::exception_text()),
         Arc::new(attributes::any_field_matches()),
+        Arc::new(attributes::field_matches()),
+        Arc::new(extract::function()),
     ];
     json::functions().into_iter().chain(exception::functions()).chain(hive::functions()).chain(others).collect()
 }
@@ -72,6 +77,7 @@ fn own_aggregate(idle_after: Duration) -> Vec<Arc<AggregateUDF>> {
         sketch::merge(),
         charts::cohorts::function(),
         charts::distinct::function(),
+        charts::gauges::function(),
         charts::quantile::function(),
         charts::rhythm::gauge_end(idle_after),
         charts::rhythm::last_reports(),
@@ -132,7 +138,8 @@ pub(crate) fn of_operators() -> Vec<Arc<ScalarUDF>> {
     let mut functions = growth::Operators::new().into_functions();
     functions.extend(operators::number_order::functions());
     functions.extend([operators::row_key::function(), operators::seconds::function()].map(Arc::new));
-    functions.push(Arc::new(operators::nested_text::function()));
+    functions.extend([operators::exponents::function(), operators::quotient::function()].map(Arc::new));
+    functions.extend([Arc::new(operators::nested_text::function()), hive::substring()]);
     functions
 }
 

@@ -1,7 +1,7 @@
 //! `regexp_extract(text, pattern[, group])`, and corrected forms of DataFusion's functions for regular expressions.
 //!
-//! `regexp_extract` returns the text captured by a group, or the whole match if no group is given. The result is null
-//! if nothing matches.
+//! `regexp_extract` returns the text captured by a group, or the empty text if nothing matches, as in Hive. The default
+//! is the first group, or the whole match if the pattern has no group.
 use super::simple;
 use arrow::array::{Array, ArrayRef, AsArray, ListBuilder, StringBuilder};
 use arrow::datatypes::{DataType, Int64Type};
@@ -83,8 +83,8 @@ fn extracted(arrays: &[ArrayRef]) -> Result<ArrayRef> {
             Some((known, regex)) if known == pattern => regex,
             _ => compile("regexp_extract", pattern)?,
         };
-        let group = groups.map_or(0, |groups| groups.value(row));
-        found.append_option(find(&regex, pattern, texts.value(row), group)?);
+        let group = groups.map_or(i64::from(regex.captures_len() > 1), |groups| groups.value(row));
+        found.append_value(find(&regex, pattern, texts.value(row), group)?.unwrap_or_default());
         compiled = Some((pattern, regex));
     }
     Ok(Arc::new(found.finish()))

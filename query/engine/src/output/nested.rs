@@ -1,6 +1,6 @@
 //! Adapts what a format cannot represent directly: duplicate column names, and lists and maps in CSV cells.
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions, StringBuilder};
-use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef};
 use arrow::error::ArrowError;
 use arrow::json::writer::{EncoderOptions, make_encoder};
 use std::collections::HashSet;
@@ -9,19 +9,22 @@ use std::sync::Arc;
 /// Makes duplicate column names unique, so that two columns `n` become `n` and `n_2`. A result may repeat a name, but a
 /// JSON object or a Parquet file may not.
 pub(super) fn with_names_of_their_own(schema: &SchemaRef) -> SchemaRef {
-    let mut seen: HashSet<String> = schema.fields().iter().map(|field| field.name().clone()).collect();
-    if seen.len() == schema.fields().len() {
-        return Arc::clone(schema);
-    }
+    let fields = with_distinct_names(schema.fields(), str::to_owned);
+    if fields == *schema.fields() { Arc::clone(schema) } else { Arc::new(Schema::new(fields)) }
+}
+
+/// Appends a number to each name that has the same `key` as an earlier one.
+pub(super) fn with_distinct_names(fields: &Fields, key: fn(&str) -> String) -> Fields {
+    let mut seen: HashSet<String> = fields.iter().map(|field| key(field.name())).collect();
     let mut taken = HashSet::new();
-    let fields = schema.fields().iter().map(|field| {
-        if taken.insert(field.name().clone()) {
-            return field.as_ref().clone();
+    let fields = fields.iter().map(|field| {
+        if taken.insert(key(field.name())) {
+            return Arc::clone(field);
         }
-        let free = (2..).map(|n| format!("{}_{n}", field.name())).find(|name| seen.insert(name.clone()));
-        field.as_ref().clone().with_name(free.unwrap_or_default())
+        let free = (2..).map(|n| format!("{}_{n}", field.name())).find(|name| seen.insert(key(name)));
+        Arc::new(field.as_ref().clone().with_name(free.unwrap_or_default()))
     });
-    Arc::new(Schema::new(fields.collect::<Vec<_>>()))
+    fields.collect()
 }
 
 pub(super) fn named(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, ArrowError> {

@@ -32,6 +32,8 @@ pub(super) struct Table<W: Write> {
     sample_bytes: usize,
     rows: usize,
     shown: usize,
+    /// A reusable buffer for the line of a row.
+    line: String,
 }
 
 struct Column {
@@ -60,7 +62,17 @@ enum Layout {
 impl<W: Write> Table<W> {
     pub(super) fn new(schema: &SchemaRef, out: W, options: Options) -> Table<W> {
         let columns = schema.fields().iter().map(|field| Column::new(field)).collect();
-        Table { out, options, columns, layout: None, sample: Vec::new(), sample_bytes: 0, rows: 0, shown: 0 }
+        Table {
+            out,
+            options,
+            columns,
+            layout: None,
+            sample: Vec::new(),
+            sample_bytes: 0,
+            rows: 0,
+            shown: 0,
+            line: String::new(),
+        }
     }
 
     pub(super) fn write(&mut self, batch: &RecordBatch) -> Result<(), ArrowError> {
@@ -68,18 +80,20 @@ impl<W: Write> Table<W> {
         self.rows += batch.num_rows();
         let format = FormatOptions::default();
         let columns = batch.columns().iter().map(|column| Cells::new(column, &format));
-        let columns: Vec<Cells<'_>> = columns.collect::<Result<_, _>>()?;
+        let mut columns: Vec<Cells<'_>> = columns.collect::<Result<_, _>>()?;
+        let mut cells = vec![String::new(); columns.len()];
         for row in 0..batch.num_rows().min(room) {
-            let cells = columns.iter().map(|cells| cells.text(row)).collect::<Result<Vec<_>, _>>()?;
-            self.row(cells)?;
+            columns.iter_mut().zip(&mut cells).try_for_each(|(column, cell)| column.read(row, cell))?;
+            self.row(&cells)?;
         }
         Ok(())
     }
 
-    fn row(&mut self, mut cells: Vec<String>) -> Result<(), ArrowError> {
+    fn row(&mut self, cells: &[String]) -> Result<(), ArrowError> {
         if self.layout.is_some() {
-            return self.write_row(&cells);
+            return self.write_row(cells);
         }
+        let mut cells = cells.to_vec();
         if let Some(width) = self.options.width {
             cells.iter_mut().for_each(|cell| *cell = truncate(cell, width));
         }
@@ -111,16 +125,20 @@ impl<W: Write> Table<W> {
 
     fn write_row(&mut self, cells: &[String]) -> Result<(), ArrowError> {
         self.shown += 1;
-        let mut line = String::new();
         match &self.layout {
             Some(Layout::Columns(widths)) => {
+                let line = &mut self.line;
+                line.clear();
                 line.push('|');
-                for ((column, cell), width) in self.columns.iter().zip(cells).zip(widths) {
-                    let is_cut = self.options.width.is_some() && !column.is_whole;
-                    let cut = if is_cut { truncate(cell, *width) } else { cell.clone() };
-                    line.extend([" ", &pad(&cut, *width, column.is_number), " |"]);
+                for ((column, cell), columns) in self.columns.iter().zip(cells).zip(widths) {
+                    let is_cut = self.options.width.is_some() && !column.is_whole && width(cell) > *columns;
+                    let cut = is_cut.then(|| truncate(cell, *columns));
+                    line.push(' ');
+                    push_padded(cut.as_ref().unwrap_or(cell), *columns, column.is_number, line);
+                    line.push_str(" |");
                 }
-                writeln!(self.out, "{line}")?;
+                line.push('\n');
+                self.out.write_all(line.as_bytes())?;
             }
             Some(Layout::Blocks(names)) => {
                 let total = self.options.width.unwrap_or(usize::MAX);
@@ -159,8 +177,20 @@ fn rule(widths: &[usize]) -> String {
 }
 
 fn pad(text: &str, columns: usize, is_right: bool) -> String {
-    let blanks = " ".repeat(columns.saturating_sub(width(text)));
-    if is_right { blanks + text } else { text.to_owned() + &blanks }
+    let mut padded = String::new();
+    push_padded(text, columns, is_right, &mut padded);
+    padded
+}
+
+fn push_padded(text: &str, columns: usize, is_right: bool, to: &mut String) {
+    let blanks = std::iter::repeat_n(' ', columns.saturating_sub(width(text)));
+    if is_right {
+        to.extend(blanks);
+        to.push_str(text);
+    } else {
+        to.push_str(text);
+        to.extend(blanks);
+    }
 }
 
 /// Chooses the layout for a terminal that is `total` characters wide. Each column gets its *natural* width, that of its

@@ -6,13 +6,14 @@ use arrow::util::display::{ArrayFormatter, FormatOptions};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 pub use metlog_read::escape;
+use metlog_read::push_escaped;
 
 /// How many bytes of a binary value are shown.
 const BINARY_BYTES_SHOWN: usize = 8;
 
-/// Width in terminal columns.
+/// The width of an escaped text in terminal columns.
 pub(super) fn width(text: &str) -> usize {
-    text.width()
+    if text.is_ascii() { text.len() } else { text.width() }
 }
 
 /// Truncates to this many terminal columns, ending with `…` if anything was cut.
@@ -40,6 +41,8 @@ pub(super) fn truncate(text: &str, columns_max: usize) -> String {
 pub(super) struct Cells<'a> {
     column: &'a ArrayRef,
     formatter: ArrayFormatter<'a>,
+    /// The last cell before it was escaped.
+    unescaped: String,
 }
 
 impl<'a> Cells<'a> {
@@ -48,25 +51,31 @@ impl<'a> Cells<'a> {
     /// # Errors
     /// If the column has a type that cannot be shown.
     pub(super) fn new(column: &'a ArrayRef, options: &'a FormatOptions<'a>) -> Result<Cells<'a>, ArrowError> {
-        Ok(Cells { column, formatter: ArrayFormatter::try_new(column, options)? })
+        Ok(Cells { column, formatter: ArrayFormatter::try_new(column, options)?, unescaped: String::new() })
     }
 
-    /// Returns the text of one cell, which is safe to print on a terminal.
+    /// Replaces `text` with that of one cell, which is safe to print on a terminal.
     ///
     /// # Errors
     /// If the value cannot be formatted, such as an out-of-range time.
-    pub(super) fn text(&self, row: usize) -> Result<String, ArrowError> {
+    pub(super) fn read(&mut self, row: usize, text: &mut String) -> Result<(), ArrowError> {
         let value = match self.column.data_type() {
             DataType::Binary => self.column.as_binary_opt::<i32>().map(|values| values.value(row)),
             DataType::LargeBinary => self.column.as_binary_opt::<i64>().map(|values| values.value(row)),
             DataType::BinaryView => self.column.as_binary_view_opt().map(|values| values.value(row)),
             _ => None,
         };
+        text.clear();
         match value {
-            Some(_) if self.column.is_null(row) => Ok(String::new()),
-            Some(bytes) => Ok(binary(bytes)),
-            None => Ok(escape(&self.formatter.value(row).try_to_string()?)),
+            Some(_) if self.column.is_null(row) => (),
+            Some(bytes) => text.push_str(&binary(bytes)),
+            None => {
+                self.unescaped.clear();
+                self.formatter.value(row).write(&mut self.unescaped)?;
+                push_escaped(&self.unescaped, text);
+            }
         }
+        Ok(())
     }
 }
 

@@ -1,8 +1,8 @@
 //! Parses SQL in DataFusion's generic dialect, with PostgreSQL's precedence for `->`, `->>`, `@>` and
 //! `IS DISTINCT FROM`.
 //!
-//! The dialect also accepts some syntax that the generic parser rejects: `AS MATERIALIZED`, `array(1, 2)` from Apache
-//! Hive's SQL, and grouping keys such as `ROLLUP ((a + b) / 2)`.
+//! The dialect also accepts some syntax that the generic parser rejects: `AS MATERIALIZED`, `array(1, 2)` and `DIV`
+//! from Apache Hive's SQL, and grouping keys such as `ROLLUP ((a + b) / 2)`.
 use crate::error::{Error, ErrorKind};
 use datafusion::error::DataFusionError;
 use datafusion::sql::parser::{DFParser, DFParserBuilder, Statement};
@@ -193,6 +193,11 @@ impl Dialect for Metlog {
         }
         if starts_any_of_list(parser) {
             return Some(any_of_list(parser, left));
+        }
+        if parser.parse_keyword(Keyword::DIV) {
+            let op = BinaryOperator::MyIntegerDivide;
+            let right = parser.parse_subexpr(precedence).map(Box::new);
+            return Some(right.map(|right| Expr::BinaryOp { left: Box::new(left.clone()), op, right }));
         }
         let test = match parser.parse_keywords(&[Keyword::IS, Keyword::DISTINCT, Keyword::FROM]) {
             true => Expr::IsDistinctFrom,

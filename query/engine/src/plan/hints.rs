@@ -35,6 +35,10 @@ pub(crate) fn explained(error: DataFusionError, sql: &str, state: &SessionState)
     let error = Error::from(error);
     match (hinted, form) {
         (Some(message), _) => Error { kind: ErrorKind::Sql, message, ..error },
+        (None, Some(form)) if sql.contains('/') && call.as_deref().is_some_and(|call| call.contains("Float64")) => {
+            let hint = "a / b is a double: for an integer, write a DIV b";
+            Error { message: format!("{}; usage: {form}; {hint}", error.message), ..error }
+        }
         (None, Some(_)) if call.as_deref().is_some_and(|call| call.starts_with("from_unixtime(")) => {
             let form = "from_unixtime(seconds[, zone or pattern])";
             let hint = "the seconds are an integer: write TRY_CAST(x AS BIGINT)";

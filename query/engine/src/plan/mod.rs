@@ -9,6 +9,7 @@ pub(crate) mod expansion;
 pub(crate) mod explain;
 pub(crate) mod failed_cast;
 pub(crate) mod fields;
+pub(crate) mod gauges;
 pub(crate) mod guards;
 pub(crate) mod hints;
 pub(crate) mod idioms;

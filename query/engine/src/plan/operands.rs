@@ -1,4 +1,4 @@
-//! Helpers that inspect an operation's operands, shared by the dialect's rules, the workarounds and the notes.
+//! Helpers that inspect an operation's operands, shared by the dialect's rules and the workarounds.
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, Operator};
 use std::iter::once;
@@ -13,6 +13,22 @@ pub(super) fn compared(expr: &mut Expr) -> Vec<&mut Expr> {
         Expr::Case(Case { expr: Some(operand), when_then_expr: arms, .. }) => {
             once(&mut **operand).chain(arms.iter_mut().map(|(value, _)| &mut **value)).collect()
         }
+        _ => Vec::new(),
+    }
+}
+
+/// Returns the operands among which an expression's outermost operation chooses its result, such as the results of a
+/// `CASE`. The list is empty for any other operation.
+pub(super) fn chosen(expr: &mut Expr) -> Vec<&mut Expr> {
+    match expr {
+        Expr::Case(Case { when_then_expr: arms, else_expr: other, .. }) => {
+            arms.iter_mut().map(|(_, then)| then).chain(other).map(|result| &mut **result).collect()
+        }
+        Expr::ScalarFunction(call) => match call.func.name() {
+            "coalesce" | "greatest" | "least" | "nullif" | "nvl" => call.args.iter_mut().collect(),
+            "nvl2" => call.args.iter_mut().skip(1).collect(),
+            _ => Vec::new(),
+        },
         _ => Vec::new(),
     }
 }

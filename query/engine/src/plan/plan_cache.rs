@@ -8,6 +8,7 @@
 //! **Invariant.** A cached plan holds no rows. Each query has its own table objects, which refer to the rows and
 //! permissions of that query. So the tables are removed before a plan is cached, and each query that uses the plan
 //! supplies its own.
+use super::operands::is_local;
 use crate::scan::time_range::is_bound;
 use crate::walk::{Walk, WalkPlan, any_expression, any_node};
 use arrow::datatypes::{DataType, Field, TimeUnit};
@@ -220,11 +221,12 @@ impl Arguments {
     }
 }
 
-/// Evaluates a constant time, in µs. The accepted forms are `'2026-03-04T05:06:07Z'`, the same after `timestamp`, and
-/// the latter with an addition such as `+ interval '90 seconds'`. Any other form is left to DataFusion.
+/// Evaluates a constant time, in µs. The accepted forms are `'2026-03-04T05:06:07Z'`, the same after `timestamp` or
+/// `timestamptz`, and these with an addition such as `+ interval '90 seconds'`. Other forms are left to DataFusion.
 fn micros(constant: &Expr) -> Option<i64> {
-    let is_exact =
-        |to: &DataType| matches!(to, DataType::Timestamp(TimeUnit::Microsecond | TimeUnit::Nanosecond, None));
+    let is_exact = |to: &DataType| {
+        matches!(to, DataType::Timestamp(TimeUnit::Microsecond | TimeUnit::Nanosecond, _)) && !is_local(to)
+    };
     let literal = match constant {
         Expr::Cast(cast) if is_exact(cast.field.data_type()) => return micros(&cast.expr),
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::Plus, right }) if matches!(**left, Expr::Cast(_)) => {

@@ -98,7 +98,7 @@ fn add(plan: &Arc<dyn ExecutionPlan>, sum: &mut Scanned) {
     if let Some(aggregate) = plan.downcast_ref::<CachedAggregateExec>() {
         let objects = aggregate.cached_objects() as u64;
         sum.objects += objects;
-        sum.objects_cached += objects;
+        sum.objects_cached += objects + aggregate.shared_objects() as u64;
     }
     for window in plan.downcast_ref::<NewestFirstExec>().iter().flat_map(|node| node.plans()) {
         add(&window, sum);

@@ -19,6 +19,7 @@ use crate::error::HotError;
 use crate::permissions::Permissions;
 use crate::scan::hot::plan::HotReader;
 use crate::scan::hot::{Source, keys};
+use crate::scan::listed::Listed;
 use crate::scan::peers::plan::PeerReader;
 use crate::scan::peers::{Peers, SENDERS, latest_time};
 use crate::scan::restricted::Filtered;
@@ -50,9 +51,7 @@ use tokio::sync::OnceCell;
 pub const CATALOG: &str = "metlog";
 /// The schema's name in `information_schema`.
 pub const SCHEMA: &str = "public";
-/// The name of the table for looking up series names, as the API that imitates the metrics server Graphite does.
-///
-/// The table is like `metrics`, but is cheaper to read because it guarantees only one row per series and hour.
+/// The name of the table that lists the series of `metrics`.
 pub const SERIES: &str = "metric_series";
 /// The tables for looking up which series exist. In each pair, the first table is a cheaper version of the second.
 /// Queries can use these tables by name, but lists of tables do not show them.
@@ -249,8 +248,8 @@ impl SchemaProvider for Snapshot {
         }
         if let Some(table) = SERIES_OF.iter().find(|(series, _)| *series == name).and_then(|it| Table::from_name(it.1))
         {
-            let rows = Arc::new(FactTable::of_series(table, Arc::clone(&self.sources)));
-            return Ok(Filtered::wrap(table, rows, &self.sources.permissions));
+            let listed = Listed::new(table, Arc::clone(&self.sources));
+            return Ok(self.sources.permissions.sees_table(table).then(|| Arc::new(listed) as _));
         }
         let sources = Arc::clone(&self.sources);
         let table = match (name, &self.sources.listener, &self.sources.peers) {

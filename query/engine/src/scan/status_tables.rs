@@ -22,8 +22,8 @@ use std::sync::Arc;
 pub(crate) const LISTENERS: &str = "listeners";
 
 /// The name of the table of the host names that no listener has any more: `hostname`, and `gone_at`, at which its
-/// gauges end. Every reader's charts need it, and lists of tables do not show it.
-pub const GONE_HOSTS: &str = "gone_hosts";
+/// gauges end. Every reader may query it, and lists of tables do not show it.
+pub(crate) const GONE_HOSTS: &str = "gone_hosts";
 
 /// One of the three tables.
 pub(crate) struct StatusTable {

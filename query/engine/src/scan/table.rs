@@ -7,7 +7,7 @@ use crate::scan::forward::forward_scan;
 use crate::scan::hot;
 use crate::scan::hot::external::External;
 use crate::scan::objects::estimate::{self, Extent, HasJoin};
-use crate::scan::objects::{Object, Reading, TimeBounds, count_pieces, summary_of};
+use crate::scan::objects::{Object, Reading, TimeBounds, count_pieces};
 use crate::scan::partition::{Hours, Pruning, WantedRows};
 use crate::scan::peers::newest::PeerPortion;
 use crate::scan::predicate::{Predicate, substrings, terms};
@@ -24,7 +24,6 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::physical_plan::union::UnionExec;
 use futures::future::join_all;
-use metlog_catalog::Side;
 use metlog_model::object_path::ObjectPath;
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, MINUTE};
@@ -52,27 +51,12 @@ pub(crate) struct FactTable {
     left_out: BTreeSet<ObjectPath>,
     /// Hours whose objects are not even listed.
     left_out_hours: BTreeSet<Hour>,
-    /// Whether an object's summary is read in place of the object where possible.
-    takes_summaries: bool,
 }
 
 impl FactTable {
     pub(crate) fn new(table: Table, sources: Arc<Sources>) -> FactTable {
         let schema = Arc::clone(file_schema(table).table_schema());
-        FactTable {
-            table,
-            schema,
-            sources,
-            left_out: BTreeSet::new(),
-            left_out_hours: BTreeSet::new(),
-            takes_summaries: false,
-        }
-    }
-
-    /// Returns a version of `metrics` or `samples` that only guarantees one row per series and hour. If an object has a
-    /// summary and its whole hour is in the time range, the summary is read instead.
-    pub(crate) fn of_series(table: Table, sources: Arc<Sources>) -> FactTable {
-        FactTable { takes_summaries: true, ..FactTable::new(table, sources) }
+        FactTable { table, schema, sources, left_out: BTreeSet::new(), left_out_hours: BTreeSet::new() }
     }
 
     /// Leaves the rows of these objects out of the table.
@@ -226,14 +210,8 @@ impl FactTable {
             inputs.push(external.scan(&self.schema, columns.as_ref(), self.sources.keys().cloned(), texts)?);
         }
 
-        let (mut within, others): (Vec<Object>, Vec<Object>) =
+        let (within, others): (Vec<Object>, Vec<Object>) =
             objects.into_iter().partition(|object| times.hold_throughout(object.path.partition));
-        if self.takes_summaries {
-            within = within
-                .into_iter()
-                .map(|object| summary_of(&object, object.side(Side::Summary), warehouse.gaps()).unwrap_or(object))
-                .collect();
-        }
 
         if !others.is_empty() {
             let reading = Reading { projection: columns, limit: limit_below, ..reading.clone() };

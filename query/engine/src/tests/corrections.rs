@@ -1,5 +1,5 @@
 //! Tests the rules of metlog's SQL dialect, and the corrections for results that DataFusion gets wrong. The cases are
-//! in `corrections.txt`, `hive.txt` and `upstream.txt`.
+//! in `corrections.txt`, `hive.txt`, `meanings.txt` and `upstream.txt`.
 use super::*;
 use crate::Condition;
 use datafusion::prelude::{SessionConfig, SessionContext};
@@ -93,6 +93,11 @@ fn idioms_of_hive_give_its_results() {
 }
 
 #[test]
+fn a_likely_mistake_has_its_plain_meaning_or_is_refused() {
+    on_a_workers_stack(check_cases("meanings.txt", with_hot_messages()));
+}
+
+#[test]
 fn each_workaround_gives_the_right_result() {
     on_a_workers_stack(async { check_cases("upstream.txt", engine(&stored_messages().await, None)).await });
 }
@@ -152,6 +157,7 @@ fn a_condition_of_delete_has_the_same_corrections() {
         ("payload = 'ping' is distinct from true and payload = 'login'", vec![3]),
         ("try_cast(length(payload) * 10 as tinyint) > 45", vec![3]),
         ("payload = 'ping' and (timestamp + interval '3 days') - timestamp > interval '2 days'", vec![0]),
+        ("length(payload) / 2 = 2.5 and substr(payload, -2) = 'in'", vec![3]),
         ("not (payload = any(array['ping', null]))", vec![]),
         ("not (fields['none'] in ('a', 'b') and fields['none'] in ('c', 'd'))", vec![]),
     ] {

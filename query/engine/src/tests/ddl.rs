@@ -1,6 +1,10 @@
 //! Tests the statements from `metlog ddl --dialect datafusion` by running them in a stock DataFusion.
 use super::*;
+use arrow::datatypes::{DataType, Field, FieldRef};
+use datafusion::execution::SessionStateBuilder;
+use datafusion::logical_expr::planner::TypePlanner;
 use datafusion::prelude::SessionContext;
+use datafusion::sql::sqlparser::ast::DataType as SqlType;
 use metlog_model::ddl::Engine as OtherEngine;
 use metlog_model::span::{SpanRows, Value};
 use metlog_model::window::{Metric, MetricData};
@@ -37,6 +41,19 @@ fn span(hour: Hour) -> RecordBatch {
     rows.finish().unwrap()
 }
 
+/// Plans the type `MAP`, as DataFusion does from version 56 on.
+#[derive(Debug)]
+struct Maps;
+
+impl TypePlanner for Maps {
+    fn plan_type_field(&self, r#type: &SqlType) -> datafusion::error::Result<Option<FieldRef>> {
+        let SqlType::Map(_, value) = r#type else { return Ok(None) };
+        let value = if matches!(**value, SqlType::BigInt(_)) { DataType::Int64 } else { DataType::Utf8 };
+        let key = Field::new("key", DataType::Utf8, false);
+        Ok(Some(Field::new_map("", "entries", key, Field::new("value", value, true), false, true).into()))
+    }
+}
+
 /// Runs a query that returns a single number.
 async fn number(context: &SessionContext, sql: &str) -> i64 {
     let batches = context.sql(sql).await.unwrap().collect().await.unwrap();
@@ -63,7 +80,8 @@ async fn datafusion_runs_the_statements_and_counts_the_rows() {
     }
     let sql = OtherEngine::Datafusion.statements(&format!("file://{}", folder.path().display())).unwrap();
     let lines: Vec<&str> = sql.lines().filter(|line| !line.starts_with("--")).collect();
-    let context = SessionContext::new();
+    let state = SessionStateBuilder::new().with_default_features().with_type_planner(std::sync::Arc::new(Maps));
+    let context = SessionContext::new_with_state(state.build());
     for statement in lines.join("\n").split(';').map(str::trim).filter(|statement| !statement.is_empty()) {
         let made = context.sql(statement).await;
         made.unwrap_or_else(|error| panic!("{statement}: {error}")).collect().await.unwrap();

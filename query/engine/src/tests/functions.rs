@@ -90,8 +90,9 @@ async fn groups_of_regular_expressions() {
     for (arguments, expected) in [
         (r"'GET /a/b 200', '(\w+) (\S+) (\d+)', 2", json!("/a/b")),
         (r"'GET /a/b 200', '\d+'", json!("200")),
-        (r"'GET /a/b 200', '(x)?GET', 1", json!(null)),
-        (r"'GET /a/b 200', 'POST'", json!(null)),
+        (r"'GET /a/b 200', '(x)?GET', 1", json!("")),
+        (r"'GET /a/b 200', 'POST'", json!("")),
+        (r"'GET /a/b 200', '/(\w) '", json!("b")),
         ("null, 'x'", json!(null)),
     ] {
         assert_eq!(value(&format!("select regexp_extract({arguments}) as v")).await, expected, "{arguments}");

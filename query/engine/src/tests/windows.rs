@@ -11,7 +11,7 @@ async fn numbers_and_neighbours_are_right_across_batches() {
     let engine = engine(&Arc::default(), None);
     // A batch has 8,192 rows. The key of the second partition is null.
     for size in [1, 7, 8_192, ROWS] {
-        let keys = if size == ROWS { String::new() } else { format!("partition by nullif(value / {size}, 1)") };
+        let keys = if size == ROWS { String::new() } else { format!("partition by nullif(value div {size}, 1)") };
         let sql = format!(
             "select value, (row_number() over w)::bigint, lag(value) over w, lead(value, 1) over w \
              from range({ROWS}) window w as ({keys} order by value)"

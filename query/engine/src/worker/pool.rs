@@ -117,9 +117,10 @@ pub struct StoreOptions {
     pub cluster: Option<Arc<dyn WorkerLinks>>,
 }
 
-/// Counts of started workers and abnormal ends since start-up, which are exported as metrics.
+/// Counts of queries, started workers and abnormal ends since start-up, which are exported as metrics.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
+    queries: AtomicU64,
     pub(crate) started: AtomicU64,
     pub(crate) timed_out: AtomicU64,
     pub(crate) over_memory: AtomicU64,
@@ -232,9 +233,10 @@ impl Pool {
     /// Returns the pool's counters in the Prometheus text format.
     pub fn metrics_text(&self) -> String {
         let count = |count: &AtomicU64| count.load(Ordering::Relaxed);
-        let Counts { started, timed_out, over_memory, broken, left, readers_dropped } = &self.counts;
+        let Counts { queries, started, timed_out, over_memory, broken, left, readers_dropped } = &self.counts;
         let ended = [("time", timed_out), ("memory", over_memory), ("broken", broken), ("left", left)];
         let mut page = Exposition::default();
+        page.value("metlog_queries_total", count(queries));
         page.value("metlog_query_workers_started_total", count(started));
         page.metric(
             "metlog_query_workers_ended_total",
@@ -261,6 +263,7 @@ impl Pool {
         mut query: Query,
         progress: watch::Sender<Scanned>,
     ) -> Result<Reply, Error> {
+        self.counts.queries.fetch_add(1, Ordering::Relaxed);
         let until = Instant::now() + self.config.query.time_max;
         let first = self.attempt(&mut query, until, progress.clone()).await;
         let has_died = first.as_ref().is_err_and(|failure| failure.has_died_for_memory);

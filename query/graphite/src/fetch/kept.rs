@@ -3,32 +3,13 @@
 //! A path can have the gauges of several hosts. Each ends by its own [`Rhythm`] and with its own listener, and the path
 //! has the latest report that still counts.
 use super::Lives;
-use crate::rows::{MetricSource, text_of};
-use arrow::array::AsArray;
-use arrow::datatypes::TimestampMicrosecondType;
-use metlog_engine::GONE_HOSTS;
 use metlog_model::sent::idle::{self, Rhythm};
 use metlog_model::time::SECOND;
-use metlog_read::error::{Error, ErrorKind};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 /// When each host that is gone lost its last listener, in µs.
-pub(super) type GoneHosts = HashMap<String, i64>;
-
-/// # Errors
-/// Query errors.
-pub(super) async fn gone_hosts(rows: &dyn MetricSource) -> Result<GoneHosts, Error> {
-    let mut hosts = GoneHosts::new();
-    for batch in rows.rows(format!("select hostname, gone_at from {GONE_HOSTS}")).await?.complete_unless_allowed()? {
-        let times = batch.column_by_name("gone_at").and_then(|it| it.as_primitive_opt::<TimestampMicrosecondType>());
-        let (Some(names), Some(times)) = (text_of(&batch, "hostname"), times) else {
-            return Err(Error::new(ErrorKind::Internal, "the query for gone hosts returned unexpected columns"));
-        };
-        hosts.extend((0..batch.num_rows()).map(|row| (names.value(row).to_owned(), times.value(row))));
-    }
-    Ok(hosts)
-}
+pub(super) type GoneHosts = BTreeMap<String, i64>;
 
 #[derive(Clone, Copy)]
 pub(super) struct Report<'g> {

@@ -1,5 +1,7 @@
 //! Tests that `/render` rejects invalid, excessive and partial requests, and escapes series names in the output.
 use super::*;
+use metlog_model::time::Hour;
+use object_store::ObjectStoreExt;
 
 const HOSTILE: &str = "alias(constantLine(1),'<script>alert(1)</script>\u{202e}=cmd')";
 
@@ -63,7 +65,8 @@ async fn names_stay_text() {
     parameters[3].1 = "csv";
     let request = RenderRequest::read(&Parameters::from_pairs(&parameters), 1_772_600_400).unwrap();
     let fixture = Fixture::new(&[], Naming::default(), 0);
-    let evaluator = Evaluator::new(&fixture, &fixture.names, fixture.lives, Vec::new());
+    let scanner = fixture.scanner();
+    let evaluator = Evaluator::new(&fixture, &scanner, &fixture.names, fixture.lives, Vec::new());
     let series = evaluator.targets(&request.context, request.targets()).await.unwrap();
     let text = request.write(series);
     assert_eq!(request.media_type(), "text/csv; charset=utf-8");
@@ -99,12 +102,17 @@ async fn rejects_partial_reads_and_does_not_cache_them() {
     let from = (at - 10).to_string();
     let until = at.to_string();
     let request = [("target", "stats.gauges.depth"), ("from", &from), ("until", &until), ("format", "json")];
-    // The first time through this loop, reading the names fails. The second time, the names are cached and reading the
-    // points fails.
-    for _ in 0..2 {
-        fixture.is_store_down.store(true, Ordering::Relaxed);
-        assert_eq!(fixture.render(&request, NOW).await, Err("the store is down".to_owned()));
-        fixture.is_store_down.store(false, Ordering::Relaxed);
-        assert_eq!(fixture.render(&request, NOW).await.unwrap()[0]["datapoints"], serde_json::json!([[4.0, at]]));
-    }
+    fixture.is_store_down.store(true, Ordering::Relaxed);
+    assert_eq!(fixture.render(&request, NOW).await, Err("the store is down".to_owned()));
+    fixture.is_store_down.store(false, Ordering::Relaxed);
+    assert_eq!(fixture.render(&request, NOW).await.unwrap()[0]["datapoints"], serde_json::json!([[4.0, at]]));
+
+    // The names are cached now, and reading the points fails.
+    let store = InMemory::new();
+    let hour = Hour::of(at * 1_000_000);
+    let key = format!("metrics/dt={}/hour={:02}/b-000000000001.parquet", hour.date(), hour.of_day());
+    store.put(&key.into(), vec![0_u8; 100].into()).await.unwrap();
+    let engine = Engine::new(Config::default(), Arc::new(store), Path::default(), None).unwrap();
+    let error = Fixture { engine, ..fixture }.render(&request, NOW).await.unwrap_err();
+    assert!(error.contains("b-000000000001.parquet"), "{error}");
 }

@@ -69,7 +69,8 @@ async fn survives_extreme_arguments_in_every_position() {
     let context = RenderRequest::read(&Parameters::from_pairs(&[("format", "json"), ("from", "-2min")]), HOUR + 120)
         .unwrap()
         .context;
-    let evaluator = Evaluator::new(&fixture, &fixture.names, fixture.lives, Vec::new());
+    let scanner = fixture.scanner();
+    let evaluator = Evaluator::new(&fixture, &scanner, &fixture.names, fixture.lives, Vec::new());
     let series = evaluator.targets(&context, &["stats.gauges.web.[ab].*".to_owned()]).await.unwrap();
     use functions::Value::{Float, Integer, Series, Text};
     let mut candidates = vec![Series(series), Series(Vec::new()), Float(f64::INFINITY), Float(f64::NAN), Float(-1e300)];

@@ -10,13 +10,13 @@ use super::fetch::Lives;
 use super::names::Names;
 use super::render::RenderRequest;
 use super::request::{ApiError, Parameters};
-use super::rows::MetricSource;
+use super::rows::{MetricSource, OfEngine};
 use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use metlog_engine::output::MaybePartial;
-use metlog_engine::{Config, Decoder, Engine, Error, Hot, HotRows};
+use metlog_engine::{Config, Decoder, Engine, Error, Hot, HotRows, Permissions};
 use metlog_model::carbon::Naming;
 use metlog_model::table::{Table, TableMap, metrics_rows};
 use metlog_model::window::{Metric, MetricData, Window};
@@ -27,12 +27,14 @@ use serde_json::Value;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
-/// A fake listener that serves these rows of `metrics` from memory.
-struct Windows(RecordBatch);
+/// A fake listener that serves these rows of `metrics` from memory, and counts how often.
+struct Windows(RecordBatch, Arc<AtomicUsize>);
 
 impl Hot for Windows {
     fn rows(&self) -> BoxFuture<'_, Result<HotRows, ArrowError>> {
+        self.1.fetch_add(1, Ordering::Relaxed);
         let mut batches = TableMap::default();
         batches[Table::Metrics] = vec![self.0.clone()];
         async { Ok(HotRows { listener: "a".into(), first_segment: 1, batches, cold: Vec::new() }) }.boxed()
@@ -51,6 +53,8 @@ struct Fixture {
     names: Names,
     lives: Lives,
     queries: AtomicUsize,
+    /// The number of scans of series, and of queries that were not cached.
+    reads: Arc<AtomicUsize>,
     /// If set, results are empty and partial.
     is_store_down: AtomicBool,
     /// See [`MetricSource::reader`].
@@ -59,7 +63,8 @@ struct Fixture {
 
 impl Fixture {
     fn new(windows: &[Window], naming: Naming, idle_after_seconds: i64) -> Fixture {
-        let hot: Arc<dyn Hot> = Arc::new(Windows(metrics_rows(windows).unwrap()));
+        let reads = Arc::default();
+        let hot: Arc<dyn Hot> = Arc::new(Windows(metrics_rows(windows).unwrap(), Arc::clone(&reads)));
         let decoder: Decoder = Arc::new(|_, _| Ok(TableMap::default()));
         let store = Arc::new(InMemory::new());
         let engine = Engine::new(Config::default(), store, Path::default(), Some((hot, decoder))).unwrap();
@@ -69,15 +74,21 @@ impl Fixture {
             names: Names::new(naming, Default::default()),
             lives: Lives { idle_after_seconds, kept_gauge_seconds: idle_after_seconds },
             queries: AtomicUsize::default(),
+            reads,
             is_store_down: false.into(),
             reader: "",
         }
     }
 
+    fn scanner(&self) -> OfEngine {
+        OfEngine::new(self.engine.clone(), Permissions::everything(), Instant::now() + Duration::from_secs(3_600))
+    }
+
     async fn render(&self, parameters: &[(&str, &str)], now: i64) -> Result<Value, String> {
         let parameters = Parameters::from_pairs(parameters);
         let request = RenderRequest::read(&parameters, now).map_err(|ApiError(_, why)| why)?;
-        let evaluator = Evaluator::new(self, &self.names, self.lives, parameters.templates());
+        let scanner = self.scanner();
+        let evaluator = Evaluator::new(self, &scanner, &self.names, self.lives, parameters.templates());
         let series = evaluator.targets(&request.context, request.targets()).await.map_err(|error| error.message)?;
         Ok(serde_json::from_str(&request.write(series)).unwrap())
     }

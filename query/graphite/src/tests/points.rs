@@ -94,7 +94,7 @@ async fn idle_series_have_what_carbon_was_told() {
     assert_eq!(found[0]["datapoints"], serde_json::json!([[0.0, HOUR + 70]]));
 }
 
-/// A single query for points yields every statistic that carbon gets for a timer.
+/// A single scan for points yields every statistic that carbon gets for a timer.
 #[tokio::test]
 async fn a_timer_has_all_its_numbers() {
     let windows = [window(HOUR + 20, "h", vec![metric("t", &[("env", "x")], timer(4, 8.0, 30.0))])];
@@ -140,7 +140,7 @@ async fn a_timer_has_all_its_numbers() {
             "{name}: {value}, {expected_name}: {expected}"
         );
     }
-    assert_eq!(fixture.queries.load(Ordering::Relaxed), 2, "one for names, one for points");
+    assert_eq!(fixture.reads.load(Ordering::Relaxed), 2, "one for names, one for points");
 }
 
 /// Windows from several hosts with the same name form one series, unless the prefix contains `{hostname}`.
@@ -303,7 +303,7 @@ async fn long_ranges_come_from_rollups_with_the_same_points() {
 async fn older_names_are_read_only_if_a_path_needs_them() {
     let row = |end, name| window(end, "h", vec![metric(name, &[], counter(1.0))]);
     let windows = [row(HOUR - 20 * 3_600, "old"), row(HOUR - 20 * 3_600, "new"), row(HOUR, "new")];
-    for (name, series, queries) in [("new", 1, 3), ("old", 1, 3), ("*", 2, 2)] {
+    for (name, series, queries) in [("new", 1, 2), ("old", 1, 2), ("*", 2, 1)] {
         let fixture = Fixture::new(&windows, Naming::default(), 0);
         let target = format!("stats.counters.{name}.count");
         let request = [("target", target.as_str()), ("format", "json"), ("noNullPoints", "1")];
@@ -311,7 +311,7 @@ async fn older_names_are_read_only_if_a_path_needs_them() {
         assert_eq!(found[0]["datapoints"][0], serde_json::json!([1.0, HOUR - 20 * 3_600]), "{name}");
         assert_eq!((found.as_array().unwrap().len(), fixture.queries.load(Ordering::Relaxed)), (series, queries));
         fixture.render(&[("target", "stats.counters.*.count"), ("format", "json")], HOUR + 60).await.unwrap();
-        let has_read_names = fixture.queries.load(Ordering::Relaxed) > queries + 1;
+        let has_read_names = fixture.queries.load(Ordering::Relaxed) > queries;
         assert_eq!(has_read_names, name == "new", "only then were the older names still unread");
     }
 }
@@ -429,13 +429,13 @@ async fn gauges_and_sets_that_differ_in_an_omitted_tag_add_up() {
 }
 
 #[tokio::test]
-async fn a_steady_gauge_needs_one_query_for_its_points() {
+async fn a_steady_gauge_needs_one_scan_for_its_points() {
     let row = |nth: i64| window(HOUR + 10 * nth, "h", vec![metric("g", &[], MetricData::Gauge { value: 1.0 })]);
     let fixture = with_usual_lives(&Vec::from_iter((0..9).map(row)));
     values(&fixture, "stats.gauges.g", HOUR + 20, HOUR + 80).await;
-    let before = fixture.queries.load(Ordering::Relaxed);
+    let before = fixture.reads.load(Ordering::Relaxed);
     values(&fixture, "stats.gauges.g", HOUR + 20, HOUR + 80).await;
-    assert_eq!(fixture.queries.load(Ordering::Relaxed), before + 1);
+    assert_eq!(fixture.reads.load(Ordering::Relaxed), before + 1);
 }
 
 #[tokio::test]
@@ -446,5 +446,43 @@ async fn series_that_ended_long_ago_are_found() {
         let target = format!("sumSeries(stats.counters.{target}.count)");
         let found = values(&fixture, &target, HOUR - days * 86_400, HOUR).await;
         assert_eq!(found.as_array().unwrap().iter().filter_map(Value::as_f64).sum::<f64>(), total, "{target}, {days}");
+    }
+}
+
+/// Guarantees: a target that names its metric finds the same series without the index as a pattern does with it.
+#[tokio::test]
+async fn a_named_target_lists_its_series_without_the_index() {
+    let gauge = |name, tags| metric(name, tags, MetricData::Gauge { value: 1.0 });
+    let mut rows = vec![gauge("a.b", &[]), gauge("a..b", &[]), gauge(".a.b.", &[]), gauge("a.bc", &[("route", "/x")])];
+    for tags in [&[("route", "/x")][..], &[("route", "/y"), ("the zone", "")], &[("route", "-x"), ("the zone", "1")]] {
+        rows.extend([gauge("a.b", tags), metric("a.b", tags, counter(2.0)), metric("a", tags, timer(2, 4.0, 10.0))]);
+    }
+    let nightly = vec![gauge("a.b", &[("route", "/x"), ("job", "nightly")])];
+    let windows = [window(HOUR - 86_400, "h", nightly), window(HOUR + 10, "h", rows)];
+    let from = HOUR.to_string();
+
+    for (prefix, name, conditions, count) in [
+        ("", "stats.gauges.a.b", "", 5),
+        ("", "stats.gauges.a.b", ", 'route=-x'", 3),
+        ("", "stats.gauges.a.b", ", 'the_zone=true'", 1),
+        ("", "stats.counters.a.b.rate", ", 'route=~.*x$', 'the_zone!=1'", 1),
+        ("", "stats.timers.a.upper_90", ", 'route!='", 3),
+        ("", "stats.sets.a.b.count", "", 0),
+        ("stats.gauges.{hostname}", "stats.gauges.h.stats.gauges.a.b", ", 'job='", 4),
+    ] {
+        let naming = Naming { prefix: prefix.into(), legacy_namespace: false };
+        let fixture = Fixture { lives: Lives::new(30), ..Fixture::new(&windows, naming, 0) };
+        let render = async |target: String| {
+            fixture.render(&[("target", &target), ("from", &from), ("format", "json")], HOUR + 30).await.unwrap()
+        };
+
+        let found = render(format!("seriesByTag('name={name}'{conditions})")).await;
+        assert_eq!(found.as_array().unwrap().len(), count, "{name}{conditions}");
+        let tagged = found.as_array().unwrap().iter().find(|it| it["target"].as_str().unwrap().contains(';'));
+        if let Some(series) = tagged {
+            assert_eq!(&render(series["target"].as_str().unwrap().to_owned()).await[0], series);
+        }
+        assert_eq!(fixture.queries.load(Ordering::Relaxed), 0);
+        assert_eq!(render(format!("seriesByTag('name=~{name}$'{conditions})")).await, found);
     }
 }

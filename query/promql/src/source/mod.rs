@@ -30,7 +30,7 @@ use metrics::{Before, Metrics, Reading, SharedSteps};
 use parking_lot::Mutex;
 pub use samples::recorded::RECORDED_LABEL;
 use samples::{Samples, Wanted, only_name};
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
@@ -52,6 +52,8 @@ pub(crate) struct Source {
     warnings: RefCell<BTreeSet<String>>,
     /// Why some data could not be read, if a scan returned only a partial result. Only the first reason is kept.
     gap: OnceCell<String>,
+    /// True once a selector has found series of several replicas.
+    has_replicas: Cell<bool>,
     shared: Arc<Mutex<Shared>>,
     rule: Option<Rule>,
 }
@@ -92,6 +94,7 @@ impl Source {
             steps: RefCell::default(),
             warnings: RefCell::default(),
             gap: OnceCell::new(),
+            has_replicas: Cell::new(false),
             shared: Arc::default(),
             rule: None,
         }
@@ -155,7 +158,8 @@ impl Source {
     }
 
     fn samples<'s>(&self, selection: &Selection<'s>, wanted: Wanted<'s>) -> Samples<'s> {
-        Samples::new(selection, wanted, &self.settings, self.engine.config().memory_bytes)
+        let samples = Samples::new(selection, wanted, &self.settings, self.engine.config().memory_bytes);
+        samples.with_margin(self.has_replicas.get())
     }
 
     /// Finds the selected series in both tables, `samples` and `metrics`, and in the rows of the `further` scans.
@@ -175,7 +179,20 @@ impl Source {
     }
 
     /// Reads the selected series with their samples, including the gauges that keep a value from before the range.
+    ///
+    /// Merging replicas needs rows around the range, which can be several times as many. So a short range is read again
+    /// only if it turns out to have replicas.
     fn with_samples<'s>(&self, selection: &Selection<'s>) -> Result<(Samples<'s>, Metrics<'s>), Error> {
+        let found = self.read_with_samples(selection)?;
+        if !found.0.lacks_margin() {
+            return Ok(found);
+        }
+        drop(found);
+        self.has_replicas.set(true);
+        self.read_with_samples(selection)
+    }
+
+    fn read_with_samples<'s>(&self, selection: &Selection<'s>) -> Result<(Samples<'s>, Metrics<'s>), Error> {
         let reading = self.reading(selection, true);
         let mut samples = self.samples(selection, Wanted::Samples);
         let times = samples.times();

@@ -91,9 +91,14 @@ impl Packed {
 /// Sorts samples by time, and keeps one sample per time. The greatest value wins, and any value wins over a staleness
 /// marker. The result therefore does not depend on the order in which the samples were read.
 pub(super) fn put_in_order(times: &mut Vec<i64>, values: &mut Vec<f64>) {
-    if times.is_sorted_by(|a, b| a < b) {
+    let Some(descent) = times.windows(2).position(|pair| pair[0] >= pair[1]) else { return };
+    // Often a later object was merely read before an earlier one.
+    if times[times.len() - 1] < times[0] && times[descent + 1..].is_sorted_by(|a, b| a < b) {
+        times.rotate_left(descent + 1);
+        values.rotate_left(descent + 1);
         return;
     }
+
     let mut samples: Vec<(i64, f64)> = times.drain(..).zip(values.drain(..)).collect();
     // The stable sort is fast here, because each stored file contributes a run that is already sorted.
     samples.sort_by_key(|(time, _)| *time);

@@ -348,3 +348,50 @@ fn otlp_series_are_found_under_their_translated_names() {
         }
     });
 }
+
+#[test]
+fn random_matchers_select_the_same_with_and_without_conditions_on_tags() {
+    use crate::labels::Comparison::{Equal, Matches, NotEqual};
+    use metlog_model::sent::{MetricType, Origin, Sent, SentPoint, TagSource};
+    use rand::seq::IndexedRandom;
+    use rand::{RngExt, SeedableRng};
+
+    const KEYS: &str = "2.b _c a-b a.b a.b#2 host.name instance job service.instance.id service.name service.name#2 \
+                        service.namespace unit é";
+    const LABELS: &str = "_ _2_b _c a_b a_b_2 exported_host_name exported_instance exported_job host_name instance job \
+                          key_2_b key_c service_name service_name_2 unit";
+    let origins = [Origin::Point, Origin::Resource, Origin::Scope];
+    let random = &mut rand::rngs::StdRng::seed_from_u64(1);
+    let mut rows = MetricRows::default();
+    for _ in 0..150 {
+        let mut value = || (*["x", "y", "", "", "", "", "", ""].choose(random).unwrap()).to_owned();
+        let tags = Vec::from_iter(KEYS.split(' ').map(|key| (key.to_owned(), value())).filter(|it| !it.1.is_empty()));
+        let source = |(key, _): &(String, _)| TagSource {
+            origin: *origins.choose(random).unwrap(),
+            is_numbered: key.contains('#'),
+        };
+        let sources = Vec::from_iter(tags.iter().map(source));
+        let sent = &Sent::default();
+        let point =
+            SentPoint { metric_type: MetricType::Gauge, is_cumulative: false, tags: &sources, numbers: "", sent };
+        let hostname = ["", "x", "y"].choose(random).unwrap();
+        let row = Row { name: "m", kind: "gauge", hostname, tags: &tags, value: Some(1.0), ..Row::default() };
+        rows.push_point(&row, &[], random.random_bool(0.5).then_some(point));
+    }
+
+    with_source(Table::Metrics, rows.finish().unwrap(), Config::default(), Permissions::everything(), |source| {
+        for label in LABELS.split(' ') {
+            let mut count = 0;
+            for (comparison, value) in [(Equal, "x"), (Matches, "y|.*[;/]x"), (NotEqual, ""), (NotEqual, "x")] {
+                let matchers =
+                    &[Matcher::new(NAME, Equal, "m").unwrap(), Matcher::new(label, comparison, value).unwrap()];
+                let reading = source.reading(&Selection { matchers, start: 0, end: 0, function: None }, false);
+                let found = |scan| Vec::from_iter(source.gather_metrics(reading, scan).unwrap().into_series());
+                let expected = found(SeriesScan { tags: Vec::new(), ..reading.scan() });
+                assert_eq!(found(reading.scan()), expected, "{label} {comparison:?} {value}");
+                count += usize::from(!expected.is_empty());
+            }
+            assert!(count > 1, "no series has the label {label}");
+        }
+    });
+}

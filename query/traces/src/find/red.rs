@@ -102,7 +102,7 @@ impl RedQuery {
         let bins = format!(
             "select {keys}, {bin} as bin, sum(weight) as calls, min(nanos) as shortest, sum(timed) as timed, \
                sum(case when status = 'error' then weight else 0.0 end) as errors \
-             from (select service, {operation} as operation, (start_unix_nanos - {from}) / {step} as bucket, status, \
+             from (select service, {operation} as operation, (start_unix_nanos - {from}) div {step} as bucket, status, \
                {weight} as weight, case when duration_nanos is not null then {sampled} end as timed, \
                case when duration_nanos < 0 then 0 else duration_nanos end as nanos from spans where {conditions}) \
              group by 1, 2, 3, 4"

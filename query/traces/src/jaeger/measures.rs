@@ -56,6 +56,8 @@ struct Measure {
     name: &'static str,
     help: String,
     value: fn(&Point, u64) -> Option<f64>,
+    /// True for a share, which is scaled by sampling unless the request says otherwise.
+    is_share: bool,
 }
 
 pub(super) async fn latencies(Visible(traces): Visible, parameters: Parameters) -> Result<Response, ApiError> {
@@ -69,20 +71,21 @@ pub(super) async fn latencies(Visible(traces): Visible, parameters: Parameters) 
         name: "latencies",
         help: format!("{quantile:.2}th quantile latency"),
         value: |point, _| point.quantile.map(|nanos| nanos / 1e6),
+        is_share: false,
     };
     measured(traces, &parameters, Some(quantile), &measure).await
 }
 
 pub(super) async fn calls(Visible(traces): Visible, parameters: Parameters) -> Result<Response, ApiError> {
     let value = |point: &Point, step: u64| Some(point.calls / (step as f64 / 1e9));
-    let measure = Measure { name: "call_rate", help: "calls/sec".to_owned(), value };
+    let measure = Measure { name: "call_rate", help: "calls/sec".to_owned(), value, is_share: false };
     measured(traces, &parameters, None, &measure).await
 }
 
 pub(super) async fn errors(Visible(traces): Visible, parameters: Parameters) -> Result<Response, ApiError> {
     let value = |point: &Point, _| Some(point.errors / point.calls.max(1.0));
     let help = "error rate, computed as a fraction of errors/sec over calls/sec".to_owned();
-    let measure = Measure { name: "error_rate", help, value };
+    let measure = Measure { name: "error_rate", help, value, is_share: true };
     measured(traces, &parameters, None, &measure).await
 }
 
@@ -114,8 +117,10 @@ async fn measured(
     let step = parameters.millis("step")?.filter(|step| *step > 0).unwrap_or(STEP_NANOS);
     // `ratePer` is only validated, because rates are always computed per step.
     parameters.millis("ratePer")?;
-    let is_scaled = parameters.read("scaled", texts::truth)?.unwrap_or_default() && quantile.is_none();
-    let scaled = if is_scaled { ", scaled by sampling probability" } else { "" };
+    let asked = parameters.read("scaled", texts::truth)?.filter(|_| quantile.is_none());
+    let is_scaled = asked.unwrap_or(measure.is_share);
+    // By default, the help text is Jaeger's own.
+    let scaled = if asked == Some(true) { ", scaled by sampling probability" } else { "" };
     let query = RedQuery {
         is_scaled,
         services,

@@ -102,6 +102,10 @@ pub fn read<'a, T>(
     with: impl FnOnce(&Thrown<'_>) -> T,
 ) -> Option<T> {
     let fields: Vec<(&str, &str)> = fields.filter(|(key, _)| is_about_exception(key)).collect();
+    // A stack trace has several lines.
+    if fields.is_empty() && !payload.contains('\n') {
+        return None;
+    }
     // Stored OTLP records may have an object such as pino's `err` only as JSON text.
     let objects = fields.iter().filter(|(_, value)| value.starts_with('{'));
     let objects: Vec<(&str, Value)> =

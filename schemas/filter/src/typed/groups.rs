@@ -5,9 +5,9 @@
 //! |---|---|
 //! | `service:(a OR b)` or `service in (a, b)` | `(service:a or service:b)` |
 //! | `amount:[50 TO 100]` or `amount:50..100` | `(amount:>=50 and amount:<=100)` |
-use super::units::nanos;
 use crate::constant;
 use crate::parse::resolved;
+use crate::units::nanos;
 use metlog_model::table::Table;
 use regex::{Captures, Regex};
 use std::sync::LazyLock;
@@ -18,7 +18,7 @@ const QUOTED: &str = r#""(?:\\"|[^"])*""#;
 /// parentheses.
 static START: LazyLock<Regex> = LazyLock::new(|| {
     let name = r"[A-Za-z_@][A-Za-z0-9_@.-]*";
-    let operator = r"(?<operator>:|!?=|\s+(?i:not\s+)?(?i:in)\s*)";
+    let operator = r"(?<operator>:\s*|!?=|\s+(?i:not\s+)?(?i:in)\s*)";
     constant(&format!(r"^(?<sign>[-!]?)(?<name>{name}){operator}(?<rest>[(\[{{]|[^\s()]+\.\.)"))
 });
 
@@ -87,6 +87,11 @@ fn spell(table: Table, start: &Captures<'_>, text: &str) -> Result<Option<Spelle
     // after a column's name.
     let is_list = operator.ends_with(['n', 'N']);
     let has_word = |wanted: &str| values.split_whitespace().nth(1).is_some_and(|it| it.eq_ignore_ascii_case(wanted));
+    // Pasted lines have brackets after `name: ` too, but seldom these words in capitals.
+    let is_spaced = operator == ":" && start["operator"].len() > 1;
+    if is_spaced && !matches!(values.split_whitespace().nth(1), Some("OR" | "TO")) {
+        return Ok(None);
+    }
     let spelled = if is_list {
         let is_meant = values.starts_with('(') && (operator.ends_with("IN") || resolved(table, name).is_some());
         is_meant.then(|| group(name, values).ok_or(Unreadable::Group))

@@ -1,5 +1,5 @@
 //! Recognises Loki's LogQL, and translates stream selectors, line filters and label filters into a filter.
-use super::write_out_among;
+use super::write_out;
 use crate::Operator;
 use crate::anywhere::ANYWHERE;
 use crate::constant;
@@ -24,9 +24,6 @@ pub(super) fn is_used_in(text: &str) -> bool {
 pub(super) fn translate(table: Table, query: &str) -> Option<String> {
     let mut rest = query.trim_end();
     let mut terms = Vec::new();
-    // The query's labels, which are passed on as fields that are known to exist. A Loki label is stored as a field with
-    // the same name, so `env` need not be expanded to every field that can hold an environment.
-    let mut labels = Vec::new();
     while !rest.is_empty() {
         let step = STEP.captures(rest)?;
         rest = &rest[step[0].len()..];
@@ -40,7 +37,6 @@ pub(super) fn translate(table: Table, query: &str) -> Option<String> {
             "detected_level" => "level",
             other => other,
         });
-        labels.extend(name.filter(|_| table == Table::Messages).map(|name| format!("fields.{name}")));
         terms.push(match (name, operator.as_str()) {
             (None, operator) => term(ANYWHERE, Operator::from_sign(operator.trim_start_matches('|'))?, &value),
             // In LogQL, a regular expression must match the label's whole value.
@@ -50,5 +46,5 @@ pub(super) fn translate(table: Table, query: &str) -> Option<String> {
             (Some(name), operator) => format!("{name}{operator}{}", quoted(&value)),
         });
     }
-    Some(write_out_among(table, &terms.join(" "), &labels))
+    Some(write_out(table, &terms.join(" ")))
 }

@@ -1,15 +1,17 @@
 //! Finds the column and field names in the text of a search box that no row has, such as a misspelt `usr` in `usr:u3`.
 use super::terms::{Term, rewrite};
 use super::{compare, groups};
+use crate::anywhere::TEXT;
 use crate::places::{exists, key_of};
-use crate::{FILTER_BYTES_MAX, Filter};
+use crate::units::{self, Dimension, Unit};
+use crate::{FILTER_BYTES_MAX, Filter, Operator, short_name, term};
 use metlog_model::table::Table;
 
 /// Returns the columns and fields that a filter compares.
 pub(crate) fn compared_names(table: Table, filter: &str) -> Vec<String> {
     let mut names = Vec::new();
-    rewrite(table, filter, |term| {
-        if let Term::Comparison(comparison) = term {
+    rewrite(table, filter, |found| {
+        if let Term::Comparison(comparison) = found {
             names.push(comparison.name.clone());
         }
         None
@@ -21,7 +23,7 @@ pub(crate) fn compared_names(table: Table, filter: &str) -> Vec<String> {
 ///
 /// `known` lists the fields that the rows have, each with its prefix: `attributes.user`.
 ///
-/// The search box may already have expanded `user:u3` to `attributes.user=u3 or resource_attributes.user=u3`. Few spans
+/// A filter may try several places, as in `attributes.user=u3 or resource_attributes.user=u3`. Few spans
 /// have both fields, and the lack of one is no mistake. So a name with a prefix is reported only if all the other names
 /// in its `or` are missing too.
 pub fn missing_names(table: Table, typed: &str, known: &[String]) -> Vec<String> {
@@ -32,11 +34,19 @@ pub fn missing_names(table: Table, typed: &str, known: &[String]) -> Vec<String>
     let are_missing = |names: &[String]| !names.iter().any(|name| exists(table, name, known));
     let mut missing = Vec::new();
     // First check the names without a prefix, each against all the columns and fields that it can stand for.
-    let written = rewrite(table, &spelled, |term| {
-        let Term::Comparison(comparison) = term else { return None };
+    let written = rewrite(table, &spelled, |found| {
+        let Term::Comparison(comparison) = found else { return None };
         let name = &comparison.name;
-        let written = compare(table, comparison, known);
+        let written = compare(table, comparison);
         let places = written.as_ref().map_or_else(|| vec![name.clone()], |written| compared_names(table, written));
+        if let Some(short) = places.first().and_then(|place| short_name::in_column(table, place))
+            && let Some(dimension) = Dimension::from_text(&comparison.value.text()).filter(|_| comparison.is_order())
+            && units::split(short).is_none()
+        {
+            missing.extend(missing_unit(table, short, dimension, known));
+            // This term is settled, so the second check gets one that names no field.
+            return Some(term(TEXT, Operator::Equal, ""));
+        }
         if key_of(table, name).is_none() && are_missing(&places) && !missing.contains(name) {
             missing.push(name.clone());
         }
@@ -51,4 +61,10 @@ pub fn missing_names(table: Table, typed: &str, known: &[String]) -> Vec<String>
         missing.dedup();
     }
     missing
+}
+
+/// `took>1s` needs a field whose key says its unit. Returns such a key, `took_ms`, if none of the `known` fields is one.
+fn missing_unit(table: Table, name: &str, dimension: Dimension, known: &[String]) -> Option<String> {
+    let has_unit = |field: &String| units::split(field).is_some_and(|(stem, _)| short_name::covers(table, name, stem));
+    (!known.iter().any(has_unit)).then(|| format!("{name}_{}", Unit::usual(dimension).symbol()))
 }

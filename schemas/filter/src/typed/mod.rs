@@ -1,11 +1,14 @@
 //! Translates what people type into a search box into a filter. For example, `-Pool user:u3` is *written out* as
-//! `not anywhere=Pool fields.user=u3`.
+//! `not anywhere=Pool field.user=u3`.
 //!
 //! The filter language itself cannot accept this syntax, because the same text already has a meaning there: `user:u3`
 //! is a word to search for. Saved filters, URLs and API calls rely on that meaning. So only what a person
 //! has typed is passed to [`write_out`]. [`hint`] and [`alternatives`] suggest other filters.
 //!
-//! **Invariant.** Writing out a filter that is already written out changes nothing.
+//! # Invariants
+//!
+//! - Writing out a filter that is already written out changes nothing.
+//! - The result depends on nothing but the text and the table.
 mod groups;
 mod loki;
 mod missing;
@@ -14,7 +17,6 @@ mod suggest;
 mod terms;
 #[cfg(test)]
 mod tests;
-mod units;
 
 pub(crate) use missing::compared_names;
 pub use missing::missing_names;
@@ -26,8 +28,7 @@ use super::parse::resolved;
 use super::text::term;
 use crate::Operator;
 use crate::nearest::called_elsewhere;
-use crate::places::{self, LONGER_NAMES_MAX};
-use crate::{FILTER_BYTES_MAX, Filter, extraction, has_case};
+use crate::{FILTER_BYTES_MAX, Filter, extraction, has_case, short_name, units};
 use metlog_model::table::Table;
 use metlog_model::wire::Severity;
 use metlog_search::fields::is_id;
@@ -47,14 +48,7 @@ const DURATION: &str = "duration_nanos";
 /// Translates typed text into a filter. Text that is not understood is left unchanged, so that the parser reports the
 /// error.
 pub fn write_out(table: Table, typed: &str) -> String {
-    write_out_among(table, typed, &[])
-}
-
-/// Like [`write_out`], but also accepts the end of a `known` field's name, such as `version` for
-/// `fields.resource.service.version`.
-pub fn write_out_among(table: Table, typed: &str, known: &[String]) -> String {
-    let known = &[known, &extraction::fields_in(typed)].concat();
-    translate(table, typed, |comparison| compare(table, comparison, known))
+    translate(table, typed, |comparison| compare(table, comparison))
 }
 
 /// Like [`write_out`], for a search that a file holds. A comparison in the filter language keeps its meaning there, so
@@ -63,7 +57,7 @@ pub fn write_out_saved(table: Table, typed: &str) -> String {
     translate(table, typed, |comparison| {
         let is_plain = !comparison.is_respelled
             && Filter::parse(table, &term(&comparison.name, comparison.operator, &comparison.value.text())).is_ok();
-        if is_plain { None } else { compare(table, comparison, &[]) }
+        if is_plain { None } else { compare(table, comparison) }
     })
 }
 
@@ -83,6 +77,13 @@ fn translate(table: Table, typed: &str, compare: impl Fn(&Comparison) -> Option<
     rewrite(table, &spelled, |term| match term {
         Term::Text(value) => Some(search(table, value)),
         Term::Comparison(comparison) => compare(comparison),
+        Term::Spaced(comparison, words) => {
+            let of_field = compare(comparison).filter(|term| Filter::parse(table, term).is_ok());
+            let of_words = Vec::from_iter(words.iter().map(|word| search(table, word))).join(" ");
+            // Lines often have such a colon, as in `Error: timeout`. The names of metrics do not.
+            let of_words = (table != Table::Metrics || of_field.is_none()).then(|| format!("({of_words})"));
+            Some(either(of_field.into_iter().chain(of_words).collect()))
+        }
     })
 }
 
@@ -134,9 +135,16 @@ fn search(table: Table, value: &Value) -> String {
     if !is_hexadecimal(id) {
         other_cases.push(id.to_ascii_uppercase());
     }
-    let mut terms = vec![term(TEXT, Operator::Equal, id), term(ANY_FIELD, Operator::Equal, id)];
+    let in_fields = term(ANY_FIELD, Operator::Matches, id);
+    let mut terms = if table == Table::Metrics {
+        vec![term(TEXT, Operator::Equal, id), in_fields.clone()]
+    } else {
+        vec![term(ANYWHERE, Operator::Equal, id)]
+    };
+    // The labels that say where a row comes from are searched only for their whole value.
+    terms.push(term(ANY_FIELD, Operator::Equal, id));
     terms.extend(other_cases.iter().filter(|other| *other != id).map(|other| term(ANY_FIELD, Operator::Equal, other)));
-    // A short number, such as a date or an order's number, is often only a part of a value.
+    // A short number, such as a date or an order's number, is a word like any other.
     if id.len() < SPAN_DIGITS && id.bytes().all(|byte| byte.is_ascii_digit()) {
         terms = vec![words()];
     }
@@ -156,9 +164,9 @@ fn search(table: Table, value: &Value) -> String {
             }
             // The start of a trace ID as the web UI lists it, after the leading zeros of a 64-bit ID.
             (LISTED_DIGITS, false) => terms.push(format!("trace_id~\"^(0{{{SPAN_DIGITS}}})?{stored}\"")),
-            // For a UUID, drop the `text` term. That term searches span names, which the search index does not cover,
-            // so it would make the search slow. A span's name rarely contains a UUID.
-            (TRACE_DIGITS.., true) => drop(terms.remove(0)),
+            // For a UUID, search only the attributes. The search index does not cover span names, so these would make
+            // the search slow. A span's name rarely contains a UUID.
+            (TRACE_DIGITS.., true) => terms[0] = in_fields,
             _ => (),
         }
     }
@@ -176,12 +184,12 @@ fn words(name: &str, value: &Value) -> String {
 }
 
 /// Writes out a comparison. Returns `None` to leave the comparison as typed.
-fn compare(table: Table, comparison: &Comparison, known: &[String]) -> Option<String> {
+fn compare(table: Table, comparison: &Comparison) -> Option<String> {
     let Comparison { name, operator, value, is_respelled } = comparison;
     if name == extraction::EXTRACT && extraction::is_template(&value.text()) {
         return Some(term(name, *operator, &value.text()));
     }
-    if let Some(term) = as_elsewhere(table, comparison).or_else(|| status::write_out(table, comparison, known)) {
+    if let Some(term) = as_elsewhere(table, comparison).or_else(|| status::write_out(table, comparison)) {
         return Some(term);
     }
     // A plain comparison is already in the filter language's syntax. `ours` is metlog's column for a name from another
@@ -194,6 +202,9 @@ fn compare(table: Table, comparison: &Comparison, known: &[String]) -> Option<St
         || name == TEXT
         || ours == Some("payload")
         || (name == "payload" && *is_respelled);
+    if short_name::in_column(table, name).is_some() {
+        return (!is_plain).then(|| comparison.of(name));
+    }
     if is_plain && (resolved(table, name).is_some() || NAMES.contains(&name.as_str())) {
         return None;
     }
@@ -217,12 +228,13 @@ fn compare(table: Table, comparison: &Comparison, known: &[String]) -> Option<St
         (None, Some("severity")) if is_severity_name(&value.text()) => {
             term("severity", operator.reversed(), &value.text())
         }
-        (None, Some(ours @ ("logger" | "hostname"))) => in_fields(table, comparison, Some(ours), known)?,
-        (None, _) if name == "host.name" && resolved(table, "hostname").is_some() => {
-            in_fields(table, comparison, Some("hostname"), known)?
+        (None, Some("logger")) => or_in_logger(table, comparison)?,
+        // After a colon, a name such as `host_name` is a field, however much it resembles a column.
+        (None, _) if name != ANY_FIELD && column::find(table, name).is_none() && *is_respelled => {
+            in_fields(table, comparison)?
         }
-        (None, _) if name != ANY_FIELD && (!is_misspelled(table, name) || is_known(name, known)) => {
-            in_fields(table, comparison, None, known)?
+        (None, _) if name != ANY_FIELD && (ours == Some("hostname") || !is_misspelled(table, name)) => {
+            in_fields(table, comparison)?
         }
         _ => term(name, *operator, &value.text()),
     })
@@ -248,21 +260,11 @@ fn as_elsewhere(table: Table, comparison: &Comparison) -> Option<String> {
     }
 }
 
-fn is_known(name: &str, known: &[String]) -> bool {
-    known.iter().any(|field| field.split_once('.').is_some_and(|(_, key)| key == name))
-}
-
-/// Returns the full field names that a name without a prefix could stand for, such as `fields.user` for `user`. `known`
-/// lists fields that are known to exist.
-pub(crate) fn fields_named(table: Table, name: &str, known: &[String]) -> Vec<String> {
-    places::of(table, name, known).into_iter().filter(|place| place.contains('.')).collect()
-}
-
 /// Returns whether a name looks like a misspelled column. Such a name is left for the parser to reject with a
 /// suggestion, rather than treated as a field.
 fn is_misspelled(table: Table, name: &str) -> bool {
-    if let Some((base, _)) = name.split_once('.') {
-        return column::maps(table).contains(&format!("{base}s"));
+    if name.contains('.') {
+        return false;
     }
     // Require a minimum length, because short names such as `id` and `env` resemble a column's name by chance.
     let is_meant = |near: String| {
@@ -271,28 +273,18 @@ fn is_misspelled(table: Table, name: &str) -> bool {
     column::find(table, name).is_some() || column::nearest(table, name).is_some_and(is_meant)
 }
 
-/// Applies a comparison to each field that its name could stand for, and to `column` if given. One match is enough, so
-/// the terms are joined with `or`. With `!=` and `!~`, the whole group is negated.
-fn in_fields(table: Table, comparison: &Comparison, column: Option<&str>, known: &[String]) -> Option<String> {
-    // Prefer a known field with a unit in its name: `took>1s` means `took_ms>1000`.
-    let ending = format!(".{}", comparison.name);
-    let has_unit = |field: &&String| {
-        comparison.bound(field).is_some() && units::split(field).is_some_and(|(stem, _)| stem.ends_with(&ending))
-    };
-    let mut fields: Vec<String> = known.iter().filter(has_unit).take(LONGER_NAMES_MAX).cloned().collect();
-    if fields.is_empty() {
-        fields = fields_named(table, &comparison.name, known);
+/// Applies a comparison to the fields of its short name.
+fn in_fields(table: Table, comparison: &Comparison) -> Option<String> {
+    Some(comparison.of(&short_name::column(table, &comparison.name)?))
+}
+
+/// Applies a comparison to the logger too. One match is enough, so `!=` and `!~` negate both together.
+fn or_in_logger(table: Table, comparison: &Comparison) -> Option<String> {
+    if comparison.operator.is_negative() {
+        let operator = comparison.operator.negated();
+        return Some(format!("not {}", or_in_logger(table, &Comparison { operator, ..comparison.clone() })?));
     }
-    let names: Vec<String> = column.map(str::to_owned).into_iter().chain(fields).collect();
-    Some(match (names.as_slice(), comparison.operator.is_negative()) {
-        ([], _) => return None,
-        ([name], _) => comparison.of(name),
-        (_, false) => either(names.iter().map(|name| comparison.of(name)).collect()),
-        (_, true) => {
-            let operator = comparison.operator.negated();
-            format!("not {}", in_fields(table, &Comparison { operator, ..comparison.clone() }, column, known)?)
-        }
-    })
+    Some(either(vec![comparison.of("logger"), in_fields(table, comparison)?]))
 }
 
 fn is_severity_name(value: &str) -> bool {

@@ -1,14 +1,15 @@
 //! Suggests filters that the user may have meant: hints based on the syntax alone, and alternatives for a filter that
 //! found nothing.
 use super::terms::{Comparison, Term, rewrite};
-use super::{fields_named, groups, in_fields, is_severity_name, loki, units, without_parent, write_out};
+use super::{groups, in_fields, is_severity_name, loki, without_parent, write_out};
 use crate::Operator;
 use crate::anywhere::{ANY_FIELD, ANYWHERE, Anywhere, Kind, NAMES, TEXT};
 use crate::expression::{Expression, Literal, Test};
 use crate::has_case;
 use crate::parse::{parse, resolved};
+use crate::places::{LONGER_NAMES_MAX, key_of};
 use crate::text::{self, term};
-use crate::{FILTER_BYTES_MAX, Filter};
+use crate::{FILTER_BYTES_MAX, Filter, short_name, units};
 use metlog_model::table::Table;
 use metlog_search::fields::is_id;
 use regex::Regex;
@@ -54,7 +55,7 @@ fn of_comparisons(table: Table, text: &str, replace: impl Fn(&Comparison) -> Opt
     let mut is_changed = false;
     let new = rewrite(table, text, |found| match found {
         Term::Comparison(comparison) => replace(comparison).inspect(|_| is_changed = true),
-        Term::Text(_) => None,
+        Term::Text(_) | Term::Spaced(..) => None,
     });
     (is_changed && Filter::parse(table, &new).is_ok()).then_some(new)
 }
@@ -81,9 +82,9 @@ pub fn hint(table: Table, text: &str) -> Option<Hint> {
         if let Some(message) = about_units(table, text) {
             return Some(Hint { message, filter: None });
         }
-        let is_unknown = |name: &str| resolved(table, name).is_none() && !NAMES.contains(&name);
-        let filter =
-            of_comparisons(table, text, |it| is_unknown(&it.name).then(|| in_fields(table, it, None, &[]))?)?;
+        let is_unknown =
+            |name: &str| resolved(table, name).is_none() && key_of(table, name).is_none() && !NAMES.contains(&name);
+        let filter = of_comparisons(table, text, |it| is_unknown(&it.name).then(|| in_fields(table, it))?)?;
         return Some(Hint { message: "If that is the name of a field, it needs a prefix.", filter: Some(filter) });
     }
     let filter = of_comparisons(table, text, |Comparison { name, operator, value, .. }| {
@@ -113,26 +114,15 @@ fn about_units(table: Table, text: &str) -> Option<&'static str> {
 }
 
 /// Replaces each field that the rows lack with the fields that they have (`known`) and that end with the same name. For
-/// example, `fields.version` can become `fields.resource.service.version`.
-///
-/// Returns the new filter, if anything was replaced, and the keys for which no known field was found in any map.
-pub fn with_longer_names(table: Table, filter: &str, known: &[String]) -> (Option<String>, Vec<String>) {
-    let mut missing = Vec::new();
-    let mut is_changed = false;
-    let longer = rewrite(table, filter, |found| {
-        let Term::Comparison(it) = found else { return None };
+/// example, `fields.version` can become `fields.resource.service.version`. Returns `None` if nothing was replaced.
+pub fn with_longer_names(table: Table, filter: &str, known: &[String]) -> Option<String> {
+    of_comparisons(table, filter, |it| {
         let key = resolved(table, &it.name)?.key.filter(|_| !known.contains(&it.name))?;
-        let mut fields = fields_named(table, &key, known);
-        fields.retain(|field| known.contains(field));
-        if fields.is_empty() && !missing.contains(&key) {
-            missing.push(key);
-        }
-        let terms: Vec<String> = fields.iter().map(|field| it.of(field)).collect();
-        is_changed |= !terms.is_empty();
+        let fields = known.iter().filter(|field| short_name::covers(table, &key, field)).take(LONGER_NAMES_MAX);
+        let terms: Vec<String> = fields.map(|field| it.of(field)).collect();
         let joint = if it.operator.is_negative() { " and " } else { " or " };
         (!terms.is_empty()).then(|| format!("({})", terms.join(joint)))
-    });
-    (is_changed.then_some(longer), missing)
+    })
 }
 
 /// Returns the filters to try after `text` found nothing.
@@ -143,7 +133,7 @@ pub fn alternatives(table: Table, text: &str) -> Vec<Alternative> {
         if name == ANY_FIELD {
             return Some(term(TEXT, Operator::Equal, &value));
         }
-        let key = resolved(table, name)?.key?;
+        let key = key_of(table, name)?;
         // Match the key followed by the value, as in `user=u3`, `"user": "u3"` or `user:u3`.
         Some(term(
             TEXT,
@@ -159,13 +149,14 @@ pub fn alternatives(table: Table, text: &str) -> Vec<Alternative> {
         (*operator == Operator::Equal && is_in_any).then(|| term(ANY_FIELD, Operator::Equal, &value.text()))
     };
     // If the filter already searches both the text and all fields, moving a term between them finds nothing new.
-    let has_both = written.contains(&format!("{TEXT}=")) && written.contains(&format!("{ANY_FIELD}="));
+    let has_both = [TEXT, ANYWHERE].iter().any(|name| written.contains(&format!("{name}=")))
+        && written.contains(&format!("{ANY_FIELD}="));
     let moved = |replace: &dyn Fn(&Comparison) -> Option<String>| {
         let of_term = |own: &Expression| parse(table, &of_comparisons(table, &text::written(own), replace)?).ok()?;
         with_terms(table, &written, &of_term).filter(|_| !has_both)
     };
     let all = [
-        (Difference::Case, with_terms(table, text, &in_any_case)),
+        (Difference::Case, with_terms(table, text, &|own| in_any_case(table, own))),
         (Difference::Typed, (written != text).then(|| written.clone())),
         (Difference::InText, moved(&in_text)),
         (Difference::InText, with_terms(table, &written, &|own| across_colours(table, own))),
@@ -190,7 +181,15 @@ fn with_terms(table: Table, filter: &str, replace: &dyn Fn(&Expression) -> Optio
     Some(text::written(&replaced(&old, replace))).filter(|new| *new != text::written(&old))
 }
 
-fn in_any_case(own: &Expression) -> Option<Expression> {
+fn in_any_case(table: Table, own: &Expression) -> Option<Expression> {
+    if let Expression::Shorthand { column, operator, value, .. } = own {
+        let pattern = match operator {
+            Operator::Equal => format!("(?i)^{}$", regex::escape(value)),
+            Operator::Matches if !value.starts_with("(?i)") => format!("(?i){value}"),
+            _ => return None,
+        };
+        return parse(table, &term(column, Operator::Matches, &pattern)).ok()?.filter(|_| value.chars().any(has_case));
+    }
     let Expression::Is(column, test) = own else { return None };
     let pattern = match test {
         Test::Contains(text) => regex::escape(text),
@@ -226,7 +225,7 @@ pub fn pasted_id(table: Table, text: &str) -> Option<String> {
     let mut id = None;
     rewrite(table, text, |term| {
         let value = match term {
-            Term::Text(value) => value.text(),
+            Term::Text(value) | Term::Spaced(Comparison { value, .. }, _) => value.text(),
             Term::Comparison(it) if [TEXT, ANYWHERE, ANY_FIELD, "trace_id"].contains(&it.name.as_str()) => {
                 it.value.text()
             }

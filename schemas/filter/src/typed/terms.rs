@@ -1,11 +1,11 @@
 //! Splits the text that was typed into a search box into terms, such as `timeout` or `user:u3`, and reassembles the
 //! text with some terms replaced.
-use super::units;
 use crate::Operator;
 use crate::anywhere::NAMES;
 use crate::parse::{compared, resolved};
 use crate::text::term;
 use crate::words::{Letter, Piece, Word, cut_before_groups};
+use crate::{short_name, units};
 use metlog_model::table::Table;
 
 /// Operators of other query languages, each with metlog's equivalent. Longer ones come before their prefixes.
@@ -24,6 +24,8 @@ const SPELLINGS: [(&str, Operator); 8] = [
 pub(super) enum Term {
     Text(Value),
     Comparison(Comparison),
+    /// `user: ann`, which is either a comparison or these words.
+    Spaced(Comparison, Vec<Value>),
 }
 
 /// Text in which `*` is a wildcard unless it is in quotes.
@@ -150,7 +152,10 @@ fn colon_before_value(name: &[Letter]) -> Option<usize> {
 /// Classifies a word as text or a comparison. Returns `None` if the whole word is in quotes and compares a column, as
 /// in `"type=a b"`. Such a word is left unchanged.
 fn read(table: Table, word: &Word) -> Option<Term> {
-    let is_column = |name: &String| resolved(table, name).is_some_and(|it| !(it.is_derived && word.is_quoted));
+    let is_column = |name: &String| {
+        resolved(table, name).is_some_and(|it| !(it.is_derived && word.is_quoted))
+            || (short_name::in_column(table, name).is_some() && !word.is_quoted)
+    };
     let known = compared(word).map(|(name, ..)| name).filter(is_column);
     let comparison = match known {
         Some(_) if word.is_quoted => return None,
@@ -199,6 +204,41 @@ fn apart(table: Table, pieces: &[(usize, Piece)]) -> Option<Term> {
     }))
 }
 
+/// A comparison with a space after its colon.
+struct SpacedColon {
+    term: Term,
+    is_negated: bool,
+    /// How many pieces it takes.
+    length: usize,
+}
+
+/// Reads `user: ann` or `user : ann` from the first pieces.
+fn spaced_colon(table: Table, pieces: &[(usize, Piece)]) -> Option<SpacedColon> {
+    let word = |at: usize| if let Some((_, Piece::Word(word))) = pieces.get(at) { Some(word) } else { None };
+    let last = if word(1)?.is(":") { 2 } else { 1 };
+    let mut words = (0..=last).map(|at| word(at).cloned()).collect::<Option<Vec<Word>>>()?;
+    let without_sign = negated(&words[0]);
+    let is_negated = without_sign.is_some();
+    if let Some(rest) = without_sign {
+        words[0] = rest;
+    }
+
+    let name = String::from_iter(words[..last].iter().map(Word::text));
+    let has_name = !words[0].is_quoted && name.strip_suffix(':').is_some_and(is_name);
+    // In `Error: -pool` and `Error: user:u3`, the next word is a term of its own.
+    let value = &words[last];
+    let is_value = !["not", "and", "or", "&&", "||", "-", "!"].iter().any(|keyword| value.is(keyword))
+        && negated(value).is_none_or(|rest| rest.letters[0].c.is_ascii_digit())
+        && matches!(read(table, value), Some(Term::Text(_)))
+        && apart(table, &pieces[last..]).is_none();
+    (has_name && is_value).then_some(())?;
+
+    let joined = Word { letters: words.iter().flat_map(|word| word.letters.clone()).collect(), is_quoted: false };
+    let Term::Comparison(comparison) = read(table, &joined)? else { return None };
+    let term = Term::Spaced(comparison, words.into_iter().map(|word| Value(word.letters)).collect());
+    Some(SpacedColon { term, is_negated, length: last + 1 })
+}
+
 /// Rewrites typed text, replacing each term for which `replace` returns a new one. The operators `-`, `!`, `&&` and
 /// `||` become `not`, `and` and `or`.
 pub(super) fn rewrite(table: Table, typed: &str, mut replace: impl FnMut(&Term) -> Option<String>) -> String {
@@ -210,12 +250,16 @@ pub(super) fn rewrite(table: Table, typed: &str, mut replace: impl FnMut(&Term) 
     while let Some((from, piece)) = pieces.get(at) {
         let is_keyword = matches!(piece, Piece::Word(word) if ["not", "and", "or"].iter().any(|it| word.is(it)));
         let spaced = apart(table, &pieces[at..]).filter(|_| !is_keyword);
-        at += if spaced.is_some() { 3 } else { 1 };
+        let colon = spaced_colon(table, &pieces[at..]).filter(|_| !is_keyword && spaced.is_none());
+        at += if spaced.is_some() { 3 } else { colon.as_ref().map_or(1, |colon| colon.length) };
         let with_spaces = String::from_iter(&letters[*from..start(at)]);
         let source = with_spaces.trim_end();
         let opens_group = matches!(pieces.get(at), Some((next, Piece::Open)) if *next == from + 1);
         let new = match (piece, spaced) {
             (_, Some(term)) => replace(&term),
+            _ if let Some(SpacedColon { term, is_negated, .. }) = colon => {
+                replace(&term).map(|new| if is_negated { format!("not {new}") } else { new })
+            }
             (Piece::Open | Piece::Close, _) => None,
             _ if is_keyword => None,
             _ if source == "&&" => Some("and".to_owned()),

@@ -1,7 +1,7 @@
 //! Tests how the text typed into a search box becomes a filter, and which hints and alternatives are suggested.
 use super::*;
 use crate::Filter;
-use crate::Operator;
+use crate::{Operator, places};
 use proptest::prelude::*;
 
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
@@ -26,7 +26,7 @@ fn words_phrases_and_negations() {
             ("RuntimeError logger=app", "anywhere=RuntimeError logger=app"),
             ("\"database timeout\"", "anywhere=\"database timeout\""),
             ("logger=__main__ -pool", "logger=__main__ not anywhere=pool"),
-            ("!pool -\"a b\" -type=x -user:u3", "not anywhere=pool not anywhere=\"a b\" not type=x not fields.user=u3"),
+            ("!pool -\"a b\" -type=x -user:u3", "not anywhere=pool not anywhere=\"a b\" not type=x not field.user=u3"),
             ("-(a OR b) && !(c) || d", "not (anywhere=a OR anywhere=b) and not (anywhere=c) or anywhere=d"),
             ("\"-pool\" --force -> \"and\"", "anywhere=-pool anywhere=--force anywhere=\"->\" anywhere=\"and\""),
             (
@@ -35,8 +35,8 @@ fn words_phrases_and_negations() {
             ),
             ("count(*) *", "anywhere=\"count(*)\" anywhere=\"\""),
             (
-                "Error: std::vector 12:30 https://x.org/?a=b",
-                "anywhere=Error: anywhere=std::vector anywhere=12:30 anywhere=\"https://x.org/?a=b\"",
+                "std::vector 12:30 https://x.org/?a=b Error:",
+                "anywhere=std::vector anywhere=12:30 anywhere=\"https://x.org/?a=b\" anywhere=Error:",
             ),
             ("\"user=u3\"", "anywhere=\"user=u3\""),
         ],
@@ -46,7 +46,7 @@ fn words_phrases_and_negations() {
 #[test]
 fn a_file_has_the_words_of_the_box_and_keeps_its_comparisons() {
     for (saved, expected) in [
-        ("Googlebot -health user:u3", "anywhere=Googlebot not anywhere=health fields.user=u3"),
+        ("Googlebot -health user:u3", "anywhere=Googlebot not anywhere=health field.user=u3"),
         ("text=a fields.route=/api/* severity <= 3", "text=a fields.route=/api/* severity <= 3"),
         ("fields.took_ms>1s", "fields.took_ms>1000"),
     ] {
@@ -57,14 +57,16 @@ fn a_file_has_the_words_of_the_box_and_keeps_its_comparisons() {
 #[test]
 fn a_box_shows_what_was_typed_as_far_as_the_filter_means_it() {
     use crate::as_typed::shown;
-    let known = ["attributes.http.route", "resource_attributes.service.version"].map(String::from);
     for typed in ["duration>1s", "route:/checkout -health", "error:true or a*", "service:(a OR b) version:2 route:/"] {
-        let written = write_out_among(Table::Spans, typed, &known);
+        let written = write_out(Table::Spans, typed);
         assert_eq!(shown(Table::Spans, &written, ["other", typed]), typed);
     }
     for (written, expected) in [
         ("anywhere=bot and fields.user=u3 and severity=3", "bot user:u3 severity=3"),
         ("fields.user=u3 and (pid=1 or pid=2)", "user:u3 (pid=1 or pid=2)"),
+        ("anywhere=bot (fields.user=u3 or fields.db.user=u3)", "bot user:u3"),
+        ("anywhere=bot field.user=u3", "bot user:u3"),
+        ("fields.superuser=u3", "fields.superuser=u3"),
         ("anywhere=robot", "anywhere=robot"),
         ("not anywhere=bot", "not anywhere=bot"),
         ("anywhere=bot service=${name}", "anywhere=bot service=${name}"),
@@ -78,23 +80,24 @@ fn fields_and_wildcards() {
     check(
         Table::Messages,
         &[
-            ("user:u3 user=u3 user!=u3 user = u3", "fields.user=u3 fields.user=u3 fields.user!=u3 fields.user=u3"),
-            ("logger:app fields.a:\"b c\" url:/a?b=c", "logger=app fields.a=\"b c\" fields.url=\"/a?b=c\""),
-            ("ms:>500 ms<=9 http.status_code:500", "fields.ms>500 fields.ms<=9 fields.http.status_code=500"),
+            ("user:u3 user=u3 user!=u3 user = u3", "field.user=u3 field.user=u3 field.user!=u3 field.user=u3"),
+            ("logger:app fields.a:\"b c\" url:/a?b=c", "logger=app fields.a=\"b c\" field.url=\"/a?b=c\""),
+            ("ms:>500 ms<=9 http.status_code:500", "field.ms>500 field.ms<=9 field.http.status_code=500"),
             (
                 "logger=note* type!=*.v1 user:a*b user:*",
-                r#"logger~"^note" type!~"\.v1$" fields.user~"^a.*b$" fields.user~"""#,
+                r#"logger~"^note" type!~"\.v1$" field.user~"^a.*b$" field.user~"""#,
             ),
             ("logger==app logger=~a.c", "logger=app logger~a.c"),
             ("service:a service = b \"service=c\"", "service=a service=b anywhere=\"service=c\""),
-            ("exception:KeyError exception.type:E", "exception~\"(?i)KeyError\" fields.exception.type=E"),
+            ("exception:KeyError exception.type:E", "exception~\"(?i)KeyError\" field.exception.type=E"),
             ("level:error level>=warn", "severity=error severity<=warn"),
-            ("host:a host!=b", "(hostname=a or fields.host=a) not (hostname=b or fields.host=b)"),
+            ("host:a host!=b", "field.host=a field.host!=b"),
+            ("app!=a host_name:b", "not (logger=a or field.app=a) field.host_name=b"),
             ("message:Timeout msg=pool*", r#"text=Timeout text~"\bpool""#),
         ],
     );
-    check(Table::Spans, &[("user:u3", "attributes.user=u3 or resource_attributes.user=u3")]);
-    check(Table::Metrics, &[("API pod:p1 kind=timer", "text=API tags.pod=p1 kind=timer")]);
+    check(Table::Spans, &[("user:u3", "attribute.user=u3")]);
+    check(Table::Metrics, &[("API pod:p1 kind=timer", "text=API tag.pod=p1 kind=timer")]);
 }
 
 #[test]
@@ -103,16 +106,16 @@ fn groups_and_ranges_become_a_term_for_each_value() {
         Table::Messages,
         &[
             ("service:(pricing OR mailer)", "(service=pricing or service=mailer)"),
-            ("a -user:(u1 \"u 2\") b", "anywhere=a not (fields.user=u1 or fields.user=\"u 2\") anywhere=b"),
+            ("a -user:(u1 \"u 2\") b", "anywhere=a not (field.user=u1 or field.user=\"u 2\") anywhere=b"),
             ("(logger:(a* AND NOT (ab || ac)))", "((logger~\"^a\" and not (logger=ab or logger=ac)))"),
             ("logger:(a* -ab)", "(logger~\"^a\" and not logger=ab)"),
             ("type!=(a or b) type in ('a', b)", "not (type=a or type=b) (type=a or type=b)"),
-            ("user NOT IN (1,2)", "not (fields.user=1 or fields.user=2)"),
-            ("amount:[50 TO 100]", "(fields.amount>=50 and fields.amount<=100)"),
-            ("n:{-1 to 2.5} n:[3 TO *] n:*..4", "(fields.n>-1 and fields.n<2.5) fields.n>=3 fields.n<=4"),
+            ("user NOT IN (1,2)", "not (field.user=1 or field.user=2)"),
+            ("amount:[50 TO 100]", "(field.amount>=50 and field.amount<=100)"),
+            ("n:{-1 to 2.5} n:[3 TO *] n:*..4", "(field.n>-1 and field.n<2.5) field.n>=3 field.n<=4"),
             ("level:[warning TO error]", "(severity<=warning and severity>=error)"),
             ("timestamp:[2026-01-01 TO 2026-01-02}", "(timestamp>=2026-01-01 and timestamp<2026-01-02)"),
-            ("failed in (main) path:a..b", "anywhere=failed anywhere=in (anywhere=main) fields.path=a..b"),
+            ("failed in (main) path:a..b", "anywhere=failed anywhere=in (anywhere=main) field.path=a..b"),
             ("\"service:(a OR b)\" logger=(x) or pid=1", "anywhere=\"service:(a OR b)\" logger=(x) or pid=1"),
         ],
     );
@@ -139,8 +142,9 @@ fn names_and_durations_are_those_of_other_tools() {
         Table::Messages,
         &[
             ("service.name:pricing", "service=pricing"),
-            ("service.version:1.5.0", "fields.service.version=1.5.0 or fields.resource.service.version=1.5.0"),
-            ("took_ms>1.5s fields.wait.seconds<=250ms", "fields.took_ms>1500 fields.wait.seconds<=0.25"),
+            ("service.version:1.5.0", "field.service.version=1.5.0"),
+            ("took_ms>1.5s fields.wait.seconds<=250ms", "field.took_ms>1500 fields.wait.seconds<=0.25"),
+            ("took>2s sent_bytes>=1.5KiB", "field.took>2s field.sent_bytes>=1536"),
         ],
     );
     check(
@@ -155,56 +159,46 @@ fn names_and_durations_are_those_of_other_tools() {
 }
 
 #[test]
-fn a_short_name_stands_for_the_known_fields_that_end_with_it() {
-    let known =
-        ["fields.resource.service.version", "fields.resource.env", "fields.env", "fields.took_ms"].map(String::from);
-    for (typed, expected) in [
-        ("version:2", "fields.version=2 or fields.resource.service.version=2"),
-        ("env!=dev", "not (fields.env=dev or fields.resource.env=dev)"),
-        ("took>2s", "fields.took_ms>2000"),
-        ("fields.version=2 sion:2", "fields.version=2 fields.sion=2"),
-    ] {
-        assert_eq!(write_out_among(Table::Messages, typed, &known), expected);
-    }
-    let (longer, missing) = with_longer_names(Table::Messages, "fields.version=2 fields.x=1 fields.env=a", &known);
+fn a_full_name_that_the_rows_lack_is_offered_the_longer_ones() {
+    let known = ["fields.resource.service.version", "fields.resource.env", "fields.env"].map(String::from);
+    let longer = with_longer_names(Table::Messages, "fields.version=2 fields.x=1 fields.env=a", &known);
     assert_eq!(longer.as_deref(), Some("(fields.resource.service.version=2) fields.x=1 fields.env=a"));
-    assert_eq!(missing, ["x"]);
 }
 
 #[test]
-fn a_status_code_is_searched_under_each_of_its_keys() {
-    let known = ["fields.status", "fields.res.statusCode"].map(str::to_owned);
-    for (typed, expected) in [
-        ("status:503 pid=1", "(fields.status=503 or fields.res.statusCode=503) pid=1"),
-        ("status>=500 pid=1", "(fields.status>=500 or fields.res.statusCode>=500) pid=1"),
-        ("-status:503", "not (fields.status=503 or fields.res.statusCode=503)"),
-        ("status!=503", "not (fields.status=503 or fields.res.statusCode=503)"),
-        ("fields.status=503 status:ok status:1", "fields.status=503 fields.status=ok fields.status=1"),
-    ] {
-        assert_eq!(write_out_among(Table::Messages, typed, &known), expected, "{typed}");
-    }
-    assert_eq!(write_out_among(Table::Messages, "status:503", &["fields.a.status".to_owned()]), "fields.a.status=503");
-    let of_spans = write_out(Table::Spans, "status:500");
-    assert!(of_spans.contains("attributes.http.response.status_code=500 or attributes.http.status_code=500"));
+fn status_codes_and_their_classes_are_searched_in_fields() {
+    check(
+        Table::Messages,
+        &[
+            ("status:503 status>=500 -status:200", "field.status=503 field.status>=500 not field.status=200"),
+            ("status=4XX status!=2xx", r#"field.status~"^4[0-9x][0-9x]$" field.status!~"^2[0-9x][0-9x]$""#),
+            ("upstream_status:5xx", r#"field.upstream_status~"^5[0-9x][0-9x]$""#),
+            ("fields.status:5xx", r#"fields.status~"^5[0-9x][0-9x]$""#),
+            ("fields.status=5xx size:2xx", "fields.status=5xx field.size=2xx"),
+            ("exception:0123456789abcdef", "exception=0123456789abcdef"),
+        ],
+    );
+    check(Table::Spans, &[("status:500 status:error", "attribute.status=500 status=error")]);
     assert_eq!(write_out_saved(Table::Spans, "status!=500"), "status!=500");
 }
 
 #[test]
-fn a_class_of_status_codes_is_searched_where_the_rows_have_them() {
-    let class = |key: &str, digit: u8| term(key, Operator::Matches, &format!("^{digit}[0-9x][0-9x]$"));
-    for (table, typed, known, expected) in [
-        (Table::Messages, "status:5xx", "fields.status", class("fields.status", 5)),
-        (Table::Messages, "status=4XX", "fields.http.status_code", class("fields.http.status_code", 4)),
-        (Table::Messages, "status!=2xx", "fields.status", format!("not {}", class("fields.status", 2))),
-        (Table::Messages, "upstream_status:5xx", "fields.status", class("fields.upstream_status", 5)),
-        (Table::Messages, "fields.status:5xx", "fields.status", class("fields.status", 5)),
-        (Table::Spans, "status:5xx", "attributes.http.status_code", class("attributes.http.status_code", 5)),
-        (Table::Messages, "fields.status=5xx", "fields.status", "fields.status=5xx".to_owned()),
-        (Table::Messages, "size:2xx", "fields.size", "fields.size=2xx".to_owned()),
-    ] {
-        assert_eq!(write_out_among(table, typed, &[known.to_owned()]), expected, "{typed}");
-    }
-    check(Table::Messages, &[("exception:0123456789abcdef", "exception=0123456789abcdef")]);
+fn a_space_after_a_colon_finds_the_field_or_the_words() {
+    check(
+        Table::Messages,
+        &[
+            ("user: ann", "field.user=ann or (anywhere=user: anywhere=ann)"),
+            ("-user: \"a b\" x", "not (field.user=\"a b\" or (anywhere=user: anywhere=\"a b\")) anywhere=x"),
+            ("user : ann", "field.user=ann or (anywhere=user anywhere=: anywhere=ann)"),
+            ("level: error", "severity=error or (anywhere=level: anywhere=error)"),
+            ("ms: >500", "field.ms>500 or (anywhere=ms: anywhere=\">500\")"),
+            ("user: (a OR b) n: [1 TO 2]", "(field.user=a or field.user=b) (field.n>=1 and field.n<=2)"),
+            ("pid: unknown", "anywhere=pid: anywhere=unknown"),
+            ("Error: user:u3 Error: -pool", "anywhere=Error: field.user=u3 anywhere=Error: not anywhere=pool"),
+            ("Error: or args: (a or b)", "anywhere=Error: or anywhere=args: (anywhere=a or anywhere=b)"),
+        ],
+    );
+    check(Table::Metrics, &[("pod: p1", "tag.pod=p1")]);
 }
 
 #[test]
@@ -213,8 +207,12 @@ fn a_colon_means_the_same_after_the_full_name_of_a_field() {
     {
         for sign in ["", "-"] {
             let short = write_out(Table::Messages, &format!("{sign}ms{rest}"));
-            assert!(short.contains("fields.ms") && !short.contains("ms:"), "{short}");
-            assert_eq!(write_out(Table::Messages, &format!("{sign}fields.ms{rest}")), short);
+            assert!(short.contains("field.ms") && !short.contains("ms:"), "{short}");
+            assert_eq!(write_out(Table::Messages, &format!("{sign}field.ms{rest}")), short);
+            assert_eq!(
+                write_out(Table::Messages, &format!("{sign}fields.ms{rest}")),
+                short.replace("field.", "fields.")
+            );
         }
     }
     assert_eq!(write_out(Table::Spans, "attributes.http.status:>=500"), "attributes.http.status>=500");
@@ -230,20 +228,20 @@ fn ids_are_searched_in_fields_too() {
     check(
         Table::Messages,
         &[
-            ("#", "text=# or any_field=#"),
-            ("00-#-00f067aa0ba902b7-01 type=x", "(text=# or any_field=#) type=x"),
-            (&upper, &format!("text={upper} or any_field={upper} or any_field=#")),
+            ("#", "anywhere=# or any_field=#"),
+            ("00-#-00f067aa0ba902b7-01 type=x", "(anywhere=# or any_field=#) type=x"),
+            (&upper, &format!("anywhere={upper} or any_field={upper} or any_field=#")),
             ("iPhone15 customer42 python3-requests", "anywhere=iPhone15 anywhere=customer42 anywhere=python3-requests"),
             (
                 "ch_3NkQzWLx9vTqYpRm2sHu",
-                "text=ch_3NkQzWLx9vTqYpRm2sHu or any_field=ch_3NkQzWLx9vTqYpRm2sHu \
+                "anywhere=ch_3NkQzWLx9vTqYpRm2sHu or any_field=ch_3NkQzWLx9vTqYpRm2sHu \
                  or any_field=ch_3nkqzwlx9vtqyprm2shu or any_field=CH_3NKQZWLX9VTQYPRM2SHU",
             ),
             ("20100101 -123456789012345", "anywhere=20100101 not anywhere=123456789012345"),
-            ("1234567890123456", "text=1234567890123456 or any_field=1234567890123456"),
+            ("1234567890123456", "anywhere=1234567890123456 or any_field=1234567890123456"),
             (
                 "-req-7F3a9c",
-                "not (text=req-7F3a9c or any_field=req-7F3a9c or any_field=req-7f3a9c or any_field=REQ-7F3A9C)",
+                "not (anywhere=req-7F3a9c or any_field=req-7F3a9c or any_field=req-7f3a9c or any_field=REQ-7F3A9C)",
             ),
         ],
     );
@@ -253,9 +251,12 @@ fn ids_are_searched_in_fields_too() {
         Table::Spans,
         &[
             (&upper, "trace_id=#"),
-            (span, &format!("text={span} or any_field={span} or span_id={span} or trace_id=0000000000000000{span}")),
-            (uuid, &format!("any_field={uuid}")),
-            ("4bf92f35", "text=4bf92f35 or any_field=4bf92f35 or trace_id~\"^(0{16})?4bf92f35\""),
+            (
+                span,
+                &format!("anywhere={span} or any_field={span} or span_id={span} or trace_id=0000000000000000{span}"),
+            ),
+            (uuid, &format!("any_field~{uuid} or any_field={uuid}")),
+            ("4bf92f35", "anywhere=4bf92f35 or any_field=4bf92f35 or trace_id~\"^(0{16})?4bf92f35\""),
             ("12345678", "anywhere=12345678 or trace_id~\"^(0{16})?12345678\""),
         ],
     );
@@ -285,13 +286,13 @@ fn hints_name_the_filter_that_was_meant() {
         ("{logger=\"app\"} |= \"x\"", "logger=app anywhere=x"),
         (
             r#"{logger=~"a|b", env!="dev"} != `a b` |~ "\\d+" | json | status >= 500"#,
-            r#"logger~"^(a|b)$" fields.env!=dev anywhere!="a b" anywhere~"\d+" fields.status>=500"#,
+            r#"logger~"^(a|b)$" field.env!=dev anywhere!="a b" anywhere~"\d+" field.status>=500"#,
         ),
         ("|= \"x\"", "anywhere=x"),
         ("logger=app severity>=error", "logger=app severity<=error"),
         ("severity > WARN", "severity<WARN"),
-        ("logger=app user=u3", "logger=app fields.user=u3"),
-        ("id=5", "fields.id=5"),
+        ("logger=app user=u3", "logger=app field.user=u3"),
+        ("id=5", "field.id=5"),
     ] {
         assert_eq!(meant(text), Some(Some(expected.to_owned())), "{text}");
     }
@@ -343,7 +344,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(metlog_test_libraries::random_cases(32, 256)))]
 
     #[test]
-    fn random_text_is_written_once(text in r#"([ ()"\\*:=~!<.{|é-]| or |not |user|type|text|anywhere|fields\.|level|error|12345678){0,10}"#) {
+    fn random_text_is_written_once(text in r#"([ ()"\\*:=~!<.{|é-]| or |not |user|user: |field\.|type|text|anywhere|fields\.|level|error|12345678){0,10}"#) {
         for table in [Table::Messages, Table::Spans, Table::Metrics] {
             let written = write_out(table, &text);
             if let Ok(filter) = Filter::parse(table, &written) {
@@ -366,23 +367,26 @@ fn standard_names_find_what_each_sender_calls_them() {
         (Table::Messages, "version", "fields.service_version"),
         (Table::Metrics, "version", "tags.service_version"),
     ] {
-        // The field is found whether or not anybody has looked at the rows.
-        for known in [vec![field.to_owned()], Vec::new()] {
-            let written = write_out_among(table, &format!("{name}:a"), &known);
-            assert!(written.split(" or ").any(|term| term == format!("{field}=a")), "{written}");
-        }
+        let (map, key) = field.split_once('.').unwrap();
+        let sql = Filter::parse(table, &write_out(table, &format!("{name}:a"))).unwrap().to_sql();
+        let is_by_name = sql.contains(&format!("({map}, '{name}', ")) && short_name::is_named(name, key);
+        assert!(is_by_name || sql.contains(&format!("{map}['{key}'] = 'a'")), "{sql}");
     }
 }
 
 #[test]
 fn names_that_the_rows_lack_are_found_and_get_a_suggestion() {
     let known =
-        ["attributes.http.route", "attributes.user", "resource_attributes.telemetry.sdk.version"].map(String::from);
+        ["attributes.http.route", "attributes.user", "attributes.took_us", "resource_attributes.telemetry.sdk.version"]
+            .map(String::from);
     for (typed, expected) in [
         ("timeout route:/ -user:(a OR b) service:shop duration>1s error:true", &[][..]),
         ("attributes.user=a or resource_attributes.user=a", &[]),
         ("severity<=error country:(DE OR FR) version:1", &["severity", "country", "version"]),
         ("user:a attributes.plan=pro", &["attributes.plan"]),
+        ("attribute.route=/ attribute.plan=pro Error: gone", &["attribute.plan"]),
+        ("took>1s user>1s", &["user_ms"]),
+        ("took>1", &["took"]),
     ] {
         assert_eq!(missing_names(Table::Spans, typed, &known), expected, "{typed}");
     }

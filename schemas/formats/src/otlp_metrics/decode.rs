@@ -59,11 +59,20 @@ struct Metric<'a> {
 }
 
 impl Metric<'_> {
-    /// Parses one of the metric's points, and identifies the point's series.
-    fn point<'p>(&self, shared: &Shared<'_>, bytes: &'p [u8]) -> Result<(Point<'p>, Series), Malformed> {
+    /// Parses one of the metric's points, and identifies the point's series. `last` holds the series of the scope's
+    /// previous point, and then that of this one.
+    fn point<'p, 's>(
+        &self,
+        shared: &Shared<'_>,
+        bytes: &'p [u8],
+        last: &'s mut Option<Series>,
+    ) -> Result<(Point<'p>, &'s Series), Malformed> {
         let point = Point::read(self.kind, bytes)?;
-        let series = Series::new(self.name, self.unit, self.kind, shared, &point)?;
-        Ok((point, series))
+        let series = match last.take().and_then(|last| last.reuse(self.name, self.unit, self.kind, &point)) {
+            Some(series) => series,
+            None => Series::new(self.name, self.unit, self.kind, shared, &point)?,
+        };
+        Ok((point, last.insert(series)))
     }
 
     fn metric_type(&self) -> MetricType {
@@ -84,8 +93,9 @@ impl Metric<'_> {
     }
 }
 
-/// Receives each data point's metric, resource and scope, and encoded bytes. May return a reason to refuse the point.
-type TakePoint<'t> = dyn FnMut(&Metric<'_>, &Shared<'_>, &[u8]) -> Result<(), &'static str> + 't;
+/// Receives each data point's metric, resource and scope, encoded bytes, and the series of the scope's previous
+/// point. May return a reason to refuse the point.
+type TakePoint<'t> = dyn FnMut(&Metric<'_>, &Shared<'_>, &[u8], &mut Option<Series>) -> Result<(), &'static str> + 't;
 
 /// Calls `take_point` for each data point, with the point's metric, resource and scope. Calls `refuse` for unreadable
 /// input and for each point that `take_point` rejects, with the reason, the number of points and their bytes.
@@ -115,6 +125,7 @@ fn walk_scope(
     take_point: &mut TakePoint<'_>,
 ) -> Result<(), Malformed> {
     let shared = Shared::read(resource, scope_metrics, revision);
+    let mut last = None;
     each(scope_metrics, scope_group_field::ITEMS, |bytes| {
         // If the scope is malformed, the points of all its metrics are refused.
         let (Ok(shared), Ok(parsed)) = (&shared, parse_metric(bytes)) else {
@@ -123,7 +134,7 @@ fn walk_scope(
         };
         let Some((metric, data)) = parsed else { return Ok(()) };
         each(data, data_field::POINTS, |bytes| {
-            if let Err(reason) = take_point(&metric, shared, bytes) {
+            if let Err(reason) = take_point(&metric, shared, bytes, &mut last) {
                 refuse(reason, 1, bytes);
             }
             Ok(())
@@ -186,7 +197,7 @@ pub(super) fn enter(request: &[u8], entry: Entry, revision: Revision, state: &mu
         request,
         revision,
         &mut |reason, points, bytes| refusals.push(Refusal::new(reason, points, bytes)),
-        &mut |metric, shared, bytes| writer.write(metric, shared, bytes),
+        &mut |metric, shared, bytes, last| writer.write(metric, shared, bytes, last),
     );
     let accepted = writer.accepted;
     out.counts.received += accepted;
@@ -230,7 +241,13 @@ struct RowWriter<'a, S> {
 impl<S: InOrder> RowWriter<'_, S> {
     /// Appends the row of the encoded point in `bytes`, or returns the reason to refuse the point.
     #[inline]
-    fn write(&mut self, metric: &Metric<'_>, shared: &Shared<'_>, bytes: &[u8]) -> Result<(), &'static str> {
+    fn write(
+        &mut self,
+        metric: &Metric<'_>,
+        shared: &Shared<'_>,
+        bytes: &[u8],
+        last: &mut Option<Series>,
+    ) -> Result<(), &'static str> {
         // Only the larger part counts. That bounds both parts, and lets ordinary tags use the whole limit, as the
         // requests in older journals could.
         let other_bytes = shared.other_bytes() + metric.name.len() + metric.unit.len();
@@ -238,10 +255,10 @@ impl<S: InOrder> RowWriter<'_, S> {
         if self.shared_bytes > self.revision.copies_bytes_max() {
             return Err("resource_too_large");
         }
-        let (mut point, series) = metric.point(shared, bytes)?;
+        let (mut point, series) = metric.point(shared, bytes, last)?;
         point.check(metric.kind).map_err(|Malformed| "otlp_bad_histogram")?;
-        let mut converted = convert_total(metric, &series, &mut point, self.entry, self.revision, self.state)?;
-        let row = build_row(metric, shared, &series, &point, converted.is_whole, self.entry)?;
+        let mut converted = convert_total(metric, series, &mut point, self.entry, self.revision, self.state)?;
+        let row = build_row(metric, shared, series, &point, converted.is_whole, self.entry)?;
         // The first two revisions do not store the sender's own numbers, which PromQL needs.
         let mut sent = None;
         if self.revision >= Revision::Third {
@@ -377,9 +394,10 @@ pub(super) fn describe(request: &[u8]) -> Result<Vec<Json>, String> {
         request,
         Revision::default(),
         &mut |reason, _, bytes| refusals.push(super::super::describe::refused(reason, bytes)),
-        &mut |metric, shared, bytes| {
-            let (point, series) = metric.point(shared, bytes)?;
-            let tags: serde_json::Map<_, _> = series.tags.into_iter().map(|(key, value)| (key, value.into())).collect();
+        &mut |metric, shared, bytes, last| {
+            let (point, series) = metric.point(shared, bytes, last)?;
+            let tags: serde_json::Map<_, _> =
+                series.tags.iter().map(|(key, value)| (key.clone(), json!(value))).collect();
             values.push(json!({
                 "name": metric.name, "kind": format!("{:?}", metric.kind).to_lowercase(),
                 "temporality": format!("{:?}", metric.temporality).to_lowercase(),

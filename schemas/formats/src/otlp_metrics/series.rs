@@ -26,6 +26,7 @@ use super::point::{Point, PointKind};
 use metlog_model::sent::{Origin, TagSource};
 use metlog_model::span::Value;
 use std::collections::{HashMap, HashSet};
+use std::ops::Range;
 
 /// The protobuf fields in which an identity is encoded. A tag's value has the number after its key's.
 mod identity_field {
@@ -216,6 +217,26 @@ pub(super) struct Series {
     identity: Vec<u8>,
     /// The length of the prefix of `identity` that `Revision::First` used as the whole identity.
     first_revision_bytes: usize,
+    /// The end of the name's field in `identity`.
+    name_end: usize,
+    /// Where the point's own attributes are, in the order of the tags. `None` if a key was numbered.
+    places: Option<Vec<Place>>,
+    kind: PointKind,
+    bounds: Vec<f64>,
+    /// The buffer in which the next identity is written.
+    spare: Vec<u8>,
+}
+
+/// Where a [`Series`] has one of the point's own attributes.
+#[derive(Debug)]
+struct Place {
+    /// The indexes among the point's attributes, and among the tags.
+    attribute: usize,
+    tag: usize,
+    /// See [`type_letter`].
+    letter: u8,
+    /// The value's field in the identity.
+    field: Range<usize>,
 }
 
 impl Series {
@@ -233,8 +254,10 @@ impl Series {
         // The point's own tags come first, because the first of several equal keys keeps its name.
         let mut tags = Vec::with_capacity(point.attributes.len() + shared_tags + 1);
         let mut point_details = Vec::new();
+        let mut own_keys = Vec::with_capacity(point.attributes.len());
         for pair in &point.attributes {
             let (key, value) = value::attribute(pair)?;
+            own_keys.push((key, own_keys.len(), type_letter(value)));
             point_details.push(detail(DetailSource::Point, key, value));
             let origin = if matches!(value, Value::Str(_)) { Origin::Point } else { Origin::TypedPoint };
             tags.push(sourced((key.to_owned(), text(value)?), origin));
@@ -249,16 +272,18 @@ impl Series {
         // The listener's saved state holds hashes of these bytes, so the layout must not change.
         let mut identity = Vec::with_capacity(IDENTITY_BYTES_USUAL + 2 * shared.tag_bytes());
         put_bytes(identity_field::NAME, name.as_bytes(), &mut identity);
+        let name_end = identity.len();
         put_bytes(identity_field::KIND, &[kind as u8], &mut identity);
         put_bytes(identity_field::HOSTNAME, shared.resource.hostname.as_bytes(), &mut identity);
-        put_tags(identity_field::TAG_KEY, &tags, &mut identity);
+        let mut own_fields = Vec::with_capacity(own_keys.len());
+        put_tags(identity_field::TAG_KEY, &tags, &mut identity, &mut own_fields);
         for bound in &point.bounds {
             put_bytes(identity_field::BOUND, &bound.to_le_bytes(), &mut identity);
         }
         let first_revision_bytes = identity.len();
         // The scope's version and attributes join the tags only now, so that they do not change the first part.
         if !shared.scope_tags.is_empty() {
-            put_tags(identity_field::SCOPE_TAG_KEY, &shared.scope_tags, &mut identity);
+            put_tags(identity_field::SCOPE_TAG_KEY, &shared.scope_tags, &mut identity, &mut own_fields);
             tags.extend_from_slice(&shared.scope_tags);
             number_and_sort(&mut tags);
         }
@@ -268,8 +293,55 @@ impl Series {
         for detail in resource.details.iter().chain(&shared.scope.details).chain(&point_details) {
             put_bytes(identity_field::DETAIL, detail, &mut identity);
         }
-        let (tags, sources) = tags.into_iter().unzip();
-        Ok(Series { tags, sources, identity, first_revision_bytes })
+
+        let (tags, sources): (Tags, Vec<TagSource>) = tags.into_iter().unzip();
+        own_keys.sort_unstable();
+        let own_tags = (0..tags.len()).filter(|tag| is_own(sources[*tag]));
+        let places = own_keys.into_iter().zip(own_tags).zip(own_fields);
+        let places = places.map(|(((_, attribute, letter), tag), field)| Place { attribute, tag, letter, field });
+        let places = sources.iter().all(|source| !source.is_numbered).then(|| places.collect());
+        let bounds = point.bounds.clone();
+        Ok(Series { tags, sources, identity, first_revision_bytes, name_end, places, kind, bounds, spare: Vec::new() })
+    }
+
+    /// Turns this into the series of another point of the same resource and scope, if the two differ only in the name
+    /// and in the values of their own attributes. That is usual for neighbours, and needs no sorting or allocation.
+    pub(super) fn reuse(mut self, name: &str, unit: &str, kind: PointKind, point: &Point<'_>) -> Option<Series> {
+        let places = self.places.as_mut()?;
+        let unit_at = self.sources.iter().position(|source| source.origin == Origin::Unit);
+        let has_same_unit = unit_at.map_or(unit.is_empty(), |at| self.tags[at].1 == unit);
+        let bits = |bound: &f64| bound.to_bits();
+        let has_same_bounds = self.bounds.iter().map(bits).eq(point.bounds.iter().map(bits));
+        if kind != self.kind || places.len() != point.attributes.len() || !has_same_unit || !has_same_bounds {
+            return None;
+        }
+
+        // The identity is copied, except for the name and the values. `copied` is the end of what has been handled.
+        let identity = &mut self.spare;
+        identity.clear();
+        put_bytes(identity_field::NAME, name.as_bytes(), identity);
+        let mut copied = self.name_end;
+        self.name_end = identity.len();
+        for place in places {
+            let (key, value) = value::attribute(point.attributes[place.attribute]).ok()?;
+            let (known_key, tag) = &mut self.tags[place.tag];
+            if key != known_key || type_letter(value) != place.letter {
+                return None;
+            }
+            match value {
+                Value::Str(value) => value.clone_into(tag),
+                value => *tag = text(value).ok()?,
+            }
+            identity.extend_from_slice(&self.identity[copied..place.field.start]);
+            copied = place.field.end;
+            let start = identity.len();
+            put_bytes(identity_field::TAG_KEY + 1, tag.as_bytes(), identity);
+            place.field = start..identity.len();
+        }
+        self.first_revision_bytes = identity.len() + (self.first_revision_bytes - copied);
+        identity.extend_from_slice(&self.identity[copied..]);
+        std::mem::swap(&mut self.identity, &mut self.spare);
+        Some(self)
     }
 
     /// The whole identity and its first part, under which the listener looks up the series' last total.
@@ -301,18 +373,33 @@ impl SeriesId<'_> {
     }
 }
 
-/// Appends each tag to an identity: the key as the protobuf field `field`, and the value as `field + 1`.
-fn put_tags(field: u32, tags: &[Sourced], to: &mut Vec<u8>) {
-    for ((key, value), _) in tags {
+/// True for a tag that is one of the point's own attributes.
+fn is_own(source: TagSource) -> bool {
+    matches!(source.origin, Origin::Point | Origin::TypedPoint)
+}
+
+/// Appends each tag to an identity: the key as the protobuf field `field`, and the value as `field + 1`. Adds the
+/// places of the values of the point's own tags to `own_fields`.
+fn put_tags(field: u32, tags: &[Sourced], to: &mut Vec<u8>, own_fields: &mut Vec<Range<usize>>) {
+    for ((key, value), source) in tags {
         put_bytes(field, key.as_bytes(), to);
+        let start = to.len();
         put_bytes(field + 1, value.as_bytes(), to);
+        if is_own(*source) {
+            own_fields.push(start..to.len());
+        }
     }
 }
 
 /// Encodes an attribute's source, type and key. SDKs treat `200` and `"200"` as different series, although the text is
 /// the same.
 fn detail(source: DetailSource, key: &str, value: Value<'_>) -> Vec<u8> {
-    let letter = match value {
+    [&[source as u8, type_letter(value)], key.as_bytes()].concat()
+}
+
+/// The letter that stands for a value's type in a detail.
+fn type_letter(value: Value<'_>) -> u8 {
+    match value {
         Value::Str(_) => b's',
         Value::Int(_) => b'i',
         Value::Double(_) => b'd',
@@ -320,8 +407,7 @@ fn detail(source: DetailSource, key: &str, value: Value<'_>) -> Vec<u8> {
         Value::Bytes(_) => b'x',
         Value::Nested(_) => b'j',
         Value::Empty | Value::Missing => b'e',
-    };
-    [&[source as u8, letter], key.as_bytes()].concat()
+    }
 }
 
 /// Renames repeated keys to `key#2`, `key#3` and so on, and sorts the tags.
@@ -352,5 +438,90 @@ fn number_duplicates(tags: &mut [Sourced]) {
                 break candidate;
             }
         };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::otlp::fields::{any_field, pair_field};
+    use crate::otlp::proto::put_number;
+    use proptest::prelude::*;
+    use proptest::sample::select;
+
+    fn field(number: u32, bytes: &[u8]) -> Vec<u8> {
+        let mut encoded = Vec::new();
+        put_bytes(number, bytes, &mut encoded);
+        encoded
+    }
+
+    /// An encoded attribute, which is an integer if `value` is one.
+    fn attribute(key: &str, value: &str) -> Vec<u8> {
+        let mut any = Vec::new();
+        match value.parse() {
+            Ok(number) => put_number(any_field::INT, number, &mut any),
+            Err(_) => put_bytes(any_field::STRING, value.as_bytes(), &mut any),
+        }
+        [field(pair_field::KEY, key.as_bytes()), field(pair_field::VALUE, &any)].concat()
+    }
+
+    fn with_shared(test: impl FnOnce(&Shared<'_>)) {
+        let attributes = [("m", "resource"), ("host.name", "web-1")];
+        let attributes = attributes.map(|(key, value)| field(resource_field::ATTRIBUTES, &attribute(key, value)));
+        let resource = Resource::read(&field(resource_group_field::RESOURCE, &attributes.concat())).unwrap();
+        let scope = [field(scope_field::NAME, b"app"), field(scope_field::VERSION, b"1.2")].concat();
+        test(&Shared::read(&resource, &field(scope_group_field::SCOPE, &scope), Revision::default()).unwrap());
+    }
+
+    #[test]
+    fn a_series_is_reused_for_other_values_of_its_keys() {
+        let [first, second, other] =
+            [("a", "x"), ("a", "longer"), ("b", "x")].map(|(key, value)| attribute(key, value));
+        let point = |pair| Point { attributes: vec![pair], ..Point::default() };
+        with_shared(|shared| {
+            let series = Series::new("calls", "", PointKind::Sum, shared, &point(&first)).unwrap();
+            let series = series.reuse("errors", "", PointKind::Sum, &point(&second)).unwrap();
+            assert_eq!(series.tags[0], ("a".to_owned(), "longer".to_owned()));
+            assert!(series.reuse("errors", "", PointKind::Sum, &point(&other)).is_none());
+        });
+    }
+
+    /// Mostly the first choice, so that neighbours are often alike.
+    fn usually<T: Clone + std::fmt::Debug + 'static>(choices: Vec<T>) -> impl Strategy<Value = T> {
+        prop_oneof![6 => Just(choices[0].clone()), 1 => select(choices)]
+    }
+
+    proptest! {
+        #[test]
+        fn a_reused_series_equals_a_new_one(
+            points in prop::collection::vec(
+                (
+                    select(vec!["calls".to_owned(), String::new(), "n".repeat(200)]),
+                    usually(vec!["", "ms", "s"]),
+                    usually(vec![PointKind::Sum, PointKind::Histogram]),
+                    usually(vec![vec![], vec![0.0], vec![-0.0]]),
+                    usually(vec![
+                        vec!["z", "a", "p"], vec!["a", "z", "p"], vec![], vec!["a"], vec!["a", "a", "p"],
+                        vec!["z", "m", "p"], vec!["unit"], vec!["otel.scope.version", "z", "a"],
+                    ]),
+                    prop::collection::vec(prop_oneof![8 => "[a-c]{0,2}", 2 => "é{60,70}", 1 => "[1-9]{1,3}"], 3),
+                ),
+                1..30,
+            ),
+        ) {
+            with_shared(|shared| {
+                let mut last: Option<Series> = None;
+                for (name, unit, kind, bounds, keys, values) in points {
+                    let pairs: Vec<_> = keys.iter().zip(&values).map(|(key, value)| attribute(key, value)).collect();
+                    let point = Point { attributes: pairs.iter().map(Vec::as_slice).collect(), bounds, ..Point::default() };
+                    let new = Series::new(&name, unit, kind, shared, &point).unwrap();
+                    let reused = last.and_then(|last| last.reuse(&name, unit, kind, &point));
+                    if let Some(reused) = &reused {
+                        assert_eq!((reused.id(), &reused.tags, &reused.sources), (new.id(), &new.tags, &new.sources));
+                    }
+                    last = reused.or(Some(new));
+                }
+            });
+        }
     }
 }

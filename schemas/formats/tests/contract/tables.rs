@@ -73,8 +73,9 @@ fn the_document_matches_the_definitions() {
 #[test]
 fn the_document_names_the_partition_columns() {
     let document = std::fs::read_to_string(DOCUMENT).unwrap();
-    for (name, r#type) in PARTITION_COLUMNS {
-        let row = format!("| `{name}` | {} | ", type_name(&r#type));
+    for (name, _) in PARTITION_COLUMNS {
+        // An engine that is told another type may not find the directories.
+        let row = format!("| `{name}` | string | ");
         assert!(document.contains(&row), "{row}");
     }
 }

@@ -49,12 +49,36 @@ impl Engine {
         Engine::ALL.iter().copied().find(|engine| engine.name() == name)
     }
 
-    /// The statements without which a session gives wrong results.
+    /// True if the engine finds a store as Hadoop does, which differs from metlog's URLs for Azure.
+    pub const fn has_hadoop_urls(self) -> bool {
+        matches!(self, Engine::Hive | Engine::Hive4 | Engine::Spark | Engine::Trino)
+    }
+
+    /// The statements without which a session gives wrong results, or the tables get wrong types.
     pub(super) const fn settings(self) -> &'static str {
         match self {
             Engine::Hive4 => "SET hive.vectorized.execution.enabled=false;\n",
             Engine::Spark => "SET spark.sql.hive.filesourcePartitionFileCacheSize=0;\n",
-            Engine::Datafusion => "SET datafusion.runtime.list_files_cache_limit = '0K';\n",
+            // A map with keys of the type `Utf8View` cannot be subscripted, and statistics would be collected from every
+            // object of a table.
+            Engine::Datafusion => {
+                "SET datafusion.runtime.list_files_cache_limit = '0K';\n\
+                 SET datafusion.execution.time_zone = 'UTC';\n\
+                 SET datafusion.sql_parser.map_string_types_to_utf8view = false;\n\
+                 SET datafusion.execution.collect_statistics = false;\n"
+            }
+            _ => "",
+        }
+    }
+
+    /// The statements that undo those [settings](Engine::settings) that only the declarations need.
+    pub(super) const fn ending(self) -> &'static str {
+        match self {
+            Engine::Datafusion => {
+                "\nRESET datafusion.execution.time_zone;\n\
+                 RESET datafusion.sql_parser.map_string_types_to_utf8view;\n\
+                 RESET datafusion.execution.collect_statistics;\n"
+            }
             _ => "",
         }
     }
@@ -67,6 +91,7 @@ impl Engine {
                 "-- Hive before version 4: `hive -f FILE`, or `beeline -f FILE`.\n\
                  -- Hive 2 cannot read zstd, and Hive 3 needs a native library for it: set \
                  sink.parquet.compression to snappy.\n\
+                 -- Hive 2 reads only the objects that were written with that setting.\n\
                  -- The tables *_raw hold times as microseconds since 1970 UTC, the views turn them into \
                  timestamps,\n\
                  -- except inside lists, maps and structs.\n\
@@ -98,14 +123,13 @@ impl Engine {
             }
             Engine::Duckdb => {
                 "-- DuckDB: `duckdb FILE.db < THIS`, or `.read THIS`. New hours are picked up automatically.\n\
-                 -- Each table needs at least one object: the first stored batch creates them. An s3:// URL needs \
-                 the httpfs extension.\n"
+                 -- Filter on dt, a date, and on hour to open only those objects. An s3:// URL needs the httpfs \
+                 extension.\n"
             }
             Engine::Datafusion => {
-                "-- DataFusion: `datafusion-cli -f THIS`. New hours are picked up automatically.\n\
-                 -- Each table needs at least one object: the first stored batch creates them.\n\
-                 -- A cached list of files would hide new rows, and fail after merging, so the SET turns it off.\n\
-                 -- Leave the SET out if your version does not know the setting: it has no such cache then.\n"
+                "-- DataFusion 56 or later: `datafusion-cli -f THIS`. New hours are picked up automatically.\n\
+                 -- Filter on dt and hour to open only those objects.\n\
+                 -- A cached list of files would hide new rows, and fail after merging, so the first SET turns it off.\n"
             }
         }
     }

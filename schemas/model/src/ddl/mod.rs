@@ -46,6 +46,7 @@ impl Engine {
             sql.push('\n');
             sql.push_str(&self.table_statements(warehouse_url, table.name(), &table.schema())?);
         }
+        sql.push_str(self.ending());
         Ok(sql)
     }
 
@@ -88,10 +89,9 @@ impl TableDdl<'_> {
 
     /// The statements that declare a Hive table called `name`, and then register the partitions that exist in `folder`.
     fn hive_table(self, name: &str, folder: &str) -> Result<String, UnknownType> {
-        let note = azure_note(folder);
         let table = self.external_table(name)?;
         let location = hadoop_location(folder);
-        Ok(format!("{note}{table}\nLOCATION {location};\nMSCK REPAIR TABLE `{name}`;\n"))
+        Ok(format!("{table}\nLOCATION {location};\nMSCK REPAIR TABLE `{name}`;\n"))
     }
 
     /// Athena's statement. Partition projection computes the directories, so no partitions need to be added.
@@ -115,10 +115,9 @@ impl TableDdl<'_> {
         columns.extend(self.partitions()?);
         let columns: Vec<_> = columns.iter().map(|(name, r#type)| format!("  \"{name}\" {type}")).collect();
         Ok(format!(
-            "{}CREATE TABLE IF NOT EXISTS \"{name}\" (\n{}\n)\n\
+            "CREATE TABLE IF NOT EXISTS \"{name}\" (\n{}\n)\n\
              WITH (format = 'PARQUET', partitioned_by = ARRAY[{}], external_location = {});\n\
              CALL system.sync_partition_metadata(CURRENT_SCHEMA, '{name}', 'FULL');\n",
-            azure_note(folder),
             columns.join(",\n"),
             PARTITION_COLUMNS.map(|(name, _)| sql::string(name)).join(", "),
             sql::string(&decoded(folder)),
@@ -152,50 +151,77 @@ impl TableDdl<'_> {
             let _ = write!(columns, ",\n  `{name}` {type}");
         }
         Ok(format!(
-            "{}CREATE TABLE IF NOT EXISTS `{name}` (\n{columns}\n)\nUSING PARQUET\nPARTITIONED BY ({})\n\
+            "CREATE TABLE IF NOT EXISTS `{name}` (\n{columns}\n)\nUSING PARQUET\nPARTITIONED BY ({})\n\
              LOCATION {};\nALTER TABLE `{name}` RECOVER PARTITIONS;\n",
-            azure_note(folder),
             PARTITION_COLUMNS.map(|(name, _)| format!("`{name}`")).join(", "),
             hadoop_location(folder),
         ))
     }
 
-    /// DuckDB's statement. The view has explicit types, so that the types do not depend on which files exist.
+    /// DuckDB's statement. The view declares the columns, so that a query opens only the objects of its hours, and a
+    /// column that an older object lacks is null.
+    ///
+    /// Before version 2, DuckDB refuses `hive_partitioning` beside declared columns. So the partition columns are cut
+    /// from the path, by which DuckDB skips objects just as well. Those of the unknown partition fail their casts.
     fn duckdb(self, folder: &str) -> Result<String, UnknownType> {
-        self.check_types()?;
-        // The partition values are read as text, because not every DuckDB version reads `__HIVE_DEFAULT_PARTITION__` as
-        // null.
-        let types = PARTITION_COLUMNS.map(|(name, _)| format!("'{name}': VARCHAR")).join(", ");
+        let declaration = |field: &FieldRef| {
+            let name = sql::string(field.name());
+            let r#type = sql::string(&self.column_type(field)?);
+            Ok(format!("  {name}: {{name: {name}, type: {type}, default_value: NULL}}"))
+        };
+        let columns = self.schema.fields().iter().map(declaration).collect::<Result<Vec<_>, _>>()?;
+        let select = self.select_list(|at, _, r#type| {
+            let from_end = PARTITION_COLUMNS.len() + 1 - at;
+            // DuckDB does not compare a text with a date.
+            let r#type = if *r#type == DataType::Utf8 { "DATE" } else { "INTEGER" };
+            format!("TRY_CAST(split_part(parse_path(filename)[-{from_end}], '=', 2) AS {type})")
+        });
+
         let objects = format!("{}/*/*/*.parquet", duckdb_escaped(&local_or_url(folder)));
-        let select = self.select_list();
         Ok(format!(
-            "CREATE OR REPLACE VIEW \"{}\" AS SELECT\n{select}\nFROM read_parquet({},\n  hive_partitioning = true, \
-             hive_types = {{{types}}}, union_by_name = true);\n",
+            "CREATE OR REPLACE VIEW \"{}\" AS SELECT\n{select}\n\
+             FROM read_parquet({}, hive_partitioning = false, filename = true, schema = MAP {{\n{}\n}});\n",
             self.table,
             sql::string(&objects),
+            columns.join(",\n"),
         ))
     }
 
     /// DataFusion's statements: an external table `NAME_objects` over the files, and a view `NAME` that gives the
     /// partition columns their types and nulls.
+    ///
+    /// The table has the partition columns as text. With an integer, DataFusion would look for `hour=3`, and find
+    /// nothing in `hour=03`.
     fn datafusion(self, folder: &str) -> Result<String, UnknownType> {
-        self.check_types()?;
         let name = self.table;
+        let declaration =
+            |field: &FieldRef| Ok(format!("  {} {}", sql::identifier(field.name()), self.column_type(field)?));
+        let mut columns = self.schema.fields().iter().map(declaration).collect::<Result<Vec<_>, _>>()?;
+        columns.extend(PARTITION_COLUMNS.map(|(name, _)| format!("  \"{name}\" VARCHAR")));
+        let select = self.select_list(|_, name, r#type| match r#type {
+            DataType::Utf8 => format!("NULLIF(\"{name}\", '{UNKNOWN_PARTITION}')"),
+            _ => format!("TRY_CAST(\"{name}\" AS INTEGER)"),
+        });
+
         Ok(format!(
-            "CREATE EXTERNAL TABLE IF NOT EXISTS \"{name}_objects\"\nSTORED AS PARQUET\nPARTITIONED BY ({})\n\
-             LOCATION {};\nCREATE OR REPLACE VIEW \"{name}\" AS SELECT\n{}\nFROM \"{name}_objects\";\n",
+            "CREATE EXTERNAL TABLE IF NOT EXISTS \"{name}_objects\" (\n{}\n)\nSTORED AS PARQUET\nPARTITIONED BY ({})\n\
+             LOCATION {};\nCREATE OR REPLACE VIEW \"{name}\" AS SELECT\n{select}\nFROM \"{name}_objects\";\n",
+            columns.join(",\n"),
             // Unquoted: DataFusion would treat quotes as part of the name.
             PARTITION_COLUMNS.map(|(name, _)| name).join(", "),
             sql::string(&format!("{folder}/")),
-            self.select_list(),
         ))
     }
 
-    /// The column list for a `SELECT`, with standard quoting.
-    fn select_list(self) -> String {
-        let table_columns = self.schema.fields().iter().map(|field| format!("  {}", sql::identifier(field.name())));
-        let partitions = PARTITION_COLUMNS.iter().map(|(name, r#type)| format!("  {}", known_partition(name, r#type)));
-        table_columns.chain(partitions).collect::<Vec<_>>().join(",\n")
+    /// The column list for a `SELECT`, with standard quoting. `partition` returns the expression for a partition column
+    /// from its index, name and type.
+    fn select_list(self, partition: impl Fn(usize, &str, &DataType) -> String) -> String {
+        let mut columns =
+            Vec::from_iter(self.schema.fields().iter().map(|it| format!("  {}", sql::identifier(it.name()))));
+        for (at, (name, r#type)) in PARTITION_COLUMNS.iter().enumerate() {
+            columns.push(format!("  {} AS \"{name}\"", partition(at, name, r#type)));
+        }
+        columns.join(",\n")
     }
 
     /// The column list for a Hive or Spark `CREATE TABLE`.
@@ -207,11 +233,6 @@ impl TableDdl<'_> {
     fn column_type(self, field: &Field) -> Result<String, UnknownType> {
         let path = format!("{}.{}", self.table, field.name());
         type_name(self.engine, field.data_type(), &path)
-    }
-
-    /// Checks that every type has a name, for statements that do not spell types out.
-    fn check_types(self) -> Result<(), UnknownType> {
-        self.schema.fields().iter().try_for_each(|field| self.column_type(field).map(drop))
     }
 
     /// The names and SQL types of the partition columns.
@@ -248,6 +269,8 @@ fn type_name(engine: Engine, r#type: &DataType, path: &str) -> Result<String, Un
             Engine::Hive => Ok("BIGINT".to_owned()),
             // Trino's Hive connector cannot create columns with a time zone.
             Engine::Trino => Ok("TIMESTAMP(6)".to_owned()),
+            // The default of nanoseconds ends in the year 2262.
+            Engine::Datafusion => Ok("TIMESTAMP(6) WITH TIME ZONE".to_owned()),
             _ => either("TIMESTAMP", "TIMESTAMP WITH TIME ZONE"),
         },
         DataType::List(item) if engine == Engine::Trino => Ok(format!("ARRAY({})", inner(item)?)),
@@ -281,7 +304,7 @@ fn struct_type_name(engine: Engine, parts: &Fields, path: &str) -> Result<String
     let parts = declarations.join(", ");
     Ok(match engine {
         Engine::Trino => format!("ROW({parts})"),
-        _ if is_standard => format!("STRUCT({parts})"),
+        Engine::Duckdb => format!("STRUCT({parts})"),
         _ => format!("STRUCT<{parts}>"),
     })
 }
@@ -289,25 +312,6 @@ fn struct_type_name(engine: Engine, parts: &Fields, path: &str) -> Result<String
 /// True if the engine writes types as standard SQL does, and false if it follows Hive.
 fn has_standard_types(engine: Engine) -> bool {
     matches!(engine, Engine::Trino | Engine::Duckdb | Engine::Datafusion)
-}
-
-/// The expression that selects a partition column in DuckDB or DataFusion. The expression turns the directory name of
-/// the unknown partition into null.
-fn known_partition(name: &str, r#type: &DataType) -> String {
-    match r#type {
-        DataType::Utf8 => format!("NULLIF(CAST(\"{name}\" AS VARCHAR), '{UNKNOWN_PARTITION}') AS \"{name}\""),
-        _ => format!("TRY_CAST(\"{name}\" AS INTEGER) AS \"{name}\""),
-    }
-}
-
-/// An SQL comment for a warehouse on Azure, and otherwise nothing. Hadoop needs the account name, which an `az` URL
-/// lacks.
-fn azure_note(folder: &str) -> &'static str {
-    if folder.starts_with("az://") {
-        "-- Hadoop does not support `az`: write the LOCATION as abfss://CONTAINER@ACCOUNT.dfs.core.windows.net/…\n"
-    } else {
-        ""
-    }
 }
 
 /// A URL as Hadoop expects it: without percent-encoding, and with the scheme `s3a` for S3.

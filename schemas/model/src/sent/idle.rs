@@ -106,12 +106,6 @@ pub fn end_on_host(reported: i64, end: i64, gone_at: Option<i64>) -> i64 {
     gone_at.map_or(end, |gone_at| end.min(gone_at.max(reported)))
 }
 
-/// Returns [`end_on_host`] as SQL, from SQL for its arguments.
-pub fn end_on_host_sql(reported: &str, end: &str, gone_at: &str) -> String {
-    let is_in_time = format!("{reported} <= {gone_at} + interval '{WINDOW_MAX} microseconds'");
-    format!("least({end}, case when {is_in_time} then greatest({gone_at}, {reported}) end)")
-}
-
 /// Returns what a series has in an idle window. `gauge` is the last value of a gauge.
 pub fn data(kind: MetricKind, gauge: f64) -> MetricData {
     match kind {

@@ -278,8 +278,11 @@ impl Sent {
                 _ => (),
             }
         }
-        sent.total_buckets = buckets::unpack(&total_buckets);
-        sent.buckets = buckets::unpack(&buckets);
+        // Only histograms have buckets, and this runs for every row that PromQL reads.
+        if !total_buckets.is_empty() || !buckets.is_empty() {
+            sent.total_buckets = buckets::unpack(&total_buckets);
+            sent.buckets = buckets::unpack(&buckets);
+        }
         Some((description, sent))
     }
 }

@@ -12,6 +12,7 @@
 use super::{Column, ColumnEncoding, Definition, Owner, RowBuilder, Table, TableRows, map_type, timestamp_type};
 use crate::carbon::percentile_names;
 use crate::column::{map_of, timestamps};
+use crate::packed::{Packed, map};
 use crate::sent::{Description, Origin, SentPoint, TagSource};
 use crate::streams::{StreamColumn, batch_with_types, expand};
 use crate::window::{Metric, MetricData, Window};
@@ -179,13 +180,15 @@ pub fn with_constants<'t>(tags: &'t [(String, String)], constants: &[(String, St
 pub struct MetricRows {
     timestamp: Vec<i64>,
     seconds: Float64Builder,
-    name: StringBuilder,
-    kind: StringBuilder,
-    /// Each row's tags, except those in `resources`.
-    tags: MapBuilder<StringBuilder, StringBuilder>,
+    name: Packed,
+    kind: Packed,
+    /// Each row's tags, except those in `resources`, and the number of tags up to the end of each row.
+    tag_keys: Packed,
+    tag_values: Packed,
+    tag_ends: Vec<i32>,
     /// The tags of each large resource, held once, and which resource each row has.
     resources: StreamColumn,
-    hostname: StringBuilder,
+    hostname: Packed,
     /// The columns `count`, `sum`, `min`, `max` and `value`.
     numbers: [Float64Builder; 5],
     sketch: BinaryBuilder,
@@ -194,6 +197,8 @@ pub struct MetricRows {
     /// The columns `sum_squares`, `std` and `median`.
     timer_statistics: [Float64Builder; 3],
     percentiles: MapBuilder<StringBuilder, Float64Builder>,
+    /// A reusable buffer for the description of a point.
+    description: String,
     text_bytes: usize,
     /// Tags that the listener is configured to add to every row that does not come from a window.
     constants: Vec<(String, String)>,
@@ -203,21 +208,24 @@ pub use MetricRows as Rows;
 
 impl Default for MetricRows {
     fn default() -> Self {
-        let parts = || MapFieldNames { entry: "key_value".into(), key: "key".into(), value: "value".into() };
+        let parts = MapFieldNames { entry: "key_value".into(), key: "key".into(), value: "value".into() };
         MetricRows {
             timestamp: Vec::new(),
             seconds: Float64Builder::new(),
-            name: StringBuilder::new(),
-            kind: StringBuilder::new(),
-            tags: MapBuilder::new(Some(parts()), StringBuilder::new(), StringBuilder::new()),
+            name: Packed::default(),
+            kind: Packed::default(),
+            tag_keys: Packed::default(),
+            tag_values: Packed::default(),
+            tag_ends: Vec::new(),
             resources: StreamColumn::sorted(),
-            hostname: StringBuilder::new(),
+            hostname: Packed::default(),
             numbers: [(); 5].map(|()| Float64Builder::new()),
             sketch: BinaryBuilder::new(),
             samples: Int64Builder::new(),
             start: Vec::new(),
             timer_statistics: [(); 3].map(|()| Float64Builder::new()),
-            percentiles: MapBuilder::new(Some(parts()), StringBuilder::new(), Float64Builder::new()),
+            percentiles: MapBuilder::new(Some(parts), StringBuilder::new(), Float64Builder::new()),
+            description: String::new(),
             text_bytes: 0,
             constants: Vec::new(),
         }
@@ -236,10 +244,10 @@ impl MetricRows {
     fn push_metric(&mut self, window: &Window, row: &Metric) {
         self.timestamp.push(window.end);
         self.seconds.append_value(window.length as f64 / crate::time::SECOND as f64);
-        self.name.append_value(&row.name);
-        self.kind.append_value(row.data.kind());
+        self.name.push(row.name.as_bytes());
+        self.kind.push(row.data.kind());
         self.push_tags(&row.tags, &row.tags, &[]);
-        self.hostname.append_value(&window.hostname);
+        self.hostname.push(window.hostname.as_bytes());
         self.text_bytes += row.name.len() + window.hostname.len();
         for (builder, number) in self.numbers.iter_mut().zip(numbers_of(&row.data)) {
             builder.append_option(number);
@@ -281,11 +289,11 @@ impl MetricRows {
         let at_rank = |wanted: f64| quantiles.iter().find(|(rank, _)| *rank == wanted).map(|(_, value)| *value);
         self.timestamp.push(row.time);
         self.seconds.append_value((row.time - row.start) as f64 / crate::time::SECOND as f64);
-        self.name.append_value(row.name);
-        self.kind.append_value(row.kind);
+        self.name.push(row.name);
+        self.kind.push(row.kind);
         let tags = with_constants(row.tags, &self.constants);
         self.push_tags(row.tags, &tags, point.map_or(&[], |point| point.tags));
-        self.hostname.append_value(row.hostname);
+        self.hostname.push(row.hostname);
         self.text_bytes += row.name.len() + row.hostname.len();
         // If the sender gave no minimum or maximum, its quantiles at the ranks 0 and 1 are used instead.
         let numbers = [row.count, row.sum, row.min.or(at_rank(0.0)), row.max.or(at_rank(1.0)), row.value];
@@ -322,12 +330,11 @@ impl MetricRows {
         for (key, value) in stored {
             self.text_bytes += key.len() + value.len();
             if !is_shared || resource.next_if(|(shared_key, _)| *shared_key == key.as_bytes()).is_none() {
-                self.tags.keys().append_value(key);
-                self.tags.values().append_value(value);
+                self.tag_keys.push(key);
+                self.tag_values.push(value);
             }
         }
-        // This fails only if the key and value counts differ, which they never do.
-        let _ = self.tags.append(true);
+        self.tag_ends.push(self.tag_keys.len() as i32);
     }
 
     /// Stores a sender's quantiles in the `percentiles` map, under names such as `upper_90`. The rank 0 and repeated
@@ -365,9 +372,9 @@ impl MetricRows {
             Some((_, source)) => *source,
             None => ADDED,
         });
-        let mut description = String::with_capacity(32 + stored.len() + point.numbers.len());
-        Description::write(point.metric_type, point.is_cumulative, sources, point.numbers, &mut description);
-        point.sent.write(&description, |key, value| {
+        self.description.clear();
+        Description::write(point.metric_type, point.is_cumulative, sources, point.numbers, &mut self.description);
+        point.sent.write(&self.description, |key, value| {
             self.percentiles.keys().append_value(key);
             self.percentiles.values().append_value(value);
             self.text_bytes += key.len() + size_of::<f64>();
@@ -415,10 +422,10 @@ impl RowBuilder for MetricRows {
         let mut columns: Vec<ArrayRef> = vec![
             timestamps(std::mem::take(&mut self.timestamp)),
             Arc::new(self.seconds.finish()),
-            Arc::new(self.name.finish()),
-            Arc::new(self.kind.finish()),
-            self.resources.drain(Arc::new(self.tags.finish()))?,
-            Arc::new(self.hostname.finish()),
+            Arc::new(self.name.texts()?),
+            Arc::new(self.kind.texts()?),
+            self.resources.drain(map(&mut self.tag_ends, &mut self.tag_keys, &mut self.tag_values)?)?,
+            Arc::new(self.hostname.texts()?),
         ];
         columns.extend(self.numbers.iter_mut().map(|builder| Arc::new(builder.finish()) as ArrayRef));
         columns.push(Arc::new(self.sketch.finish()));

@@ -96,7 +96,7 @@ impl Units {
         let mut columns = chart.as_ref().map(Description::columns).unwrap_or_default();
         if let Some(Kind::Metric(metric)) = chart.as_ref().map(|chart| &chart.kind) {
             let range = Range::from_instants(now - rule.window, now);
-            let units_query = Statement { language: Language::Sql, text: metric.survey_sql(&range, now) };
+            let units_query = Statement { language: Language::Sql, text: metric.units_sql(&range, now) };
             let batches = run(units_query.over(&range)).await.ok()?;
             let unit_of = |row: &Row<'_>| Ok(metric.sample_unit(&row.text("name")?, &row.text("unit")?));
             let mut units = BTreeSet::from_iter(read_rows(&batches, unit_of).ok()?);

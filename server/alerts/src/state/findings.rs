@@ -88,7 +88,7 @@ impl RuleState {
         self.value = finding.evaluation.worst;
 
         let breaches = self.take_breaches_with_data(rule, &mut finding);
-        self.notes.extend(remarks(rule, breaches.keys().next(), finding.end));
+        self.notes.extend(remarks(rule, breaches.keys().next()));
 
         let assigned = self.assign_alerts(rule, &breaches, &finding);
         self.start_or_continue(rule, &assigned, &finding, now);

@@ -18,7 +18,7 @@ use super::findings::{Certainty, Finding};
 use super::{Phase, RuleState, Tracked};
 use crate::rule::instances::Labels;
 use crate::rule::{DEFAULT_SEVERITY, Rule};
-use metlog_incidents::{Harm, Incident, Severity, left_out, time_of_day};
+use metlog_incidents::{Harm, Incident, Severity, time_of_day};
 use metlog_model::time::{MINUTE, SECOND};
 use metlog_reports::number::span;
 use metlog_reports::range::Micros;
@@ -113,12 +113,12 @@ impl Course {
 }
 
 /// Returns the notes for a rule on `:incidents` that may not do what its author expects. `row` has the labels of one of
-/// its alerts, and `end` is the end of its window.
-pub(super) fn remarks(rule: &Rule, row: Option<&Labels>, end: Micros) -> Vec<String> {
+/// its alerts.
+pub(super) fn remarks(rule: &Rule, row: Option<&Labels>) -> Vec<String> {
     if !metlog_reports::incidents::is_read_by(&rule.statement.text) {
         return Vec::new();
     }
-    let mut notes = Vec::from_iter(left_out(&(end - rule.window..end), end));
+    let mut notes = Vec::new();
     let at_once = "Each row fires at once, also for an incident that should wake nobody";
     if !rule.pages() && rule.details.paging.is_none() {
         notes.push(format!("{at_once}. Set `paging` to true to change that, or to false to keep it."));

@@ -199,7 +199,7 @@ fn alerts(folder: &std::path::Path, webhook: &str, outcome: &Arc<Mutex<QueryOutc
     let outcome = Arc::clone(outcome);
     let run_query: RunQueryAs = Box::new(move |query, _| {
         let sql = query.filled.sql;
-        assert!(sql.contains("timestamp '"), "{sql}");
+        assert!(sql.contains("timestamptz '"), "{sql}");
         let outcome = outcome.lock().clone();
         Box::pin(async move { outcome })
     });

@@ -19,9 +19,11 @@ async fn down_peer_is_named_and_its_stored_rows_are_read() {
     b.journal().health = Health::Failing;
     let (rows, partial) = query(&server, ALL).await;
     assert_eq!(rows, ["a1", "b1"]);
-    assert_eq!(partial.unwrap(), "unstored rows of the listener b are missing: Compute error: it is broken");
+    let reason = "unstored rows of the listener b are missing: Compute error: it is broken. If its host is retired, \
+                  delete `listeners/b.json` from the warehouse";
+    assert_eq!(partial.unwrap(), reason);
     let strict = server.query(ALL).await.err().unwrap();
-    assert!(strict.kind == ErrorKind::Storage && strict.message.contains("listener b"), "{strict}");
+    assert!(strict.kind == ErrorKind::Storage && strict.message == reason, "{strict}");
     let state = "select name || ' ' || state || ' ' || held from listeners";
     assert_eq!(complete(&server, state).await, ["a up 1", "b down 2"]);
     assert!(complete(&server, "select table_name from information_schema.columns").await.contains(&"listeners".into()));
@@ -64,7 +66,8 @@ async fn stopped_peer_is_missed_only_if_it_left_rows_behind() {
         process.announcer.take().unwrap().stop().await;
         until(async || warehouse.announcement(name).await["stopped"] == true).await;
         process.journal().health = Health::Failing;
-        let missing = "unstored rows of the listener b are missing: it stopped before it had stored everything";
+        let missing = "unstored rows of the listener b are missing: it stopped before it had stored everything. \
+                       If its host is retired, delete `listeners/b.json` from the warehouse";
         assert_eq!(query(&server, ALL).await, (vec!["a".to_owned()], (!stores).then(|| missing.to_owned())));
     }
 }

@@ -41,7 +41,7 @@ pub(super) async fn add(kept: &Kept<'_>, system: &mut System, chosen: &Chosen, j
     let has_accesses = system.services.values().any(|sent| sent.source == Source::AccessLog);
     let has_only_messages = system.services.values().any(|sent| sent.requests.is_empty() && !sent.messages.is_empty());
     let (spans, timed, accesses, logged) = try_join!(
-        requests(kept, &times, chosen),
+        only_if(kept.may_have_rows(Table::Spans, &times), requests(kept, &times, chosen)),
         timers::read(kept, &times, BUCKET),
         only_if(has_accesses, messages::accesses(kept, &times, BUCKET)),
         only_if(has_only_messages, messages::counts(kept, &times, BUCKET)),
@@ -79,7 +79,7 @@ async fn requests(kept: &Kept<'_>, times: &[Range<Micros>], chosen: &Chosen) -> 
         let limit = ROWS_PER_HOUR_MAX * (time.end - time.start).max(HOUR) / HOUR;
         format!("select * from ({}) order by stored desc limit {limit}", figures::sql(&spans, &[], chosen, BUCKET))
     };
-    rows(&kept.query_buckets(times, &sql).await?, |row| Counted::from_row(row, &Chosen::default()))
+    rows(&kept.query_buckets(Table::Spans, times, &sql).await?, |row| Counted::from_row(row, &Chosen::default()))
 }
 
 /// Adds earlier request spans to the services. A span name gets its own operation if the name has one now, or was

@@ -53,7 +53,7 @@ pub(super) fn sql(rows: &str, keys: &[&str], chosen: &Chosen, bucket: Micros) ->
     };
     format!(
         "select {keys}, span_name, at, {sums}, \
-           string_agg(concat(round(mean, 6), ':', n, ':', errors), ' ') filter (where bin is not null) as bins \
+           string_agg(concat_ws('', round(mean, 6), ':', n, ':', errors), ' ') filter (where bin is not null) as bins \
          from ({by_operation}) group by {keys}, span_name, at"
     )
 }

@@ -6,7 +6,7 @@
 //! A service's requests can also be counted from its spans, its access log or a timer. Only one of these is used, and
 //! is called the service's [`Source`]. The service's figures and their source are kept in a [`Sent`].
 use super::earlier::{BUCKET, earlier_times};
-use super::warehouse::{Error, Row, Warehouse, one_of, rows, select, within};
+use super::warehouse::{Error, Row, Warehouse, one_of, rows, within};
 use crate::conventions::{self, COUNTERS, HISTOGRAMS};
 use crate::judge::figures::{Bin, Figures, Micros, Minutes, during, last_row};
 use crate::judge::harm::LASTING;
@@ -15,9 +15,10 @@ use crate::requests::{GRPC_HEALTH, PROBES, is_more_complete};
 use crate::version::ENVIRONMENT_LABELS;
 use futures::future::try_join_all;
 use futures::try_join;
+use metlog_model::table::Table;
 use metlog_model::time::{HOUR, MINUTE, minute_of};
 use regex::Regex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::LazyLock;
 
@@ -28,15 +29,31 @@ static LABEL: LazyLock<Regex> =
 
 /// Maps each Prometheus `job` to the names from [`HISTOGRAMS`] and [`COUNTERS`] that the job has, and to `up` if
 /// the job is scraped.
-pub(super) type Names = BTreeMap<String, Vec<String>>;
+pub(super) type Names = BTreeMap<String, BTreeSet<String>>;
 
-pub(super) async fn names(warehouse: &dyn Warehouse, time: &str) -> Result<Names, Error> {
+/// Returns the SQL condition for the samples that count requests or scrapes.
+pub(super) fn of_requests() -> String {
     let wanted = HISTOGRAMS.iter().map(|name| format!("{name}_count")).chain(COUNTERS.map(str::to_owned));
-    let wanted = wanted.chain(["up".to_owned()]);
-    let sql = format!("select job, name from samples where {time} and {} group by 1, 2", one_of("name", wanted));
+    one_of("name", wanted.chain(["up".to_owned()]))
+}
+
+pub(super) async fn names(warehouse: &dyn Warehouse, time: &Range<Micros>) -> Result<Names, Error> {
+    let times = std::slice::from_ref(time);
+    if !warehouse.may_have_rows(Table::Samples, times) {
+        return Ok(Names::new());
+    }
+
+    let from = |time: &Range<Micros>| format!("samples where {} and {}", within(time), of_requests());
+    let exact = format!("select job, name from {} group by 1, 2", from(time));
+    let hourly = |time: &Range<Micros>| {
+        let at = "time_bucket(interval '3600 seconds', timestamp)";
+        format!("select job, name, {at} as at from {} group by 1, 2, 3", from(time))
+    };
+    let batches = warehouse.query_or_buckets(exact, Table::Samples, times, &hourly).await?;
+
     let mut names = Names::new();
-    for (job, name) in select(warehouse, sql, |row| Ok((row.text("job")?, row.text("name")?))).await? {
-        names.entry(job).or_default().push(name.trim_end_matches("_count").to_owned());
+    for (job, name) in rows(&batches, |row| Ok((row.text("job")?, row.text("name")?)))? {
+        names.entry(job).or_default().insert(name.trim_end_matches("_count").to_owned());
     }
     Ok(names)
 }
@@ -55,8 +72,8 @@ type Jobs<'j> = BTreeMap<Series, Vec<&'j str>>;
 fn group<'j>(names: &'j Names, is_wanted: impl Fn(&str) -> bool) -> Jobs<'j> {
     let mut jobs = Jobs::new();
     for (job, own) in names.iter().filter(|(job, _)| !job.is_empty() && is_wanted(job)) {
-        if let Some(histogram) = HISTOGRAMS.iter().find(|name| own.contains(name)) {
-            let counter = COUNTERS.into_iter().find(|name| own.iter().any(|it| it == name));
+        if let Some(histogram) = HISTOGRAMS.iter().find(|name| own.contains(*name)) {
+            let counter = COUNTERS.into_iter().find(|name| own.contains(*name));
             jobs.entry(Series { histogram: histogram.clone(), counter }).or_default().push(job);
         }
     }
@@ -94,6 +111,34 @@ pub(super) async fn add(
     add_scrapes(warehouse, system, names, end).await
 }
 
+/// The scrapes of one job.
+#[derive(Clone, Copy)]
+struct Scrapes {
+    /// The time of the last scrape.
+    tried: Micros,
+    /// The time of the last successful scrape.
+    answered: Option<Micros>,
+    has_failed: bool,
+}
+
+impl Scrapes {
+    fn from_row(row: &Row<'_>) -> Result<Scrapes, Error> {
+        Ok(Scrapes {
+            tried: row.time("tried")?,
+            answered: row.optional_time("answered")?,
+            has_failed: row.flag("has_failed")?,
+        })
+    }
+
+    fn and(self, other: Scrapes) -> Scrapes {
+        Scrapes {
+            tried: self.tried.max(other.tried),
+            answered: self.answered.max(other.answered),
+            has_failed: self.has_failed || other.has_failed,
+        }
+    }
+}
+
 /// Looks up the last scrapes of the services whose requests have stopped. Records which services are down, and up to
 /// when each histogram has reported.
 ///
@@ -105,18 +150,28 @@ async fn add_scrapes(warehouse: &dyn Warehouse, system: &mut System, names: &Nam
     if stopped.is_empty() {
         return Ok(());
     }
-    let sql = format!(
-        "select job, max(timestamp) as tried, max(timestamp) filter (where name != 'up' or value = 1) as answered, \
-           count(*) filter (where name = 'up' and value = 0) > 0 as has_failed \
-         from samples where {} and {} and {} group by 1",
-        within(&(end - LASTING - MINUTE..end)),
-        one_of("name", HISTOGRAMS.iter().map(|name| format!("{name}_count")).chain(["up".to_owned()])),
-        one_of("job", stopped)
-    );
-    let read = |row: &Row<'_>| {
-        Ok((row.text("job")?, row.time("tried")?, row.optional_time("answered")?, row.flag("has_failed")?))
+
+    let wanted = one_of("name", HISTOGRAMS.iter().map(|name| format!("{name}_count")).chain(["up".to_owned()]));
+    let sql = |time: &Range<Micros>, jobs: &str| {
+        format!(
+            "select job, time_bucket(interval '60 seconds', timestamp) as at, max(timestamp) as tried, \
+               max(timestamp) filter (where name != 'up' or value = 1) as answered, \
+               count(*) filter (where name = 'up' and value = 0) > 0 as has_failed \
+             from samples where {} and {wanted}{jobs} group by 1, 2",
+            within(time)
+        )
     };
-    for (job, tried, answered, has_failed) in select(warehouse, sql, read).await? {
+    let time = end - LASTING - MINUTE..end;
+    let exact = sql(&time, &format!(" and {}", one_of("job", &stopped)));
+    let of_all = |time: &Range<Micros>| sql(time, "");
+    let batches = warehouse.query_or_buckets(exact, Table::Samples, std::slice::from_ref(&time), &of_all).await?;
+
+    let mut scrapes: BTreeMap<String, Scrapes> = BTreeMap::new();
+    for (job, minute) in rows(&batches, |row| Ok((row.text("job")?, Scrapes::from_row(row)?)))? {
+        scrapes.entry(job).and_modify(|all| *all = all.and(minute)).or_insert(minute);
+    }
+    scrapes.retain(|job, _| stopped.contains(&job));
+    for (job, Scrapes { tried, answered, has_failed }) in scrapes {
         let Some(sent) = system.services.get_mut(&job) else { continue };
         sent.is_down = has_failed && answered.is_none_or(|at| tried - at >= MINUTE);
         if sent.charts.is_none() {
@@ -140,7 +195,7 @@ async fn fully_traced(kept: &dyn Warehouse, system: &System, names: &Names, end:
     let mut complete = Vec::new();
     for (Series { histogram, .. }, jobs) in group(names, |job| traced(job).is_some()) {
         let expression = format!("sum by (job) (increase({histogram}_count{}[1h]))", matchers(&jobs));
-        let counted = points(kept, &histogram, expression, &(hour..hour)).await?;
+        let counted = points(kept, &histogram, expression, &(hour..hour), HOUR).await?;
         for job in jobs {
             let count = total(of_job(&counted, job).flat_map(|(_, points)| points.values()).flatten());
             let operations = traced(job).into_iter().flat_map(|sent| sent.requests.values());
@@ -186,11 +241,13 @@ impl Series {
         let rates =
             format!("sum by (job, le, {}) (rate({histogram}_bucket{wanted}[2m]))", ENVIRONMENT_LABELS.join(", "));
         let (counts, buckets) = try_join!(
-            points(warehouse, histogram, increases(&format!("{histogram}_count{wanted}")), &ends),
-            points(warehouse, histogram, rates, &ends),
+            points(warehouse, histogram, increases(&format!("{histogram}_count{wanted}")), &ends, MINUTE),
+            points(warehouse, histogram, rates, &ends, MINUTE),
         )?;
         let statuses = match self.counter.filter(|_| !counts.values().all(has_statuses)) {
-            Some(counter) => points(warehouse, counter, increases(&format!("{counter}{wanted}")), &ends).await?,
+            Some(counter) => {
+                points(warehouse, counter, increases(&format!("{counter}{wanted}")), &ends, MINUTE).await?
+            }
             None => BTreeMap::new(),
         };
         let unit_ms = if histogram.ends_with("milliseconds") { 1.0 } else { 1e3 };
@@ -316,9 +373,10 @@ async fn points(
     metric: &str,
     expression: String,
     time: &Range<Micros>,
+    step: Micros,
 ) -> Result<BTreeMap<Sender, Points>, Error> {
     let read = |row: &Row<'_>| Ok((row.text("series")?, row.time("time")?, row.number("value")?));
-    let all = rows(&warehouse.promql(expression, time.start, time.end).await?, read)?;
+    let all = rows(&warehouse.promql(expression, time.start, time.end, step).await?, read)?;
     let mut jobs: BTreeMap<Sender, Points> = BTreeMap::new();
     for series in all.chunk_by(|one, next| one.0 == next.0) {
         let pairs = LABEL.captures_iter(&series[0].0).map(|found| found.extract::<2>().1);

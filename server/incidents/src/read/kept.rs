@@ -7,9 +7,10 @@
 //! third         1 2 3 4 5       5
 //! ```
 use super::cache::{Cache, copy, times_in};
-use super::warehouse::{Error, NewException, Reply, Rows, SqlForTime, Warehouse, normalised, rows, union};
+use super::warehouse::{Error, NewException, Reply, Rows, SqlForTime, Warehouse, normalised, rows};
 use crate::judge::figures::Micros;
 use arrow::array::{ArrayRef, RecordBatch, StringArray};
+use metlog_model::table::Table;
 use metlog_model::time::{HOUR, MINUTE};
 use std::ops::Range;
 use std::sync::Arc;
@@ -55,12 +56,12 @@ impl<'w> Kept<'w> {
 
     /// Returns the rows in `times`, and caches each hour separately. `query` identifies the query apart from the time,
     /// and `run` reads the times that are not cached.
-    async fn by_hour(
+    async fn by_hour<'r>(
         &self,
         times: &[Range<Micros>],
         query: &str,
         column: TimeColumn,
-        run: impl FnOnce(&[Range<Micros>]) -> Rows<'w>,
+        run: impl FnOnce(&[Range<Micros>]) -> Rows<'r>,
     ) -> Result<Vec<RecordBatch>, Error> {
         let Some((cache, reader)) = self.warehouse.cache_of_past() else { return run(times).await };
         let key = |hour: &Range<Micros>| format!("{hour:?}\n{reader}\n{query}");
@@ -130,18 +131,39 @@ impl Warehouse for Kept<'_> {
         Box::pin(async move { self.whole(&sql, Box::pin(async { self.warehouse.query(sql.clone()).await })).await })
     }
 
-    fn query_buckets<'q>(&'q self, times: &'q [Range<Micros>], sql: SqlForTime<'q>) -> Rows<'q> {
+    fn may_have_rows(&self, table: Table, times: &[Range<Micros>]) -> bool {
+        self.warehouse.may_have_rows(table, times)
+    }
+
+    fn query_buckets<'q>(&'q self, table: Table, times: &'q [Range<Micros>], sql: SqlForTime<'q>) -> Rows<'q> {
         Box::pin(async move {
-            let run = |missing: &[Range<Micros>]| self.warehouse.query(union(missing, sql));
+            let run = |missing: &[Range<Micros>]| -> Rows<'q> {
+                let missing = missing.to_vec();
+                Box::pin(async move { self.warehouse.query_buckets(table, &missing, sql).await })
+            };
             self.by_hour(times, &sql(&(0..HOUR)), TimeColumn { name: "at", delay: 0 }, run).await
         })
     }
 
-    fn promql(&self, expression: String, first: Micros, last: Micros) -> Rows<'_> {
+    fn query_or_buckets<'q>(
+        &'q self,
+        exact: String,
+        table: Table,
+        times: &'q [Range<Micros>],
+        sql: SqlForTime<'q>,
+    ) -> Rows<'q> {
+        Box::pin(async move {
+            let run = async { self.warehouse.query_or_buckets(exact.clone(), table, times, sql).await };
+            self.whole(&exact, Box::pin(run)).await
+        })
+    }
+
+    fn promql(&self, expression: String, first: Micros, last: Micros, step: Micros) -> Rows<'_> {
         Box::pin(async move {
             let minutes = first - MINUTE..last;
-            let run =
-                |missing: &[Range<Micros>]| self.warehouse.promql(expression.clone(), missing[0].start + MINUTE, last);
+            let run = |missing: &[Range<Micros>]| {
+                self.warehouse.promql(expression.clone(), missing[0].start + MINUTE, last, step)
+            };
             let column = TimeColumn { name: "time", delay: MINUTE };
             self.by_hour(std::slice::from_ref(&minutes), &expression, column, run).await
         })
@@ -208,7 +230,8 @@ mod tests {
         }
 
         fn buckets(&self, warehouse: &dyn Warehouse, times: &[Range<Micros>]) -> (Vec<Micros>, Micros) {
-            self.outcome(warehouse.query_buckets(times, &|time| format!("{} {}", time.start, time.end)), "at")
+            let sql = |time: &Range<Micros>| format!("{} {}", time.start, time.end);
+            self.outcome(warehouse.query_buckets(Table::Metrics, times, &sql), "at")
         }
     }
 
@@ -223,7 +246,7 @@ mod tests {
             self.answer("at", buckets)
         }
 
-        fn promql(&self, _: String, first: Micros, last: Micros) -> Rows<'_> {
+        fn promql(&self, _: String, first: Micros, last: Micros, _: Micros) -> Rows<'_> {
             *self.hours_read.lock() += (last + MINUTE - first) / HOUR;
             self.answer("time", (first..=last).step_by(MINUTE as usize).collect())
         }
@@ -266,7 +289,7 @@ mod tests {
             assert_eq!((found, read), (expected, 2 * hours_read));
 
             let minutes = |warehouse: &dyn Warehouse| {
-                windows.outcome(warehouse.promql("up".to_owned(), days[0].start + MINUTE, days[0].end), "time")
+                windows.outcome(warehouse.promql("up".to_owned(), days[0].start + MINUTE, days[0].end, MINUTE), "time")
             };
             assert_eq!(minutes(&kept), (minutes(&windows).0, hours_read));
         }

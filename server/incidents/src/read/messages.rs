@@ -34,8 +34,13 @@ pub(super) async fn counts(
     times: &[Range<Micros>],
     bucket: Micros,
 ) -> Result<Vec<Counted>, Error> {
+    if !warehouse.may_have_rows(Table::Messages, times) {
+        return Ok(Vec::new());
+    }
     let sql = sql(bucket)?;
-    rows(&warehouse.query_buckets(times, &sql).await?, |row| Counted::from_row(row, &Chosen::default()))
+    rows(&warehouse.query_buckets(Table::Messages, times, &sql).await?, |row| {
+        Counted::from_row(row, &Chosen::default())
+    })
 }
 
 /// Reads the requests in access logs. The aggregates that are stored with the messages do not cover these requests, so
@@ -45,6 +50,9 @@ pub(super) async fn accesses(
     times: &[Range<Micros>],
     bucket: Micros,
 ) -> Result<Vec<Counted>, Error> {
+    if !warehouse.may_have_rows(Table::Messages, times) {
+        return Ok(Vec::new());
+    }
     let has_failed = condition(Table::Messages, FAILED_ACCESSES)?;
     let is_access = condition(Table::Messages, ACCESSES)?;
     let sql = |time: &Range<Micros>| {
@@ -58,5 +66,7 @@ pub(super) async fn accesses(
         );
         figures::sql(&rows, &[], &Chosen::default(), bucket)
     };
-    rows(&warehouse.query_buckets(times, &sql).await?, |row| Counted::from_row(row, &Chosen::default()))
+    rows(&warehouse.query_buckets(Table::Messages, times, &sql).await?, |row| {
+        Counted::from_row(row, &Chosen::default())
+    })
 }

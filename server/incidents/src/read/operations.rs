@@ -1,7 +1,7 @@
 //! Chooses the operations, or span names, that are judged for incidents by themselves. A service's other operations are
 //! pooled and judged together, which keeps the figures few even if every span has a different name.
 use super::spans::Digests;
-use super::warehouse::{Error, Row, Warehouse, condition, one_of, select, within};
+use super::warehouse::{Error, Row, Warehouse, condition, one_of, rows, within};
 use crate::judge::figures::Micros;
 use crate::judge::memory::Memory;
 use crate::requests::{CALLS, REQUESTS};
@@ -22,7 +22,7 @@ const NAMES_MAX: usize = 1_000;
 /// A longer name would take too much room, since the name is repeated in the row of each minute.
 const NAME_BYTES_MAX: usize = 500;
 /// The most rows that the [`Census`] reads. Each row counts one operation in one hour.
-const COUNTED_MAX: usize = 20_000;
+pub(super) const COUNTED_MAX: usize = 20_000;
 
 /// The count of one service's requests or calls with one span name.
 #[derive(Default, Hash)]
@@ -69,6 +69,26 @@ impl Counted {
     }
 }
 
+/// Counts the spans of each operation and hour. The rarest may be missing if there are [`COUNTED_MAX`] counts.
+async fn count(warehouse: &dyn Warehouse, time: &Range<Micros>) -> Result<Vec<Counted>, Error> {
+    let is_request = condition(Table::Spans, REQUESTS)?;
+    let sql = |time: &Range<Micros>| {
+        format!(
+            "select service, case when is_request or is_call then name else '' end as span_name, is_request, is_call, \
+               time_bucket(interval '3600 seconds', timestamp) as at, \
+               count(*) as spans, count(*) filter (where kind in ('producer', 'consumer')) as jobs, \
+               min(timestamp) as earliest, max(timestamp) as latest \
+             from (select service, name, kind, timestamp, {is_request} as is_request, {CALLS} as is_call \
+               from spans where {}) \
+             group by 1, 2, 3, 4, 5",
+            within(time)
+        )
+    };
+    let busiest = format!("{} order by spans desc, 1, 2 limit {COUNTED_MAX}", sql(time));
+    let batches = warehouse.query_or_buckets(busiest, Table::Spans, std::slice::from_ref(time), &sql).await?;
+    rows(&batches, Counted::from_row)
+}
+
 fn digests(hourly: &[Counted]) -> Digests {
     let mut digests = Digests::new();
     for counted in hourly {
@@ -95,7 +115,8 @@ fn totals(mut hourly: Vec<Counted>) -> Vec<Counted> {
 /// The result of a first query, which counts the spans in a time range: which kinds of spans occur, and which
 /// operations are chosen. If there are no spans or no calls, the later queries for them are skipped.
 pub(super) struct Census {
-    pub(super) has_spans: bool,
+    /// The services that have spans.
+    pub(super) services: BTreeSet<String>,
     pub(super) has_calls: bool,
     pub(super) requests: Chosen,
     pub(super) calls: Chosen,
@@ -110,18 +131,9 @@ impl Census {
         time: &Range<Micros>,
         memory: &Memory,
     ) -> Result<Census, Error> {
-        let sql = format!(
-            "select service, case when is_request or is_call then name else '' end as span_name, is_request, is_call, \
-               count(*) as spans, count(*) filter (where kind in ('producer', 'consumer')) as jobs, \
-               min(timestamp) as earliest, max(timestamp) as latest \
-             from (select service, name, kind, timestamp, {} as is_request, {CALLS} as is_call from spans where {}) \
-             group by 1, 2, 3, 4, time_bucket(interval '3600 seconds', timestamp) \
-             order by spans desc, 1, 2 limit {COUNTED_MAX}",
-            condition(Table::Spans, REQUESTS)?,
-            within(time)
-        );
-        let hourly = select(warehouse, sql, Counted::from_row).await?;
-        let is_cut = hourly.len() == COUNTED_MAX;
+        let is_read = warehouse.may_have_rows(Table::Spans, std::slice::from_ref(time));
+        let hourly = if is_read { count(warehouse, time).await? } else { Vec::new() };
+        let is_cut = hourly.len() >= COUNTED_MAX;
         let digests = (!is_cut).then(|| digests(&hourly));
         let counted = totals(hourly);
         let remembered = memory.operations();
@@ -129,7 +141,7 @@ impl Census {
             Chosen::new(Vec::from_iter(counted.iter().filter(is_wanted)), is_cut, &remembered)
         };
         Ok(Census {
-            has_spans: !counted.is_empty(),
+            services: counted.iter().map(|it| it.service.clone()).collect(),
             has_calls: is_cut || counted.iter().any(|it| it.is_call),
             requests: choose(|it| it.is_request),
             calls: choose(|it| it.is_call),

@@ -108,17 +108,55 @@ struct Called {
     first_success: Option<Micros>,
 }
 
+/// The services that were found to answer at each host. The pieces of a long range share them, so that a host is looked
+/// up again only when a new service appears, which may be the one that answers there.
+#[derive(Default)]
+pub(crate) struct Answers {
+    by_target: BTreeMap<Target, BTreeSet<String>>,
+    /// The services that have had spans in any piece so far.
+    seen: BTreeSet<String>,
+    /// The services that have spans in the current piece.
+    present: BTreeSet<String>,
+}
+
+impl Answers {
+    /// Begins a piece in which these services have spans.
+    pub(super) fn next_piece(&mut self, services: &BTreeSet<String>) {
+        if !services.is_subset(&self.seen) {
+            self.by_target.clear();
+            self.seen.extend(services.iter().cloned());
+        }
+        self.present.clone_from(services);
+    }
+
+    /// Gives a peer its services. Returns false if they must be looked up.
+    fn recall(&self, peer: &mut Peer) -> bool {
+        if peer.successes.is_empty() {
+            return true;
+        }
+        let known: Option<Vec<_>> = peer.targets.iter().map(|target| self.by_target.get(target)).collect();
+        let Some(known) = known else { return false };
+        peer.services = known.into_iter().flatten().filter(|it| self.present.contains(*it)).cloned().collect();
+        true
+    }
+
+    fn remember(&mut self, peer: &Peer) {
+        self.by_target.extend(peer.targets.iter().map(|target| (target.clone(), peer.services.clone())));
+    }
+}
+
 /// Reads the peers that one `caller` calls, or that any service calls if `caller` is `None`.
 pub(super) async fn read(
     spans: &Spans<'_>,
     caller: Option<&str>,
     chosen: &Chosen,
     bucket: Micros,
+    answers: &mut Answers,
 ) -> Result<Vec<Peer>, Error> {
     let of_caller = caller.map(|name| format!(" and service = {}", string(name))).unwrap_or_default();
     let batches = spans.by_minute(|time| {
         let calls = calls(&figures::of_span("true", chosen), &format!("{time}{of_caller}"));
-        Ok(figures::sql(&calls, &["store", "queue", "host", "port"], chosen, bucket))
+        figures::sql(&calls, &["store", "queue", "host", "port"], chosen, bucket)
     });
     let rows = rows(&batches.await?, |row| {
         let first_success = row.optional_time("first_success")?;
@@ -134,8 +172,12 @@ pub(super) async fn read(
         peer.successes.extend(first_success.filter(|_| kind == "host"));
     }
     let mut peers = Vec::from_iter(peers.into_values());
-    let examples = examples(spans, &format!("{}{of_caller}", within(&spans.time)), &peers).await?;
+    let unknown = Vec::from_iter((0..peers.len()).filter(|at| !answers.recall(&mut peers[*at])));
+    let examples = examples(spans, &format!("{}{of_caller}", within(&spans.time)), &peers, &unknown).await?;
     find_services(spans, &examples, &mut peers).await?;
+    for at in unknown {
+        answers.remember(&peers[at]);
+    }
     Ok(peers)
 }
 
@@ -152,7 +194,8 @@ pub async fn dependencies(
     caller: Option<&str>,
     bucket: Micros,
 ) -> Result<Vec<Peer>, Error> {
-    let mut peers = read(&Spans { warehouse, time, digests: None }, caller, &Chosen::default(), bucket).await?;
+    let spans = Spans { warehouse, time, digests: None };
+    let mut peers = read(&spans, caller, &Chosen::default(), bucket, &mut Answers::default()).await?;
     peers.retain(Peer::is_dependency);
     Ok(peers)
 }
@@ -195,11 +238,16 @@ fn names(targets: &BTreeSet<Target>) -> BTreeMap<Target, Name> {
     targets.iter().filter_map(|target| Some((target.clone(), name(target)?))).collect()
 }
 
-/// Reads a few successful calls to each host, among the calls that meet `condition`. Maps each call's trace ID and span
-/// ID, concatenated, to the index of the peer.
-async fn examples(spans: &Spans<'_>, condition: &str, peers: &[Peer]) -> Result<BTreeMap<String, usize>, Error> {
+/// Reads a few successful calls to each of the peers with the indices `wanted`, among the calls that meet `condition`.
+/// Maps each call's trace ID and span ID, concatenated, to the index of the peer.
+async fn examples(
+    spans: &Spans<'_>,
+    condition: &str,
+    peers: &[Peer],
+    wanted: &[usize],
+) -> Result<BTreeMap<String, usize>, Error> {
     // If there are too many hosts, prefer those that have successful calls at the most times.
-    let mut busiest = Vec::from_iter(peers);
+    let mut busiest = Vec::from_iter(wanted.iter().map(|at| &peers[*at]));
     busiest.sort_by_key(|peer| std::cmp::Reverse(peer.successes.len()));
     let times: BTreeSet<Micros> = busiest.into_iter().flat_map(Peer::example_times).take(EXAMPLES_MAX).collect();
     if times.is_empty() {

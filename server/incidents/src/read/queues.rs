@@ -1,10 +1,11 @@
 //! Reads how long jobs waited in queues. A wait lasts from the start of the producer's span to the start of the
 //! consumer's span, which is either a child of the producer's span or has a link to that span.
-use super::warehouse::{Error, Warehouse, select, some_traces, union, within};
+use super::warehouse::{Error, Warehouse, rows, some_traces, union, within};
 use crate::judge::figures::{Figures, Micros};
 use crate::judge::series::WAIT_MIN;
 use crate::judge::system::{Operation, Operations, Sent, System};
 use crate::version::ENVIRONMENT_OF_SPAN;
+use metlog_model::table::Table;
 use std::collections::HashMap;
 use std::ops::Range;
 
@@ -54,7 +55,7 @@ pub(super) async fn add_waits(
     waits: fn(&mut Sent) -> &mut Operations,
 ) -> Result<(), Error> {
     // A job that is delivered again has waited only until its first delivery.
-    let sql = union(times, &|time| {
+    let sql = |time: &Range<Micros>| {
         let time = within(time);
         format!(
             "select concat({PRODUCER_TRACE}, {PRODUCER_SPAN}) as job, kind = 'consumer' as is_consumer, service, \
@@ -62,8 +63,9 @@ pub(super) async fn add_waits(
              from spans where {time} and kind in ('producer', 'consumer') and {} group by 1, 2, 3, 4, 5",
             some_traces(PRODUCER_TRACE, SPANS_MAX, spans)
         )
-    });
-    let passages = select(warehouse, sql, |row| {
+    };
+    let batches = warehouse.query_or_buckets(union(times, &sql), Table::Spans, times, &sql).await?;
+    let passages = rows(&batches, |row| {
         let operation = Operation { environment: row.text("environment")?, name: row.text("name")? };
         Ok(Passage {
             job: row.text("job")?,
@@ -73,7 +75,7 @@ pub(super) async fn add_waits(
             at: row.time("at")?,
         })
     });
-    let (taken, sent): (Vec<_>, Vec<_>) = passages.await?.into_iter().partition(|passage| passage.is_consumer);
+    let (taken, sent): (Vec<_>, Vec<_>) = passages?.into_iter().partition(|passage| passage.is_consumer);
     let sent: HashMap<String, Micros> = sent.into_iter().map(|passage| (passage.job, passage.at)).collect();
     for Passage { job, service, mut operation, at, .. } in taken.into_iter().filter(|it| it.at < system.observed.end) {
         let Some((sent_at, service)) = sent.get(&job).zip(system.services.get_mut(&service)) else { continue };

@@ -11,6 +11,7 @@ use super::cache::{Cache, copy, times_in};
 use super::warehouse::{Error, Warehouse, normalised, within};
 use crate::judge::figures::Micros;
 use arrow::array::RecordBatch;
+use metlog_model::table::Table;
 use metlog_model::time::HOUR;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -52,24 +53,24 @@ impl Spans<'_> {
 
     /// Returns the rows of a query that is grouped by the minute `at`. `sql` writes the query, given a condition on the
     /// time. The query runs only from the first hour that has changed, which is usually the last hour.
-    pub(super) async fn by_minute(
-        &self,
-        sql: impl Fn(&str) -> Result<String, Error>,
-    ) -> Result<Vec<RecordBatch>, Error> {
+    pub(super) async fn by_minute(&self, sql: impl Fn(&str) -> String + Sync) -> Result<Vec<RecordBatch>, Error> {
         let end = self.time.end;
-        let Some((cache, digests)) = self.cache() else { return self.warehouse.query(sql(&within(&self.time))?).await };
+        let Some((cache, digests)) = self.cache() else {
+            let times = std::slice::from_ref(&self.time);
+            return self.warehouse.query_buckets(Table::Spans, times, &|time| sql(&within(time))).await;
+        };
         let of_hour = |hour: Micros| sql(&within(&(hour..end.min(hour + HOUR))));
         let mut all = Vec::new();
         for (&start, &digest) in digests {
-            if let Some(batches) = cache.get(&of_hour(start)?, digest) {
+            if let Some(batches) = cache.get(&of_hour(start), digest) {
                 all.extend(batches);
                 continue;
             }
-            let rest = self.read(sql(&within(&(start..end)))?).await?;
+            let rest = self.read(sql(&within(&(start..end)))).await?;
             if !self.warehouse.is_partial() {
                 for (&hour, &digest) in digests.range(start..) {
                     let batches = rest.iter().map(|batch| in_hour(batch, hour)).collect::<Result<_, _>>()?;
-                    cache.put(of_hour(hour)?, digest, batches);
+                    cache.put(of_hour(hour), digest, batches);
                 }
             }
             all.extend(rest);

@@ -7,8 +7,9 @@ use super::earlier;
 use super::figures::{self, Counted};
 use super::kept::Kept;
 use super::operations::{Census, Chosen};
+use super::peers::Answers;
 use super::spans::Spans;
-use super::warehouse::{Error, Row, Warehouse, condition, rows, select, within};
+use super::warehouse::{Error, Row, Warehouse, condition, rows};
 use super::{histograms, messages, peers, queues, timers};
 use crate::judge::activity::{Seen, Sender};
 use crate::judge::deploys::{self, Deploy};
@@ -74,6 +75,7 @@ pub(crate) async fn read<'w>(
     range: &Range<Micros>,
     now: Micros,
     memory: &Memory,
+    answers: &mut Answers,
 ) -> Result<Observed<'w>, Error> {
     // The start of the equally long period that precedes the range.
     let before = (2 * range.start - range.end).max(range.start.min(0));
@@ -83,26 +85,33 @@ pub(crate) async fn read<'w>(
     // exactly, because there are rows after its end.
     let time = start..if end == now { end.div_euclid(HOUR) * HOUR + HOUR } else { end };
     let times = std::slice::from_ref(&time);
-    let in_time = within(&time);
-    let of_messages = messages::sql(MINUTE)?(&time);
-    let unnamed = Chosen::default();
+    let of_messages = async {
+        let batches = warehouse.query_buckets(Table::Messages, times, &messages::sql(MINUTE)?).await?;
+        let unnamed = Chosen::default();
+        rows(&batches, |row| Versioned::from_row(row, &unnamed))
+    };
     let traced = async {
         // The census is a first query that finds out which spans there are, and chooses the span names that are counted
         // as separate operations (`Chosen`).
         let mut census = Census::read(warehouse, &time, memory).await?;
         let traced = Spans { warehouse, time: time.clone(), digests: census.digests.take() };
+        let of_spans = async {
+            let is_request = condition(Table::Spans, REQUESTS)?;
+            traced.by_minute(|time| of_spans(time, &is_request, &census.requests)).await
+        };
+        answers.next_piece(&census.services);
         let (spans, peers) = try_join!(
-            only_if(census.has_spans, traced.by_minute(|time| of_spans(time, &census.requests))),
-            only_if(census.has_calls, peers::read(&traced, None, &census.calls, MINUTE)),
+            only_if(!census.services.is_empty(), of_spans),
+            only_if(census.has_calls, peers::read(&traced, None, &census.calls, MINUTE, answers)),
         )?;
         let spans = rows(&spans, |row| Versioned::from_row(row, &census.requests))?;
         Ok::<_, Error>((census, traced, spans, peers))
     };
     let (traced, mut messages, timers, histograms) = try_join!(
         traced,
-        select(warehouse, of_messages, |row| Versioned::from_row(row, &unnamed)),
+        only_if(warehouse.may_have_rows(Table::Messages, times), of_messages),
         timers::read(warehouse, times, MINUTE),
-        histograms::names(warehouse, &in_time),
+        histograms::names(warehouse, &time),
     )?;
     let (Census { requests, calls, .. }, traced, mut spans, mut peers) = traced;
     // Drop the minutes after `end`. The range was extended to a whole hour, and a sender's clock may be ahead.
@@ -198,14 +207,13 @@ fn first_row(system: &System, spans: &[Versioned]) -> Micros {
     firsts.map(|figures| figures.first).min().unwrap_or(Micros::MAX)
 }
 
-fn of_spans(wanted: &str, chosen: &Chosen) -> Result<String, Error> {
-    let is_request = condition(Table::Spans, REQUESTS)?;
-    let columns = figures::of_span(&is_request, chosen);
+fn of_spans(wanted: &str, is_request: &str, chosen: &Chosen) -> String {
+    let columns = figures::of_span(is_request, chosen);
     let rows = format!(
         "select {} as version, {is_request} as is_request, {columns} from spans where {wanted}",
         version::OF_SPAN
     );
-    Ok(figures::sql(&rows, &["version", "is_request"], chosen, MINUTE))
+    figures::sql(&rows, &["version", "is_request"], chosen, MINUTE)
 }
 
 /// Summarises what each version sent since `from`.
@@ -237,7 +245,7 @@ mod tests {
     #[test]
     fn stored_tallies_have_every_field_that_the_passes_over_all_rows_use() {
         let sql = [
-            of_spans("true", &Chosen::default()).unwrap(),
+            of_spans("true", &condition(Table::Spans, REQUESTS).unwrap(), &Chosen::default()),
             messages::sql(MINUTE).unwrap()(&(0..1)),
             peers::target_columns(),
         ]

@@ -67,6 +67,11 @@ impl Summary {
     }
 }
 
+/// Returns the SQL condition for the rows that may be about requests.
+pub(super) fn of_requests() -> String {
+    format!("kind in ('timer', 'counter') and {}", conventions::of_requests_sql())
+}
+
 /// Reads the series that can stand in for request spans.
 ///
 /// A cheap first query reads the names, so that the second query can skip all other series. Most of the work would
@@ -76,7 +81,10 @@ pub(super) async fn read(
     times: &[Range<Micros>],
     bucket: Micros,
 ) -> Result<Vec<Summary>, Error> {
-    let of_requests = format!("kind in ('timer', 'counter') and {}", conventions::of_requests_sql());
+    if !warehouse.may_have_rows(Table::Metrics, times) {
+        return Ok(Vec::new());
+    }
+    let of_requests = of_requests();
     let sql = |time: &Range<Micros>| {
         format!(
             "select name, time_bucket(interval '3600 seconds', timestamp) as at from metrics \
@@ -84,7 +92,9 @@ pub(super) async fn read(
             within(time)
         )
     };
-    let mut names = BTreeSet::from_iter(rows(&warehouse.query_buckets(times, &sql).await?, |row| row.text("name"))?);
+    let mut names = BTreeSet::from_iter(rows(&warehouse.query_buckets(Table::Metrics, times, &sql).await?, |row| {
+        row.text("name")
+    })?);
     names.retain(|name| conventions::is_of_requests(name));
     let wanted = match names.len() {
         0 => return Ok(Vec::new()),
@@ -115,7 +125,7 @@ pub(super) async fn read(
             bucket / SECOND
         )
     };
-    let mut summaries = rows(&warehouse.query_buckets(times, &sql).await?, Summary::from_row)?;
+    let mut summaries = rows(&warehouse.query_buckets(Table::Metrics, times, &sql).await?, Summary::from_row)?;
     summaries.retain(|summary| names.contains(&summary.name));
     Ok(summaries)
 }

@@ -34,14 +34,31 @@ pub trait Warehouse: Sync {
     /// Runs an SQL query and returns the whole result.
     fn query(&self, sql: String) -> Rows<'_>;
 
-    /// Runs a query for each of `times`. The query must group rows by a time bucket `at` whose length divides an hour,
-    /// so that an implementation can cache the result hour by hour.
-    fn query_buckets<'q>(&'q self, times: &'q [Range<Micros>], sql: SqlForTime<'q>) -> Rows<'q> {
-        self.query(union(times, sql))
+    /// False if `table` is known to have no rows in `times`, so that a query would be in vain.
+    fn may_have_rows(&self, _table: Table, _times: &[Range<Micros>]) -> bool {
+        true
     }
 
-    /// Evaluates PromQL at each minute from `first` to `last`, which gives the columns `time`, `series` and `value`.
-    fn promql(&self, expression: String, first: Micros, last: Micros) -> Rows<'_>;
+    /// Runs a query of `table` for each of `times`. The query must group rows by a time bucket `at` whose length
+    /// divides an hour, so that an implementation can cache the result hour by hour, or read further hours with it.
+    fn query_buckets<'q>(&'q self, table: Table, times: &'q [Range<Micros>], sql: SqlForTime<'q>) -> Rows<'q> {
+        self.query_or_buckets(union(times, sql), table, times, sql)
+    }
+
+    /// Runs `exact`, the cheapest query about only `times`. An implementation may instead return the rows of
+    /// [`Warehouse::query_buckets`], which must serve the caller as well.
+    fn query_or_buckets<'q>(
+        &'q self,
+        exact: String,
+        _table: Table,
+        _times: &'q [Range<Micros>],
+        _sql: SqlForTime<'q>,
+    ) -> Rows<'q> {
+        self.query(exact)
+    }
+
+    /// Evaluates PromQL at each step from `first` to `last`, which gives the columns `time`, `series` and `value`.
+    fn promql(&self, expression: String, first: Micros, last: Micros, step: Micros) -> Rows<'_>;
 
     /// Returns the cache for results about recent spans. Only a reader who sees all rows gets that cache.
     fn cache(&self) -> Option<&Cache>;

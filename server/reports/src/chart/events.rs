@@ -170,7 +170,8 @@ pub fn in_words(filter: &Filter) -> String {
         if let Some(severity) = severity_in_words(&word[0]) {
             return severity;
         }
-        let prefixes = ["tokens=", "token=", "token:", "fields.", "attributes.", "tags."];
+        let prefixes =
+            ["tokens=", "token=", "token:", "fields.", "field.", "attributes.", "attribute.", "tags.", "tag."];
         prefixes.iter().find_map(|prefix| word[0].strip_prefix(prefix)).unwrap_or(&word[0]).to_owned()
     };
     WORD.replace_all(&as_typed::text(filter), shorten).into_owned()

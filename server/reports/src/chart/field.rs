@@ -7,6 +7,7 @@ use metlog_read::extract::{self, Extraction};
 use metlog_read::filter::{self, Filter, Operator, term};
 use metlog_read::places;
 use metlog_read::service::OF_MESSAGE;
+use std::borrow::Cow;
 
 /// A value that a chart reads from each row: a column, a computed value, or an entry of a map such as `fields`.
 #[derive(Debug, Clone)]
@@ -69,8 +70,14 @@ impl Field {
     }
 
     /// Returns the value that the search extracts from a message's text.
-    pub fn extracted<'p>(&self, payload: &'p str) -> Option<&'p str> {
+    pub fn extracted<'p>(&self, payload: &'p str) -> Option<Cow<'p, str>> {
         extract::value(&self.extractions, payload)
+    }
+
+    /// True if a chart counts the rows that lack the value. Times and durations are exempt: finished spans have them,
+    /// and their charts are read from tallies.
+    pub(super) fn may_be_missing(&self) -> bool {
+        !self.is_time && !matches!(self.place, Place::Duration)
     }
 
     /// True if a row can have several values.
@@ -105,8 +112,12 @@ impl Field {
         }
     }
 
-    /// Returns the unit that the name implies, as in `duration_ms`, or the empty string.
+    /// Returns the unit that the values are converted to or that the name implies, as in `duration_ms`, or the empty
+    /// string.
     pub(super) fn unit(&self) -> &'static str {
+        if let Some(unit) = self.extractions.iter().find_map(Extraction::unit) {
+            return unit;
+        }
         if matches!(self.place, Place::Duration) { "ms" } else { crate::unit::of_name(&self.name) }
     }
 

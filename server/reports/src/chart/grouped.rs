@@ -136,17 +136,18 @@ impl Grouped {
         let show = keys.one_of("show", &[("time", Show::Time), ("top", Show::Top), ("number", Show::Number)])?;
         // A chart over time shows fewer groups by default, since more than 8 lines would have to share colours.
         let usual_top = if show == Show::Time { 8 } else { 10 };
+        let quotient = Quotient::from_keys(keys, &measures)?;
         let mut grouped = Grouped {
             every: keys.every()?,
             previous: keys.previous()?,
-            is_scaled: keys.is_set("scaled")?,
+            is_scaled: keys.is_scaled(ratio.is_some() || quotient.is_some())?,
             unit: keys.get("unit").map(str::to_owned),
             top: keys.number("top", TOP_MAX)?.unwrap_or(usual_top),
-            quotient: Quotient::from_keys(keys, &measures)?,
             sort: measures[0].names().len() - 1,
             is_ascending: matches!(measures[0].measure, Measure::Min(_)),
             events,
             measures,
+            quotient,
             ratio,
             by,
             show,
@@ -328,19 +329,36 @@ impl Grouped {
 
     /// Returns a query with one row for each combination of `groups`, and for each bucket if there are buckets.
     fn select(&self, buckets: Option<&Buckets>, groups: &[String]) -> String {
-        self.select_from(&self.rows(":from"), buckets, groups)
+        self.select_from(&self.rows(":from"), buckets, groups, &[])
     }
 
-    fn select_from(&self, rows: &str, buckets: Option<&Buckets>, groups: &[String]) -> String {
+    /// Like `select`, for a page, which also says how many rows were [left out](Grouped::left_out).
+    fn select_for_page(&self, rows: &str, buckets: Option<&Buckets>, groups: &[String]) -> String {
+        let count = |(measured, name): (&Measured, String)| {
+            let only = measured.condition_column().map(|name| format!(" filter (where {name})")).unwrap_or_default();
+            format!("count(*){only} - count({}){only} as {name}", measured.input_column())
+        };
+        self.select_from(rows, buckets, groups, &Vec::from_iter(self.left_out().map(count)))
+    }
+
+    /// Returns the measures that leave out the rows without their field. Each comes with the name of the column that
+    /// counts these rows, in the queries for the leading groups' values.
+    pub fn left_out(&self) -> impl Iterator<Item = (&Measured, String)> {
+        let measures = self.measures.iter().filter(|it| it.measure.field().is_some_and(Field::may_be_missing));
+        measures.map(|measured| (measured, format!("left_out_{}", measured.number)))
+    }
+
+    fn select_from(&self, rows: &str, buckets: Option<&Buckets>, groups: &[String], more: &[String]) -> String {
         let time = buckets.map(|buckets| format!("{} as time", self.events.bucket(&buckets.length)));
-        self.select_values(rows, time.into_iter().chain(groups.iter().cloned()).collect(), self.values(buckets))
+        self.select_values(rows, time.into_iter().chain(groups.iter().cloned()).collect(), self.values(buckets), more)
     }
 
-    /// Returns a query that computes `values` for each combination of `columns`.
-    fn select_values(&self, rows: &str, mut columns: Vec<String>, values: Vec<String>) -> String {
+    /// Returns a query that computes `values` for each combination of `columns`, and then the select items `more`.
+    fn select_values(&self, rows: &str, mut columns: Vec<String>, values: Vec<String>, more: &[String]) -> String {
         let grouping = group_by(columns.len());
         let values = values.into_iter().zip(self.names());
         columns.extend(values.map(|(value, name)| format!("{value} as {}", identifier(&name))));
+        columns.extend_from_slice(more);
         format!("select {}\nfrom {rows}{grouping}", columns.join(",\n       "))
     }
 
@@ -389,7 +407,8 @@ impl Grouped {
     /// If `needs_field` is set and the chart has a single measure, such rows are not counted.
     pub fn ranking_sql(&self, limit: usize, needs_field: bool) -> String {
         if !self.ranks_by_rows() {
-            return format!("{}\n{} limit {limit}", self.select(None, &self.keys()), self.order());
+            let values = self.select_for_page(&self.rows(":from"), None, &self.keys());
+            return format!("{values}\n{} limit {limit}", self.order());
         }
         let keys = self.keys().join(", ");
         let size = if self.events.source == Source::Counters { "sum(weight)" } else { "count(*)" };
@@ -409,7 +428,8 @@ impl Grouped {
     pub fn folded_sql(&self, groups: &[Group], bucket: Option<i64>) -> String {
         let buckets = bucket.map(Buckets::from_seconds);
         if groups.is_empty() {
-            return format!("select 0 as place, * from ({})", self.select(buckets.as_ref(), &[]));
+            let values = self.select_for_page(&self.rows(":from"), buckets.as_ref(), &[]);
+            return format!("select 0 as place, * from ({values})");
         }
         let places = Vec::from_iter(groups.iter().map(Vec::as_slice).zip(0..));
         // Compute the place in a subquery. The engine then evaluates it while scanning the table, once for each
@@ -419,7 +439,7 @@ impl Grouped {
             place_sql(&self.keys(), &places, groups.len()),
             self.rows(":from")
         );
-        self.select_from(&rows, buckets.as_ref(), &["place".to_owned()])
+        self.select_for_page(&rows, buckets.as_ref(), &["place".to_owned()])
     }
 
     /// Returns the query for an alert's value in each combination of `groups`.
@@ -433,7 +453,7 @@ impl Grouped {
             let part = self.aggregates(&self.measures[0], ONLY_PART).concat();
             values = vec![format!("coalesce({}, case when {part} > 0 then 100.0 end)", values.concat())];
         }
-        self.select_values(&self.rows(":from"), groups.to_vec(), values)
+        self.select_values(&self.rows(":from"), groups.to_vec(), values, &[])
     }
 
     /// Returns the query for an alert, with one row for each group.

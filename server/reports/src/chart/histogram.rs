@@ -30,6 +30,16 @@ pub struct Histogram {
     pub unit: String,
     is_heat_map: bool,
     every: Option<i64>,
+    step: Step,
+}
+
+/// What a histogram's query does. Counts are cached only if the width of their bins is a constant, so a page finds the
+/// width first.
+#[derive(Debug, Clone, Copy)]
+enum Step {
+    Both,
+    FindWidth,
+    Count { width: f64 },
 }
 
 impl Histogram {
@@ -45,7 +55,16 @@ impl Histogram {
         // Any other `show` is left over from another kind of chart.
         let is_heat_map = keys.get("show") == Some("heat");
         let every = if is_heat_map { keys.every()? } else { None };
-        Ok(Histogram { events, field, width, is_scaled: keys.is_set("scaled")?, unit, is_heat_map, every })
+        Ok(Histogram {
+            events,
+            field,
+            width,
+            is_scaled: keys.is_scaled(!is_heat_map)?,
+            unit,
+            is_heat_map,
+            every,
+            step: width.map_or(Step::Both, |width| Step::Count { width }),
+        })
     }
 
     /// Returns the bucket length in seconds for `range`, or `None` unless the chart is a heat map.
@@ -59,9 +78,29 @@ impl Histogram {
         self.is_heat_map && self.width.is_none() && unit::is_of_time(&self.unit)
     }
 
+    /// Returns the histogram whose query only finds the width of the bins, unless the bins are known.
+    pub fn finding_width(&self) -> Option<Histogram> {
+        (self.width.is_none() && !self.is_logarithmic()).then(|| Histogram { step: Step::FindWidth, ..self.clone() })
+    }
+
+    /// Returns the histogram with the `width` that [`Histogram::finding_width`] has found.
+    #[must_use]
+    pub fn with_found_width(&self, width: f64) -> Histogram {
+        Histogram { step: Step::Count { width }, ..self.clone() }
+    }
+
     /// Returns a title that names the field and the search.
     pub fn title(&self) -> String {
         self.events.titled(&format!("Distribution of {}", self.field.name))
+    }
+
+    /// Returns the query that counts the rows without a number, or `None` if no row is expected to lack one.
+    pub fn left_out_sql(&self) -> Option<String> {
+        let number = self.field.finite_number();
+        let rows = self.events.since(":from");
+        self.field
+            .may_be_missing()
+            .then(|| format!("select count(*) - count(x) as n from (select {number} as x from {rows})"))
     }
 
     /// Returns the query with the columns `at_least`, `below` and `count` for each bin that is not empty. The first and
@@ -88,13 +127,23 @@ impl Histogram {
         let round_width = "power_of_ten * case when least_width <= power_of_ten then 1 \
                            when least_width <= 2 * power_of_ten then 2 \
                            when least_width <= 5 * power_of_ten then 5 else 10 end";
-        let (width, last) = match self.width {
-            Some(width) => (format!("{width:?}"), format!("least(highest, lowest + {} * {width:?})", BINS_MAX - 1)),
-            None => (round_width.to_owned(), "usual_end".to_owned()),
+        let last = match self.width {
+            Some(width) => format!("least(highest, lowest + {} * {width:?})", BINS_MAX - 1),
+            None => "usual_end".to_owned(),
         };
         // The small offset puts 0.3 into the right bin. In floating point, 0.3 / 0.1 is slightly less than 3.
-        let bin = |number: &str| format!("floor({number} / width + 1e-9)");
-        format!(
+        let bin = |number: &str, width: &str| format!("floor({number} / {width} + 1e-9)");
+        let (width, counted, of_number) = match self.step {
+            Step::Count { width } => {
+                let width = format!("{width:?}");
+                let place = bin("x", &width);
+                let counted =
+                    format!("(select {time}{place} as place, sum(weight) as weight from numbers group by all)");
+                (width, counted, "place".to_owned())
+            }
+            Step::Both | Step::FindWidth => (round_width.to_owned(), "numbers".to_owned(), bin("x", "width")),
+        };
+        let scale = format!(
             "{numbers},\n\
              ends as (\n  select min(x) as minimum, max(x) as highest, binned_quantile(x, 0.99, 1) as p99,\n         \
                binned_quantile(x, 0.01, 1) as p1, bool_and(x = floor(x)) as are_whole from numbers),\n\
@@ -105,16 +154,21 @@ impl Histogram {
              scale as (\n  select {width} as width, lowest, {last} as last\n  \
                from (select *, power(10.0, floor(log10(least_width))) as power_of_ten\n        \
                from (select *, greatest((usual_end - lowest) / {BINS}, \
-                 case when are_whole or usual_end = lowest then 1 else 1e-6 end) as least_width from extent)))\n\
+                 case when are_whole or usual_end = lowest then 1 else 1e-6 end) as least_width from extent)))"
+        );
+        if matches!(self.step, Step::FindWidth) {
+            return format!("{scale}\nselect width from scale");
+        }
+        format!(
+            "{scale}\n\
              select {time}case when bin >= first_bin then round(bin * width, 9) end as at_least,\n       \
                case when bin <= last_bin then round((bin + 1) * width, 9) end as below, sum(weight) as count\n\
              from (select {time}greatest(least({of_number}, {of_last} + 1), {of_first} - 1) as bin,\n        \
                {of_first} as first_bin, {of_last} as last_bin, width, weight\n      \
-               from scale cross join numbers)\n\
+               from scale cross join {counted})\n\
              group by {time}bin, first_bin, last_bin, width\norder by {time}at_least nulls first",
-            of_number = bin("x"),
-            of_first = bin("lowest"),
-            of_last = bin("last"),
+            of_first = bin("lowest", "width"),
+            of_last = bin("last", "width"),
         )
     }
 }

@@ -198,6 +198,12 @@ impl Keys {
         self.one_of(key, &[("false", false), ("true", true)])
     }
 
+    /// Returns true if a span also counts for the spans that sampling dropped. Without the key `scaled`, it does if the
+    /// chart `shows_shares`, which would be biased if some spans are kept more often than others.
+    pub(super) fn is_scaled(&self, shows_shares: bool) -> Result<bool, InvalidChart> {
+        if self.get("scaled").is_some() { self.is_set("scaled") } else { Ok(shows_shares) }
+    }
+
     /// Returns the name of the period that the key `previous` compares with, if any.
     pub(super) fn previous(&self) -> Result<Option<&'static str>, InvalidChart> {
         let is_compared = self.get("previous").is_some_and(|value| value != "false");

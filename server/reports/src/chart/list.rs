@@ -90,15 +90,15 @@ impl List {
         }
     }
 
-    /// Returns the query for the first `limit` messages. `more` is SQL that continues the `where` clause.
-    pub fn sql(&self, more: &str, limit: u64) -> String {
+    /// Returns the query for all messages. `more` is SQL that continues the `where` clause.
+    pub fn sql(&self, more: &str) -> String {
         let column = |name: &String| match Table::Messages.schema().index_of(name) {
             Ok(_) => name.clone(),
             Err(_) => format!("{} as {}", Field::from_search(&self.events.filter, name).value(), identifier(name)),
         };
         let columns = Vec::from_iter(self.columns.iter().map(column)).join(", ");
         let from = self.events.since(":from");
-        format!("select {columns}\nfrom {from}{more}\norder by {}\nlimit {limit}", self.order.sql(&self.events.filter))
+        format!("select {columns}\nfrom {from}{more}\norder by {}", self.order.sql(&self.events.filter))
     }
 
     pub(super) fn alert_sql(&self) -> String {

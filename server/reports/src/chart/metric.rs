@@ -8,13 +8,14 @@
 //! `series`.
 use super::events::{Buckets, LAST_INSTANT, SEEN_SINCE, fitting, of_heat_map, service_label};
 use super::field::Field;
-use super::gauges::{self, Gauges, Lookback};
+use super::gauges;
 use super::grouped::{Column, Show};
 use super::keys::{InvalidChart, Keys};
 use super::statistic::Statistic;
 use crate::range::{Micros, Range};
 use crate::unit;
 use crate::window::{Windows, overlapping};
+use metlog_engine::SERIES;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_model::time::DAY;
@@ -63,9 +64,6 @@ pub struct Metric {
     pub show: Show,
     /// The name of the earlier period that is shown too, if any.
     pub previous: Option<&'static str>,
-    /// How far before the range the reports of statsd gauges are read, or `None` if the chart has no such gauge. The
-    /// default is always right. [`Metric::lookback_sql`] finds a value that reads fewer rows.
-    pub lookback: Option<Lookback>,
     is_scraped: bool,
 }
 
@@ -88,7 +86,6 @@ impl Metric {
             is_in_ms: keys.is_set("milliseconds")?,
             show,
             previous: keys.previous()?.filter(|_| show != Show::Heat),
-            lookback: Some(Lookback::LONGEST),
             is_scraped: keys.kind() == "scraped",
         })
     }
@@ -223,33 +220,11 @@ impl Metric {
         format!("select {time}{} as series,\n         {values}\n  from {rows}\n  group by {groups}", self.line_name())
     }
 
-    /// Returns [`Metric::table_sql`] for a gauge.
-    fn gauges_sql(&self, windows: &Windows, bucket_seconds: Option<i64>) -> String {
-        let gauges = Gauges {
-            condition: self.condition(None),
-            line: self.line_name(),
-            windows,
-            bucket_seconds,
-            statistics: &self.statistics,
-            lookback: self.lookback,
-        };
-        let value = |it: &Statistic| format!("{} as \"{}\"", gauges::statistic_sql(it), it.name());
-        let values = Vec::from_iter(self.statistics.iter().map(value)).join(", ");
-        let (time, groups) = if bucket_seconds.is_some() { ("bucket_start as time, ", "1, 2") } else { ("", "1") };
-        format!("select {time}line_name as series, {values}\n  from {}\n  group by {groups}", gauges.portions())
-    }
-
-    /// Returns a query whose only row, if any, is [`Metric::lookback`], or `None` if the chart is not of a
-    /// gauge. The query reads rollups.
-    pub fn lookback_sql(&self) -> Option<String> {
-        (self.kind == "gauge").then(|| gauges::lookback_sql(&self.condition(None)))
-    }
-
     /// Returns a query with a row for each line, and for each bucket if `bucket_seconds` is given. A value for the
     /// whole range needs its own query, since a mean or a percentile cannot be derived from the buckets' values.
     fn table_sql(&self, windows: &Windows, bucket_seconds: Option<i64>) -> String {
         if self.kind == "gauge" {
-            return self.gauges_sql(windows, bucket_seconds);
+            return gauges::sql(&self.condition(None), &self.line_name(), windows, bucket_seconds, &self.statistics);
         }
         let buckets = bucket_seconds.map(Buckets::from_seconds);
         let start = buckets.as_ref().map(|it| format!("calendar_bucket({}, {LAST_INSTANT}, :time_zone)", it.length));
@@ -278,20 +253,30 @@ impl Metric {
         format!("{}\norder by {order}", self.table_sql(&Windows::new(range, now), bucket_seconds))
     }
 
-    /// Returns a query with a row for each `name` and declared `unit` of the chart's metrics. The column `seconds` has
-    /// the usual length of the metric's windows.
-    ///
-    /// The query is fast if it can read rollups, but a rollup keeps only the longest of its windows. So the query takes
-    /// the longest window of each minute or hour, and then the median of these.
-    pub fn survey_sql(&self, range: &Range, now: Micros) -> String {
-        let period = if range.end - range.start < DAY { "minute" } else { "hour" };
+    /// Returns a query with a row for each `name` and declared `unit` of the chart's metrics.
+    pub fn units_sql(&self, range: &Range, now: Micros) -> String {
         format!(
-            "select name, unit, binned_quantile(longest, 0.5, 1) as seconds \
-             from (select name, tags['unit'] as unit, date_trunc('{period}', timestamp), max(window_seconds) as longest \
-               from metrics where {} and {} group by 1, 2, 3) group by 1, 2 order by 1, 2 limit 100",
+            "select distinct name, tags['unit'] as unit from {SERIES} where {} and {} order by 1, 2 limit 100",
             overlapping(range, now),
             self.condition(None)
         )
+    }
+
+    /// Returns a query with a row for each of the chart's metrics, whose column `seconds` has the usual length of its
+    /// windows. Returns `None` if the chart shows no count or sum, so that this length does not matter.
+    ///
+    /// The query is fast if it can read rollups, but a rollup keeps only the longest of its windows. So the query takes
+    /// the longest window of each minute or hour, and then the median of these.
+    pub fn windows_sql(&self, range: &Range, now: Micros) -> Option<String> {
+        let period = if range.end - range.start < DAY { "minute" } else { "hour" };
+        let sql = format!(
+            "select binned_quantile(longest, 0.5, 1) as seconds \
+             from (select name, date_trunc('{period}', timestamp), max(window_seconds) as longest \
+               from metrics where {} and {} group by 1, 2) group by name",
+            overlapping(range, now),
+            self.condition(None)
+        );
+        (self.kind != "gauge" && self.statistics.iter().any(Statistic::is_total)).then_some(sql)
     }
 
     /// Returns the query for an alert. A line without rows in the time range gets 0 as its count, rate or sum, instead

@@ -33,7 +33,6 @@ mod template;
 pub use events::{Events, POINTS_MAX, Source, all_of, in_words};
 pub use field::Field;
 pub use funnel::{Funnel, STEPS_MAX};
-pub use gauges::Lookback;
 pub use grouped::{Column, Group, Grouped, Show};
 pub use histogram::{BINS_MAX, Histogram, LOGARITHMIC_STEPS};
 pub use keys::{COMPARISONS, InvalidChart, Keys, MEASURE_KEYS, is_search};
@@ -236,7 +235,7 @@ impl Description {
             Kind::Histogram(histogram) => (Language::Sql, histogram.sql(range)),
             Kind::Funnel(funnel) => (Language::Sql, funnel.sql()),
             Kind::Retention(retention) => (Language::Sql, retention.sql()),
-            Kind::List(list) => (Language::Sql, list.sql("", list::ROWS_SHOWN)),
+            Kind::List(list) => (Language::Sql, format!("{}\nlimit {}", list.sql(""), list::ROWS_SHOWN)),
             Kind::Metric(metric) => (Language::Sql, metric.sql(range, now, metric.buckets(range))),
             Kind::Exceptions(overview) | Kind::Incidents(overview) => (Language::Sql, overview.sql.clone()),
             Kind::Scraped(scraped) => {

@@ -8,7 +8,7 @@
 //! | cohort | period | returned | users |
 //! |---|---|---|---|
 //! | Monday | Monday | 0 | 2 |
-//! | Monday | Wednesday | 1 | 1 |
+//! | Monday | Wednesday | 1 | 2 |
 use super::events::Events;
 use super::field::Field;
 use super::keys::{InvalidChart, Keys};
@@ -71,14 +71,14 @@ impl Retention {
     }
 
     /// Returns the query for the table in the module's example. The column `returned` counts the cohort's users who
-    /// came back in the period. `users` equals `returned`, except in the cohort's own period, where it is the cohort's
-    /// size.
+    /// came back in the period. `users` is the cohort's size, which is the number of rows in its own period.
     pub fn sql(&self) -> String {
         format!(
             "with events as (\n  {}),\n\
              firsts as (\n  select who, min(period) as cohort from events where is_first group by 1),\n\
              visits as (\n  select who, period, bool_or(is_again) as is_again from events group by 1, 2)\n\
-             select cohort, period, count(*) filter (where is_again) as returned, count(*) as users\n\
+             select cohort, period, count(*) filter (where is_again) as returned,\n       \
+               max(count(*)) over (partition by cohort) as users\n\
              from firsts join visits using (who)\n\
              where cohort > {LONG_AGO} and (period = cohort or (period > cohort and is_again))\n\
              group by 1, 2\norder by 1, 2",
@@ -91,7 +91,7 @@ impl Retention {
     pub fn in_memory_sql(&self) -> String {
         format!(
             "select * from (select cell['cohort'] as cohort, cell['period'] as period, \
-             cell['returned'] as returned, cell['users'] as users\n\
+             cell['returned'] as returned, max(cell['users']) over (partition by cell['cohort']) as users\n\
              from (select unnest(cohorts(who, period, is_first, is_again)) as cell from ({})))\n\
              where cohort > {LONG_AGO} order by 1, 2",
             self.events_sql()

@@ -86,9 +86,9 @@ impl Keys {
     }
 }
 
-/// Expands the shorthand that a search box accepts to a full filter, for rows with the `known` fields.
-pub fn write_out(table: Table, text: &str, known: &[String]) -> String {
-    keeping_variables(text, |masked| typed::write_out_among(table, masked, known))
+/// Expands the shorthand that a search box accepts to a full filter.
+pub fn write_out(table: Table, text: &str) -> String {
+    keeping_variables(text, |masked| typed::write_out(table, masked))
 }
 
 /// Expands the words and the shorthand in a search of a report's file.

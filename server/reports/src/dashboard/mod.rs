@@ -216,7 +216,7 @@ mod tests {
     #[test]
     fn a_variable_stands_for_a_field_only_if_a_chart_requires_that_value() {
         for (search, expected) in [
-            ("type=log plan=${p}", Some("plan=a")),
+            ("type=log plan=${p}", Some("plan:=a")),
             ("host:${p}", Some("hostname=a")),
             ("plan!=${p}", None),
             ("not plan=${p}", None),

@@ -3,6 +3,7 @@ use super::Dashboard;
 use crate::chart::Field;
 use crate::report::{Parameter, Report, chosen, is_built_in};
 use crate::statement::Language;
+use metlog_engine::SERIES;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_read::filter::quoted;
@@ -49,8 +50,10 @@ fn choices_query(field: &str, reports: &[Report]) -> String {
     let select = |value: &str, table: &str, time: &str| {
         format!("select {value} as v from {table} where {time} >= :from and {time} < :to")
     };
-    let of_table =
-        |table: Table, name: &str| select(&Field::new(table, name).text(), table.name(), table.definition().time);
+    let of_table = |table: Table, name: &str| {
+        let rows = if table == Table::Metrics { SERIES } else { table.name() };
+        select(&Field::new(table, name).text(), rows, table.definition().time)
+    };
     let of_series = |value: &str| select(value, "sample_series", "timestamp");
     let label = |name: &str| format!("json_get_str(labels, {})", string(name));
     let mut selects = BTreeSet::new();
@@ -104,7 +107,11 @@ impl Dashboard {
                 continue;
             }
             let field = field.filter(|field| self.variables_filter_all || self.pickers.contains(field));
-            let terms = |field| Vec::from_iter(chosen(text).map(|value| format!("{field}={}", quoted(value))));
+            let terms = |field: String| {
+                // With a colon, a field such as `host_name` is not taken for a misspelt column.
+                let sign = if Field::new(Table::Messages, &field).entries().is_empty() { "=" } else { ":=" };
+                Vec::from_iter(chosen(text).map(|value| format!("{field}{sign}{}", quoted(value))))
+            };
             picked.push(Picked { parameter: parameter.clone(), search: field.map(|field| terms(field).join(" or ")) });
         }
         picked

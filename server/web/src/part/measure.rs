@@ -45,7 +45,7 @@ pub(crate) enum Unit {
 }
 
 impl Unit {
-    fn format(self, value: f64) -> String {
+    pub(crate) fn format(self, value: f64) -> String {
         match self {
             Unit::Count if value >= 100.0 => grouped(value.round() as u64),
             Unit::Count => rounded(value),

@@ -67,7 +67,7 @@ pub(crate) fn open(request: &RequestContext, title: &str, refresh_menu: Option<H
             p.banner.bad role="alert" { "The time zone " code { (visible(unknown)) } " is unknown. Showing UTC." }
         }
         @if let Some(why) = &request.range_error {
-            p.banner.bad role="alert" { "Time range: " (visible_plain(why)) ". Showing the last hour." }
+            p.banner.bad role="alert" { "Time range: " (visible_plain(why)) "." }
         }
     };
     // `main` is left open, because the page's content is streamed after this.

@@ -9,15 +9,17 @@
 //! result            cpu, cpu, load, mem
 //! ```
 use super::decode::decode_as;
-use super::encode::{config, merged_properties};
+use super::encode::{config, merged_properties, side_properties};
+use super::series_keys::finish_with_directory;
 use crate::error::Result;
 use crate::layout::{self, Side};
 use arrow::array::{AsArray, RecordBatch, StringArray};
 use arrow::compute::interleave_record_batch;
 use bytes::Bytes;
+use metlog_catalog::series::directory::DirectoryWriter;
 use metlog_model::table::Table;
 use metlog_model::trace_summary;
-use metlog_store::checksum::finish_parquet;
+use metlog_store::checksum::add_to_parquet;
 use metlog_store::parquet::summary_properties;
 use parquet::arrow::ArrowWriter;
 
@@ -36,9 +38,10 @@ pub(crate) fn combine_sides(table: Table, side: Side, parts: Vec<Bytes>, compres
         summary_properties(&config(compression_level))?
     } else {
         let rows = parts.iter().map(|(rows, _)| rows).sum();
-        merged_properties(table, rows, compression_level)?.set_sorting_columns(None).build()
+        side_properties(table, side, merged_properties(table, rows, compression_level)?.set_sorting_columns(None))
     };
     let mut writer = ArrowWriter::try_new(Vec::new(), schema.clone(), Some(properties))?;
+    let mut directory = DirectoryWriter::default();
     // For each part, the batch that is being written, and its remaining batches.
     let mut cursors: Vec<_> =
         parts.into_iter().map(|(_, rest)| (RecordBatch::new_empty(schema.clone()), rest)).collect();
@@ -52,11 +55,15 @@ pub(crate) fn combine_sides(table: Table, side: Side, parts: Vec<Bytes>, compres
         }
         cursors.retain(|(next, _)| next.num_rows() > 0);
         if cursors.is_empty() {
-            return Ok(finish_parquet(writer)?);
+            return Ok(add_to_parquet(finish_with_directory(writer, directory)?, &[])?);
         }
         let batches: Vec<&RecordBatch> = cursors.iter().map(|(next, _)| next).collect();
         let (counts, rows) = first_rows(&batches);
-        writer.write(&interleave_record_batch(&batches, &rows)?)?;
+        let rows = interleave_record_batch(&batches, &rows)?;
+        writer.write(&rows)?;
+        if table == Table::Metrics {
+            directory.add(&rows)?;
+        }
         for ((next, _), count) in cursors.iter_mut().zip(counts) {
             *next = next.slice(count, next.num_rows() - count);
         }

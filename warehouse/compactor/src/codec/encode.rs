@@ -10,10 +10,12 @@ use super::side::Sides;
 use super::sort::Order;
 use crate::error::Result;
 use crate::layout::{self, Kind, Side};
+use crate::rollup::Resolution;
 use arrow::array::RecordBatch;
 use bytes::Bytes;
+use metlog_catalog::series::directory::DirectoryWriter;
 use metlog_model::object_path::{ObjectPath, Partition};
-use metlog_model::table::{Owner, Table};
+use metlog_model::table::Table;
 use metlog_model::time::Hour;
 use metlog_store::checksum::add_to_parquet;
 use metlog_store::parquet::{Config, object_properties};
@@ -22,7 +24,7 @@ use metlog_writer::Writer;
 use parquet::arrow::ArrowWriter;
 use parquet::errors::ParquetError;
 use parquet::file::metadata::ParquetMetaData;
-use parquet::file::properties::WriterPropertiesBuilder;
+use parquet::file::properties::{WriterProperties, WriterPropertiesBuilder};
 
 /// A row group ends at this many encoded bytes. If the rows are collected in memory first, the limit applies to the
 /// decoded bytes.
@@ -36,25 +38,13 @@ const GROUP_ROWS_MAX: usize = 512 * 1024;
 const KEYED_GROUPS: usize = 16;
 /// A small object that is sorted by a key has fewer row groups, so that all but the last can have this many rows.
 const KEYED_GROUP_ROWS_MIN: usize = 8 * 1024;
-/// The number of pages in each row group of an object that is sorted by a key, except in a table of samples.
+/// The number of pages in each row group of an object that is sorted by a key, except in samples and metrics.
 const KEYED_GROUP_PAGES: usize = 4;
-/// The rows in a page of samples. A query for one host's series then reads about one page, however many hosts the
+/// The rows in a page of samples or metrics. A query for one host's series then reads about one page, however many hosts the
 /// object has.
 const SERIES_PAGE_ROWS: usize = 8 * 1024;
 /// The size limit of a dictionary, which leaves room for the labels of all series in a row group.
 const SERIES_DICTIONARY_BYTES: usize = 2 << 20;
-
-/// Returns the columns by which the rows for [`Encoder::merged`] must be sorted, except in [messages and
-/// spans](is_joined), which need no overall order.
-pub(super) fn merged_order(table: Table) -> &'static [&'static str] {
-    let definition = table.definition();
-    if definition.owner == Some(Owner::Series) {
-        // Queries read few series over long ranges, so each name's rows are kept together.
-        &["name", "timestamp"]
-    } else {
-        definition.order
-    }
-}
 
 pub(super) fn config(compression_level: i32) -> Config {
     Config { compression_level, ..Config::default() }
@@ -63,7 +53,7 @@ pub(super) fn config(compression_level: i32) -> Config {
 /// Returns the Parquet properties of a merged object with about this many rows.
 pub(super) fn merged_properties(table: Table, rows: u64, compression_level: i32) -> Result<WriterPropertiesBuilder> {
     let properties = object_properties(table.definition(), Hour(0).into(), &config(compression_level))?.into_builder();
-    let order = merged_order(table);
+    let order = table.definition().order;
     let group_rows = (rows as usize).div_ceil(KEYED_GROUPS).clamp(KEYED_GROUP_ROWS_MIN, GROUP_ROWS_MAX);
     let properties = properties
         .set_max_row_group_row_count(Some(group_rows))
@@ -83,7 +73,19 @@ pub(super) fn merged_properties(table: Table, rows: u64, compression_level: i32)
             .set_data_page_row_count_limit(SERIES_PAGE_ROWS)
             .set_dictionary_page_size_limit(SERIES_DICTIONARY_BYTES));
     }
-    Ok(if order == table.definition().order { properties } else { properties.set_sorting_columns(None) })
+    // Merged metrics are sorted by series. Parquet cannot declare an order that depends on a map.
+    Ok(match table == Table::Metrics {
+        true => properties.set_sorting_columns(None).set_data_page_row_count_limit(SERIES_PAGE_ROWS),
+        false => properties,
+    })
+}
+
+/// Adapts the properties of a merged object to one of its side objects. Where that has about one row for each series of
+/// metrics, its times are in no order but few, so they get a dictionary.
+pub(super) fn side_properties(table: Table, side: Side, properties: WriterPropertiesBuilder) -> WriterProperties {
+    let is_by_series = table == Table::Metrics && matches!(side, Side::Summary | Side::Rollup(Resolution::Hour));
+    let times = ["timestamp", "window_start"].into_iter().filter(|_| is_by_series);
+    times.fold(properties, |properties, time| properties.set_column_dictionary_enabled(time.into(), true)).build()
 }
 
 /// Writes one object, and builds its summaries and rollups from the same rows.
@@ -105,6 +107,8 @@ struct Groups {
     /// The order in which each row group is sorted. Only spans need sorting here: the writer sorts messages itself, and
     /// metrics and samples arrive in order.
     order: Option<Order>,
+    /// Set for metrics.
+    directory: Option<DirectoryWriter>,
     rows_max: usize,
     batches: Vec<RecordBatch>,
     rows: usize,
@@ -120,7 +124,9 @@ impl File {
     fn grouped(table: Table, writer: Writer, rows_max: usize) -> Result<File> {
         let order =
             layout::has_traces(table).then(|| Order::new(&table.schema(), table.definition().order)).transpose()?;
-        Ok(File::Grouped(Box::new(Groups { writer, order, rows_max, batches: Vec::new(), rows: 0, bytes: 0 })))
+        let directory = (table == Table::Metrics).then(DirectoryWriter::default);
+        let batches = Vec::new();
+        Ok(File::Grouped(Box::new(Groups { writer, order, directory, rows_max, batches, rows: 0, bytes: 0 })))
     }
 }
 
@@ -145,7 +151,7 @@ impl Encoder {
             File::grouped(table, Writer::indexing(table, &config)?, rows_max)?
         } else if Side::of(table).any(|side| side == Side::Search) {
             let rows_max = properties.max_row_group_row_count().unwrap_or(GROUP_ROWS_MAX);
-            File::grouped(table, Writer::new(&table.schema(), properties, true)?, rows_max)?
+            File::grouped(table, Writer::new(&table.schema(), properties, true)?.with_repeating_times()?, rows_max)?
         } else {
             File::plain(table, builder)?
         };
@@ -261,7 +267,7 @@ impl Encoder {
                 let written = writer.finish()?.file_metadata().num_rows().unsigned_abs();
                 (written, add_to_parquet(std::mem::take(writer.inner_mut()), &[])?)
             }
-            File::Grouped(groups) => (groups.writer.rows_written(), groups.writer.finish(&[])?),
+            File::Grouped(groups) => (groups.writer.rows_written(), groups.finish()?),
         };
         if written != rows {
             return Err(ParquetError::General(format!("{written} of {rows} rows were written")).into());
@@ -282,6 +288,17 @@ impl Groups {
         if let Some(order) = &self.order {
             batches = order.sort(batches)?.collect::<Result<_>>()?;
         }
+        if let Some(directory) = &mut self.directory {
+            batches.iter().try_for_each(|rows| directory.add(rows))?;
+        }
         Ok(self.writer.write(&batches)?)
+    }
+
+    fn finish(mut self) -> Result<Bytes> {
+        let directory = self.directory.map(|it| it.finish(self.writer.bytes_written())).transpose()?;
+        if let Some((bytes, entry)) = directory.flatten() {
+            self.writer.append(&bytes, entry)?;
+        }
+        Ok(self.writer.finish(&[])?)
     }
 }

@@ -7,6 +7,7 @@
 //! |---|---|---|
 //! | messages, spans | `join` | copies large row groups unchanged, and combines small ones |
 //! | samples | `series_runs` | sorts runs of samples by series |
+//! | metrics | `series_keys` | sorts rows by series |
 //! | others | `sort` | sorts all rows in bounded memory |
 mod daily;
 mod decode;
@@ -17,6 +18,7 @@ mod join;
 mod mend;
 mod rollup;
 mod series;
+mod series_keys;
 mod series_runs;
 mod side;
 mod size;
@@ -43,6 +45,7 @@ use bytes::Bytes;
 use decode::{Decoder, claims_order, decode, footer};
 use encode::Encoder;
 use metlog_catalog::search::embedded;
+use metlog_catalog::series::directory;
 use metlog_model::object_path::{ObjectPath, Partition};
 use metlog_model::table::Table;
 use metlog_store::checksum::{self, Integrity};
@@ -172,7 +175,7 @@ impl Parquet {
     }
 
     /// Writes some row groups of an object again, without the rows that `filter` matches. metlog's own entries in the
-    /// footer are kept, apart from the one that describes the old search index.
+    /// footer are kept, apart from those that locate the old search index and the old directory of series.
     fn rewrite(
         &self,
         path: &ObjectPath,
@@ -197,7 +200,8 @@ impl Parquet {
             encoder.end_group()?;
         }
         let stored = checksum::key_values(object)?;
-        let own = stored.iter().filter(|(key, _)| key.starts_with("metlog.") && key != embedded::KEY);
+        let is_kept = |key: &str| key.starts_with("metlog.") && ![embedded::KEY, directory::KEY].contains(&key);
+        let own = stored.iter().filter(|(key, _)| is_kept(key));
         let own: Vec<_> = own.map(|(key, value)| (key.as_str(), value.as_str())).collect();
         Ok(Rewritten { object: checksum::add_to_parquet(encoder.finish(left)?.object, &own)?, rows: left })
     }
@@ -209,13 +213,17 @@ impl Codec for Parquet {
             return Ok(Box::new(join::Joiner::new(*self, table, reading)?));
         }
         let lazy_inputs = if reading == Reading::Lazy { LAZY_INPUTS_MAX } else { 0 };
-        let packing = table.definition().series().map(|_| Packing::new(table, self.chunk_bytes)).transpose()?;
-        let sorter = match &packing {
-            Some(packing) => packing.sorter()?,
-            None => Sorter::new(&table.schema(), encode::merged_order(table), self.chunk_bytes)?,
+        let (form, sorter) = match table.definition().series() {
+            Some(_) => {
+                let packing = Packing::new(table, self.chunk_bytes)?;
+                let sorter = packing.sorter()?;
+                (Form::Runs(packing), sorter)
+            }
+            None if table == Table::Metrics => (Form::Keyed, series_keys::sorter(self.chunk_bytes)?),
+            None => (Form::Plain, Sorter::new(&table.schema(), table.definition().order, self.chunk_bytes)?),
         };
         let codec = *self;
-        Ok(Box::new(ParquetMerger { codec, table, packing, sorter, lazy_inputs, rows: 0, bytes: 0, is_spoiled: false }))
+        Ok(Box::new(ParquetMerger { codec, table, form, sorter, lazy_inputs, rows: 0, bytes: 0, is_spoiled: false }))
     }
 
     fn count(&self, table: Table, object: Bytes, filter: &dyn RowFilter) -> Result<u64> {
@@ -267,12 +275,21 @@ impl Codec for Parquet {
     }
 }
 
+/// The form in which rows are sorted.
+#[derive(Clone)]
+enum Form {
+    Plain,
+    /// Samples, where adjacent rows of one series are packed into one row (see `series_runs`).
+    Runs(Packing),
+    /// Metrics, where a key stands in for the columns of the series (see `series_keys`).
+    Keyed,
+}
+
 /// The merger for all tables but messages and spans, which sorts the rows of all inputs together.
 struct ParquetMerger {
     codec: Parquet,
     table: Table,
-    /// Set for samples, where adjacent rows of one series are packed into one row before sorting (see `series_runs`).
-    packing: Option<Packing>,
+    form: Form,
     sorter: Sorter,
     /// How many more inputs may be read lazily.
     lazy_inputs: usize,
@@ -287,7 +304,9 @@ impl ParquetMerger {
     fn reads_lazily(&self, bytes: usize, decoder: &Decoder) -> bool {
         self.lazy_inputs > 0
             && bytes >= self.codec.lazy_bytes_min
-            && claims_order(decoder.footer(), encode::merged_order(self.table))
+            // No footer can claim the order of keys.
+            && !matches!(self.form, Form::Keyed)
+            && claims_order(decoder.footer(), self.table.definition().order)
             && decoder.groups().all(|group| size::batch_rows(decoder.footer(), group) >= LAZY_BATCH_ROWS_MIN)
     }
 }
@@ -298,12 +317,13 @@ impl Merger for ParquetMerger {
         self.bytes += bytes;
         let decoder = Decoder::open(self.table.schema(), object)?;
         let rows = decoder.rows();
-        let decoder = if self.packing.is_some() { decoder.sharing_texts()? } else { decoder };
+        let decoder = if matches!(self.form, Form::Runs(_)) { decoder.sharing_texts()? } else { decoder };
         let batches = decoder.read(decoder.groups());
-        let packing = self.packing.clone();
-        let pack = move |rows: RecordBatch| match &packing {
-            Some(packing) => packing.pack(&rows),
-            None => Ok(rows),
+        let form = self.form.clone();
+        let pack = move |rows: RecordBatch| match &form {
+            Form::Plain => Ok(rows),
+            Form::Runs(packing) => packing.pack(&rows),
+            Form::Keyed => series_keys::pack(&rows),
         };
         if self.reads_lazily(bytes, &decoder) {
             self.rows += rows;
@@ -339,13 +359,15 @@ impl Merger for ParquetMerger {
 
     fn finish_within(self: Box<Self>, bytes_max: u64) -> Result<Fit> {
         let sides: Vec<Side> = Side::of(self.table).collect();
-        let new_encoder = if self.packing.is_some() { Encoder::merged_series } else { Encoder::merged };
+        let new_encoder = if matches!(self.form, Form::Runs(_)) { Encoder::merged_series } else { Encoder::merged };
         let mut encoder = new_encoder(self.table, self.rows, &sides, self.codec.compression_level)?;
         encoder.reserve(self.bytes + self.bytes / 4);
-        let mut sorted = self.sorter.finish()?;
-        if let Some(packing) = self.packing {
-            sorted = packing.unpack(sorted);
-        }
+        let sorted = self.sorter.finish()?;
+        let sorted = match self.form {
+            Form::Plain => sorted,
+            Form::Runs(packing) => packing.unpack(sorted),
+            Form::Keyed => series_keys::unpack(sorted),
+        };
         for batch in sorted {
             encoder.write(batch?)?;
             if let Some(forecast) = encoder.excess(self.rows, bytes_max) {

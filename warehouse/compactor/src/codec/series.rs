@@ -14,11 +14,12 @@
 //! ones are ignored.
 use super::side::SideWriter;
 use crate::error::Result;
-use arrow::array::{AsArray, BooleanArray, MapArray, RecordBatch, StringArray};
+use arrow::array::{AsArray, BooleanArray, RecordBatch};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::{Float64Type, SchemaRef};
 use arrow::error::ArrowError;
 use bytes::Bytes;
+use metlog_catalog::series::SeriesColumns;
 use metlog_model::sent;
 use parquet::arrow::ArrowWriter;
 use parquet::file::properties::WriterProperties;
@@ -28,27 +29,14 @@ use std::collections::HashMap;
 const REMEMBERED_BYTES_MAX: usize = 16 << 20;
 /// The memory of a remembered series besides its key.
 const ENTRY_BYTES: usize = 64;
-/// Terminates each text in a key. UTF-8 never contains this byte.
-const END: u8 = 0xff;
+/// Precedes each name of a percentile, after the key of the series. Neither UTF-8 nor a key contains this byte.
+const SEPARATOR: u8 = 0xfd;
 
 pub(super) struct SeriesSummary {
     writer: ArrowWriter<Vec<u8>>,
     /// The longest window of each series so far, in seconds.
     longest: HashMap<Vec<u8>, f64>,
     remembered_bytes: usize,
-}
-
-/// Appends one row's map keys or values to `key`, up to and including the first text that starts with `last`.
-fn push_texts(key: &mut Vec<u8>, map: &MapArray, texts: &StringArray, last: Option<&str>, row: usize) {
-    let offsets = map.value_offsets();
-    for at in offsets[row] as usize..offsets[row + 1] as usize {
-        key.extend_from_slice(texts.value(at).as_bytes());
-        key.push(END);
-        if last.is_some_and(|last| texts.value(at).starts_with(last)) {
-            break;
-        }
-    }
-    key.push(END - 1);
 }
 
 impl SeriesSummary {
@@ -58,24 +46,22 @@ impl SeriesSummary {
     }
 
     fn new_rows(&mut self, rows: &RecordBatch) -> Option<BooleanArray> {
-        let text = |name| rows.column_by_name(name)?.as_string_opt::<i32>();
-        let labels = [text("name")?, text("kind")?, text("hostname")?];
-        let tags = rows.column_by_name("tags")?.as_map_opt()?;
+        let series = SeriesColumns::new(rows).ok()?;
         let percentiles = rows.column_by_name("percentiles")?.as_map_opt()?;
-        let lists = [
-            (tags, tags.keys().as_string_opt::<i32>()?, None),
-            (tags, tags.values().as_string_opt::<i32>()?, None),
-            (percentiles, percentiles.keys().as_string_opt::<i32>()?, Some(sent::PREFIX)),
-        ];
+        let names = percentiles.keys().as_string_opt::<i32>()?;
+        let offsets = percentiles.value_offsets();
         let seconds = rows.column_by_name("window_seconds")?.as_primitive_opt::<Float64Type>()?;
         let mut key = Vec::new();
         let is_new = |row| {
             key.clear();
-            for label in labels {
-                key.extend_from_slice(label.value(row).as_bytes());
-                key.push(END);
+            series.write_key(row, &mut key);
+            for name in (offsets[row]..offsets[row + 1]).map(|at| names.value(at as usize)) {
+                key.push(SEPARATOR);
+                key.extend_from_slice(name.as_bytes());
+                if name.starts_with(sent::PREFIX) {
+                    break;
+                }
             }
-            lists.iter().for_each(|(map, texts, last)| push_texts(&mut key, map, texts, *last, row));
             Some(self.remember(&key, seconds.value(row)))
         };
         Some((0..rows.num_rows()).map(is_new).collect())

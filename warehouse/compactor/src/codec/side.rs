@@ -9,7 +9,7 @@
 //! | metrics | a few rows for each series | `SeriesSummary` |
 //! | metrics | rollups by minute and by hour | `RollupWriter` |
 use super::decode::Decoder;
-use super::encode::{GROUP_BYTES_MAX, config};
+use super::encode::{GROUP_BYTES_MAX, config, side_properties};
 use super::first_rows::FirstRows;
 use super::rollup::RollupWriter;
 use super::series::SeriesSummary;
@@ -58,14 +58,15 @@ impl Sides {
         compression_level: i32,
     ) -> Result<Sides> {
         let writer = |side: Side| -> Result<Box<dyn SideWriter>> {
+            let properties = side_properties(table, side, properties.clone().into_builder());
             Ok(match side {
                 Side::Summary if layout::has_traces(table) => Box::new(TraceSummaries::new(compression_level)?),
                 Side::Search => Box::new(NoIndex),
                 Side::Summary => match table.definition().series() {
-                    Some(series) => Box::new(FirstRows::new(table.schema(), series, properties.clone())?),
-                    None => Box::new(SeriesSummary::new(table.schema(), properties.clone())?),
+                    Some(series) => Box::new(FirstRows::new(table.schema(), series, properties)?),
+                    None => Box::new(SeriesSummary::new(table.schema(), properties)?),
                 },
-                Side::Rollup(resolution) => Box::new(RollupWriter::new(resolution, properties.clone())?),
+                Side::Rollup(resolution) => Box::new(RollupWriter::new(resolution, properties)?),
             })
         };
         sides.iter().map(|side| Ok((*side, writer(*side)?))).collect::<Result<_>>().map(Sides)

@@ -247,6 +247,35 @@ fn merged_metrics_have_each_name_in_few_row_groups() {
 }
 
 #[test]
+fn merged_metrics_are_sorted_by_series_and_their_directory_lists_each_run() {
+    use metlog_catalog::series::SeriesColumns;
+    use metlog_catalog::series::directory::{Part, places};
+
+    let sample = sample_rows(Table::Metrics).unwrap();
+    let mut columns = take_record_batch(&sample, &Int64Array::from(vec![0; 25_000])).unwrap().columns().to_vec();
+    columns[0] = Arc::new(TimestampMicrosecondArray::from_iter_values(0..25_000).with_timezone("UTC"));
+    columns[5] = Arc::new(StringArray::from_iter_values((0..25_000).map(|nth| format!("h{}", nth % 5_000))));
+    let merged = merge(Table::Metrics, 1 << 20, &[RecordBatch::try_new(sample.schema(), columns).unwrap()]).object;
+    let rows = read(merged.clone());
+    let series = SeriesColumns::new(&rows).unwrap();
+
+    let places = places(&metlog_writer::footer(&merged).unwrap());
+    let mut lengths = Vec::new();
+    for place in &places {
+        let part = Part::from_bytes(&merged[place.bytes.start as usize..place.bytes.end as usize], place).unwrap();
+        let listed = part.each_run(|run, texts| {
+            let [mut listed, mut stored] = [Vec::new(), Vec::new()];
+            run.clone().for_each(|_| part.write_key(texts.all, &mut listed));
+            run.clone().for_each(|row| series.write_key(row, &mut stored));
+            assert_eq!(listed, stored);
+            lengths.push(run.len());
+        });
+        assert!(listed.is_some());
+    }
+    assert_eq!((places.len(), lengths), (2, vec![5; 5_000]));
+}
+
+#[test]
 fn merged_samples_have_small_pages_and_a_summary_with_each_series_once() {
     let sample = sample_rows(Table::Samples).unwrap();
     let mut columns = take_record_batch(&sample, &Int64Array::from(vec![0; 40_000])).unwrap().columns().to_vec();

@@ -102,9 +102,11 @@ async fn rows_that_grow_when_hosts_are_interleaved_are_merged_into_several_copie
         // Each original stores its host's long name once. Merged, the originals have more names than a dictionary page
         // holds, so the copy grows.
         let host = Alphanumeric.sample_string(&mut rand::rng(), 64 << 10);
-        let window = |second| {
+        let window = |second: i64| {
             let data = MetricData::Gauge { value: 1.0 };
-            let rows = vec![Metric { name: "m".into(), tags: Vec::new().into(), fresh: true, data }];
+            // Series are sorted by their tags first, which interleaves the hosts.
+            let tags = vec![("shard".to_owned(), second.to_string())].into();
+            let rows = vec![Metric { name: "m".into(), tags, fresh: true, data }];
             let end = start + second * SECOND;
             let hostname = host.as_str().into();
             Window { end, length: SECOND, hostname, values: 1, bad_lines: 0, packets: 1, lines: 1, rows }

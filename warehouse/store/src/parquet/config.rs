@@ -17,7 +17,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// The `compression_level` that selects Snappy, for engines that cannot read zstd.
+    /// The `compression_level` that selects Snappy and times without delta encoding, for old engines such as Hive 2.
     pub const SNAPPY: i32 = i32::MIN;
     /// The `compression_level` that selects LZ4, which is faster to search, and takes nearly twice the space.
     pub const LZ4: i32 = i32::MIN + 1;

@@ -110,6 +110,10 @@ fn column(
             .set_column_bloom_filter_max_ndv(path.clone(), values)
     };
     match encoding {
+        // Snappy is for old engines, and Hive 2 reads deltas only in columns of 32 bits.
+        ColumnEncoding::Time if config.compression_level == Config::SNAPPY => {
+            builder.set_column_dictionary_enabled(path, false)
+        }
         ColumnEncoding::Time => builder
             .set_column_dictionary_enabled(path.clone(), false)
             .set_column_encoding(path, Encoding::DELTA_BINARY_PACKED),

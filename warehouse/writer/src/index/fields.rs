@@ -1,15 +1,17 @@
 //! Builds the part of a row group's search index that is about one column of maps.
 //!
-//! Every field gets postings. A key also gets a column, a copy of its values that is quick to test, if its values are
-//! few, are all numbers, or name users. The rows' exception texts get one more column.
+//! Every field gets postings, for its value and for the IDs inside it. A key also gets a column, a copy of its values
+//! that is quick to test, if its values are few, are all numbers, or name users. The rows' exception texts get one more
+//! column.
 //!
 //! A column has a dictionary of the distinct values, and a code for each row: 0 for null, or one more than the value's
 //! index. If a key occurs only among the fields of streams, its column has one code for each stream instead.
 use super::streams::InferredStreams;
 use super::texts::Coded;
-use crate::maps::Maps;
-use metlog_search::embedded::{BLOCK_ROWS, Builder, CodesOf};
+use crate::maps::{Lists, Maps};
+use metlog_search::embedded::{BLOCK_ROWS, Builder, CodesOf, MapContents};
 use metlog_search::fields::{SEPARATOR, is_exception_key, is_id};
+use metlog_search::inner_ids::InnerIds;
 use metlog_search::keys::Keys;
 use metlog_search::{Postings, TEXT, parse_number};
 use parquet::errors::Result;
@@ -39,6 +41,9 @@ const EXCEPTION_BYTES_MAX: usize = 4 << 20;
 /// The index lists the keys whose values look like IDs, unless there are more than this many. A search for an ID that
 /// names no key costs one lookup for each listed key.
 const ID_KEYS_MAX: usize = 64;
+/// The index lists all keys, unless they are longer than this together. A search by a short name then has to read them
+/// from the object.
+const KEYS_BYTES_MAX: usize = 4 << 10;
 
 /// A key that gets a column.
 struct Chosen {
@@ -57,7 +62,7 @@ pub(super) fn add(
     section: &mut Builder,
     postings: &mut Postings,
 ) -> Result<()> {
-    add_postings(name, maps, postings);
+    let inner_ids = add_postings(name, maps, postings);
     let (by_stream, by_row): (Vec<_>, Vec<_>) =
         choose(maps, streams).into_iter().partition(|chosen| chosen.codes_of == CodesOf::Streams);
     let of_streams = codes(maps, &by_stream, streams.shared.iter().map(Vec::as_slice));
@@ -76,13 +81,24 @@ pub(super) fn add(
     let with_ids = (0..maps.keys.len()).filter(|key| maps.fields_of(*key).any(|field| is_id(field.value)));
     let id_keys: BTreeSet<String> = with_ids.take(ID_KEYS_MAX + 1).map(|key| maps.keys[key].name.to_owned()).collect();
     let streams = (!by_stream.is_empty()).then_some((streams.shared.len(), streams.of_rows.as_slice()));
-    Ok(section.map(name, has_exceptions, (id_keys.len() <= ID_KEYS_MAX).then_some(id_keys), streams)?)
+    let id_keys = (id_keys.len() <= ID_KEYS_MAX).then_some(id_keys);
+    let names = maps.keys.iter().map(|key| key.name);
+    let keys =
+        (names.clone().map(str::len).sum::<usize>() <= KEYS_BYTES_MAX).then(|| names.map(str::to_owned).collect());
+    Ok(section.map(name, MapContents { has_exceptions, id_keys, keys, inner_ids }, streams)?)
 }
 
-fn add_postings(name: &str, maps: &Maps<'_>, postings: &mut Postings) {
+fn add_postings(name: &str, maps: &Maps<'_>, postings: &mut Postings) -> InnerIds {
     let of_column = Keys::of(name);
     let of_keys: Vec<Keys> = maps.keys.iter().map(|key| of_column.under(key.name)).collect();
-    let keys: Vec<u64> = maps.fields.iter().map(|field| of_keys[field.key as usize].item(field.value)).collect();
+    let mut inner_ids = InnerIds::default();
+    let mut keys = Lists::with_capacity(maps.fields.len(), maps.fields.len());
+    for field in &maps.fields {
+        keys.push(of_keys[field.key as usize].item(field.value));
+        inner_ids.keys(field.value, |key| keys.push(key));
+        keys.end();
+    }
+
     // For each field, the block after the last one that has a posting, so that each block is added only once.
     let mut next_blocks = vec![0_u32; keys.len()];
     for (row, fields) in maps.rows.iter().enumerate() {
@@ -90,10 +106,11 @@ fn add_postings(name: &str, maps: &Maps<'_>, postings: &mut Postings) {
         for field in fields.iter().map(|field| *field as usize) {
             if next_blocks[field] as usize <= block {
                 next_blocks[field] = block as u32 + 1;
-                postings.add(keys[field], block);
+                keys.get(field as u32).iter().for_each(|key| postings.add(*key, block));
             }
         }
     }
+    inner_ids
 }
 
 /// Chooses the keys that get a column, with the keys of users first and the others by frequency.

@@ -14,6 +14,7 @@ use aho_corasick::{AhoCorasick, BuildError};
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use arrow::buffer::BooleanBuffer;
 use arrow::datatypes::DataType;
+use metlog_model::colours::ends_in_colour;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -91,12 +92,11 @@ fn continues(text: &str, mut neighbours: impl Iterator<Item = char>) -> bool {
 /// last character is no part of a word.
 fn without_escape(before: &str) -> &str {
     let is_hex = |digits: &[u8]| digits.iter().all(u8::is_ascii_hexdigit);
-    let is_colour = |code: &str| code.trim_end_matches(|it: char| it.is_ascii_digit() || it == ';').ends_with('[');
     let is_escape = match before.as_bytes() {
         [.., b'\\', b'n' | b'r' | b't'] => true,
         [.., b'%', high, low] | [.., b'\\', b'x', high, low] => is_hex(&[*high, *low]),
         [.., b'\\', b'u', b'0', b'0', high, low] => is_hex(&[*high, *low]),
-        _ => before.strip_suffix('m').is_some_and(is_colour),
+        _ => ends_in_colour(before),
     };
     if is_escape { "" } else { before }
 }
@@ -142,6 +142,8 @@ mod tests {
             (r"\u003cann@example.org\u003e", Some(0)),
             (r"\x22u-17\x22", Some(1)),
             ("\u{1b}[1;31mu-17\u{1b}[0m", Some(1)),
+            ("\u{1b}[01;31m\u{1b}[Ku-17\u{1b}[m\u{1b}[K", Some(1)),
+            (r"\u001b[38:5:196mu-17", Some(1)),
             ("name=Ann+Lee", Some(2)),
             ("/Ann%20Lee", Some(2)),
             ("jo.ann%40example.org", None),

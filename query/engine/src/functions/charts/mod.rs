@@ -3,6 +3,7 @@
 pub(super) mod cohorts;
 pub(super) mod distinct;
 pub(super) mod funnel;
+pub(crate) mod gauges;
 pub(super) mod hash;
 pub(super) mod quantile;
 pub(super) mod rhythm;

@@ -29,16 +29,36 @@ struct Bin {
 }
 
 #[derive(Debug, Default)]
-struct Bins {
+pub(super) struct Bins {
     bins: HashMap<u64, Bin>,
     q: Option<f64>,
 }
 
 impl Bins {
-    fn add(&mut self, value: f64, weight: f64) {
+    /// Ignores a value that is not finite, or has no weight.
+    pub(super) fn add(&mut self, value: f64, weight: f64) {
+        if !(value.is_finite() && weight > 0.0) {
+            return;
+        }
         let bin = self.bins.entry(value.to_bits() >> IGNORED_BITS).or_insert(Bin { least: value, weight: 0.0 });
         bin.least = bin.least.min(value);
         bin.weight += weight;
+    }
+
+    pub(super) fn quantile(&self, q: f64) -> Option<f64> {
+        let mut bins = Vec::from_iter(self.bins.values());
+        bins.sort_unstable_by(|one, two| one.least.total_cmp(&two.least));
+        let rank = (q - TOLERANCE) * bins.iter().map(|bin| bin.weight).sum::<f64>();
+        let mut so_far = 0.0;
+        let found = bins.iter().find(|bin| {
+            so_far += bin.weight;
+            so_far >= rank
+        });
+        found.map(|bin| bin.least)
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.bins.allocation_size()
     }
 
     fn set_q(&mut self, column: &ArrayRef) -> Result<()> {
@@ -54,10 +74,7 @@ impl Bins {
 impl Accumulator for Bins {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
         for row in as_float64_array(&values[0])?.iter().zip(as_float64_array(&values[2])?) {
-            if let (Some(value), Some(weight)) = row
-                && value.is_finite()
-                && weight > 0.0
-            {
+            if let (Some(value), Some(weight)) = row {
                 self.add(value, weight);
             }
         }
@@ -80,19 +97,10 @@ impl Accumulator for Bins {
     }
 
     fn evaluate(&mut self) -> Result<ScalarValue> {
-        let Some(q) = self.q else { return Ok(ScalarValue::Float64(None)) };
-        let mut bins = Vec::from_iter(self.bins.values());
-        bins.sort_unstable_by(|one, two| one.least.total_cmp(&two.least));
-        let rank = (q - TOLERANCE) * bins.iter().map(|bin| bin.weight).sum::<f64>();
-        let mut so_far = 0.0;
-        let found = bins.iter().find(|bin| {
-            so_far += bin.weight;
-            so_far >= rank
-        });
-        Ok(ScalarValue::Float64(found.map(|bin| bin.least)))
+        Ok(ScalarValue::Float64(self.q.and_then(|q| self.quantile(q))))
     }
 
     fn size(&self) -> usize {
-        size_of_val(self) + self.bins.allocation_size()
+        size_of_val(self) + self.heap_bytes()
     }
 }

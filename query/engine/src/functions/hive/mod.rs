@@ -19,14 +19,17 @@ use crate::walk::Walk;
 use arrow::array::{Array, ArrayRef, AsArray, Int32Array};
 use arrow::compute::DatePart;
 use arrow::datatypes::DataType;
-use datafusion::common::{DFSchema, exec_err};
+use datafusion::common::{DFSchema, ScalarValue, exec_err};
 use datafusion::error::Result;
 use datafusion::functions::expr_fn::nullif;
 use datafusion::functions_nested::string::array_to_string_udf;
 use datafusion::logical_expr::TypeSignature::{self, Any, Exact};
+use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{Expr, ExprSchemable, ScalarUDF, lit};
 use padding::Side;
 use std::sync::Arc;
+
+pub(super) const SUBSTRING: &str = "substr_from_either_end";
 
 pub(super) fn functions() -> Vec<Arc<ScalarUDF>> {
     use DataType::{Date32, Int32, Int64, Utf8};
@@ -86,12 +89,31 @@ pub(crate) fn join_lists(arguments: &mut [Expr], schema: &DFSchema) -> bool {
     }
     let mut has_lists = false;
     for list in values.iter_mut().filter(|value| matches!(value.get_type(schema), Ok(DataType::List(_)))) {
-        let join = growth::guarded(array_to_string_udf(), Growth::Text);
         // An empty list joins to an empty text. Turn that into null, for which `concat_ws` adds no separator.
-        *list = nullif(join.call(vec![std::mem::take(list), separator.clone()]), lit(""));
+        *list = nullif(joined(std::mem::take(list), separator.clone()), lit(""));
         has_lists = true;
     }
     has_lists
+}
+
+/// Builds a call that joins the items of a list.
+pub(crate) fn joined(list: Expr, separator: Expr) -> Expr {
+    growth::guarded(array_to_string_udf(), Growth::Text).call(vec![list, separator])
+}
+
+/// Makes a call of `substr` read a start of 0 as 1, and count a negative one from the end. Returns false if the start is
+/// a positive constant, which needs no change.
+pub(crate) fn count_from_either_end(call: &mut ScalarFunction) -> bool {
+    let is_needed = !matches!(call.args.get(1), None | Some(Expr::Literal(ScalarValue::Int64(Some(1..)), _)));
+    if is_needed {
+        call.func = substring();
+    }
+    is_needed
+}
+
+pub(super) fn substring() -> Arc<ScalarUDF> {
+    let function = simple::with_forms(SUBSTRING, vec![Any(2), Any(3)], DataType::Utf8, texts::substring);
+    growth::guarded(Arc::new(function), Growth::Text)
 }
 
 /// `size(x)`: the number of items in a list or a map. As in Hive, null gives -1.

@@ -1,4 +1,4 @@
-//! Hive's `split`, `locate` and `parse_url`.
+//! Hive's `split`, `locate`, `substr` and `parse_url`.
 use super::arguments::{integers, texts};
 use crate::functions::regex::compile;
 use arrow::array::{Array, ArrayRef, AsArray, Int32Array, Int64Array, ListBuilder, StringArray, StringBuilder};
@@ -43,6 +43,25 @@ fn position(part: &str, text: &str, start: i64) -> Option<i32> {
     let from = text.char_indices().map(|(at, _)| at).chain([text.len()]).nth(skipped)?;
     let found = from + text[from..].find(part)?;
     i32::try_from(text[..found].chars().count() + 1).ok()
+}
+
+/// `substr(text, start[, length])` counts characters from 1, or from the end if the start is negative.
+pub(super) fn substring(arguments: &[ArrayRef]) -> Result<ArrayRef> {
+    let wholes = texts(&arguments[0])?;
+    let starts = integers(&arguments[1])?;
+    let lengths = arguments.get(2).map_or_else(|| Ok(Int64Array::from_value(i64::MAX, wholes.len())), integers)?;
+    let rows = wholes.iter().zip(&starts).zip(&lengths);
+    Ok(Arc::new(rows.map(|((text, start), length)| Some(part(text?, start?, length?))).collect::<StringArray>()))
+}
+
+fn part(text: &str, start: i64, length: i64) -> &str {
+    let offset = |text: &str, characters: i64| {
+        text.char_indices().nth(usize::try_from(characters).unwrap_or(0)).map_or(text.len(), |(at, _)| at)
+    };
+    // A start before the text uses up some of the length, as in Spark.
+    let skipped = if start < 0 { text.chars().count() as i64 + start } else { (start - 1).max(0) };
+    let rest = &text[offset(text, skipped)..];
+    &rest[..offset(rest, length.saturating_add(skipped.min(0)))]
 }
 
 pub(super) fn parse_url(arguments: &[ArrayRef]) -> Result<ArrayRef> {

@@ -7,9 +7,11 @@
 //!
 //! A [`named_cast`] is a cast whose result column has the target type in its name. Such a cast is marked with an
 //! internal operator before planning, and that operator is planned here too.
+pub(crate) mod exponents;
 pub(crate) mod named_cast;
 pub(crate) mod nested_text;
 pub(crate) mod number_order;
+pub(crate) mod quotient;
 pub(crate) mod row_key;
 pub(crate) mod seconds;
 

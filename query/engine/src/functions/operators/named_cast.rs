@@ -37,7 +37,11 @@ impl ScalarUDFImpl for NamedCast {
             Expr::TryCast(cast) => ("TRY_CAST", &cast.field),
             other => return Ok(other.schema_name().to_string()),
         };
-        Ok(format!("{function}({} AS {})", cast.schema_name(), sql_type(&target.data_type().to_string())))
+        let kind = match target.data_type() {
+            DataType::Decimal128(digits, scale) => format!("DECIMAL({digits}, {scale})"),
+            other => sql_type(&other.to_string()).to_owned(),
+        };
+        Ok(format!("{function}({} AS {kind})", cast.schema_name()))
     }
 
     fn signature(&self) -> &Signature {

@@ -1,4 +1,4 @@
-//! The order in which `min` and `max` compare texts, so that `'9'` comes before `'10'`.
+//! The order of fields, and of texts in `min` and `max`, so that `'9'` comes before `'10'`.
 //!
 //! The order is total: two texts compare the same way whichever other texts there are. So the maximum can be computed
 //! piece by piece, as the greatest of the pieces' maximums. The order has four parts:
@@ -23,9 +23,10 @@
 //! ann     3                               3 ann
 //! ```
 //!
-//! In these keys, the parts are numbered from 0, and the spaces are only for legibility.
+//! In these keys, the parts are numbered from 0, and the spaces are only for legibility. The text at the end of a
+//! number's key tells `5` from `5.0`. A comparison must find them equal, so it uses the *value*: the key without that end.
 use crate::functions::simple;
-use arrow::array::{ArrayRef, AsArray, StringArray, StringBuilder};
+use arrow::array::{ArrayRef, AsArray, ListArray, StringArray, StringBuilder};
 use arrow::datatypes::DataType;
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, ScalarUDF};
@@ -34,6 +35,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 pub(crate) const TO_KEY: &str = "in_number_order";
+pub(crate) const TO_VALUE: &str = "value_in_number_order";
 pub(crate) const FROM_KEY: &str = "from_number_order";
 
 /// The first character of the key of a text that sorts before the digits, such as `/cart`.
@@ -49,9 +51,9 @@ const AFTER_DIGITS: char = '3';
 /// read as a number with an exponent.
 const HASH_BYTES_MIN: usize = 4;
 
-/// Returns the two SQL functions behind [`to_key`] and [`from_key`].
-pub(crate) fn functions() -> [Arc<ScalarUDF>; 2] {
-    [Arc::new(key_function()), Arc::new(text_function())]
+/// Returns the SQL functions behind the calls that this module builds.
+pub(crate) fn functions() -> [Arc<ScalarUDF>; 4] {
+    [key_function(), value_function(), text_function(), texts_function()].map(Arc::new)
 }
 
 /// Builds a call that turns a text into its key. Sorting the keys as text sorts their texts in this module's order.
@@ -64,46 +66,70 @@ pub(crate) fn from_key(key: Expr) -> Expr {
     text_function().call(vec![key])
 }
 
+/// Builds a call that turns a list of keys back into texts.
+pub(crate) fn from_keys(keys: Expr) -> Expr {
+    texts_function().call(vec![keys])
+}
+
+/// Like [`to_key`], but all spellings of one number get the same result.
+pub(crate) fn to_value(text: Expr) -> Expr {
+    value_function().call(vec![text])
+}
+
 fn key_function() -> ScalarUDF {
-    simple::function(TO_KEY, vec![DataType::Utf8], DataType::Utf8, keys)
+    simple::function(TO_KEY, vec![DataType::Utf8], DataType::Utf8, |arguments| keys(&arguments[0], true))
+}
+
+fn value_function() -> ScalarUDF {
+    simple::function(TO_VALUE, vec![DataType::Utf8], DataType::Utf8, |arguments| keys(&arguments[0], false))
 }
 
 fn text_function() -> ScalarUDF {
-    simple::function(FROM_KEY, vec![DataType::Utf8], DataType::Utf8, |arguments| {
-        let keys = arguments[0].as_string::<i32>().iter();
-        Ok(Arc::new(keys.map(|key| text_of(key?)).collect::<StringArray>()))
+    simple::function(FROM_KEY, vec![DataType::Utf8], DataType::Utf8, |arguments| Ok(texts(&arguments[0])))
+}
+
+fn texts_function() -> ScalarUDF {
+    let list = DataType::new_list(DataType::Utf8, true);
+    simple::function("list_from_number_order", vec![list.clone()], list, |arguments| {
+        let (item, offsets, keys, nulls) = arguments[0].as_list::<i32>().clone().into_parts();
+        Ok(Arc::new(ListArray::try_new(item, offsets, texts(&keys), nulls)?))
     })
 }
 
-fn keys(arguments: &[ArrayRef]) -> Result<ArrayRef> {
+fn texts(keys: &ArrayRef) -> ArrayRef {
+    Arc::new(keys.as_string::<i32>().iter().map(|key| text_of(key?)).collect::<StringArray>())
+}
+
+fn keys(texts: &ArrayRef, keeps_spelling: bool) -> Result<ArrayRef> {
     let mut keys = StringBuilder::new();
-    for text in arguments[0].as_string::<i32>() {
-        match text {
-            Some(text) => {
-                write_prefix(&mut keys, text)?;
-                keys.append_value(text);
-            }
-            None => keys.append_null(),
-        }
+    for text in texts.as_string::<i32>() {
+        let Some(text) = text else {
+            keys.append_null();
+            continue;
+        };
+        let number = in_plain_digits(text);
+        write_prefix(&mut keys, text, number.as_deref())?;
+        keys.append_value(if keeps_spelling || number.is_none() { text } else { "" });
     }
     Ok(Arc::new(keys.finish()))
 }
 
 /// Writes what comes before the text in its key. The first character names the part of the order. For numbers and texts
-/// that begin with a digit, a rank follows, which orders the texts within that part and ends with a NUL.
-fn write_prefix(key: &mut impl Write, text: &str) -> std::fmt::Result {
-    let plain = in_plain_digits(text);
-    if let Some(magnitude) = plain.strip_prefix('-').filter(|_| number(text).is_some()) {
+/// that begin with a digit, a rank follows, which orders the texts within that part and ends with a NUL. `number` is
+/// the text [in plain digits](in_plain_digits).
+fn write_prefix(key: &mut impl Write, text: &str, number: Option<&str>) -> std::fmt::Result {
+    if let Some(magnitude) = number.and_then(|number| number.strip_prefix('-')) {
         let mut rank = String::new();
         write_rank(&mut rank, magnitude)?;
         // Mirror the characters, so that a greater magnitude comes first. The closing `~` puts `-9.55` before `-9.5`.
         let mirrored: String = rank.bytes().map(|byte| char::from(b'~' - byte)).collect();
         return write!(key, "{NEGATIVE}{mirrored}~\0");
     }
+    let plain = number.unwrap_or(text);
     match plain.bytes().next() {
         Some(b'0'..=b'9') => {
             key.write_char(DIGITS)?;
-            write_rank(key, &plain)?;
+            write_rank(key, plain)?;
             key.write_char('\0')
         }
         Some(b':'..) => key.write_char(AFTER_DIGITS),
@@ -115,7 +141,12 @@ fn write_prefix(key: &mut impl Write, text: &str) -> std::fmt::Result {
 fn write_rank(key: &mut impl Write, text: &str) -> std::fmt::Result {
     let significant = text.split('\0').next().unwrap_or_default().trim_start_matches('0');
     let word_bytes = significant.bytes().take_while(u8::is_ascii_alphanumeric).count();
-    write!(key, "{word_bytes:08x}{significant}")
+    // This runs for each row of a sort, and nearly all words are short enough to do without formatting.
+    match u32::try_from(word_bytes).ok().and_then(|length| char::from_digit(length, 16)) {
+        Some(length) => key.write_str("0000000").and_then(|()| key.write_char(length))?,
+        None => write!(key, "{word_bytes:08x}")?,
+    }
+    key.write_str(significant)
 }
 
 fn text_of(key: &str) -> Option<&str> {
@@ -125,22 +156,23 @@ fn text_of(key: &str) -> Option<&str> {
     }
 }
 
-/// Respells a number such as `5e-05`, `+5` or `.5` without an exponent, and with a leading digit. Any other text stays
-/// as it is, so long integers stay exact.
-fn in_plain_digits(text: &str) -> Cow<'_, str> {
-    let Some(value) = number(text) else { return text.into() };
-    let unsigned = text.trim_start_matches(['+', '-']);
-    match (unsigned.starts_with('.') || unsigned.contains(['e', 'E']), text.strip_prefix('+')) {
-        (true, _) => value.to_string().into(),
-        (false, positive) => positive.unwrap_or(text).into(),
-    }
-}
+/// Respells a number such as `5e-05`, `+5`, `.5` or `5.0` with a leading digit, and without an exponent or zeros at the
+/// end of its fraction. Long integers stay exact. Returns `None` for any other text, and for one that may be a hash.
+fn in_plain_digits(text: &str) -> Option<Cow<'_, str>> {
+    let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
+    let signed = text.strip_prefix('+').unwrap_or(text);
+    let plain: Cow<'_, str> = match unsigned.split_once('.') {
+        None if is_digits(unsigned) => signed.into(),
+        Some((whole, fraction)) if is_digits(whole) && is_digits(fraction) => {
+            signed.trim_end_matches('0').trim_end_matches('.').into()
+        }
+        _ if text.len() >= HASH_BYTES_MIN && text.bytes().all(|byte| byte.is_ascii_alphanumeric()) => return None,
+        _ => text.parse::<f64>().ok().filter(|value| value.is_finite())?.to_string().into(),
+    };
 
-/// Returns the value of a text that is a finite number, unless the text may be a hash.
-fn number(text: &str) -> Option<f64> {
-    let value = text.parse::<f64>().ok().filter(|value| value.is_finite())?;
-    let may_be_hash = text.len() >= HASH_BYTES_MIN && text.bytes().all(|byte| byte.is_ascii_alphanumeric());
-    (!may_be_hash).then_some(value)
+    let is_zero = plain.bytes().all(|byte| matches!(byte, b'-' | b'0'));
+    Some(if is_zero { "0".into() } else { plain })
 }
 
 #[cfg(test)]
@@ -149,7 +181,7 @@ mod tests {
 
     fn key(text: &str) -> String {
         let mut key = String::new();
-        write_prefix(&mut key, text).unwrap();
+        write_prefix(&mut key, text, in_plain_digits(text).as_deref()).unwrap();
         key + text
     }
 

@@ -3,7 +3,7 @@
 //! The answers err towards "can fail", since treating a safe expression as fallible only costs time.
 use super::Expression;
 use super::sealed::Sealed;
-use crate::functions::operators::{number_order, seconds};
+use crate::functions::operators::{exponents, number_order, seconds};
 use crate::walk::Walk;
 use arrow::datatypes::{DataType, Schema, TimeUnit};
 use datafusion::common::{DFSchema, ScalarValue};
@@ -22,7 +22,8 @@ const TOTAL: &[&str] = &[
     "log_pattern", "lower", "ltrim", "make_array", "map_extract", "map_keys", "map_values", "named_struct", "now",
     "nullif", "nvl", "octet_length", "random", "replace", "request_failed", "right", "row_key", "rtrim", "service_of",
     "services_of", "starts_with", "strpos", "text_hash", "upper", number_order::TO_KEY, number_order::FROM_KEY,
-    seconds::NAME,
+    number_order::TO_VALUE, exponents::NAME, seconds::NAME,
+    metlog_read::extract::FUNCTION, metlog_read::fields::BY_NAME,
 ];
 
 /// True if an expression can fail for some rows.

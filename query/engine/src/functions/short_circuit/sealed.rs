@@ -181,11 +181,13 @@ pub(crate) fn is_literal(expr: &Expr) -> bool {
 
 /// True for an expression that must stay outside the body, as an argument.
 ///
-/// A column or a subquery must, because only the surrounding plan can provide its value. A call of `get_field` or
-/// `log_pattern` on a column must stay visible, because a scan may be able to take its value from an index.
+/// A column or a subquery must, because only the surrounding plan can provide its value. A call of `get_field`,
+/// `field_matches` or `log_pattern` on a column must stay visible, because a scan may take its value from an index.
 fn is_input(expr: &Expr) -> bool {
     match expr {
-        Expr::ScalarFunction(call) if matches!(call.name(), "get_field" | "log_pattern") => {
+        Expr::ScalarFunction(call)
+            if matches!(call.name(), "get_field" | "log_pattern" | metlog_read::fields::BY_NAME) =>
+        {
             call.args.iter().all(|argument| matches!(argument, Expr::Column(_) | Expr::Literal(..)))
         }
         other => matches!(other, Expr::Column(_) | Expr::ScalarSubquery(_)),

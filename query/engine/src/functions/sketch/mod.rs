@@ -110,7 +110,11 @@ fn quantiles(arrays: &[ArrayRef]) -> Result<ArrayRef> {
     Ok(Arc::new(found))
 }
 
-fn quantile_of(sketch: Option<&[u8]>, q: Option<f64>) -> Result<Option<f64>> {
+/// Returns what the SQL function `sketch_quantile` does for one row.
+///
+/// # Errors
+/// If the bytes are no sketch, or `q` is not from 0 to 1.
+pub fn quantile_of(sketch: Option<&[u8]>, q: Option<f64>) -> Result<Option<f64>> {
     let (Some(sketch), Some(q)) = (sketch, q) else { return Ok(None) };
     if !is_quantile(q) {
         return Err(no_quantile(q));

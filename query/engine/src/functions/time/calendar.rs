@@ -1,10 +1,10 @@
 //! `calendar_bucket(interval, timestamp, zone)`: like `time_bucket`, but by the clocks and the calendar of a time zone.
 //!
 //! For example, a bucket of one day in `'Asia/Tokyo'` starts at 15:00 UTC. In a zone with daylight saving time, a day's
-//! bucket can be 23 or 25 hours long.
+//! bucket can be 23 or 25 hours long. The result is a time in that zone, so its date is the local one.
 use crate::functions::documents;
 use arrow::array::timezone::Tz;
-use arrow::datatypes::{DataType, IntervalUnit, TimeUnit, TimestampNanosecondType};
+use arrow::datatypes::{DataType, Field, FieldRef, IntervalUnit, TimeUnit, TimestampNanosecondType};
 use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, NaiveTime, Offset, TimeDelta, TimeZone};
 use datafusion::common::cast::as_timestamp_nanosecond_array;
 use datafusion::common::utils::take_function_args;
@@ -12,7 +12,8 @@ use datafusion::common::{ScalarValue, plan_err};
 use datafusion::error::Result;
 use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
 use datafusion::logical_expr::{
-    ColumnarValue, Documentation, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, lit,
+    ColumnarValue, Documentation, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
+    Volatility, cast, lit,
 };
 use metlog_model::time::{DAY, HOUR, SECOND};
 use std::cell::Cell;
@@ -53,13 +54,13 @@ fn first_instant(zone: Tz, local: NaiveDateTime) -> Option<i64> {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Length {
+pub(crate) enum Length {
     Micros(i64),
     Months(i32),
 }
 
 impl Length {
-    fn start(self, at: i64, zone: Tz) -> Option<i64> {
+    pub(crate) fn start(self, at: i64, zone: Tz) -> Option<i64> {
         match self {
             Length::Micros(length) => calendar_bucket(length, at, zone),
             Length::Months(months) => month_bucket(months, at, zone),
@@ -94,7 +95,7 @@ fn grain(zone: Tz) -> Option<i64> {
     [HOUR, HOUR / 4].into_iter().find(|grain| offsets.clone().all(|offset| offset % grain == 0))
 }
 
-/// The timestamp type of the argument and the result, which is the same as for `time_bucket`.
+/// The timestamp type of the argument, which is the same as for `time_bucket`.
 fn time_type() -> DataType {
     DataType::Timestamp(TimeUnit::Nanosecond, Some("UTC".into()))
 }
@@ -104,7 +105,7 @@ pub(in crate::functions) fn function() -> ScalarUDF {
     ScalarUDF::new_from_impl(CalendarBucket { signature: Signature::exact(takes, Volatility::Immutable) })
 }
 
-fn read_length(interval: &ScalarValue) -> Result<Length> {
+pub(crate) fn read_length(interval: &ScalarValue) -> Result<Length> {
     if let ScalarValue::IntervalMonthDayNano(Some(interval)) = interval {
         if interval.months > 0 && interval.days == 0 && interval.nanoseconds == 0 {
             return Ok(Length::Months(interval.months));
@@ -120,11 +121,15 @@ fn read_length(interval: &ScalarValue) -> Result<Length> {
     plan_err!("{NAME} needs a positive interval of whole microseconds, or of whole months")
 }
 
-fn read_zone(name: &ScalarValue) -> Result<Tz> {
+pub(crate) fn read_zone(name: &ScalarValue) -> Result<Tz> {
     match name.try_as_str().flatten().map(str::parse::<Tz>) {
         Some(Ok(zone)) => Ok(zone),
         _ => plan_err!("{NAME} needs a time zone such as 'Asia/Tokyo', not '{name}'"),
     }
+}
+
+fn result_type(zone: &ScalarValue) -> DataType {
+    DataType::Timestamp(TimeUnit::Nanosecond, zone.try_as_str().flatten().map(Arc::from))
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -149,6 +154,14 @@ impl ScalarUDFImpl for CalendarBucket {
         Ok(time_type())
     }
 
+    fn return_field_from_args(&self, call: ReturnFieldArgs) -> Result<FieldRef> {
+        let [_, _, Some(zone)] = call.scalar_arguments else {
+            return plan_err!("the zone of {NAME} must be a constant such as 'Asia/Tokyo'");
+        };
+        read_zone(zone)?;
+        Ok(Arc::new(Field::new(NAME, result_type(zone), true)))
+    }
+
     /// Rewrites the call to use `time_bucket`. A query that groups by `time_bucket` can be answered from rollups
     /// (precomputed aggregates) or indexes, while one that groups by `calendar_bucket` alone cannot.
     ///
@@ -164,8 +177,11 @@ impl ScalarUDFImpl for CalendarBucket {
         let parsed = read_zone(zone)?;
         let length = read_length(interval)?;
         let step = grain(parsed).map(|grain| length.step(grain));
-        if step.map(Length::Micros) == Some(length) || zone.try_as_str().flatten() == Some("UTC") {
+        if result_type(zone) == time_type() {
             return Ok(ExprSimplifyResult::Simplified(in_utc(interval.clone())));
+        }
+        if step.map(Length::Micros) == Some(length) {
+            return Ok(ExprSimplifyResult::Simplified(cast(in_utc(interval.clone()), result_type(zone))));
         }
         let is_of_row = !matches!(time, Expr::ScalarFunction(_))
             && time.column_refs().iter().any(|column| column.name == "timestamp");
@@ -184,6 +200,7 @@ impl ScalarUDFImpl for CalendarBucket {
             return plan_err!("the interval and the zone of {NAME} must be constants");
         };
         let length = read_length(&interval)?;
+        let kind = result_type(&zone);
         let zone = read_zone(&zone)?;
         let times = times.into_array(call.number_rows)?;
         // Times that `time_bucket` has rounded come in long runs of one value, so remember the previous result.
@@ -194,6 +211,6 @@ impl ScalarUDFImpl for CalendarBucket {
             }
             previous.get().and_then(|(_, start)| start?.checked_mul(1_000))
         });
-        Ok(ColumnarValue::Array(Arc::new(starts.with_data_type(time_type()))))
+        Ok(ColumnarValue::Array(Arc::new(starts.with_data_type(kind))))
     }
 }

@@ -5,10 +5,12 @@
 //! without reading the object's Parquet footer, whether its time range covers the whole extent.
 use super::recipe::Recipe;
 use super::time_range::TimeRange;
+use crate::scan::store::cache::RangeCache;
 use arrow::array::RecordBatch;
 use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::fmt;
+use std::sync::{Arc, OnceLock};
 
 /// The number of entries is limited, because a lookup is a linear search.
 const ENTRIES_MAX: usize = 4_096;
@@ -59,16 +61,28 @@ struct Entries {
 }
 
 /// Partial aggregates that an engine keeps from one query to the next.
-#[derive(Debug)]
 pub(crate) struct AggregateCache {
     bytes_max: usize,
     entries: Mutex<Entries>,
+    /// The server's cache, which has the [copies](super::shared) for all workers.
+    shared: OnceLock<Arc<dyn RangeCache>>,
+}
+
+impl fmt::Debug for AggregateCache {
+    fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
+        f.debug_struct("AggregateCache").field("bytes_max", &self.bytes_max).finish_non_exhaustive()
+    }
 }
 
 impl AggregateCache {
     /// Creates an empty cache of at most `bytes_max`. A size of 0 disables the cache.
     pub(crate) fn new(bytes_max: usize) -> Arc<AggregateCache> {
-        Arc::new(AggregateCache { bytes_max, entries: Mutex::default() })
+        Arc::new(AggregateCache { bytes_max, entries: Mutex::default(), shared: OnceLock::new() })
+    }
+
+    /// Exchanges partial aggregates with the other engines that use `cache`.
+    pub(crate) fn share(&self, cache: Arc<dyn RangeCache>) {
+        self.shared.get_or_init(|| cache);
     }
 
     pub(super) fn is_enabled(&self) -> bool {
@@ -125,6 +139,14 @@ impl Session {
             known.clear();
         }
         known.insert(extent, times);
+    }
+
+    pub(super) fn shared(&self) -> Option<&Arc<dyn RangeCache>> {
+        self.cache.shared.get()
+    }
+
+    pub(super) fn bytes_max(&self) -> usize {
+        self.cache.bytes_max
     }
 
     /// The size of the largest entry that [`Session::put`] accepts, in bytes.

@@ -4,6 +4,8 @@
 //! the states of the chunks that are in the cache, and computes and records the states of the others.
 use super::Plan;
 use super::entries::Session;
+use super::extent::Extent;
+use super::shared;
 use super::source::Source;
 use crate::output::batch_bytes;
 use crate::scan::started::Started;
@@ -48,6 +50,8 @@ pub(crate) struct CachedAggregateExec {
     next_task: Arc<AtomicUsize>,
     /// Detects a second execution of a partition, which would silently lack rows because the tasks have been used up.
     started: Arc<Started>,
+    /// The number of objects whose states came from another worker.
+    shared_objects: Arc<AtomicUsize>,
     session: Session,
     gaps: Gaps,
 }
@@ -61,6 +65,7 @@ impl CachedAggregateExec {
             tasks: tasks.into(),
             next_task: Arc::default(),
             started: Arc::default(),
+            shared_objects: Arc::default(),
             session,
             gaps,
         }
@@ -71,22 +76,43 @@ impl CachedAggregateExec {
         self.tasks.iter().map(|task| if let Task::Hit { objects, .. } = task { *objects } else { 0 }).sum()
     }
 
-    fn start_next_task(&self, context: &Arc<TaskContext>) -> Option<Result<BoxStream<'static, Result<RecordBatch>>>> {
+    /// Returns the number of objects that were planned to be read, but whose states came from another worker.
+    pub(crate) fn shared_objects(&self) -> usize {
+        self.shared_objects.load(Ordering::Relaxed)
+    }
+
+    /// Gets the states that this worker lacks, from another worker or else from `plan`.
+    async fn record(
+        self,
+        source: Arc<Source>,
+        extents: Range<usize>,
+        plan: Plan,
+        context: Arc<TaskContext>,
+    ) -> Result<Recorder> {
+        let (input, copy) = match shared::get(&source, extents.clone()).await {
+            Some(states) => {
+                self.shared_objects
+                    .fetch_add(Extent::count_objects(&source.extents[extents.clone()]), Ordering::Relaxed);
+                (states, None)
+            }
+            None => (plan.execute(0, context)?, shared::Writer::new(&source, &self.schema())),
+        };
+        let input = with_schema(input, self.schema());
+        let CachedAggregateExec { session, gaps, .. } = self;
+        Ok(Recorder { input, source, extents, session, gaps, batches: Vec::new(), bytes: 0, copy })
+    }
+
+    fn start_next_task(&self, context: &Arc<TaskContext>) -> Option<BoxStream<'static, Result<RecordBatch>>> {
         Some(match self.tasks.get(self.next_task.fetch_add(1, Ordering::Relaxed))?.clone() {
             Task::Hit { states, .. } => {
                 let rows = states.num_rows();
                 let step = context.session_config().batch_size();
-                Ok(stream::iter((0..rows).step_by(step))
-                    .map(move |at| Ok(states.slice(at, step.min(rows - at))))
-                    .boxed())
+                stream::iter((0..rows).step_by(step)).map(move |at| Ok(states.slice(at, step.min(rows - at)))).boxed()
             }
-            Task::Miss { source, extents, plan } => plan.execute(0, Arc::clone(context)).map(|input| {
-                let input = with_schema(input, self.schema());
-                let session = self.session.clone();
-                let gaps = self.gaps.clone();
-                let recorder = Recorder { input, source, extents, session, gaps, batches: Vec::new(), bytes: 0 };
-                stream::try_unfold(recorder, Recorder::advance).boxed()
-            }),
+            Task::Miss { source, extents, plan } => {
+                let recorder = stream::once(self.clone().record(source, extents, plan, Arc::clone(context)));
+                recorder.map_ok(|recorder| stream::try_unfold(recorder, Recorder::advance)).try_flatten().boxed()
+            }
         })
     }
 }
@@ -108,6 +134,7 @@ struct Recorder {
     gaps: Gaps,
     batches: Vec<RecordBatch>,
     bytes: usize,
+    copy: Option<shared::Writer>,
 }
 
 impl Recorder {
@@ -116,8 +143,13 @@ impl Recorder {
         let Some(batch) = self.input.try_next().await? else {
             // A query that accepts a partial result skips unreadable objects. Such incomplete states must not be
             // cached.
-            if !self.gaps.has_skipped_objects()
-                && let Some(key) = self.source.key_after_reading(self.extents)
+            if self.gaps.has_skipped_objects() {
+                return Ok(None);
+            }
+            if let Some(copy) = self.copy {
+                copy.finish(&self.source, self.extents.clone()).await;
+            }
+            if let Some(key) = self.source.key_after_reading(self.extents)
                 && self.bytes <= bytes_max
                 && let Ok(states) = concat_batches(&self.input.schema(), &self.batches)
             {
@@ -125,6 +157,7 @@ impl Recorder {
             }
             return Ok(None);
         };
+        self.copy = self.copy.and_then(|copy| copy.with(&self.source, &batch));
         self.bytes += batch_bytes(&batch);
         match self.bytes <= bytes_max {
             true => self.batches.push(batch.clone()),
@@ -162,6 +195,7 @@ impl ExecutionPlan for CachedAggregateExec {
             tasks: tasks.into(),
             next_task: Arc::default(),
             started: Arc::default(),
+            shared_objects: Arc::default(),
             ..Self::clone(&self)
         }))
     }
@@ -186,7 +220,7 @@ impl ExecutionPlan for CachedAggregateExec {
         let takes_tasks = partition < context.session_config().target_partitions();
         let this = self.clone();
         let tasks = std::iter::from_fn(move || takes_tasks.then(|| this.start_next_task(&context))?);
-        let states = stream::iter(rest).flatten().chain(stream::iter(tasks).try_flatten());
+        let states = stream::iter(rest).flatten().chain(stream::iter(tasks).flatten());
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), states)))
     }
 }

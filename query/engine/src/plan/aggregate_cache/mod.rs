@@ -7,6 +7,8 @@
 //! A chunk consists of [extents](extent). When a time range slides, only the extents at its two ends must be aggregated
 //! again: see [`source`].
 //!
+//! Each worker has its own cache, and [`shared`] passes the states from one worker to another.
+//!
 //! A chunk that is not cached yet is computed with a shortcut where possible. Rows that the query does not tell apart
 //! are read as one row with a count: see [`weighted`].
 //!
@@ -26,6 +28,7 @@ mod entries;
 mod execute;
 mod extent;
 mod recipe;
+mod shared;
 mod source;
 #[cfg(test)]
 mod tests;

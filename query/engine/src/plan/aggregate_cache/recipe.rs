@@ -28,6 +28,7 @@ use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::unnest::{ListUnnest, UnnestExec};
 use datafusion::physical_plan::{ExecutionPlanProperties, Partitioning};
+use sha2::{Digest, Sha256};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
@@ -190,6 +191,29 @@ impl Recipe {
         recipe.steps.iter().for_each(|(_, expressions)| expressions.hash(&mut hasher));
         recipe.hash = hasher.finish();
         Ok((recipe, times))
+    }
+
+    /// Returns a digest that is equal for equal recipes, in all processes of one program.
+    ///
+    /// An expression's text has its operators, names and constants, and its hash adds what the text leaves out. Its
+    /// `Debug` form will not do, since that of a `case` lists a hash table in random order.
+    pub(super) fn digest(&self) -> [u8; 32] {
+        let mut text = String::new();
+        let mut hasher = DefaultHasher::new();
+        for (step, expressions) in &self.steps {
+            let mut expressions = expressions.clone();
+            text += &match step {
+                Step::Aggregate { function, is_distinct, ignores_nulls } => {
+                    function.fun().hash(&mut hasher);
+                    expressions.extend(function.expressions());
+                    format!("\n{:?} {is_distinct} {ignores_nulls}", function.field())
+                }
+                _ => format!("\n{step:?}"),
+            };
+            text.extend(expressions.iter().map(|expression| format!("\n{expression}")));
+            expressions.hash(&mut hasher);
+        }
+        Sha256::new().chain_update(text).chain_update(hasher.finish().to_le_bytes()).finalize().into()
     }
 
     fn then(mut self, step: Step, expressions: impl IntoIterator<Item = Expression>) -> Option<Recipe> {

@@ -14,19 +14,24 @@ use crate::scan::objects::ObjectScan;
 use datafusion::error::Result;
 use std::ops::Range;
 use std::slice;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 /// One scan, divided into extents, with the computation that is applied to its rows.
 #[derive(Debug)]
 pub(super) struct Source {
     pub(super) scan: ObjectScan,
     pub(super) extents: Vec<Extent>,
-    session: Session,
+    pub(super) session: Session,
     /// What is computed, apart from the conditions in `times`.
     recipe: Arc<Recipe>,
     times: Times,
     /// The name of the time column.
     time: &'static str,
+    /// The digest of `recipe`, which only a scan with a cache miss needs.
+    digest: OnceLock<[u8; 32]>,
+    /// True once some states were too large to be [shared](super::shared). The others probably are too.
+    is_too_large: AtomicBool,
 }
 
 impl Source {
@@ -41,7 +46,21 @@ impl Source {
             recipe: session.intern(recipe),
             times,
             time,
+            digest: OnceLock::new(),
+            is_too_large: AtomicBool::new(false),
         })
+    }
+
+    pub(super) fn digest(&self) -> [u8; 32] {
+        *self.digest.get_or_init(|| self.recipe.digest())
+    }
+
+    pub(super) fn is_worth_sharing(&self) -> bool {
+        !self.is_too_large.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn stop_sharing(&self) {
+        self.is_too_large.store(true, Ordering::Relaxed);
     }
 
     /// Returns how the query's time range overlaps each extent.
@@ -72,10 +91,21 @@ impl Source {
         Some(times)
     }
 
+    /// Remembers the time range of the extent `at`, if another worker has learned it.
+    pub(super) fn adopt_times(&self, at: usize, times: TimeRange) {
+        if times != TimeRange::ALWAYS {
+            self.session.put_times(Extent::digest(&self.extents[at..=at]), times);
+        }
+    }
+
+    /// Returns the time range of each extent, or all time if that is unknown.
+    pub(super) fn times_of(&self, extents: Range<usize>) -> Vec<TimeRange> {
+        self.extents[extents].iter().map(|extent| self.known_times(extent).unwrap_or(TimeRange::ALWAYS)).collect()
+    }
+
     pub(super) fn key(&self, extents: Range<usize>) -> Key {
+        let of_extents = self.times_of(extents.clone());
         let extents = &self.extents[extents];
-        let of_extents =
-            Vec::from_iter(extents.iter().map(|extent| self.known_times(extent).unwrap_or(TimeRange::ALWAYS)));
         let time_range =
             of_extents.iter().map(|times| self.times.time_range.cuts(*times)).fold(TimeRange::ALWAYS, TimeRange::and);
         let comparisons =

@@ -1,6 +1,7 @@
 //! Tests the aggregate cache with sliding time ranges. Results must equal those of an engine without the cache, while
 //! few rows are read.
 use crate::plan::statistics::{Scanned, scanned};
+use crate::scan::store::cache::ObjectCache;
 use crate::{Config, Engine};
 use arrow::array::{AsArray, RecordBatch};
 use arrow::compute::concat_batches;
@@ -10,6 +11,7 @@ use metlog_model::rows::MessageRows;
 use metlog_model::table::Table;
 use metlog_model::time::{Hour, SECOND};
 use metlog_model::wire::message::Message;
+use metlog_runtime::budget::Budget;
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{ObjectStoreExt, PutPayload};
@@ -38,6 +40,12 @@ impl Fixture {
         let cached = engine(Config::default(), &store);
         let plain = engine(Config { cache_bytes: 0, ..Config::default() }, &plain_store);
         Fixture { store, cached, plain_store, plain }
+    }
+
+    /// Replaces the cached engine with a new one that uses the server's `cache`, as a new worker does.
+    fn start_worker(&mut self, cache: &Arc<ObjectCache>) {
+        let engine = Engine::new(Config::default(), self.store.clone(), Path::default(), None).unwrap();
+        self.cached = engine.with_cache(Arc::clone(cache) as _);
     }
 
     async fn put(&self, seconds: Range<i64>, payload_bytes: usize) {
@@ -124,6 +132,52 @@ async fn a_comparison_with_the_time_matters_only_to_the_objects_that_it_cuts() {
     assert!((1..40).contains(&read.objects_cached), "{read:?}");
     assert_eq!(fixture.ask(FLAGGED, 600..700).await.objects_cached, 0);
     assert_eq!(fixture.ask(FLAGGED, 601..701).await.rows, 0, "false for all rows");
+}
+
+#[tokio::test]
+async fn a_new_worker_reads_only_what_no_other_has_read() {
+    let mut fixture = small_objects().await;
+    let cache = Arc::new(ObjectCache::in_memory(1 << 20, Budget::default()));
+    let mut in_new_worker = async |sql: &str, seconds: Range<i64>| {
+        fixture.start_worker(&cache);
+        fixture.ask(sql, seconds).await
+    };
+    assert_eq!(in_new_worker(BY_LOGGER, -9..500).await.rows, 400);
+    let read = in_new_worker(BY_LOGGER, -5..505).await;
+    assert_eq!((read.rows, read.objects_cached), (0, 40));
+    let read = in_new_worker(BY_LOGGER, 5..505).await;
+    assert!((1..40).contains(&read.objects_cached), "the first chunk is read again: {read:?}");
+
+    fixture.put(500..507, 1).await;
+    fixture.start_worker(&cache);
+    let read = fixture.ask(BY_LOGGER, 5..600).await;
+    assert_eq!(read.rows, 7 + 10, "the new object, and the one with which it forms a block");
+}
+
+/// Each query runs in a new worker, so that all cached states are copies.
+#[tokio::test]
+async fn shared_states_serve_only_the_same_computation_and_times() {
+    let mut fixture = small_objects().await;
+    let cache = Arc::new(ObjectCache::in_memory(1 << 20, Budget::default()));
+    for sql in [
+        BY_LOGGER,
+        FLAGGED,
+        "select count(*) as n from messages where RANGE and fields['status'] = '1'",
+        "select count(*) as n from messages where RANGE and fields['status'] in ('1', '2', '3', '4', '5')",
+        "select count(*) as n from messages where RANGE and fields['status'] in ('1', '2', '3', '6', '5')",
+        "select case logger when 'l0' then 0 when 'l1' then 1 when 'l3' then 3 when 'l4' then 4 else 2 end as place, \
+         count(*) as n from messages where RANGE group by 1 order by 1",
+        "select min(payload) as p from messages where RANGE and payload ~ '^2'",
+        "select max(payload) as p from messages where RANGE and payload ~ '^2'",
+        "select max(payload) as p from messages where RANGE and payload ~ '^1'",
+    ] {
+        for range in [9..391, 11..389, -9..500] {
+            fixture.start_worker(&cache);
+            fixture.ask(sql, range).await;
+        }
+        fixture.start_worker(&cache);
+        assert_eq!(fixture.ask(sql, -2..402).await.rows, 0, "{sql}");
+    }
 }
 
 #[tokio::test]

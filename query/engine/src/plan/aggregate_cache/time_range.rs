@@ -32,6 +32,16 @@ pub(super) enum Overlap {
 impl TimeRange {
     pub(super) const ALWAYS: TimeRange = TimeRange { first: i64::MIN, last: i64::MAX };
     const NEVER: TimeRange = TimeRange { first: i64::MAX, last: i64::MIN };
+    pub(super) const BYTES: usize = 16;
+
+    pub(super) fn to_bytes(self) -> [u8; TimeRange::BYTES] {
+        ((i128::from(self.first) << 64) | i128::from(self.last.cast_unsigned())).to_le_bytes()
+    }
+
+    pub(super) fn from_bytes(bytes: &[u8; TimeRange::BYTES]) -> TimeRange {
+        let both = i128::from_le_bytes(*bytes);
+        TimeRange { first: (both >> 64) as i64, last: both as i64 }
+    }
 
     /// Returns the range that a predicate keeps, if the predicate only compares the time column with a constant.
     pub(super) fn of_predicate(

@@ -309,8 +309,10 @@ impl Rewrite {
     }
 }
 
-/// True for a call that only rounds a row's time down.
+/// True for a call that only rounds a row's time down, even if the result is then given a zone.
 fn is_bucket(expr: &Expression) -> bool {
+    let is_to_time = |cast: &&CastExpr| matches!(cast.cast_type(), DataType::Timestamp(..));
+    let expr = expr.downcast_ref::<CastExpr>().filter(is_to_time).map_or(expr, CastExpr::expr);
     let name = expr.downcast_ref::<ScalarFunctionExpr>().map(ScalarFunctionExpr::name);
     matches!(name, Some("time_bucket" | "calendar_bucket" | "date_bin" | "date_trunc"))
         && collect_columns(expr).iter().all(|column| column.name() == "timestamp")

@@ -6,11 +6,13 @@ use crate::walk;
 use arrow::array::timezone::Tz;
 use datafusion::sql::sqlparser::ast::helpers::attached_token::AttachedToken;
 use datafusion::sql::sqlparser::ast::{
-    Array, BinaryOperator, CaseWhen, CastKind, DataType, DuplicateTreatment, Expr, Function, FunctionArg,
-    FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, NullTreatment, ObjectName, TimezoneInfo, Value,
-    Visit,
+    Array, BinaryOperator, CaseWhen, CastKind, CharacterLength, DataType, DuplicateTreatment, Expr, Function,
+    FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, NullTreatment, ObjectName,
+    TimezoneInfo, Value, Visit,
 };
+use regex::{Captures, Regex};
 use std::mem::take;
+use std::sync::LazyLock;
 
 /// An expression with more nodes than this is never copied, since copies of copies would let a short query grow
 /// exponentially.
@@ -46,6 +48,24 @@ pub(super) fn translate(expr: &mut Expr) -> Result<(), Error> {
                 return Err(invalid(format!("'{zone}' is not a time zone such as 'Asia/Tokyo' or '+09:00'")));
             }
         }
+        Expr::BinaryOp { left, op: op @ (BinaryOperator::Arrow | BinaryOperator::LongArrow), right } => {
+            if let Some(steps) = json_path(right)? {
+                let function = if *op == BinaryOperator::Arrow { "json_get_json" } else { "json_get" };
+                *expr = plain_call(function, [vec![Expr::clone(left)], steps].concat());
+            }
+        }
+        // DataFusion ignores the length.
+        Expr::Cast { expr: value, data_type: DataType::Varchar(length) | DataType::Char(length), .. } => {
+            if let Some(CharacterLength::IntegerLength { length, .. }) = length {
+                let length = Expr::value(Value::Number(length.to_string(), false));
+                **value = plain_call("left", vec![cast(CastKind::Cast, value, DataType::Text), length]);
+            }
+        }
+        Expr::Cast {
+            expr: value, data_type: DataType::Decimal(_) | DataType::Numeric(_) | DataType::Dec(_), ..
+        } => {
+            quote_fraction(value);
+        }
         Expr::Function(call) => match name(call).as_str() {
             "collect_list" => *expr = collected(call.clone(), None),
             "collect_set" => *expr = collected(call.clone(), Some(DuplicateTreatment::Distinct)),
@@ -59,8 +79,19 @@ pub(super) fn translate(expr: &mut Expr) -> Result<(), Error> {
             "get_json_object" => *expr = json_object(call)?,
             "percentile" => *expr = percentiles(call, "percentile_cont")?,
             "percentile_approx" => *expr = percentiles(call, "approx_percentile_cont")?,
+            "regexp_replace" => {
+                arguments(call).into_iter().skip(2).take(1).for_each(close_group_numbers);
+                replace_all(call);
+            }
             "split" => arguments(call).into_iter().skip(1).for_each(unescape),
             "unix_timestamp" if arguments(call).is_empty() => call.args = list(vec![plain_call("now", Vec::new())]),
+            other if other.starts_with("json_") => {
+                if let [json, key] = &mut arguments(call)[..]
+                    && let Some(steps) = json_path(key)?
+                {
+                    call.args = list([vec![Expr::clone(json)], steps].concat());
+                }
+            }
             other => {
                 if let Some((_, ours)) = SYNONYMS.iter().find(|(hives, _)| *hives == other) {
                     call.name = object_name(ours);
@@ -106,10 +137,48 @@ fn cast(kind: CastKind, value: &Expr, data_type: DataType) -> Expr {
     Expr::Cast { kind, expr: Box::new(value.clone()), data_type, array: false, format: None }
 }
 
+/// Turns a constant with a fraction into a text, since it would lose digits as a double on its way to a decimal.
+fn quote_fraction(constant: &mut Expr) {
+    let written = match &*constant {
+        Expr::Value(value) => value.to_string(),
+        Expr::UnaryOp { op, expr } if matches!(**expr, Expr::Value(_)) => format!("{op}{expr}"),
+        _ => return,
+    };
+    if written.contains('.') && written.parse::<f64>().is_ok() {
+        *constant = Expr::value(Value::SingleQuotedString(written));
+    }
+}
+
+/// Writes `$1_x` in a replacement as `${1}_x`. DataFusion would look for a group with the name `1_x`, and insert nothing.
+fn close_group_numbers(replacement: &mut Expr) {
+    static GROUP: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"\$\$|\$([0-9]+)").expect("a constant pattern is valid"));
+    if let Some(text) = text_in(replacement) {
+        let closed = |found: &Captures| found.get(1).map_or("$$".to_owned(), |it| format!("${{{}}}", it.as_str()));
+        *text = GROUP.replace_all(text, closed).into_owned();
+    }
+}
+
 /// Undoes Hive's string escapes in a regular expression: Hive's users write the pattern `\d` as `'\\d'`.
 fn unescape(pattern: &mut Expr) {
     if let Some(text) = text_in(pattern) {
         *text = text.replace(r"\\", r"\");
+    }
+}
+
+/// Makes `regexp_replace` without flags replace every match, as in Hive. Flags without `g` still ask for only the first
+/// match. They may be empty, which DataFusion takes only as no flags.
+fn replace_all(call: &mut Function) {
+    let mut given: Vec<Expr> = arguments(call).into_iter().map(|argument| argument.clone()).collect();
+    if given.len() == 3 {
+        given.push(Expr::value(Value::SingleQuotedString("g".to_owned())));
+    } else if given.get_mut(3).and_then(text_in).is_some_and(|flags| flags.is_empty()) {
+        given.remove(3);
+    } else {
+        return;
+    }
+    if let FunctionArguments::List(list) = &mut call.args {
+        list.args = unnamed(given);
     }
 }
 
@@ -181,11 +250,7 @@ fn percentiles(call: &mut Function, ours: &str) -> Result<Expr, Error> {
 fn formatted_time(call: &mut Function) -> Result<Option<Expr>, Error> {
     let given: Vec<Expr> = arguments(call).into_iter().map(|argument| argument.clone()).collect();
     let [seconds, second_argument] = &given[..] else { return Ok(None) };
-    let mut constant = second_argument;
-    while let Expr::Nested(inner) = constant {
-        constant = inner.as_ref();
-    }
-    let Expr::Value(constant) = constant else { return Ok(None) };
+    let Expr::Value(constant) = without_parentheses(second_argument) else { return Ok(None) };
     let Some(pattern) = constant.value.clone().into_string().filter(|text| text.parse::<Tz>().is_err()) else {
         return Ok(None);
     };
@@ -206,6 +271,13 @@ fn json_object(call: &mut Function) -> Result<Expr, Error> {
     let steps = text_in(path).and_then(|path| json_steps(path)).ok_or_else(usage)?;
     let given = std::iter::once(json.clone()).chain(steps.into_iter().map(Expr::value)).collect();
     Ok(renamed(call, "json_get", given))
+}
+
+/// Returns the keys and indices that a constant key such as `'$.a[0]'` stands for, or `None` for a plain key.
+fn json_path(key: &mut Expr) -> Result<Option<Vec<Expr>>, Error> {
+    let Some(path) = text_in(key).filter(|key| key.starts_with("$.") || key.starts_with("$[")) else { return Ok(None) };
+    let usage = || invalid(format!("'{path}' is not a path without *, such as '$.items[0].sku'"));
+    Ok(Some(json_steps(path).ok_or_else(usage)?.into_iter().map(Expr::value).collect()))
 }
 
 /// Parses a path such as `$.items[0]['a.b']` into keys and indices.
@@ -259,7 +331,14 @@ pub(super) fn arguments(call: &mut Function) -> Vec<&mut Expr> {
     plain.collect::<Option<_>>().unwrap_or_default()
 }
 
-fn text_in(literal: &mut Expr) -> Option<&mut String> {
+pub(super) fn without_parentheses(mut expr: &Expr) -> &Expr {
+    while let Expr::Nested(inner) = expr {
+        expr = inner;
+    }
+    expr
+}
+
+pub(super) fn text_in(literal: &mut Expr) -> Option<&mut String> {
     let Expr::Value(value) = literal else { return None };
     let Value::SingleQuotedString(text) = &mut value.value else { return None };
     Some(text)

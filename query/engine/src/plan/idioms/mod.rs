@@ -5,7 +5,8 @@
 pub(crate) mod aliases;
 mod calls;
 pub(crate) mod lateral;
-pub(crate) mod recursion;
+mod mistakes;
+mod recursion;
 pub(crate) mod replace;
 pub(crate) mod unsigned;
 pub(crate) mod using;
@@ -23,7 +24,7 @@ use std::ops::ControlFlow;
 /// Translates a statement or an expression.
 ///
 /// # Errors
-/// [`crate::ErrorKind::Sql`] if one of Hive's functions has the wrong arguments.
+/// [`crate::ErrorKind::Sql`] if one of Hive's functions has the wrong arguments, or for one of the [`mistakes`].
 pub(crate) fn translate(sql: &mut impl VisitMut) -> Result<(), Error> {
     walk::sql::visit_mut(sql, &mut Idioms).break_value().map_or(Ok(()), Err)
 }
@@ -99,6 +100,10 @@ impl VisitorMut for Idioms {
     fn post_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<Error> {
         lateral::drop_keyword(table);
         ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
+        stop_on_error(mistakes::check(expr))
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {

@@ -11,6 +11,7 @@
 use super::calls::{self, has_column, invalid};
 use super::{leading_columns, normalized, position};
 use crate::error::Error;
+use crate::plan::refused;
 use crate::walk;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Cte, Expr, Ident, ObjectName, OrderByKind, PipeOperator, Query, Select, SelectItem, SetExpr,
@@ -19,10 +20,6 @@ use datafusion::sql::sqlparser::ast::{
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 use std::cmp::Ordering;
-
-/// The alias that marks a step whose `ORDER BY` was dropped. The query's result then carries a note that tells the
-/// user.
-pub(crate) const UNSORTED: &str = "unsorted recursion";
 
 /// True if a query returns only some of its rows.
 fn has_limit(query: &Query) -> bool {
@@ -33,22 +30,17 @@ fn has_limit(query: &Query) -> bool {
 /// Moves the union of a step into an inner step of the same name, so that the clauses belong to a plain query.
 ///
 /// A sort waits for the last row, so it would never finish in an endless recursion, even if an outer query's limit
-/// needs only a few rows. `ORDER BY` is therefore dropped in two cases:
-///
-/// - The rows already come in that order, so the result is the same.
-/// - The step has no limit and plainly never ends. A note with the result then tells the user that the sort was
-///   dropped.
-///
-/// Any other step keeps its sort.
+/// needs only a few rows. `ORDER BY` is therefore dropped if the rows already come in that order. Otherwise it is
+/// refused if the step has no limit and plainly never ends.
 pub(super) fn keep_clauses(step: &mut Cte) -> Result<(), Error> {
-    let mut sql = format!("WITH RECURSIVE step AS (SELECT 1) SELECT * FROM {}", step.alias.name);
+    let sql = format!("WITH RECURSIVE step AS (SELECT 1) SELECT * FROM {}", step.alias.name);
     let has_limit = has_limit(&step.query);
     let has_order = step.query.order_by.is_some();
     if has_order && counts_in_order(step).is_some() {
         step.query.order_by = None;
     } else if has_order && !has_limit && is_endless(step) {
-        step.query.order_by = None;
-        sql += &format!(" AS \"{UNSORTED}\"");
+        let instead = "give its step a bound, as in WHERE n < 1000, or leave out the ORDER BY";
+        return Err(refused("ORDER BY in a recursion that has no end", instead));
     }
     let query = &mut step.query;
     let has_clauses = has_limit || has_order || query.with.is_some() || !query.pipe_operators.is_empty();

@@ -14,15 +14,15 @@
 //! Stored numbers are assumed not to be negative, so that a sum of durations or sizes can only rise. Recursion is
 //! bounded by the limits on the depth of plans and expressions.
 use super::bound::Bound;
-use crate::functions::operators::named_cast;
 use crate::functions::operators::number_order::{FROM_KEY, TO_KEY};
+use crate::functions::operators::{named_cast, quotient};
 use crate::walk::Walk;
 use arrow::datatypes::DataType;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, DFSchema, ScalarValue};
 use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{
-    Aggregate, BinaryExpr, Case, Distinct, Expr, ExprSchemable, Join, JoinType, Limit, LogicalPlan, Operator, Subquery,
+    Aggregate, Case, Distinct, Expr, ExprSchemable, Join, JoinType, Limit, LogicalPlan, Operator, Subquery,
 };
 
 /// The functions whose result never falls when an argument rises.
@@ -153,7 +153,11 @@ impl Scope<'_> {
         match expr {
             Expr::Column(column) => self.column(column).unwrap_or(UNKNOWN),
             Expr::Literal(..) => Value { is_signed: number(expr).is_some_and(|it| it < 0.0), ..STORED },
-            Expr::BinaryExpr(binary) => self.binary(binary),
+            Expr::BinaryExpr(binary) => self.binary(&binary.left, binary.op, &binary.right),
+            Expr::ScalarFunction(call) if call.name() == quotient::NAME => match &call.args[..] {
+                [dividend, divisor] => self.binary(dividend, Operator::Divide, divisor),
+                _ => UNKNOWN,
+            },
             Expr::Case(case) => self.case(case),
             Expr::AggregateFunction(call) => {
                 self.aggregate(call.func.name(), &call.params.args, call.params.filter.as_deref())
@@ -196,15 +200,15 @@ impl Scope<'_> {
         }
     }
 
-    fn binary(&self, binary: &BinaryExpr) -> Value {
-        let left = self.value(&binary.left);
-        let right = self.value(&binary.right);
+    fn binary(&self, first: &Expr, operator: Operator, second: &Expr) -> Value {
+        let left = self.value(first);
+        let right = self.value(second);
         let both = left.and(right);
         let difference = left.bound.and(right.bound.reversed());
-        match binary.op {
+        match operator {
             Operator::Plus | Operator::And | Operator::Or => both,
             Operator::Minus => {
-                let is_time = |schema: &DFSchema| binary.right.get_type(schema).is_ok_and(|kind| kind.is_temporal());
+                let is_time = |schema: &DFSchema| second.get_type(schema).is_ok_and(|kind| kind.is_temporal());
                 Value { bound: difference, is_signed: !self.inputs.iter().any(|(schema, _)| is_time(schema)) }
             }
             Operator::Multiply if !both.is_signed => both,

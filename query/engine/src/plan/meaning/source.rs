@@ -1,7 +1,7 @@
 //! Tracks which stored columns a value comes from, whatever the query has renamed it to.
 //!
-//! The rules of metlog's SQL dialect, and the notes on likely mistakes, treat some columns specially. One is `dt`,
-//! which has each row's day as text. With this module, `day` in `select dt as day` is still treated as `dt`.
+//! The rules of metlog's SQL dialect treat some columns specially. One is `dt`, which has each row's day as text.
+//! With this module, `day` in `select dt as day` is still treated as `dt`.
 use arrow::datatypes::Field;
 
 /// The stored text columns that have a fixed format, and never hold numbers. An ID such as `…00e5` would parse as a
@@ -14,16 +14,23 @@ pub(crate) struct Source {
     /// True if in every row the value is null or a copy of a table's `dt`.
     has_only_days: bool,
     /// True if the value is a copy of `dt` in at least some rows.
-    pub(super) has_day: bool,
-    /// True if the value is null or a copy of a result of `from_unixtime` in every row.
-    pub(crate) has_only_unix_times: bool,
+    has_day: bool,
+    /// True if the value, should it be a time without a zone, is known to be in UTC: it comes from `from_unixtime`, or
+    /// from a constant with an offset.
+    pub(crate) is_in_utc: bool,
     /// True if the text may spell a number, so that `min` and `max` should put `'9'` before `'10'`. This holds for what
     /// senders have written, such as a map field, and for a computed value. It is false for `dt`, a trace or span ID, a
     /// constant, and a cast to text.
     pub(crate) may_spell_numbers: bool,
-    /// True for the `min` or `max` of a text that may spell numbers. Also true for the sort key with which such a `min`
-    /// or `max` is computed (see `functions::operators::number_order`).
+    /// True for a field, a value from JSON, and the `min` or `max` of a text that may spell numbers. These are sorted and
+    /// compared as in `functions::operators::number_order`.
+    pub(crate) is_number_ordered: bool,
+    /// True if that is so because the value is such a `min` or `max`.
     pub(crate) is_number_extreme: bool,
+    /// True for the `min` or `max` of a text that is in text order, in which `'9'` beats `'10'`.
+    pub(crate) is_text_extreme: bool,
+    /// True if the value is computed from a stored map or list.
+    pub(super) has_nested: bool,
     /// True if the value is computed from the column `severity`.
     has_severity: bool,
     /// True if the value is known to be something other than a severity: it counts or adds up rows, or reads another
@@ -38,16 +45,16 @@ impl Source {
         Source {
             has_only_days: column.name() == "dt",
             has_day: column.name() == "dt",
-            has_only_unix_times: false,
             may_spell_numbers: !NO_NUMBERS.contains(&column.name().as_str()),
-            is_number_extreme: false,
+            has_nested: is_nested,
             has_severity: column.name() == "severity",
             has_other: !is_nested && column.name() != "severity",
+            ..Source::default()
         }
     }
 
     pub(super) fn from_null() -> Source {
-        Source { has_only_days: true, has_only_unix_times: true, ..Source::default() }
+        Source { has_only_days: true, ..Source::default() }
     }
 
     /// Returns the source of a value that may be either of two values.
@@ -55,9 +62,12 @@ impl Source {
         Source {
             has_only_days: self.has_only_days && other.has_only_days,
             has_day: self.has_day || other.has_day,
-            has_only_unix_times: self.has_only_unix_times && other.has_only_unix_times,
+            is_in_utc: self.is_in_utc || other.is_in_utc,
             may_spell_numbers: self.may_spell_numbers || other.may_spell_numbers,
+            is_number_ordered: self.is_number_ordered || other.is_number_ordered,
             is_number_extreme: self.is_number_extreme || other.is_number_extreme,
+            is_text_extreme: self.is_text_extreme || other.is_text_extreme,
+            has_nested: self.has_nested || other.has_nested,
             has_severity: self.has_severity || other.has_severity,
             has_other: self.has_other || other.has_other,
         }
@@ -68,9 +78,10 @@ impl Source {
         Source {
             has_only_days: false,
             has_day: false,
-            has_only_unix_times: false,
             may_spell_numbers: true,
+            is_number_ordered: false,
             is_number_extreme: false,
+            is_text_extreme: false,
             ..self
         }
     }

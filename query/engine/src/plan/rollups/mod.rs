@@ -88,17 +88,17 @@ fn rewrite(
 
 /// A plan that only filters and projects one table, with the filters and columns expressed over the table's own
 /// columns.
-struct Input<'p> {
+pub(super) struct Input<'p> {
     plan: &'p LogicalPlan,
     columns: Vec<Expr>,
-    filters: Vec<Expr>,
-    table: Table,
+    pub(super) filters: Vec<Expr>,
+    pub(super) table: Table,
     /// True if the plan unnests `tokens`, and so has a row for each token of a message, in the column [`TOKEN`].
     is_by_token: bool,
 }
 
 impl<'p> Input<'p> {
-    fn from_plan(plan: &'p LogicalPlan) -> Option<Input<'p>> {
+    pub(super) fn from_plan(plan: &'p LogicalPlan) -> Option<Input<'p>> {
         let input = match plan {
             LogicalPlan::TableScan(scan) => {
                 // The name alone is not enough: a `WITH RECURSIVE` query may be named like a stored table.
@@ -138,7 +138,7 @@ impl<'p> Input<'p> {
         Some(Input { plan, ..input })
     }
 
-    fn inline_all(&self, exprs: &[Expr]) -> Option<Vec<Expr>> {
+    pub(super) fn inline_all(&self, exprs: &[Expr]) -> Option<Vec<Expr>> {
         exprs.iter().map(|expr| self.inline(expr)).collect()
     }
 

@@ -1,6 +1,8 @@
 //! Rules for integer arithmetic. Operators and `sum` fail on overflow, where DataFusion's would wrap around.
-//! Subtracting unsigned integers gives a signed result, so that it can be negative.
+//! Subtracting unsigned integers gives a signed result, so that it can be negative. `/` keeps the fraction, and `DIV`
+//! drops it.
 use super::{argument_of, replace_calls};
+use crate::functions::operators::named_cast;
 use crate::functions::short_circuit::sealed::Seal;
 use arrow::datatypes::DataType;
 use datafusion::common::tree_node::Transformed;
@@ -14,6 +16,19 @@ pub(crate) const WIDE: DataType = DataType::Decimal128(20, 0);
 
 pub(super) fn is_integer(expr: &Expr, schema: &DFSchema) -> bool {
     expr.get_type(schema).is_ok_and(|kind| kind.is_integer())
+}
+
+/// True for an integer, and for a decimal without a fraction, such as `row_number() - 1`. A value whose type is not
+/// known yet, such as a union's column that begins with `NULL`, may turn out to be an integer.
+pub(super) fn may_be_whole(expr: &Expr, schema: &DFSchema) -> bool {
+    let is_whole = |kind: DataType| kind.is_integer() || matches!(kind, DataType::Null | DataType::Decimal128(_, 0));
+    expr.get_type(schema).map_or(true, is_whole)
+}
+
+/// Plans `dividend DIV divisor`, which rounds towards zero. The cast is named, or the result would have the same
+/// column name as that of `/`.
+pub(super) fn whole_quotient(dividend: Expr, divisor: Expr) -> Expr {
+    named_cast::from_cast(cast(dividend / divisor, DataType::Int64))
 }
 
 /// Plans the difference of two unsigned integers, such as results of `row_number()` and `array_length`. The result is a
@@ -44,7 +59,7 @@ pub(super) fn check_overflow(expr: Expr, schema: &DFSchema) -> Result<Transforme
 /// This rewrite must run after those in `plan::workarounds`, which wrap some numeric casts in function calls that the
 /// optimiser cannot see through. The cast that is added here must not be wrapped.
 pub(crate) fn widen_sums(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
-    replace_calls(node, widened, |mut sums| sums.remove(0))
+    replace_calls(node, widened, |_, mut sums| sums.remove(0))
 }
 
 fn widened(mut call: Expr, schema: &DFSchema) -> Option<Vec<Expr>> {

@@ -6,18 +6,20 @@
 //!
 //! **Invariant.** A rule depends only on an operation's operands: their types, their constant values, and the stored
 //! columns that they [come from](Scope). So a result never depends on the alias that a query gives a column, on the
-//! columns beside it, or on how the value is used later. SQL that is merely a likely mistake is not rewritten: the
-//! module `meaning` adds a note to its result instead.
+//! columns beside it, or on how the value is used later. SQL that must be a mistake, and has no plain meaning, is
+//! [refused](mistakes).
 mod comparisons;
 mod constants;
-mod extremes;
+mod decimals;
 pub(crate) mod integers;
 mod intervals;
+mod mistakes;
+mod text_order;
 mod times;
 
 use super::meaning::Scope;
 use crate::functions::hive;
-use crate::functions::operators::{nested_text, row_key};
+use crate::functions::operators::{nested_text, quotient, row_key};
 use crate::walk::{Walk, WalkPlan, map_expressions};
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, NullEquality};
@@ -27,7 +29,9 @@ use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{
     Aggregate, Expr, ExprSchemable, Join, JoinConstraint, LogicalPlan, Operator, Projection, Window, binary_expr, ident,
 };
-use datafusion::sql::sqlparser::ast::BinaryOperator::{Minus, Multiply, Plus};
+use datafusion::sql::sqlparser::ast::BinaryOperator::{
+    Divide, DuckIntegerDivide, Minus, Modulo, Multiply, MyIntegerDivide, Plus,
+};
 use std::sync::Arc;
 
 /// The rules that must run while SQL is planned, since they change the type of a result.
@@ -36,7 +40,16 @@ pub(crate) struct Arithmetic;
 
 impl ExprPlanner for Arithmetic {
     fn plan_binary_op(&self, mut raw: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
+        if matches!(raw.op, Plus | Minus | Multiply | Divide | Modulo | MyIntegerDivide | DuckIntegerDivide) {
+            decimals::read_constants(vec![&mut raw.left, &mut raw.right], schema);
+        }
         let planned = match raw.op {
+            Divide if integers::may_be_whole(&raw.right, schema) && integers::may_be_whole(&raw.left, schema) => {
+                return Ok(PlannerResult::Planned(quotient::from_integers(raw.left, raw.right)));
+            }
+            MyIntegerDivide | DuckIntegerDivide => {
+                return Ok(PlannerResult::Planned(integers::whole_quotient(raw.left, raw.right)));
+            }
             Multiply => intervals::product(&raw.left, &raw.right, schema),
             Minus => integers::signed_difference(&raw.left, &raw.right, schema),
             _ => None,
@@ -74,28 +87,32 @@ pub(crate) fn as_written(plan: LogicalPlan, outer: &Scope) -> Result<Transformed
 }
 
 fn apply_to_node(node: Transformed<LogicalPlan>, scope: &Scope) -> Result<Transformed<LogicalPlan>> {
+    mistakes::check_node(&node.data)?;
     let node = node
         .transform_data(|node| Ok(keys_as_condition(node)))?
         .transform_data(|node| map_expressions(node, |expr, schema| before_coercion(expr, schema, scope)))?
-        .transform_data(|node| Ok(extremes::sort(node, scope)))?
-        .transform_data(times::share_zone_in_union)?;
+        .transform_data(|node| Ok(text_order::sort(node, scope)))?
+        .transform_data(|node| times::share_zone_in_union(node, scope))?;
     // The rules for the nodes above must see the types that the rules for this node have changed.
     let node = if node.transformed { node.map_data(LogicalPlan::recompute_schema)? } else { node };
-    node.transform_data(|node| extremes::order_numbers(node, scope))
+    node.transform_data(|node| text_order::order_numbers(node, scope))
 }
 
 /// Like [`as_written`], for one expression.
 pub(crate) fn before_coercion(expr: Expr, schema: &DFSchema, scope: &Scope) -> Result<Transformed<Expr>> {
     expr.rewrite_up(|mut node| {
+        mistakes::check(&mut node, schema, scope)?;
         let has_changed = match &mut node {
             Expr::ScalarFunction(call) if call.name() == "concat_ws" => hive::join_lists(&mut call.args, schema),
+            Expr::ScalarFunction(call) if call.name() == "substr" => hive::count_from_either_end(call),
             other => {
                 constants::apply(other, schema, scope)?
+                    | decimals::apply(other, schema)
                     | comparisons::apply(other, schema, scope)?
-                    | extremes::apply(other, schema, scope)?
+                    | text_order::apply(other, schema, scope)?
                     | nested_text::apply(other, schema)?
                     | times::read_days(other, schema, scope)
-                    | times::apply(other, schema, scope)
+                    | times::apply(other, schema, scope)?
             }
         };
         Ok(Transformed::new_transformed(node, has_changed))
@@ -107,6 +124,7 @@ pub(crate) fn after_coercion(expr: Expr, schema: &DFSchema) -> Result<Transforme
     expr.rewrite_up(|node| {
         let node = intervals::operation(node, schema)?.transform_data(|node| Ok(times::add_seconds(node, schema)))?;
         let node = node.transform_data(|node| Ok(row_key::count_keys(node, schema)))?;
+        let node = node.transform_data(|node| Ok(decimals::read_exponent(node, schema)))?;
         node.transform_data(|node| integers::check_overflow(node, schema))
     })
 }
@@ -133,12 +151,12 @@ fn keys_as_condition(mut node: LogicalPlan) -> Transformed<LogicalPlan> {
 }
 
 /// Replaces each call in an aggregate or window node with the calls that `replace` returns, if any. A projection above
-/// the node combines the new calls' results with `finish`, and restores the original name and type. For example,
-/// `max(x)` becomes `max(to_key(x))`, with `from_key` of that result above it.
+/// the node combines the new calls' results with `finish`, which also gets the original call, and restores the original
+/// name and type. For example, `max(x)` becomes `max(to_key(x))`, with `from_key` of that result above it.
 fn replace_calls(
     node: LogicalPlan,
     replace: impl Fn(Expr, &DFSchema) -> Option<Vec<Expr>>,
-    finish: fn(Vec<Expr>) -> Expr,
+    finish: fn(Expr, Vec<Expr>) -> Expr,
 ) -> Result<Transformed<LogicalPlan>> {
     let (LogicalPlan::Aggregate(Aggregate { input, schema, aggr_expr: calls, .. })
     | LogicalPlan::Window(Window { input, schema, window_expr: calls })) = &node
@@ -153,7 +171,7 @@ fn replace_calls(
             continue;
         };
         let name = |part: usize| format!("part {part} of {}", schema.field(at).name());
-        results.push((at, finish((0..parts.len()).map(name).map(ident).collect())));
+        results.push((at, finish(call.clone().unalias(), (0..parts.len()).map(name).map(ident).collect())));
         new_calls.extend(parts.into_iter().enumerate().map(|(part, call)| call.alias(name(part))));
     }
     let input = Arc::clone(input);

@@ -7,13 +7,16 @@
 //! |---|---|
 //! | a date `+ interval '1 hour'` | the sum is a timestamp, not a date |
 //! | a local time `>` a date | the date is read in the same zone |
+//! | a local time `::timestamp` | the result is what the zone's clocks show |
+//! | `coalesce(a local time, now())` | the result is in the local zone |
 //! | `timestamp '2019-01-22 00:28'` | the seconds may be left out |
 //! | `extract(epoch from a - b)` | the fraction of a second is kept |
 use super::intervals::{INTERVAL, in_days};
 use crate::functions::operators::seconds;
 use crate::functions::simple;
 use crate::plan::meaning::Scope;
-use crate::plan::operands::{compared, is_local, text};
+use crate::plan::operands::{chosen, compared, is_local, text};
+use crate::plan::refused;
 use arrow::array::{AsArray, Int64Array};
 use arrow::compute::kernels::cast_utils::IntervalUnit;
 use arrow::datatypes::{DataType, IntervalMonthDayNanoType, TimeUnit};
@@ -31,9 +34,6 @@ use std::sync::Arc;
 
 const MINUTE_NANOS: i64 = 60_000_000_000;
 
-/// The functions that coerce their arguments to one type, besides the `array_` functions.
-const UNIFYING: [&str; 6] = ["coalesce", "greatest", "least", "make_array", "nullif", "nvl"];
-
 /// Casts `date` to a timestamp if `length` may not be whole days. Otherwise the sum would be a date, and lose the
 /// hours.
 pub(super) fn keep_hours(date: &mut Expr, length: &Expr, schema: &DFSchema) {
@@ -48,57 +48,89 @@ pub(super) fn keep_hours(date: &mut Expr, length: &Expr, schema: &DFSchema) {
 }
 
 /// Rewrites the outermost operation of an expression before type coercion. Returns true if anything changed.
-pub(super) fn apply(expr: &mut Expr, schema: &DFSchema, scope: &Scope) -> bool {
+pub(super) fn apply(expr: &mut Expr, schema: &DFSchema, scope: &Scope) -> Result<bool> {
     if let Some(part) = part_of_length(expr, schema) {
         *expr = part;
-        return true;
+        return Ok(true);
     }
-    match expr {
-        Expr::Cast(conversion) => keep_unix_time(conversion, schema, scope),
+    Ok(match expr {
+        Expr::Cast(Cast { expr: value, field }) | Expr::TryCast(TryCast { expr: value, field }) => {
+            keep_clock(value, field.data_type(), schema, scope)
+        }
         Expr::InSubquery(InSubquery { expr: value, subquery, .. })
         | Expr::SetComparison(SetComparison { expr: value, subquery, .. }) => {
             let listed = subquery.subquery.schema().fields().first().map(|field| field.data_type());
             **value = match (value.get_type(schema), listed) {
                 (Ok(DataType::Date32), Some(local)) if is_local(local) => {
-                    in_zone(take(value), &DataType::Date32, local)
+                    in_zone(take(value), &DataType::Date32, local, scope)
                 }
                 (Ok(local), Some(DataType::Date32)) if is_local(&local) => to_local_time().call(vec![take(value)]),
-                _ => return false,
+                _ => return Ok(false),
             };
             true
         }
-        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Minus, right }) => share_zone(vec![left, right], schema),
-        Expr::ScalarFunction(call) => match (call.func.name(), &mut call.args[..]) {
-            ("nvl2", [_, results @ ..]) => share_zone(results.iter_mut().collect(), schema),
-            (name, values) if UNIFYING.contains(&name) || name.starts_with("array_") => {
-                share_zone(values.iter_mut().collect(), schema)
-            }
-            _ => false,
-        },
-        Expr::Case(case) => {
-            let results = case.when_then_expr.iter_mut().map(|(_, then)| then).chain(&mut case.else_expr);
-            share_zone(results.map(|result| &mut **result).collect(), schema) | share_zone(compared(expr), schema)
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::Minus, right }) => {
+            share_zone(vec![left, right], schema, scope)
         }
-        other => share_zone(compared(other), schema),
-    }
+        Expr::ScalarFunction(call) if call.name() == "make_array" || call.name().starts_with("array_") => {
+            share_zone(call.args.iter_mut().collect(), schema, scope)
+        }
+        other => {
+            choose_zone(other, schema)?
+                | share_zone(chosen(other), schema, scope)
+                | share_zone(compared(other), schema, scope)
+        }
+    })
 }
 
-/// Marks a result of `from_unixtime` as UTC before it is cast to a local time. The result has no zone, so
-/// `AT TIME ZONE` would otherwise assume that it is already local.
-fn keep_unix_time(conversion: &mut Cast, schema: &DFSchema, scope: &Scope) -> bool {
-    let value = &mut *conversion.expr;
-    let is_unix_time = is_local(conversion.field.data_type())
-        && matches!(value.get_type(schema), Ok(DataType::Timestamp(_, None)))
-        && scope.source_of(value).has_only_unix_times;
-    if is_unix_time {
-        *value = cast(take(value), DataType::Timestamp(TimeUnit::Nanosecond, Some("+00:00".into())));
+/// Prepares the operand of a cast that adds or removes a local zone. Returns true if anything changed.
+///
+/// A time without a zone is taken to be local already, so one that is known to be in UTC must get that zone first. A
+/// local time that loses its zone would become the time in UTC.
+fn keep_clock(value: &mut Expr, to: &DataType, schema: &DFSchema, scope: &Scope) -> bool {
+    if !matches!(to, DataType::Timestamp(..)) {
+        return false;
     }
-    is_unix_time
+    *value = match value.get_type(schema) {
+        Ok(DataType::Timestamp(_, None)) if is_local(to) && scope.source_of(value).is_in_utc => {
+            cast(take(value), DataType::Timestamp(TimeUnit::Nanosecond, Some("+00:00".into())))
+        }
+        Ok(from) if is_local(&from) && lacks_zone(to) => to_local_time().call(vec![take(value)]),
+        _ => return false,
+    };
+    true
+}
+
+/// Gives a choice among local times and times in UTC, such as `greatest(local, now())`, the local zone. Returns true if
+/// anything changed.
+///
+/// # Errors
+/// If the choice seems to give each row its own zone, which a column cannot have.
+fn choose_zone(choice: &mut Expr, schema: &DFSchema) -> Result<bool> {
+    let is_case = matches!(choice, Expr::Case(_));
+    let zoned = |value: &Expr| match value.get_type(schema) {
+        Ok(DataType::Timestamp(_, Some(zone))) => Some(DataType::Timestamp(TimeUnit::Nanosecond, Some(zone))),
+        _ => None,
+    };
+    let values = chosen(choice);
+    let Some(local) = values.iter().filter_map(|value| zoned(value)).find(is_local) else { return Ok(false) };
+
+    let mut has_changed = false;
+    for value in values {
+        let Some(other) = zoned(value).filter(|kind| *kind != local) else { continue };
+        if is_local(&other) || (is_case && value.any_column_refs()) {
+            let instead = "apply AT TIME ZONE to the result, or to_local_time(…) to each time";
+            return Err(refused("a choice among times in different zones", instead).into());
+        }
+        *value = cast(take(value), local.clone());
+        has_changed = true;
+    }
+    Ok(has_changed)
 }
 
 /// If one of `values` is a local time, reads the dates and zoneless times among the others in the same zone, even
 /// inside lists. Rows such as `(a, b)` are handled column by column. Returns true if anything changed.
-fn share_zone(values: Vec<&mut Expr>, schema: &DFSchema) -> bool {
+fn share_zone(values: Vec<&mut Expr>, schema: &DFSchema, scope: &Scope) -> bool {
     let local = values.iter().find_map(|value| local_type(&value.get_type(schema).ok()?));
     let mut has_changed = false;
     let mut rows = Vec::new();
@@ -106,7 +138,7 @@ fn share_zone(values: Vec<&mut Expr>, schema: &DFSchema) -> bool {
         if let Some(local) = &local
             && let Some(kind) = value.get_type(schema).ok().filter(lacks_zone)
         {
-            *value = in_zone(take(value), &kind, local);
+            *value = in_zone(take(value), &kind, local, scope);
             has_changed = true;
         } else if let Expr::ScalarFunction(call) = value
             && call.name() == "struct"
@@ -115,14 +147,14 @@ fn share_zone(values: Vec<&mut Expr>, schema: &DFSchema) -> bool {
         }
     }
     for _ in 0..rows.first().map_or(0, ExactSizeIterator::len) {
-        has_changed |= share_zone(rows.iter_mut().filter_map(Iterator::next).collect(), schema);
+        has_changed |= share_zone(rows.iter_mut().filter_map(Iterator::next).collect(), schema, scope);
     }
     has_changed
 }
 
 /// Applies [`share_zone`] to each column of a union. Rebuilding the union also picks up the types that other rules have
 /// changed.
-pub(super) fn share_zone_in_union(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+pub(super) fn share_zone_in_union(node: LogicalPlan, outer: &Scope) -> Result<Transformed<LogicalPlan>> {
     let LogicalPlan::Union(union) = &node else { return Ok(Transformed::no(node)) };
     let zone = |at: usize| union.inputs.iter().find_map(|input| local_type(input.schema().field(at).data_type()));
     let zones: Vec<Option<DataType>> = (0..union.schema.fields().len()).map(zone).collect();
@@ -131,9 +163,11 @@ pub(super) fn share_zone_in_union(node: LogicalPlan) -> Result<Transformed<Logic
     }
     let mut inputs = Vec::new();
     for input in &union.inputs {
+        let mut scope = Scope::within(outer);
+        scope.add(LogicalPlan::clone(input));
         let columns = input.schema().iter().zip(&zones).map(|((table, field), zone)| match zone {
             Some(local) if lacks_zone(field.data_type()) => {
-                let time = in_zone(Expr::from((table, field)), field.data_type(), local);
+                let time = in_zone(Expr::from((table, field)), field.data_type(), local, &scope);
                 time.alias_qualified(table.cloned(), field.name())
             }
             _ => Expr::from((table, field)),
@@ -156,11 +190,13 @@ fn lacks_zone(kind: &DataType) -> bool {
     matches!(item_type(kind), DataType::Date32 | DataType::Timestamp(_, None))
 }
 
-/// Casts a value of type `kind` to the `local` timestamp type, keeping the wall-clock time. A list is cast item by
-/// item.
-fn in_zone(value: Expr, kind: &DataType, local: &DataType) -> Expr {
+/// Casts a value of type `kind` to the `local` timestamp type, keeping the wall-clock time unless the value is known to
+/// be in UTC. A list is cast item by item.
+fn in_zone(value: Expr, kind: &DataType, local: &DataType, scope: &Scope) -> Expr {
     let like_value = |time: DataType| if kind.is_nested() { DataType::new_list(time, true) } else { time };
-    cast(cast(value, like_value(DataType::Timestamp(TimeUnit::Nanosecond, None))), like_value(local.clone()))
+    let is_in_utc = *item_type(kind) != DataType::Date32 && scope.source_of(&value).is_in_utc;
+    let time = DataType::Timestamp(TimeUnit::Nanosecond, is_in_utc.then(|| "+00:00".into()));
+    cast(cast(value, like_value(time)), like_value(local.clone()))
 }
 
 /// Adds the missing seconds to a text such as `'2019-01-22 00:28+01'`, where `expr` converts that text to a time or a

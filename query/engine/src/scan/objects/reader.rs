@@ -174,8 +174,8 @@ impl OpenObject {
         Ok(())
     }
 
-    /// Reads parts of the object's embedded search index. Each part has its own checksum, so damage makes only that
-    /// part unusable.
+    /// Reads parts of the object's embedded search index, or of its directory of series. Each part has its own checksum,
+    /// so damage makes only that part unusable.
     pub(super) async fn read_index(&self, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
         if self.uses_tail(ranges) {
             return self.read(ranges).await;

@@ -10,6 +10,7 @@ use super::{Op, Predicate, Subject, as_text};
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Operator;
+use metlog_read::filter::{self, Comparison};
 use metlog_read::hot::pushdown::{Cast, Condition, Number, Operand, Order, Pushdown, TESTS_MAX, Test, TextTest};
 use std::collections::BTreeSet;
 
@@ -115,8 +116,25 @@ fn test(subject: &Subject, op: &Op) -> Option<(Operand, Test)> {
         Op::EndsWith(suffix) => Test::Text(of_like(&[Element::AnyText, literal(suffix)], false)),
         Op::HasItem(item) => return Some((items(subject)?, Test::Text(TextTest::OneOf([item.clone()].into())))),
         Op::AnyFieldMatches(pattern) => return Some((items(subject)?, Test::Text(of_regex(pattern)))),
+        Op::FieldMatches(comparison) => return Some((items(subject)?, of_any_value(comparison)?)),
     };
     Some((operand(subject)?, test))
+}
+
+/// Returns a test that the value of a matching field passes. It ignores the keys, since listeners of other releases
+/// know no short names.
+fn of_any_value(Comparison { operator, value, .. }: &Comparison) -> Option<Test> {
+    let is_below = match operator {
+        filter::Operator::Equal => return Some(Test::Text(TextTest::OneOf([value.clone()].into()))),
+        filter::Operator::Matches => return Some(Test::Text(of_regex(value))),
+        filter::Operator::Less | filter::Operator::AtMost => true,
+        filter::Operator::Greater | filter::Operator::AtLeast => false,
+        filter::Operator::NotEqual | filter::Operator::NotMatches => return None,
+    };
+    // A long integer may differ from the bound although the doubles are equal. Adding zero turns -0 into 0.
+    let order = Order { less: is_below, equal: true, greater: !is_below };
+    let bound = Number::Double((value.parse::<f64>().ok()? + 0.0).to_bits());
+    Some(Test::Cast(Cast { is_short: false, can_fail: false }, order, bound))
 }
 
 fn operand(subject: &Subject) -> Option<Operand> {

@@ -26,6 +26,7 @@ use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{BinaryExpr, Expr, Like, Operator};
 use metlog_read::fields;
+use metlog_read::filter::{self, Comparison};
 use pattern::{Element, like_parts};
 
 /// A condition on a row, in SQL's logic of true, false and null.
@@ -100,6 +101,8 @@ pub(crate) enum Op {
     HasItem(String),
     /// The subject is a map, and this regular expression matches the value of a field that is no label.
     AnyFieldMatches(String),
+    /// The subject is a map, and a field passes this comparison, whose column is a short name such as `route`.
+    FieldMatches(Comparison),
 }
 
 impl Predicate {
@@ -172,6 +175,10 @@ impl Predicate {
                 ("ends_with", [subject, suffix]) => (subject, Op::EndsWith(text(suffix)?), false),
                 ("array_has", [list, item]) => (uncast(list), Op::HasItem(text(item)?), false),
                 (fields::FUNCTION, [map, pattern]) => (map, Op::AnyFieldMatches(text(pattern)?), false),
+                (fields::BY_NAME, [map, name, sign, value]) => {
+                    let operator = filter::Operator::from_sign(&text(sign)?)?;
+                    (map, Op::FieldMatches(Comparison { column: text(name)?, operator, value: text(value)? }), false)
+                }
                 _ => return None,
             },
             _ => return None,

@@ -7,7 +7,7 @@
 //! is not understood simply gives no clause.
 use super::pattern::{Element, Needle};
 use super::{Op, Predicate, Subject, as_text};
-use crate::filter::has_case;
+use crate::filter::{self, Comparison, has_case};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Operator;
 use metlog_catalog::search::TEXT;
@@ -41,6 +41,10 @@ pub(crate) enum Lookup {
     /// The term's value may be under any name in the map. An index key hashes the name and the value together, so the
     /// keys can be computed only once the names in an object are known.
     AnyKey,
+    /// Like `AnyKey`, under the names that this short name stands for.
+    Named(String),
+    /// A value of the map contains `text`, whose IDs have these keys.
+    Inside { text: String, keys: Vec<u64> },
 }
 
 /// Alternative terms. A matching row contains at least one of the terms.
@@ -79,6 +83,11 @@ fn terms(subject: &Subject, op: &Op) -> Vec<Term> {
         }
         Op::Contains(part) => Vec::from_iter(substring(subject, part)),
         Op::HasItem(value) => Vec::from_iter(item(subject, value)),
+        Op::AnyFieldMatches(pattern) => Vec::from_iter(inside_value(subject, pattern)),
+        Op::FieldMatches(Comparison { column: name, operator: filter::Operator::Equal, value }) => {
+            let Subject::Column(map) = subject else { return Vec::new() };
+            vec![Term { column: map.clone(), map_value: Some(value.clone()), lookup: Lookup::Named(name.clone()) }]
+        }
         _ => Vec::new(),
     }
 }
@@ -116,18 +125,29 @@ fn substring(of: &Subject, part: &str) -> Option<Term> {
         return None;
     }
 
-    // The index has keys only for the IDs in a text, so a substring without an ID has none.
-    let mut keys = Vec::new();
-    Keys::of(TEXT).ids(part, &mut Vec::new(), |key| keys.push(key));
-    let step = keys.len().div_ceil(TEXT_KEYS_MAX).max(1);
-    let keys = keys.into_iter().step_by(step).collect();
-
+    let keys = text_keys(part);
     let (column, lookup) = match of {
         Subject::ExceptionText { map } => (map, Lookup::Exception(keys)),
         Subject::Column(column) if column == TEXT => (column, Lookup::Text(keys)),
         _ => return None,
     };
     Some(Term { column: column.clone(), map_value: None, lookup })
+}
+
+/// The index has keys only for the IDs in a text, so a substring without an ID has none.
+fn text_keys(part: &str) -> Vec<u64> {
+    let mut keys = Vec::new();
+    Keys::of(TEXT).ids(part, &mut Vec::new(), |key| keys.push(key));
+    let step = keys.len().div_ceil(TEXT_KEYS_MAX).max(1);
+    keys.into_iter().step_by(step).collect()
+}
+
+/// Returns the term for a pattern that a value of a map must match, if that is a plain ASCII text with an ID.
+fn inside_value(map: &Subject, pattern: &str) -> Option<Term> {
+    let Subject::Column(column) = map else { return None };
+    let text = Needle::of_regex(pattern).map(|needle| needle.text).filter(|text| text.is_ascii())?;
+    let keys = Some(text_keys(&text)).filter(|keys| !keys.is_empty())?;
+    Some(Term { column: column.clone(), map_value: None, lookup: Lookup::Inside { text, keys } })
 }
 
 /// Returns the terms that a text must contain in order to have the substring `part`.

@@ -17,8 +17,8 @@ use datafusion::physical_expr::expressions::{
     Literal, NotExpr, TryCastExpr,
 };
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
-use metlog_read::fields;
 use metlog_read::filter::FILTER_BYTES_MAX;
+use metlog_read::{extract, fields};
 use std::sync::Arc;
 
 type Expression = Arc<dyn PhysicalExpr>;
@@ -27,7 +27,7 @@ type Expression = Arc<dyn PhysicalExpr>;
 #[rustfmt::skip]
 const FUNCTIONS: &[&str] = &[
     "event_names", "exception_group", "exception_of", "exception_text", "log_pattern", "map_values", "octet_length",
-    "request_failed", "service_of", "services_of", number_order::TO_KEY,
+    "request_failed", "service_of", "services_of", number_order::TO_KEY, extract::FUNCTION, fields::BY_NAME,
 ];
 /// The same, if the second argument is a constant for which they do not always fail.
 #[rustfmt::skip]

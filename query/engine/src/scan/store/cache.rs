@@ -1,7 +1,8 @@
 //! Caches byte ranges of stored objects from one query to the next, in memory and optionally on disk.
 //!
 //! **Invariant.** No entry is ever stale. A key names one range of one version of an object, and queries learn about
-//! versions from listings of the store and from the catalog, never from this cache.
+//! versions from listings of the store and from the catalog, never from this cache. Partial aggregates are cached here
+//! too, and name the conditions that they hold for, which their reader checks: see `aggregate_cache::shared`.
 use async_trait::async_trait;
 use bytes::Bytes;
 use metlog_catalog::Lru;

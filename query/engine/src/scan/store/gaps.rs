@@ -5,6 +5,7 @@
 use super::sides::FailedSides;
 use crate::error::ErrorKind;
 use datafusion::error::DataFusionError;
+use metlog_model::fleet::announcement_key;
 use metlog_store::ErrorClass;
 use object_store::Error;
 use parking_lot::Mutex;
@@ -62,14 +63,15 @@ impl State {
             return self.discovery_error.as_ref().map(|why| line(why));
         };
         let names: Vec<&str> = self.listeners.keys().take(NAMES_MAX).map(String::as_str).collect();
-        Some(match self.listeners.len() {
+        let missing = match self.listeners.len() {
             1 => format!("unstored rows of the listener {first} are missing: {}", line(why)),
             count => {
                 let names = names.join(", ");
                 let more = if count > NAMES_MAX { ", ..." } else { "" };
                 format!("unstored rows of {count} listeners are missing ({names}{more}); {first}: {}", line(why))
             }
-        })
+        };
+        Some(format!("{missing}. If its host is retired, delete `{}` from the warehouse", announcement_key(first)))
     }
 }
 

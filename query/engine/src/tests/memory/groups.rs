@@ -29,7 +29,7 @@ async fn held_and_spilled_buckets_give_the_groups_of_one_table() {
          from (select {N} as n from messages) group by 1, 2"
     );
     let sql = format!(
-        "select rows, count(*), count(k), sum(mean * (odd + 1)), sum(least::bigint), sum(last % 977), max(k) \
+        "select rows, count(*), count(k), sum(mean * (odd + 1)), sum(btrim(least)::bigint), sum(last % 977), max(k) \
          from ({groups}) group by 1 order by 1"
     );
     let expected = roomy().query(&sql).await.unwrap().collect().await.unwrap();

@@ -107,7 +107,11 @@ async fn a_flipped_bit_in_any_kind_of_object_changes_no_value() {
     for (directory, sql) in [
         ("merged/trace_summaries", summaries),
         ("merged/metric_hours", "select name, sum(count) from metrics where hour = 0 group by 1"),
-        ("merged/metric_series", "select distinct name from metric_series where hour = 0"),
+        (
+            "merged/metric_series",
+            "select distinct name from metric_series \
+             where timestamp >= '2026-03-04T00:00:00Z' and timestamp < '2026-03-04T01:00:00Z'",
+        ),
     ] {
         damage(&store, directory, sql, ExpectedOutcome::ReadsOthers).await;
     }

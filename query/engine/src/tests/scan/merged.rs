@@ -216,9 +216,14 @@ async fn series_of_a_merged_hour_come_from_its_summary() {
     let expected = ask(&engine, &series("metrics")).await.unwrap();
     assert_eq!(expected.as_array().unwrap().len(), 4);
     check(ask(&engine, &series("metric_series")).await, expected);
-    // The summary has seven rows for four series, because three series later have longer windows.
     let rows = "select count(*) as n from metric_series";
-    check(ask(&engine, rows).await, json!([{"n": 7}]));
+    check(ask(&engine, rows).await, json!([{"n": 4}]));
+    // Three series later have longer windows.
+    check(
+        ask(&engine, "select count(window_seconds + 1) as n, max(window_seconds) as s from metric_series").await,
+        json!([{"n": 7, "s": 2.0}]),
+    );
+    check(ask(&engine, "select count(value) as n from metric_series").await, json!([{"n": 60}]));
     // The summary does not say which series occur in a part of the hour, so this query reads the rows.
-    check(ask(&engine, &format!("{rows} where timestamp > '2026-03-04T05:00:20Z'")).await, json!([{"n": 20}]));
+    check(ask(&engine, &format!("{rows} where timestamp > '2026-03-04T05:00:20Z'")).await, json!([{"n": 3}]));
 }

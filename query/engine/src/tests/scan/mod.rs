@@ -3,6 +3,7 @@ mod aggregate_cache;
 mod checksums;
 mod counts;
 mod daily;
+mod gauges;
 mod hot;
 mod map_values;
 mod merged;
@@ -17,6 +18,7 @@ mod stages;
 mod store_outage;
 #[path = "../../../../traces/src/find/tag_condition.rs"]
 mod tag_condition;
+mod tagged;
 mod trace_summaries;
 mod traces;
 mod unpartitioned;

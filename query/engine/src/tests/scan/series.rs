@@ -4,7 +4,7 @@ use super::fake_store::FakeStore;
 use super::merged::{compact, store_segment};
 use super::rollups::window;
 use super::*;
-use crate::{Permissions, SeriesScan, TextCondition, Values};
+use crate::{Detail, Permissions, SeriesScan, TextCondition, Values};
 use arrow::array::{AsArray, Float64Array, TimestampMicrosecondArray};
 use arrow::util::display::array_value_to_string;
 use metlog_model::time::{HOUR as HOUR_MICROS, SECOND, rfc3339};
@@ -76,7 +76,8 @@ async fn compare(engine: &Engine, reader: &Permissions) -> Vec<usize> {
             let table = Table::Metrics;
             let columns = COLUMNS.to_vec();
             let dictionary = Some("hostname");
-            let scan = SeriesScan { table, columns, dictionary, times, conditions, needs_all_rows: true };
+            let scan =
+                SeriesScan { table, columns, dictionary, times, conditions, tags: Vec::new(), detail: Detail::Rows };
             counts.push(row_count(&checked_scan(engine, reader, scan, &sql).await));
         }
     }
@@ -150,7 +151,8 @@ async fn merged_samples_are_read_through_the_directory_of_their_series() {
         dictionary: Some("labels"),
         times: (HOUR.start(), HOUR.start() + 1_999 * SECOND),
         conditions: vec![TextCondition::new("instance", wanted.map(|it| Values::Exactly(it.into())).into())],
-        needs_all_rows: true,
+        tags: Vec::new(),
+        detail: Detail::Rows,
     };
     let sql = "select * from samples where instance in ('a', 'd') and value < 2000 order by value";
     let everyone = Permissions::everything();

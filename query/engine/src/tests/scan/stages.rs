@@ -140,7 +140,7 @@ const FALLIBLE: [Term; 7] = [
     ("payload > 9", |row| Ok(Some(row.v.ok_or(())? > 9))),
     ("cast(nullif(fields['v'], 'n/a') as int) > 3", |row| Ok(row.v.map(|v| v > 3))),
     ("cast(fields['parts'] as int) > 0", |row| Ok(Some(row.parts > 0))),
-    ("10 / cast(fields['parts'] as int) > 6", |row| Ok(Some(10_i64.checked_div(row.parts).ok_or(())? > 6))),
+    ("10 div cast(fields['parts'] as int) > 6", |row| Ok(Some(10_i64.checked_div(row.parts).ok_or(())? > 6))),
 ];
 
 enum Tree {
@@ -268,9 +268,9 @@ async fn guards_protect_across_clauses_and_subqueries() {
         "select sum(n) from (select count(*) as n from messages group by logger, fields['v'] having logger = 'web' and V >= 20)",
         "select sum(n) from (select count(*) as n from messages group by pid, payload having max(logger) = 'web' and payload::int >= 20)",
         "select sum(n) from (select count(*) as n from messages group by pid having max(logger) = 'web' and max(payload)::int >= 20)",
-        "select sum(n) from (select sum(V / 20) filter (where logger = 'web') as n, max(V) filter (where logger = 'web') from messages group by pid % 2)",
-        "select sum(V / 20) filter (where logger = 'web') from messages",
-        "select max(n) from (select sum(V / 20) filter (where logger = 'web') over () as n from messages)",
+        "select sum(n) from (select sum(V div 20) filter (where logger = 'web') as n, max(V) filter (where logger = 'web') from messages group by pid % 2)",
+        "select sum(V div 20) filter (where logger = 'web') from messages",
+        "select max(n) from (select sum(V div 20) filter (where logger = 'web') over () as n from messages)",
         "select count(*) from messages group by V >= 20 and V < 99 and logger = 'web' order by 1 limit 1",
         "select count(*) from (select logger <> 'web' or V < 20 as is_small from messages limit 5000) where not is_small",
         "select count(*) from messages m join range(5000) r on pid = value and (value < 0 or logger = 'web' and V + 0 * value >= 20)",

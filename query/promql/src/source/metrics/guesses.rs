@@ -5,10 +5,9 @@
 //! Earlier releases named every series by such guesses. This file also computes these *former* names and labels, so
 //! that a selector that uses them keeps working. For example, the OTLP counter `total.drops` with the unit `1/s` is
 //! named `drops_per_second_total`, and is also found as `total_drops_per_second_total`.
-use super::names::{IDENTIFYING, PER_UNITS, Stored, UNITS, join, set_of_target, spelled_out};
+use super::names::{Draft, IDENTIFYING, PER_UNITS, Stored, UNITS, join, set_of_target, spelled_out};
 use crate::labels::{Labels, NAME};
 use metlog_model::sent::{Description, MetricType, Origin, TagSource};
-use std::collections::BTreeMap;
 
 impl Stored<'_> {
     /// Returns whether the series looks like OTLP. OpenTelemetry's SDKs name their service and scope. A row without a
@@ -76,10 +75,10 @@ impl Stored<'_> {
             return self.statsd_labels();
         }
         let unit_key = self.unit_key();
-        let mut labels = BTreeMap::<String, String>::new();
+        let mut labels = Draft::new();
         let is_label = |key: &&str| !IDENTIFYING.contains(key) && Some(*key) != unit_key;
         for (key, value) in self.tags.iter().filter(|(key, _)| is_label(key)) {
-            join(&mut labels, former_word(key, '_', "key_"), value);
+            join(&mut labels, former_word(key, '_', "key_").into(), value);
         }
         let job = match (self.tag("service.namespace"), self.tag("service.name")) {
             ("", name) | (_, name @ "") => name.to_owned(),
@@ -87,9 +86,9 @@ impl Stored<'_> {
         };
         let instance = self.tag("service.instance.id");
         for (label, value) in [("job", job.as_str()), ("instance", instance), ("host_name", self.hostname)] {
-            set_of_target(&mut labels, label, value);
+            set_of_target(&mut labels, label, value.into());
         }
-        labels.insert(NAME.to_owned(), self.former_name(unit_key.map_or("", |key| self.tag(key))));
+        labels.insert(NAME.into(), self.former_name(unit_key.map_or("", |key| self.tag(key))).into());
         Labels::new(labels)
     }
 

@@ -21,6 +21,7 @@ mod output;
 mod routes;
 mod rows;
 mod stored_names;
+mod tags;
 mod targets;
 pub(super) mod warnings;
 mod windows;
@@ -37,14 +38,13 @@ use crate::storage::{Metadata, Selection, VisitSamples};
 use crate::timing::Millis;
 use arrow::array::RecordBatch;
 use hashbrown::{DefaultHashBuilder, HashMap};
-use metlog_engine::{Error, SeriesScan};
+use metlog_engine::{Detail, Error, SeriesKey, SeriesScan, series_runs};
 use metlog_model::sent::sketch::Bins;
 use metlog_model::sent::{Description, TOTALS_PERIOD};
-use metlog_model::table::Table;
 use names::{Stored, TARGET_INFO};
 use output::{Kind, Output};
 use routes::Routes;
-use rows::Columns;
+use rows::{Columns, Row};
 use std::collections::BTreeSet;
 use std::hash::BuildHasher;
 use targets::Resources;
@@ -94,21 +94,23 @@ impl Reading<'_> {
             first.saturating_sub(first.rem_euclid(TOTALS_PERIOD / 1_000))
         };
         let start = if self.has_values { self.first_alive().min(with_totals()) } else { self.selection.start };
-        SeriesScan {
-            table: Table::Metrics,
-            columns: rows::COLUMNS.into(),
-            dictionary: None,
-            times: conditions::times(start, self.selection.end),
-            // `target_info` needs rows of every name, because any row may be the only one of its resource.
-            conditions: Vec::from_iter(names::condition(&self.selection).filter(|_| !self.may_want_targets())),
-            needs_all_rows: self.has_values,
+        let scan = SeriesScan {
+            detail: if self.has_values { Detail::Rows } else { Detail::Listing },
+            ..SeriesScan::of_metrics(&rows::COLUMNS, conditions::times(start, self.selection.end))
+        };
+        // `target_info` needs the rows of every series, because any row may be the only one of its resource.
+        if self.may_want_targets() {
+            return scan;
         }
+        let conditions = Vec::from_iter(names::condition(&self.selection));
+        SeriesScan { conditions, tags: tags::conditions(&self.selection), ..scan }
     }
 }
 
 /// The series that a scan has found so far.
 pub(super) struct Metrics<'s> {
     reading: Reading<'s>,
+    may_want_targets: bool,
     /// Maps a 128-bit hash of each stored series to an index in `routes`, or to `None` if the series is not selected.
     /// The key is a hash because the full names and tags of the unselected series could use up the query's memory.
     known: HashMap<[u64; 2], Option<usize>>,
@@ -126,6 +128,7 @@ impl<'s> Metrics<'s> {
     pub(super) fn new(reading: Reading<'s>) -> Metrics<'s> {
         Metrics {
             reading,
+            may_want_targets: reading.may_want_targets(),
             known: HashMap::new(),
             hashers: Default::default(),
             routes: Vec::new(),
@@ -158,42 +161,51 @@ impl<'s> Metrics<'s> {
     pub(super) fn add(&mut self, rows: &RecordBatch) -> Result<(), Error> {
         let columns = Columns::new(rows)?;
         let first_alive = self.reading.first_alive();
-        let mut tags = Vec::new();
-        let mut key = Vec::new();
-        for at in 0..rows.num_rows() {
-            let row = columns.row(at);
-            // Rows before `first_alive` were read only to find the running totals of cumulative series. Skip the other
-            // rows of that time, except those of gauges, which may be kept for longer.
-            if windows::milliseconds(row.end) < first_alive
-                && columns.kinds.value(at) != "gauge"
-                && !row.description.is_some_and(Description::is_of_cumulative)
-            {
-                continue;
-            }
-            tags.clear();
-            tags.extend(columns.tags(at));
-            let name = columns.names.value(at);
-            let stored =
-                Stored { name, kind: columns.kinds.value(at), hostname: columns.hostnames.value(at), tags: &tags };
-            key.clear();
-            let texts = [name, stored.kind, stored.hostname, row.description.unwrap_or_default()];
-            for text in texts.into_iter().chain(tags.iter().flat_map(|(key, value)| [*key, *value])) {
-                key.extend_from_slice(text.as_bytes());
-                // This byte is a safe separator, because UTF-8 never contains it.
-                key.push(0xff);
-            }
-            let hash = self.hashers.each_ref().map(|it| it.hash_one((&key, row.timer_types, row.has_statsd_times)));
-            let place = match self.known.get(&hash) {
-                Some(place) => *place,
-                None => {
-                    let place = self.route(stored, &row);
-                    self.known.insert(hash, place);
-                    place
+        for (key, run) in series_runs(rows)? {
+            let kind = key.kind();
+            let (is_gauge, is_timer) = (kind == "gauge", kind == "timer");
+            let mut last = None;
+            for at in run.clone() {
+                let row = columns.row(at, is_timer);
+                // Rows before `first_alive` were read only to find the running totals of cumulative series. Skip the
+                // other rows of that time, except those of gauges, which may be kept for longer.
+                if windows::milliseconds(row.end) < first_alive
+                    && !is_gauge
+                    && !row.description.is_some_and(Description::is_of_cumulative)
+                {
+                    continue;
                 }
-            };
-            place.map(|place| self.add_row(place, &row)).transpose()?;
+
+                // The names also depend on how a row was sent, which seldom changes within a run.
+                let form = row.form();
+                let place = match last {
+                    Some((known, place)) if known == form => place,
+                    _ => {
+                        let place = self.place(key, &row);
+                        if let Some(place) = place.filter(|_| last.is_none()) {
+                            self.reserve(place, &row, run.end - at);
+                        }
+                        last.insert((form, place)).1
+                    }
+                };
+                place.map(|place| self.add_row(place, &row)).transpose()?;
+            }
         }
         Ok(())
+    }
+
+    /// Returns the index in `routes` for the rows of a series that were sent like `row`, or `None` if they are not selected.
+    fn place(&mut self, key: SeriesKey<'_>, row: &Row<'_>) -> Option<usize> {
+        let hash = self.hashers.each_ref().map(|it| it.hash_one((key, row.form())));
+        if let Some(place) = self.known.get(&hash) {
+            return *place;
+        }
+
+        let tags = Vec::from_iter(key.tags());
+        let place =
+            self.route(Stored { name: key.name(), kind: key.kind(), hostname: key.hostname(), tags: &tags }, row);
+        self.known.insert(hash, place);
+        place
     }
 
     /// Visits each translated series, and returns the warnings for the user.

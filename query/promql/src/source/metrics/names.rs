@@ -15,6 +15,7 @@ use crate::storage::Selection;
 use metlog_engine::{TextCondition, Values};
 use metlog_model::sent::{Description, MetricType, Origin};
 use metlog_runtime::exposition::underscored;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// The name of the series that carries the attributes of an OTLP *resource*, the process or host that sends metrics.
@@ -53,19 +54,22 @@ pub(super) struct Stored<'a> {
     pub(super) tags: &'a [(&'a str, &'a str)],
 }
 
+/// Labels that are being collected. Most names and values are borrowed from the stored series.
+pub(super) type Draft<'a> = BTreeMap<Cow<'a, str>, Cow<'a, str>>;
+
 /// Adds a label. If several keys translate to the same name, their values are joined with `;`.
-pub(super) fn join(labels: &mut BTreeMap<String, String>, name: String, value: &str) {
+pub(super) fn join<'a>(labels: &mut Draft<'a>, name: Cow<'a, str>, value: &'a str) {
     let known = labels.entry(name).or_default();
-    *known = if known.is_empty() { value.to_owned() } else { format!("{known};{value}") };
+    *known = if known.is_empty() { value.into() } else { format!("{known};{value}").into() };
 }
 
 /// Sets a label that identifies the sender, such as `job` or `instance`. As in a Prometheus scrape, an existing label
 /// of that name is renamed to `exported_<name>`.
-pub(super) fn set_of_target(labels: &mut BTreeMap<String, String>, name: &str, value: &str) {
+pub(super) fn set_of_target<'a>(labels: &mut Draft<'a>, name: &'a str, value: Cow<'a, str>) {
     if !value.is_empty()
-        && let Some(tag) = labels.insert(name.to_owned(), value.to_owned())
+        && let Some(tag) = labels.insert(name.into(), value)
     {
-        labels.insert(format!("exported_{name}"), tag);
+        labels.insert(format!("exported_{name}").into(), tag);
     }
 }
 
@@ -82,8 +86,8 @@ impl<'a> Stored<'a> {
     pub(super) fn statsd_labels(&self) -> Labels {
         let mut labels = BTreeMap::new();
         self.tags.iter().for_each(|(key, value)| join(&mut labels, statsd_word(key), value));
-        set_of_target(&mut labels, "instance", self.hostname);
-        labels.insert(NAME.to_owned(), statsd_word(self.name));
+        set_of_target(&mut labels, "instance", self.hostname.into());
+        labels.insert(NAME.into(), statsd_word(self.name));
         Labels::new(labels)
     }
 
@@ -96,17 +100,17 @@ impl<'a> Stored<'a> {
     }
 
     /// Returns the labels for the resource's attributes, and separately the `job` and `instance` labels.
-    fn resource(&self, description: &Description) -> (BTreeMap<String, String>, [(&'static str, String); 2]) {
+    fn resource(&self, description: &Description) -> (Draft<'a>, [(&'static str, Cow<'a, str>); 2]) {
         let mut attributes = self.attributes(description, &[Origin::Resource]);
         let [name, namespace, instance] =
             IDENTIFYING.map(|wanted| attributes.iter().find(|(key, _)| *key == wanted).map(|(_, value)| *value));
         let job = match (namespace, name) {
-            (Some(namespace), Some(name)) => format!("{namespace}/{name}"),
-            (_, name) => name.unwrap_or_default().to_owned(),
+            (Some(namespace), Some(name)) => format!("{namespace}/{name}").into(),
+            (_, name) => name.unwrap_or_default().into(),
         };
         attributes.retain(|(key, _)| !IDENTIFYING.contains(key));
         attributes.extend(Some(("host.name", self.hostname)).filter(|(_, host)| !host.is_empty()));
-        (labels_of(&attributes), [("job", job), ("instance", instance.unwrap_or_default().to_owned())])
+        (labels_of(&attributes), [("job", job), ("instance", instance.unwrap_or_default().into())])
     }
 
     /// Returns the labels of an OTLP series. For a histogram, the caller appends suffixes such as `_count` to the name.
@@ -115,8 +119,8 @@ impl<'a> Stored<'a> {
         labels.extend(labels_of(&self.attributes(description, &[Origin::Scope])));
         let own = labels_of(&self.attributes(description, &[Origin::Point, Origin::TypedPoint]));
         labels.extend(own.into_iter().filter(|(_, value)| !value.is_empty()));
-        target.iter().for_each(|(name, value)| set_of_target(&mut labels, name, value));
-        labels.insert(NAME.to_owned(), self.otlp_name(description));
+        target.into_iter().for_each(|(name, value)| set_of_target(&mut labels, name, value));
+        labels.insert(NAME.into(), self.otlp_name(description).into());
         Labels::new(labels)
     }
 
@@ -128,8 +132,8 @@ impl<'a> Stored<'a> {
         if labels.is_empty() || target.iter().all(|(_, value)| value.is_empty()) {
             return None;
         }
-        target.iter().for_each(|(name, value)| set_of_target(&mut labels, name, value));
-        labels.insert(NAME.to_owned(), TARGET_INFO.to_owned());
+        target.into_iter().for_each(|(name, value)| set_of_target(&mut labels, name, value));
+        labels.insert(NAME.into(), TARGET_INFO.into());
         Some(Labels::new(labels))
     }
 
@@ -190,28 +194,44 @@ fn words(text: &str) -> Vec<&str> {
     text.split(|letter| !is_of_word(letter)).filter(|word| !word.is_empty()).collect()
 }
 
-fn labels_of(attributes: &[(&str, &str)]) -> BTreeMap<String, String> {
+/// True if a text is a valid name already, and no rule of naming changes it.
+fn is_plain(text: &str) -> bool {
+    text.starts_with(|first: char| first.is_ascii_alphabetic())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+}
+
+fn labels_of<'a>(attributes: &[(&'a str, &'a str)]) -> Draft<'a> {
     let mut labels = BTreeMap::new();
     for (key, value) in attributes.iter().filter(|(key, _)| !key.is_empty()) {
-        let word = underscored(key);
+        if is_plain(key) {
+            join(&mut labels, (*key).into(), value);
+            continue;
+        }
+
+        let mut word = underscored(key);
         let start = match word.as_bytes() {
             [b'0'..=b'9', ..] => "key_",
             [b'_', b'_', ..] => "",
             [b'_', ..] => "key",
             _ => "",
         };
-        join(&mut labels, format!("{start}{word}"), value);
+        word.insert_str(0, start);
+        join(&mut labels, word.into(), value);
     }
     labels
 }
 
 /// Sanitises a name as statsd_exporter does: each disallowed character becomes `_`, and a run of dashes becomes one
 /// `_`.
-fn statsd_word(text: &str) -> String {
+fn statsd_word(text: &str) -> Cow<'_, str> {
+    if is_plain(text) {
+        return text.into();
+    }
+
     let mut letters: Vec<char> = text.chars().collect();
     letters.dedup_by(|a, b| (*a, *b) == ('-', '-'));
     let word = underscored(&String::from_iter(letters));
-    if word.starts_with(|first: char| first.is_ascii_digit()) { format!("_{word}") } else { word }
+    if word.starts_with(|first: char| first.is_ascii_digit()) { format!("_{word}").into() } else { word.into() }
 }
 
 /// Returns a scan condition that keeps every stored name that could translate to a selected name.

@@ -30,13 +30,14 @@ use crate::source::conditions;
 use crate::storage::{Metadata, STALE};
 use metlog_engine::{Error, ErrorKind, Values};
 use metlog_model::sent::{Buckets, Description, Layout, Link, MetricType, TimerTypes, idle};
+use std::cell::OnceCell;
 use std::hash::BuildHasher;
 
-const QUANTILE: &str = "quantile";
+pub(super) const QUANTILE: &str = "quantile";
 /// The quantiles of a statsd timer. These are the defaults of statsd_exporter.
 const QUANTILES: [f64; 3] = [0.5, 0.9, 0.99];
 /// The label with which a selector chooses among statsd metrics of the same name. The label is not shown in results.
-const TYPE: &str = "__type__";
+pub(super) const TYPE: &str = "__type__";
 /// The scale (resolution) of the native histogram that is made from the sketch of a [`Form::Older`] row. This is the
 /// finest scale whose buckets are still wider than the sketch's bins.
 const SKETCH_SCALE: i32 = 5;
@@ -79,9 +80,10 @@ pub(super) struct Routes {
 struct Names<'r> {
     reading: &'r Reading<'r>,
     labels: Labels,
+    stored: Stored<'r>,
     /// The former labels, which earlier releases gave to the series. Selectors that were written for these labels keep
     /// working. `None` if the labels are the same as `labels`.
-    former: Option<Labels>,
+    former: OnceCell<Option<Labels>>,
     /// The value of [`TYPE`] for a statsd series, and empty for OTLP.
     statsd_kind: &'r str,
 }
@@ -92,7 +94,10 @@ impl Names<'_> {
     /// are used only if the selector explicitly asks for a former name or label.
     fn wanted(&self, suffix: &str, open: &str) -> Option<Labels> {
         let matchers = self.reading.selection.matchers;
-        let suffixed = |labels: &Labels| labels.with(NAME, &[labels.get(NAME), suffix].concat());
+        let suffixed = |labels: &Labels| match suffix {
+            "" => labels.clone(),
+            _ => labels.with(NAME, &[labels.get(NAME), suffix].concat()),
+        };
         let is_accepted = |labels: &Labels| {
             // Match `__type__` against the statsd kind, although the series has no such label.
             let value = |name: &str| Some(self.statsd_kind).filter(|kind| name == TYPE && !kind.is_empty());
@@ -103,7 +108,8 @@ impl Names<'_> {
         if is_accepted(&labels) {
             return Some(labels);
         }
-        let former = self.former.as_ref().map(suffixed).filter(is_accepted)?;
+        let former = self.former.get_or_init(|| Some(self.stored.former_labels()).filter(|it| *it != self.labels));
+        let former = former.as_ref().map(suffixed).filter(is_accepted)?;
         let is_former_label = |name: &str| labels.get(name).is_empty() && !former.get(name).is_empty();
         let has_former_name = former.get(NAME) != labels.get(NAME) && self.is_named(&former);
         (has_former_name || matchers.iter().any(|matcher| is_former_label(&matcher.name))).then_some(former)
@@ -142,16 +148,14 @@ impl Metrics<'_> {
             (None, "counter") => "counter",
             (None, _) => "gauge",
         };
-        let unit = description.map(|description| stored.unit(description)).unwrap_or_default();
-        self.metadata.insert(Metadata {
-            name: labels.get(NAME).to_owned(),
-            kind: kind.to_owned(),
-            help: String::new(),
-            unit,
-        });
+        if !self.reading.has_values {
+            let unit = description.map(|description| stored.unit(description)).unwrap_or_default();
+            let name = labels.get(NAME).to_owned();
+            self.metadata.insert(Metadata { name, kind: kind.to_owned(), help: String::new(), unit });
+        }
 
         let resource = match (&own, &guessed) {
-            _ if !self.reading.may_want_targets() => None,
+            _ if !self.may_want_targets => None,
             (Some(description), _) => {
                 let labels = stored.target_labels(description).filter(|it| self.reading.selection.accepts(it));
                 labels.map(|labels| self.resources.place(labels))
@@ -167,10 +171,8 @@ impl Metrics<'_> {
             (None, None) => Form::Statsd(if row.timer_types.has_milliseconds() { 1e3 } else { 1.0 }),
         };
         let reading = self.reading;
-        let former =
-            (!reading.selection.matchers.is_empty()).then(|| stored.former_labels()).filter(|it| *it != labels);
         let statsd_kind = if matches!(form, Form::Statsd(_)) { stored.kind } else { "" };
-        let names = Names { reading: &reading, labels, former, statsd_kind };
+        let names = Names { reading: &reading, labels, stored, former: OnceCell::new(), statsd_kind };
         let routes = Routes { id, resource, ..self.routes_of(stored.kind, form, &names) };
         if let Some(gauge) = routes.gauge
             && idle::is_kept(statsd_kind, stored.hostname, stored.tags.iter().copied())
@@ -232,6 +234,20 @@ impl Metrics<'_> {
         let native = is_native.then(|| names.wanted("", "")).flatten().map(|it| output.natives.place(it, Kind::Otlp));
         let summary = has_quantiles.then(|| names.wanted("", QUANTILE)).flatten();
         Routes { form, id: 0, gauge, count, sum, buckets, native, resource: None, summary, quantiles: Vec::new() }
+    }
+
+    /// Makes room for a run of this many rows like `row`, so that a counter's list is not copied as it grows.
+    pub(super) fn reserve(&mut self, at: usize, row: &Row<'_>, rows: usize) {
+        let routes = &self.routes[at];
+        for counter in [routes.count, routes.sum].into_iter().flatten().filter(|_| self.reading.has_values) {
+            let counter = &mut self.output.counters.list[counter];
+            self.output.bytes -= counter.memory_bytes();
+            match routes.stamp(row).point {
+                Some(_) => counter.points.reserve(rows),
+                None => counter.increments.reserve(rows),
+            }
+            self.output.bytes += counter.memory_bytes();
+        }
     }
 
     /// Adds a row to each output series in `self.routes[at]`. Unless `has_values`, the query wants only the labels of

@@ -12,28 +12,12 @@ use metlog_model::sent::{Sent, TimerTypes};
 use metlog_model::time::SECOND;
 use std::ops::Range;
 
-/// The columns that a scan must read in addition to the timestamp.
-pub(super) const COLUMNS: [&str; 12] = [
-    "name",
-    "kind",
-    "hostname",
-    "tags",
-    "window_seconds",
-    "count",
-    "sum",
-    "min",
-    "value",
-    "samples",
-    "sketch",
-    "percentiles",
-];
+/// The columns that a scan must read in addition to the timestamp and the series.
+pub(super) const COLUMNS: [&str; 8] =
+    ["window_seconds", "count", "sum", "min", "value", "samples", "sketch", "percentiles"];
 
 /// The columns of one batch, downcast to their types.
 pub(super) struct Columns<'b> {
-    pub(super) names: &'b StringArray,
-    pub(super) kinds: &'b StringArray,
-    pub(super) hostnames: &'b StringArray,
-    tags: (&'b MapArray, &'b StringArray, &'b StringArray),
     times: &'b TimestampMicrosecondArray,
     seconds: &'b Float64Array,
     counts: &'b Float64Array,
@@ -77,13 +61,8 @@ fn entries(maps: &MapArray, row: usize) -> Range<usize> {
 
 impl<'b> Columns<'b> {
     pub(super) fn new(rows: &'b RecordBatch) -> Result<Columns<'b>, Error> {
-        let tags = column::<MapArray>(rows, "tags")?;
         let percentiles = column::<MapArray>(rows, "percentiles")?;
         Ok(Columns {
-            names: column(rows, "name")?,
-            kinds: column(rows, "kind")?,
-            hostnames: column(rows, "hostname")?,
-            tags: (tags, tags.keys().as_string(), tags.values().as_string()),
             times: column(rows, "timestamp")?,
             seconds: column(rows, "window_seconds")?,
             counts: column(rows, "count")?,
@@ -100,12 +79,7 @@ impl<'b> Columns<'b> {
         })
     }
 
-    pub(super) fn tags(&self, row: usize) -> impl Iterator<Item = (&'b str, &'b str)> {
-        let (tags, keys, values) = self.tags;
-        entries(tags, row).map(|entry| (keys.value(entry), values.value(entry)))
-    }
-
-    pub(super) fn row(&self, at: usize) -> Row<'b> {
+    pub(super) fn row(&self, at: usize, is_timer: bool) -> Row<'b> {
         let number = |numbers: &Float64Array| numbers.is_valid(at).then(|| numbers.value(at));
         let end = self.times.value(at);
         let length = (self.seconds.value(at) * SECOND as f64).round() as i64;
@@ -123,7 +97,7 @@ impl<'b> Columns<'b> {
         let entries = entries(percentiles, at);
         let (description, sent) = Sent::read(entries.clone().map(|it| (keys.value(it), values.value(it)))).unzip();
         // Apart from timers, only values that were sent with their own timestamp fill the `samples` column.
-        let is_timestamped = samples.is_some() && self.kinds.value(at) != "timer";
+        let is_timestamped = samples.is_some() && !is_timer;
         Row {
             since: end.saturating_sub(length),
             end,
@@ -141,7 +115,12 @@ impl<'b> Columns<'b> {
     }
 }
 
-impl Row<'_> {
+impl<'b> Row<'b> {
+    /// Returns all that the row says of how it was sent.
+    pub(super) fn form(&self) -> (Option<&'b str>, TimerTypes, bool) {
+        (self.description, self.timer_types, self.has_statsd_times)
+    }
+
     /// Returns the quantiles that the sender of a summary computed, as `(rank, value)`. The key `upper_99_9` gives the
     /// rank 0.999, and the minimum has rank 0.
     pub(super) fn quantiles(&self) -> impl Iterator<Item = (f64, f64)> {

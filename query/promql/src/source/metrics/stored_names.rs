@@ -3,7 +3,7 @@ use super::{Reading, names};
 use crate::source::column;
 use arrow::array::{RecordBatch, StringArray};
 use hashbrown::HashSet;
-use metlog_engine::{Error, SeriesScan, TextCondition, Values};
+use metlog_engine::{Detail, Error, SeriesScan, TextCondition, Values};
 use metlog_model::table::Table;
 use regex::Regex;
 
@@ -31,7 +31,8 @@ impl StoredNames {
             dictionary: None,
             times: (first.min(reading.before().scan().times.0), last),
             conditions: vec![TextCondition::new("name", starts)],
-            needs_all_rows: false,
+            tags: Vec::new(),
+            detail: Detail::Listing,
         }
     }
 

@@ -53,8 +53,12 @@ struct Writers<T> {
     list: Vec<Writer<T>>,
     /// Maps a [`Point::writer`] to its index in `list`.
     indexes: HashMap<u64, usize>,
+    /// The entry of `indexes` that was used last, which is nearly always the next point's too.
+    last: Option<(u64, usize)>,
     /// The times, in ms, of end markers that belong to no known writer, and so apply to all tracks.
     shared_end_times: Vec<i64>,
+    /// The number of the series' points.
+    points: usize,
 }
 
 impl<T> Writer<T> {
@@ -69,7 +73,11 @@ impl<T: Amount> Writers<T> {
     /// that the point continues is missing.
     fn add(&mut self, point: &Point<T>) -> bool {
         let Increment { since, end, value } = &point.increment;
-        let known = self.indexes.get(&point.writer).map(|index| &mut self.list[*index]);
+        let index = match self.last {
+            Some((writer, index)) if writer == point.writer => Some(index),
+            _ => self.indexes.get(&point.writer).copied(),
+        };
+        let known = index.map(|index| &mut self.list[index]);
         let predecessor = known.as_ref().and_then(|writer| writer.chain_tip_at(*since));
         let total = match (point.link, known) {
             (Link::End, Some(writer)) => {
@@ -92,10 +100,14 @@ impl<T: Amount> Writers<T> {
                 total
             }
         };
-        let index = *self.indexes.entry(point.writer).or_insert(self.list.len());
-        if index == self.list.len() {
-            self.list.push(Writer::default());
-        }
+        let index = index.unwrap_or_else(|| {
+            self.indexes.insert(point.writer, self.list.len());
+            // Most series have one writer, which gets all points.
+            let samples = Vec::with_capacity(if self.list.is_empty() { self.points } else { 0 });
+            self.list.push(Writer { samples, ..Writer::default() });
+            self.list.len() - 1
+        });
+        self.last = Some((point.writer, index));
         let Writer { samples, chain_tips, .. } = &mut self.list[index];
         // The new sample replaces its predecessor as a tip. Tips from an earlier `TOTALS_PERIOD` are dropped too,
         // because each chain starts again with a stored total in every such period.
@@ -124,7 +136,7 @@ pub(super) fn tracks<T: Amount>(
     {
         simultaneous.sort_by(|a, b| a.total.count().total_cmp(&b.total.count()));
     }
-    let mut writers = Writers::<T>::default();
+    let mut writers = Writers::<T> { points: points.len(), ..Writers::default() };
     let mut first_increase = None;
     let mut has_gaps = false;
     for point in points {
@@ -194,6 +206,8 @@ fn history<T: Amount>(first: &Sample<T>, increase: &T, increments: &mut Vec<Incr
 
 /// Appends a writer's samples to a track, and marks the counter's resets.
 fn append<T: Amount>(track: &mut Track<T>, samples: Vec<Sample<T>>) {
+    track.times.reserve(samples.len());
+    track.values.reserve(samples.len());
     let mut previous_time = None;
     for Sample { since, time, total, is_restart } in samples {
         let has_fallen = track.values.last().is_some_and(|last| total.count() < last.count());

@@ -8,7 +8,7 @@ use crate::storage::{STALE, Selection};
 use arrow::array::{Array, AsArray, Float64Array, Int32DictionaryArray, RecordBatch};
 use arrow::array::{StringArray, TimestampMicrosecondArray};
 use hashbrown::HashMap;
-use metlog_engine::{Error, SeriesScan, TextCondition, Values};
+use metlog_engine::{Detail, Error, SeriesScan, TextCondition, Values};
 use metlog_model::table::Table;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -109,7 +109,8 @@ fn scans(starts: &BTreeMap<String, i64>, mut end: i64) -> Vec<SeriesScan> {
             dictionary: Some("labels"),
             times: conditions::times(start, end),
             conditions: vec![TextCondition::new("name", names.collect())],
-            needs_all_rows: true,
+            tags: Vec::new(),
+            detail: Detail::Rows,
         });
         end = start - 1;
     }

@@ -62,12 +62,24 @@ impl<'k> Pairs<'k> {
     }
 }
 
-/// Removes `label` from a key, and returns the shorter key and the label's value, if the series had one. `label` is the
-/// configured replica label, if any.
-pub(super) fn split_replica(key: Box<[u8]>, label: Option<&str>) -> Result<(Box<[u8]>, Option<String>), Error> {
-    let Some(label) = label else { return Ok((key, None)) };
+/// Returns the value of `label` as it is written in the key, up to any quote. This is much faster than parsing the key.
+pub(super) fn raw_value<'k>(key: &'k [u8], label: &str) -> Option<&'k str> {
+    let labels = str::from_utf8(&key[key.iter().position(|byte| *byte == SEPARATOR)? + 1..]).ok()?;
+    // The test spares most keys the slower search.
+    let mut places = labels.contains(label).then(|| labels.match_indices(label))?;
+    let rest = places
+        .find_map(|(at, _)| labels[at + label.len()..].strip_prefix("\":\"").filter(|_| labels[..at].ends_with('"')))?;
+    rest.split('"').next()
+}
+
+/// Removes `labels` from a key, and returns the shorter key and their values in one text, if the series had any.
+pub(super) fn split_replica(key: Box<[u8]>, labels: &[impl AsRef<str>]) -> Result<(Box<[u8]>, Option<String>), Error> {
+    if labels.iter().all(|label| raw_value(&key, label.as_ref()).is_none()) {
+        return Ok((key, None));
+    }
     let Pairs { name, mut others } = Pairs::parse(&key)?;
-    let replica = others.remove(label).map(|value| value.0.into_owned());
+    let values = labels.iter().filter_map(|label| Some(others.remove(label.as_ref())?.0.into_owned()));
+    let replica = values.reduce(|earlier, next| format!("{earlier} {next}"));
     let mut shorter = Vec::new();
     write(&name, &serde_json::to_string(&others).unwrap_or_default(), &mut shorter);
     Ok((shorter.into(), replica))

@@ -16,10 +16,13 @@ use arrow::array::{StringArray, TimestampMicrosecondArray};
 use arrow::buffer::ScalarBuffer;
 use hashbrown::{HashMap, HashSet};
 use keys::Pairs;
-use metlog_engine::{Error, SeriesScan, TextCondition, Values};
+use metlog_engine::{Detail, Error, SeriesScan, TextCondition, Values};
 use metlog_model::table::Table;
 use replicas::Replica;
 
+/// A selection this long is read with the [margin](replicas::MARGIN) at once. That adds a tenth at most, whereas
+/// finding replicas in it would mean reading it again.
+const LONG_MILLISECONDS: i64 = 20 * replicas::MARGIN;
 /// The estimated memory of a known series, excluding the key.
 const SERIES_BYTES: usize = 128;
 /// A run with at least this many rows is kept as a slice of the decoded batch, if memory allows. Other runs are usually
@@ -59,8 +62,10 @@ pub(super) struct Samples<'s> {
     wanted: Wanted<'s>,
     /// The metric name, if the selection accepts only one. The `name` column is then not read.
     name: Option<String>,
-    /// Series that differ only in this label come from replicas, and are merged into one.
-    replica_label: Option<String>,
+    /// Series that differ only in these labels come from replicas, and are merged into one.
+    replica_labels: Vec<String>,
+    /// True if rows are read beyond the selection, as merging replicas needs.
+    has_margin: bool,
     /// Maps the key of each accepted series to an index in `samples`.
     known: HashMap<Box<[u8]>, usize>,
     samples: Vec<Series>,
@@ -122,13 +127,17 @@ pub(super) fn only_name(selection: &Selection<'_>) -> Option<String> {
 impl<'s> Samples<'s> {
     /// Creates an empty collection. `bytes_max` is the limit that the caller enforces on [`Samples::memory_bytes`].
     pub(super) fn new(selection: &Selection<'s>, wanted: Wanted<'s>, settings: &Settings, bytes_max: usize) -> Self {
-        // A selector that names the replica label asks for individual replicas, so they are not merged.
-        let is_unnamed = |label: &String| selection.matchers.iter().all(|matcher| matcher.name != *label);
+        // A selector that names a replica label asks for individual replicas, so they are not merged.
+        let is_unnamed = |label: &&str| selection.matchers.iter().all(|matcher| matcher.name != **label);
+        let replica_labels =
+            Vec::from_iter(settings.replica_labels().into_iter().filter(is_unnamed).map(str::to_owned));
+        let is_named = settings.replica_label.as_ref().is_some_and(|label| replica_labels.contains(label));
         Samples {
             selection: *selection,
             wanted,
             name: only_name(selection),
-            replica_label: settings.replica_label.clone().filter(is_unnamed),
+            replica_labels,
+            has_margin: is_named || selection.end.saturating_sub(selection.start) >= LONG_MILLISECONDS,
             known: HashMap::new(),
             samples: Vec::new(),
             settled: HashSet::new(),
@@ -140,9 +149,23 @@ impl<'s> Samples<'s> {
         }
     }
 
+    /// Reads the margin for merging replicas in any case, if `is_needed`.
+    pub(super) fn with_margin(self, is_needed: bool) -> Self {
+        Samples { has_margin: self.has_margin || is_needed, ..self }
+    }
+
+    /// Returns true if the series are from several replicas, and were read without the margin for merging them.
+    pub(super) fn lacks_margin(&self) -> bool {
+        let has_several = |label: &String| {
+            let mut values = self.known.keys().filter_map(|key| keys::raw_value(key, label));
+            values.next().is_some_and(|first| values.any(|other| other != first))
+        };
+        !self.has_margin && self.replica_labels.iter().any(has_several)
+    }
+
     /// Returns how far beyond either end of the selection rows are needed, in ms.
     pub(super) fn margin(&self) -> i64 {
-        if self.wanted == Wanted::Samples && self.replica_label.is_some() { replicas::MARGIN } else { 0 }
+        if self.wanted == Wanted::Samples && self.has_margin { replicas::MARGIN } else { 0 }
     }
 
     /// Returns the inclusive range of the rows that are needed, in µs.
@@ -157,7 +180,8 @@ impl<'s> Samples<'s> {
             return;
         }
         let run = (times.iter().map(|time| time * 1_000).collect(), values.to_vec().into());
-        let is_shown_whole = self.replica_label.is_none() && labels.get(recorded::RECORDED_LABEL).is_empty();
+        let mut hidden = self.replica_labels.iter().map(String::as_str).chain([recorded::RECORDED_LABEL]);
+        let is_shown_whole = hidden.all(|label| labels.get(label).is_empty());
         let labels = is_shown_whole.then(|| labels.clone());
         self.known.insert(key.into(), self.samples.len());
         self.samples.push(Series { runs: vec![run], packed: Packed::default(), labels });
@@ -175,14 +199,15 @@ impl<'s> Samples<'s> {
             dictionary: Some("labels"),
             times: self.times(),
             conditions: of_columns.chain(keys::conditions(&self.selection)).collect(),
-            needs_all_rows: has_values,
+            tags: Vec::new(),
+            detail: if has_values { Detail::Rows } else { Detail::Listing },
         })
     }
 
     /// Visits each series, merging replicas. The samples are empty unless they were wanted.
     pub(super) fn finish(mut self, visit: Visit<'_>) -> Result<(), Error> {
-        let replica_label = self.replica_label.as_deref();
-        let split = |(key, at)| keys::split_replica(key, replica_label).map(|(key, replica)| (key, replica, at));
+        let replica_labels = &self.replica_labels;
+        let split = |(key, at)| keys::split_replica(key, replica_labels).map(|(key, replica)| (key, replica, at));
         let mut all = self.known.into_iter().map(split).collect::<Result<Vec<_>, _>>()?;
         recorded::give_way(&mut all, &mut self.samples)?;
         // Sort the series, because a sum of floats depends on their order. Otherwise a result could change when stored
@@ -211,10 +236,10 @@ impl<'s> Samples<'s> {
         Ok(())
     }
 
-    /// Returns the label names or values that were wanted. The replica label's name is hidden.
+    /// Returns the label names or values that were wanted. The names of the replica labels are hidden.
     pub(super) fn into_texts(mut self) -> HashSet<String> {
-        if let Some(label) = self.replica_label.filter(|_| self.wanted == Wanted::Names) {
-            self.texts.remove(&label);
+        for label in self.replica_labels.iter().filter(|_| self.wanted == Wanted::Names) {
+            self.texts.remove(label);
         }
         self.texts
     }

@@ -13,8 +13,9 @@
 //!
 //! Deciding this when reading, and not when recording, is also right if the sent samples arrive late or are imported.
 use super::Series;
-use super::keys::{Pairs, split_replica};
+use super::keys::{Pairs, raw_value, split_replica};
 use super::replicas::{MARGIN, Replica, merge};
+use crate::labels::NAME;
 use crate::storage::{STALE, is_stale};
 use crate::timing::Millis;
 use metlog_engine::Error;
@@ -31,11 +32,10 @@ type Entry = (Box<[u8]>, Option<String>, usize);
 
 /// Takes [`RECORDED_LABEL`] from the series that have it, and makes those series give way to the others.
 pub(super) fn give_way(all: &mut [Entry], samples: &mut [Series]) -> Result<(), Error> {
-    let label = RECORDED_LABEL.as_bytes();
     let mut is_recorded = vec![false; samples.len()];
     for (key, replica, at) in all.iter_mut() {
-        if key.windows(label.len()).any(|bytes| bytes == label)
-            && let (shorter, Some(_)) = split_replica(key.clone(), Some(RECORDED_LABEL))?
+        if raw_value(key, RECORDED_LABEL).is_some()
+            && let (shorter, Some(_)) = split_replica(key.clone(), &[RECORDED_LABEL])?
         {
             *key = shorter;
             // A sent series with the very same labels is merged with this one as the preferred replica.
@@ -58,7 +58,7 @@ pub(super) fn give_way(all: &mut [Entry], samples: &mut [Series]) -> Result<(), 
         recorded.iter().map(|(pairs, _)| pairs.iter().map(|(name, _)| name).collect()).collect();
     let mut sent_by_labels = HashMap::<Vec<(&str, &str)>, Vec<usize>>::new();
     for (pairs, at) in sent {
-        for names in &label_names {
+        for names in label_names.iter().filter(|names| !is_of_a_target(pairs, names)) {
             sent_by_labels.entry(names.iter().map(|name| (*name, pairs.get(name))).collect()).or_default().push(*at);
         }
     }
@@ -72,6 +72,15 @@ pub(super) fn give_way(all: &mut [Entry], samples: &mut [Series]) -> Result<(), 
         }
     }
     Ok(())
+}
+
+/// Returns true if a sent series was scraped, and so is not the result of a rule whose results have the labels `names`.
+/// It then has both labels of a target, which are no external labels, and not the colon that marks a rule's name.
+fn is_of_a_target(sent: &Pairs<'_>, names: &[&str]) -> bool {
+    let of_targets = ["job", "instance"];
+    of_targets.iter().all(|label| !sent.get(label).is_empty())
+        && of_targets.iter().any(|label| !names.contains(label))
+        && !sent.get(NAME).contains(':')
 }
 
 pub(super) fn take(series: &mut Series) -> Replica {

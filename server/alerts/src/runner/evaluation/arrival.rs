@@ -200,10 +200,14 @@ impl Watch {
 
     fn update(&mut self, senders: Vec<Sender>, now: Micros) {
         let Arrivals { present, downtime, .. } = self.known;
-        if self.looks.is_empty()
-            && let Some((stopped, _)) = downtime
-        {
-            self.looks.push_back((now, senders.iter().map(|it| (it.labels.clone(), stopped)).collect()));
+        // A sender from before the start has a backlog, even if it is this backlog that first shows the sender.
+        if let Some((stopped, started)) = downtime {
+            let is_new = |sender: &&Sender| !self.known.senders.iter().any(|it| it.sender.labels == sender.labels);
+            let with_backlog = senders.iter().filter(is_new).filter(|it| self.looks.is_empty() || it.oldest < started);
+            let late = BTreeMap::from_iter(with_backlog.map(|it| (it.labels.clone(), stopped)));
+            if !late.is_empty() {
+                self.looks.push_back((now, late));
+            }
         }
         let late = senders.iter().filter(|it| is_late(it, present));
         self.looks.push_back((now, late.map(|it| (it.labels.clone(), it.newest)).collect()));
@@ -303,7 +307,7 @@ impl Alerts {
             targets = read_targets(&run(&columns("'{}'", "date_trunc('second', timestamp)"), since, &sent).await?)?;
         }
 
-        let mut senders = Sender::from_targets(targets, metlog_promql::Settings::installed().replica_label.as_deref());
+        let mut senders = Sender::from_targets(targets, &metlog_promql::Settings::installed().replica_labels());
         let started = self.schedule.started.get().copied().unwrap_or(now);
         let newest = senders.iter().map(|it| it.newest).max().unwrap_or(now);
         senders.retain(|it| now - it.newest < WAIT_MAX && newest - it.newest.max(started) < WAIT_BESIDE_OTHERS);
@@ -369,13 +373,34 @@ mod tests {
     fn counted(newest: impl Fn(i64) -> i64) -> Vec<i64> {
         let mut watch = Watch::default();
         let look = |now: i64| {
-            let sender =
-                Sender { labels: Labels::new(), interval: SECOND, newest: newest(now) * SECOND, holes: Vec::new() };
             watch.known.present = now * SECOND;
-            watch.update(vec![sender], now * SECOND);
+            watch.update(vec![sender(0, newest(now))], now * SECOND);
             watch.known.until() / SECOND
         };
         (0..100).map(look).collect()
+    }
+
+    fn sender(oldest: i64, newest: i64) -> Sender {
+        let (oldest, newest) = (oldest * SECOND, newest * SECOND);
+        Sender { labels: Labels::new(), interval: SECOND, oldest, newest, holes: Vec::new() }
+    }
+
+    #[test]
+    fn a_backlog_that_first_shows_its_sender_after_a_restart_is_awaited_too() {
+        // The server was down from 3 to 12, and the sender shows at 15.
+        let counted = |oldest: i64| {
+            let mut watch = Watch::default();
+            watch.known.downtime = Some((3 * SECOND, 12 * SECOND));
+            let look = |now: i64| {
+                watch.known.present = now * SECOND;
+                watch.update(Vec::from_iter((now >= 15).then(|| sender(oldest, now))), now * SECOND);
+                watch.known.until() / SECOND
+            };
+            Vec::from_iter((12..=25).map(look).skip(3))
+        };
+
+        assert_eq!(counted(0), [3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 25]);
+        assert_eq!(counted(13), Vec::from_iter(15..=25));
     }
 
     #[test]

@@ -24,21 +24,22 @@ pub(super) struct Sender {
     pub labels: Labels,
     /// The time between two scrapes of a target.
     pub interval: Micros,
+    pub oldest: Micros,
     pub newest: Micros,
     /// The samples before and after each time in which nothing was scraped.
     pub holes: Vec<(Micros, Micros)>,
 }
 
 impl Sender {
-    /// Groups the targets that have not ended. Replicas, which differ in `replica_label`, are one sender.
-    pub(super) fn from_targets(mut targets: Vec<Target>, replica_label: Option<&str>) -> Vec<Sender> {
+    /// Groups the targets that have not ended. Replicas, which differ in `replica_labels`, are one sender.
+    pub(super) fn from_targets(mut targets: Vec<Target>, replica_labels: &[&str]) -> Vec<Sender> {
         targets.retain(|target| !target.has_ended);
         // A label that only some of a job's targets have is left out, so that metlog's own scrapes continue the job of
         // a Prometheus with external labels.
         let mut names: BTreeMap<Option<&String>, Vec<&String>> = BTreeMap::new();
         for Target { labels, .. } in &targets {
             let shared = names.entry(labels.get("job")).or_insert_with(|| labels.keys().collect());
-            shared.retain(|name| labels.contains_key(*name) && Some(name.as_str()) != replica_label);
+            shared.retain(|name| labels.contains_key(*name) && !replica_labels.contains(&name.as_str()));
             shared.retain(|name| !OF_TARGETS.iter().any(|word| name.contains(word)));
         }
         let mut groups: BTreeMap<Labels, Vec<&[Micros]>> = BTreeMap::new();
@@ -60,7 +61,7 @@ impl Sender {
         times.sort_unstable();
         let pairs = times.windows(2).map(|pair| (pair[0], pair[1]));
         let holes = pairs.filter(|(before, after)| after - before > interval * 5 / 2).collect();
-        Some(Sender { labels, interval, newest: *times.last()?, holes })
+        Some(Sender { labels, interval, oldest: *times.first()?, newest: *times.last()?, holes })
     }
 
     pub(super) fn job(&self) -> &str {
@@ -85,7 +86,7 @@ mod tests {
 
     /// The newest sample of each sender, if the first target stops at 50 and the second at 90.
     fn newest(first: &str, second: &str) -> Vec<Micros> {
-        let senders = Sender::from_targets(vec![target(first, 0..=5), target(second, 0..=9)], Some("ha"));
+        let senders = Sender::from_targets(vec![target(first, 0..=5), target(second, 0..=9)], &["ha"]);
         senders.iter().map(|sender| sender.newest).collect()
     }
 
@@ -101,12 +102,12 @@ mod tests {
     #[test]
     fn nothing_is_expected_of_an_ended_target_or_of_stray_samples() {
         let ended = Target { has_ended: true, ..target("job=a", 0..9) };
-        assert_eq!(Sender::from_targets(vec![ended, target("job=b", 0..3), target("job=c", [])], None), []);
+        assert_eq!(Sender::from_targets(vec![ended, target("job=b", 0..3), target("job=c", [])], &[]), []);
     }
 
     #[test]
     fn a_hole_is_a_rare_pause_of_all_targets() {
-        let holes = |targets| Sender::from_targets(targets, None).remove(0).holes;
+        let holes = |targets| Sender::from_targets(targets, &[]).remove(0).holes;
         let stopped = || target("instance=1", (0..6).chain(20..22));
         assert_eq!(holes(vec![stopped()]), [(50, 200)]);
         assert_eq!(holes(vec![stopped(), target("instance=2", 0..22)]), []);

@@ -14,6 +14,7 @@ use metlog_reports::chart::{COMPARISONS, Keys, MEASURE_KEYS, MEASURES, STEPS_MAX
 type Choices<'c> = [(&'c str, &'c str)];
 
 const SHOWS: [(&str, &str); 3] = [("time", "over time"), ("top", "table"), ("number", "one number")];
+const SCALINGS: [(&str, &str); 3] = [("", "only shares"), ("true", "always"), ("false", "never")];
 const HEAT_MAP: (&str, &str) = ("heat", "heat map");
 const INTERVALS: [(&str, &str); 8] = [
     ("", "automatic"),
@@ -146,7 +147,7 @@ impl<'c> Controls<'c> {
             (self.display(&SHOWS))
             @if self.place != Place::Alert { (self.input("Top", "top", Takes::Text, "auto")) }
             (self.input("Unit", "unit", Takes::Text, "auto"))
-            @if self.source == Source::Spans { (self.check("Scale by sampling", "scaled")) }
+            @if self.source == Source::Spans { (self.select("Scale by sampling", "scaled", &SCALINGS)) }
         } }
     }
 
@@ -183,7 +184,7 @@ impl<'c> Controls<'c> {
                 (self.select("Per", "every", &INTERVALS))
                 (self.input("Width of a bin", "width", Takes::Text, "auto"))
                 (self.input("Unit", "unit", Takes::Text, "auto"))
-                @if self.source == Source::Spans { (self.check("Scale by sampling", "scaled")) }
+                @if self.source == Source::Spans { (self.select("Scale by sampling", "scaled", &SCALINGS)) }
             }
         }
     }

@@ -13,6 +13,7 @@ use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Html, html};
 use metlog_reports::chart::{Grouped, Keys, Measure, Show, Source};
+use metlog_reports::number::counted;
 use std::collections::BTreeSet;
 
 /// Runs the chart's queries through `reader`, and draws the result. `keys` are the chart's settings as they appear in a
@@ -73,8 +74,12 @@ fn order(request: &RequestContext, chart: &Grouped, keys: &Keys) -> Order {
 fn notes(chart: &Grouped, table: &ChartTable) -> Html {
     let named = table.lines.iter().filter(|line| !line.group.is_empty()).count();
     let measures = || chart.measures.iter().map(|measured| &measured.measure);
-    let fields =
-        measures().filter_map(|measure| Some((&measure.field()?.name, matches!(measure, Measure::Distinct(_)))));
+    // Measures of the same field share a note.
+    let mut left_out = BTreeSet::new();
+    for ((measured, _), &count) in chart.left_out().zip(&table.left_out).filter(|(_, count)| **count > 0) {
+        let needs_number = !matches!(measured.measure, Measure::Distinct(_));
+        left_out.extend(measured.measure.field().map(|field| (&field.name, needs_number, count)));
+    }
     let seconds = table.buckets.as_ref().map(|buckets| buckets.seconds);
     html! {
         @if seconds.zip(chart.every).is_some_and(|(seconds, chosen)| seconds != chosen) {
@@ -87,14 +92,21 @@ fn notes(chart: &Grouped, table: &ChartTable) -> Html {
         @if chart.by.iter().any(|field| field.is_list()) && chart.events.source == Source::Logs {
             p.note { "A message counts once for each of its tokens, and not at all without one." }
         }
-        @for (name, takes_text) in BTreeSet::from_iter(fields) { p.note {
-            "Rows without " @if !takes_text { "a number in " } code { (visible(name)) } " are left out"
-            @if chart.measures.len() > 1 { " of its measures" } "."
-        } }
+        @for (name, needs_number, count) in left_out {
+            (left_out_note(count, name, needs_number, chart.measures.len() > 1))
+        }
         @if measures().any(|measure| matches!(measure, Measure::Percentiles(..))) {
             p.note { "Percentiles are estimates, within 0.4 %." }
         }
     }
+}
+
+/// Says how many rows lack the field `name`, or a number in it. `has_others` is true if other measures may count them.
+pub(super) fn left_out_note(count: u64, name: &str, needs_number: bool, has_others: bool) -> Html {
+    html! { p.note {
+        (counted(count, "row")) " without " @if needs_number { "a number in " } code { (visible(name)) }
+        @if count == 1 { " is" } @else { " are" } " left out" @if has_others { " of its measures" } "."
+    } }
 }
 
 /// Renders notes on how sampling affects a chart of spans.

@@ -7,7 +7,7 @@ use super::table::{CURRENT, ChartTable, Line, PREVIOUS};
 use crate::cell::Cell;
 use crate::part::colour::severity_label;
 use crate::part::save::described;
-use crate::query::ViewError;
+use crate::query::{ResultSet, ViewError};
 use crate::request::RequestContext;
 use metlog_reports::chart::{Group, Grouped, ROWS_MAX, all_of};
 use metlog_reports::period::Shift;
@@ -98,11 +98,13 @@ impl Reader<'_> {
         if !chart.by.is_empty() {
             let rows = request.query_over(chart.ranking_sql(top + 1, needs_field), &request.range).await?;
             has_others = rows.len() > top;
+            table.left_out = self.left_out(&rows);
             for (rank, row) in rows.iter().take(top).enumerate() {
                 let (keys, values) = row.split_at(chart.by.len());
                 let group = group_of(keys);
                 table.lines.push(Line { label: self.label(&group), group, ..Line::default() });
                 if table.buckets.is_none() {
+                    let values = &values[..table.columns.len()];
                     table.insert(rank, CURRENT, None, values.iter().map(Cell::number).collect());
                 }
             }
@@ -124,10 +126,19 @@ impl Reader<'_> {
         let groups = Vec::from_iter(ranks.iter().map(|rank| table.lines[*rank].group.clone()));
         let sql = self.chart.folded_sql(&groups, table.buckets.as_ref().map(|buckets| buckets.seconds));
         let rows = self.request.query_over(sql, range).await?;
+        if period == CURRENT {
+            table.left_out = self.left_out(&rows);
+        }
         for (Position { place, time }, values) in rows.parse()?.into_iter().zip(rows.numbers(&self.chart.names())) {
             table.insert(ranks.get(place).copied().unwrap_or(named), period, time, values);
         }
         Ok(())
+    }
+
+    /// Adds up, over all groups and buckets, the rows that each measure has left out.
+    fn left_out(&self, rows: &ResultSet) -> Vec<u64> {
+        let sum = |name: String| rows.numbers(&[name]).into_iter().flatten().flatten().sum::<f64>() as u64;
+        self.chart.left_out().map(|(_, name)| sum(name)).collect()
     }
 
     fn label(&self, group: &Group) -> String {

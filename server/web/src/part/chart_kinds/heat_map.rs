@@ -32,11 +32,11 @@ const LABELS_MAX: (usize, usize) = (6, 3);
 
 /// Reads the cells, each a count for one bin in one bucket, and the unit of the bins' bounds.
 async fn cells(request: &RequestContext, chart: &Description) -> Result<(Vec<Bin>, String), ViewError> {
-    let query = described::prepared(request, chart);
     let Some(metric) = chart.metric() else {
         let unit = if let Kind::Histogram(histogram) = &chart.kind { &histogram.unit } else { "" };
-        return Ok((request.run(&query).await?.parse()?, unit.to_owned()));
+        return Ok((histogram::read(request, chart).await?, unit.to_owned()));
     };
+    let query = described::prepared(request, chart);
     let unit = Survey::read(request, chart).await?.unit(metric, &metric.names);
     let cells = match &chart.kind {
         Kind::Scraped(scraped) => {
@@ -179,7 +179,7 @@ pub(super) async fn draw(request: &RequestContext, chart: &Description, style: &
             div.below { details.numbers { summary { "Data table" } (heat::heat(&chart.title(), &names, &table)) } }
         }
         (block::footnotes(html! { @match &chart.kind {
-            Kind::Histogram(histogram) => (histogram::notes(histogram)),
+            Kind::Histogram(histogram) => (histogram::notes(request, histogram).await?),
             Kind::Scraped(_) => p.note { "As in Prometheus, a number that equals a bound is in the row below." },
             _ => p.note { "A timer's numbers are accurate to 2 %, and those of a histogram only to its buckets." },
         } }))

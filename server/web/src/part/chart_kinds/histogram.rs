@@ -1,5 +1,6 @@
 //! Draws a histogram, with a column for each *bin* (a range of values). Each column links to the rows that it counts.
 use super::ONLY_STORED;
+use super::grouped::left_out_note;
 use crate::part::bars::link_to;
 use crate::part::block;
 use crate::part::save::described;
@@ -9,7 +10,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Html, html};
-use metlog_reports::chart::{BINS_MAX, Description, Histogram, Source, all_of};
+use metlog_reports::chart::{BINS_MAX, Description, Histogram, Kind, Source, all_of};
 use metlog_reports::number::with_unit;
 use metlog_reports::range::Micros;
 use metlog_reports::unit::exactly;
@@ -68,16 +69,32 @@ pub(super) fn filled(found: Vec<Bin>, scale: &[f64]) -> Vec<Bin> {
     all
 }
 
+/// Reads the bins that are not empty. A histogram of a field finds their width first, so that its counts are cached.
+pub(super) async fn read(request: &RequestContext, chart: &Description) -> Result<Vec<Bin>, ViewError> {
+    let mut step = chart.clone();
+    if let Kind::Histogram(histogram) = &chart.kind
+        && let Some(finding) = histogram.finding_width()
+    {
+        step.kind = Kind::Histogram(finding.into());
+        let Some(width) = request.run(&described::prepared(request, &step)).await?.number() else {
+            return Ok(Vec::new());
+        };
+        step.kind = Kind::Histogram(histogram.with_found_width(width).into());
+    }
+    request.run(&described::prepared(request, &step)).await?.parse()
+}
+
 pub(super) async fn draw(
     request: &RequestContext,
     chart: &Description,
     histogram: &Histogram,
     unit: &str,
 ) -> Result<Html, ViewError> {
-    let bins = filled(request.run(&described::prepared(request, chart)).await?.parse()?, &[]);
+    let bins = filled(read(request, chart).await?, &[]);
     if bins.is_empty() {
         return Ok(empty(request, chart).await);
     }
+    let notes = notes(request, histogram).await?;
     let total: f64 = bins.iter().map(|bin| bin.count).sum();
     let most = bins.iter().map(|bin| bin.count).fold(0.0, f64::max);
     let link = |bin: &Bin| bin.link(request, histogram);
@@ -109,7 +126,7 @@ pub(super) async fn draw(
             }
         }
         (block::footnotes(html! {
-            (notes(histogram))
+            (notes)
             @if let Some(first) = bins.first().filter(|bin| bin.at_least.is_none()) {
                 p.note { "The first column has " (first.bounds(unit)) "." }
             }
@@ -126,11 +143,15 @@ pub(super) async fn empty(request: &RequestContext, chart: &Description) -> Html
     html! { (missing) (block::empty("No numbers in this time range.", advice)) }
 }
 
-pub(super) fn notes(histogram: &Histogram) -> Html {
-    html! {
-        p.note { "Rows without a number in " code { (visible(&histogram.field.name)) } " are left out." }
+pub(super) async fn notes(request: &RequestContext, histogram: &Histogram) -> Result<Html, ViewError> {
+    let left_out = match histogram.left_out_sql() {
+        Some(sql) => request.query_over(sql, &request.range).await?.number().unwrap_or_default() as u64,
+        None => 0,
+    };
+    Ok(html! {
+        @if left_out > 0 { (left_out_note(left_out, &histogram.field.name, true, false)) }
         @if histogram.events.source == Source::Spans { p.note {
             @if histogram.is_scaled { "These are estimates, scaled by sampling probability." } @else { (ONLY_STORED) }
         } }
-    }
+    })
 }

@@ -4,7 +4,7 @@
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::visible_plain;
-use metlog_reports::chart::{Description, Kind, Lookback, Metric, ROWS_MAX, Scraped, Statistic};
+use metlog_reports::chart::{Description, Kind, Metric, ROWS_MAX, Scraped, Statistic};
 use metlog_reports::range::{Micros, Range};
 use serde::Deserialize;
 use std::collections::BTreeSet;
@@ -29,11 +29,6 @@ pub(super) async fn sent(
     range: &Range,
     every: Option<i64>,
 ) -> Result<Vec<Point>, ViewError> {
-    let mut metric = metric.clone();
-    if let Some(sql) = metric.lookback_sql() {
-        let found: Vec<Lookback> = request.query_over(sql, range).await?.parse()?;
-        metric.lookback = found.first().copied();
-    }
     let rows = request.query_over(format!("{} limit {ROWS_MAX}", metric.sql(range, request.now, every)), range).await?;
     let values = rows.numbers(&Vec::from_iter(metric.statistics.iter().map(Statistic::name)));
     Ok(rows.parse::<Point>()?.into_iter().zip(values).map(|(point, values)| Point { values, ..point }).collect())
@@ -65,32 +60,40 @@ pub(super) async fn scraped(
     Ok(points)
 }
 
-/// A unit in which a metric is sent, and how often. This is a row of [`Metric::survey_sql`].
+/// A unit in which a metric is sent. This is a row of [`Metric::units_sql`].
 #[derive(Deserialize)]
 struct Sent {
     name: String,
     unit: String,
-    /// The usual length of the metric's windows.
-    seconds: Option<f64>,
 }
 
 /// In which units, and how often, a chart's metrics are sent. Empty if the chart is not of sent metrics.
-pub(super) struct Survey(Vec<Sent>);
+#[derive(Default)]
+pub(super) struct Survey {
+    units: Vec<Sent>,
+    /// The longest of the metrics' usual windows, or 0 if that does not matter.
+    window_seconds: f64,
+}
 
 impl Survey {
     pub(super) async fn read(request: &RequestContext, chart: &Description) -> Result<Survey, ViewError> {
-        let Kind::Metric(metric) = &chart.kind else { return Ok(Survey(Vec::new())) };
-        request.query(&metric.survey_sql(&request.range, request.now)).await?.parse().map(Survey)
+        let Kind::Metric(metric) = &chart.kind else { return Ok(Survey::default()) };
+        let units = request.query(&metric.units_sql(&request.range, request.now)).await?.parse()?;
+        let windows = match metric.windows_sql(&request.range, request.now) {
+            Some(sql) => request.query(&sql).await?.numbers(&["seconds".to_owned()]),
+            None => Vec::new(),
+        };
+        Ok(Survey { units, window_seconds: windows.into_iter().flatten().flatten().fold(0.0, f64::max) })
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.units.is_empty()
     }
 
     /// Returns the unit of the samples of `names`, or `None` if they have several units.
     pub(super) fn unit(&self, metric: &Metric, names: &[String]) -> Option<String> {
         let mut units =
-            self.0.iter().filter(|it| names.contains(&it.name)).map(|it| metric.sample_unit(&it.name, &it.unit));
+            self.units.iter().filter(|it| names.contains(&it.name)).map(|it| metric.sample_unit(&it.name, &it.unit));
         let first = units.next().unwrap_or_else(|| metric.sample_unit(&names[0], ""));
         units.all(|unit| unit == first).then(|| visible_plain(&first))
     }
@@ -98,11 +101,9 @@ impl Survey {
     /// Returns the chart's bucket length in seconds. For a count or a sum, a bucket is no shorter than the windows.
     /// Otherwise a metric that is sent once a minute would show 0 in five of six buckets of 10 s.
     pub(super) fn buckets(&self, metric: &Metric, range: &Range) -> Option<i64> {
-        let has_total = metric.kind != "gauge" && metric.statistics.iter().any(Statistic::is_total);
-        let windows = self.0.iter().filter(|_| has_total).filter_map(|it| it.seconds);
         // `bucket_seconds` rounds up to a round length. Take a tenth off first, so that a window of 60.1 s, which
         // closed a little late, still gives buckets of one minute.
-        let least = Range::from_instants(0, (0.9 * 1e6 * windows.fold(0.0, f64::max)) as Micros).bucket_seconds(1);
+        let least = Range::from_instants(0, (0.9 * 1e6 * self.window_seconds) as Micros).bucket_seconds(1);
         metric.buckets(range).map(|seconds| seconds.max(least))
     }
 }

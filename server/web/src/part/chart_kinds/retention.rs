@@ -29,7 +29,7 @@ struct Returned {
     cohort: Micros,
     period: Micros,
     returned: u64,
-    /// The size of the cohort, in the row where `period` equals `cohort`.
+    /// The size of the cohort.
     users: u64,
 }
 

@@ -72,6 +72,8 @@ pub(super) struct ChartTable {
     pub(super) previous_name: &'static str,
     /// One line for each group, with the top groups first.
     pub(super) lines: Vec<Line>,
+    /// For each measure that leaves out the rows without its field, how many rows of the time range these are.
+    pub(super) left_out: Vec<u64>,
     /// The URL of the rows of all groups, or empty if unknown.
     pub(super) link: String,
 }

@@ -13,15 +13,20 @@ const WHOLE: &str =
 /// A permalink names a message by its timestamp and ID. At most this many messages with that timestamp are searched.
 const SAME_TIME_MAX: usize = 1_000;
 
-/// Returns the select list with a shortened payload, so that a hundred long payloads do not take a hundred megabytes.
+/// Returns the select list for messages, with the given SQL for the payload and the fields.
+pub(crate) fn columns(payload: &str, fields: &str) -> String {
+    WHOLE.replace("payload, fields", &format!("{payload} as payload, {fields} as fields"))
+}
+
+/// Returns the select list with shortened texts, so that a hundred long messages do not take a hundred megabytes.
 fn listed_columns() -> String {
     let most = LISTED_CHARACTERS_MAX;
-    let shortened = format!("case when octet_length(payload) > {most} then left(payload, {most}) else payload end");
-    WHOLE.replace("payload", &format!("{shortened} as payload"))
+    let payload = format!("case when octet_length(payload) > {most} then left(payload, {most}) else payload end");
+    columns(&payload, &format!("left_values(fields, {most})"))
 }
 
 /// Reads one page of the messages that meet an SQL condition. `order` is SQL too.
-pub(super) async fn page(
+pub(crate) async fn page(
     request: &RequestContext,
     condition: &str,
     order: &str,

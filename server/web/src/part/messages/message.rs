@@ -15,7 +15,7 @@ pub(crate) use metlog_reports::exceptions::TRACE_KEYS;
 use metlog_reports::telling;
 use sha2::{Digest, Sha256};
 
-/// Queries for lists of messages cut each payload to this many characters.
+/// Queries for lists of messages cut each payload, and each value of a field, to this many characters.
 pub(crate) const LISTED_CHARACTERS_MAX: usize = 65_536;
 
 /// The number of hex digits in a message's ID.
@@ -24,6 +24,9 @@ const ID_DIGITS: usize = 16;
 const AROUND_CHARACTERS: usize = 80;
 /// The most characters that a list shows of one line of a payload.
 const PAYLOAD_CHARACTERS_MAX: usize = 240;
+
+/// The most tokens or fields that a list shows of one message.
+const ITEMS_MAX: usize = 50;
 
 /// The fields in which loggers put the ID of the current span.
 pub(crate) const SPAN_KEYS: [&str; 5] = ["span_id", "spanId", "spanid", "span.id", "otel.span_id"];
@@ -71,6 +74,17 @@ fn read(batch: &RecordBatch, row: usize) -> Option<Message> {
     })
 }
 
+/// Returns the part of a text that a list's query reads.
+fn listed(text: &str) -> &str {
+    &text[..text.char_indices().nth(LISTED_CHARACTERS_MAX).map_or(text.len(), |(end, _)| end)]
+}
+
+/// Renders the first items of a cell, and says how many follow.
+fn first_items<T>(items: &[T], show: impl Fn(&T) -> Html) -> Html {
+    let (shown, more) = items.split_at(items.len().min(ITEMS_MAX));
+    html! { @for item in shown { (show(item)) " " } @if !more.is_empty() { span.note { (more.len()) " more" } } }
+}
+
 impl Message {
     fn column(&self, name: &str) -> Option<&Cell> {
         self.columns.iter().find(|(other, _)| *other == name).map(|(_, cell)| cell)
@@ -102,11 +116,9 @@ impl Message {
             hash.update(text.len().to_le_bytes());
             hash.update(text);
         };
-        self.columns
-            .iter()
-            .for_each(|(_, cell)| add(&String::from_iter(cell.text().chars().take(LISTED_CHARACTERS_MAX))));
+        self.columns.iter().for_each(|(_, cell)| add(listed(&cell.text())));
         self.tokens.iter().for_each(|token| add(token));
-        self.fields.iter().for_each(|(key, value)| [key, value].into_iter().for_each(|text| add(text)));
+        self.fields.iter().for_each(|(key, value)| [key, listed(value)].into_iter().for_each(&mut add));
         let digits = hex::encode(hash.finalize());
         digits[..ID_DIGITS].to_owned()
     }
@@ -186,10 +198,11 @@ impl Message {
             "exception" => {
                 cell(&exception::read(&self.text("payload"), self.pairs(), |it| it.name()).unwrap_or_default())
             }
-            "token" | "tokens" => html! { @for token in &self.tokens { span.token { (visible(token)) } " " } },
-            "fields" => {
-                html! { @for (key, value) in &self.fields { span.pair { (visible(key)) "=" b { (headline(value)) } } " " } }
-            }
+            "token" | "tokens" => first_items(&self.tokens, |token| html! { span.token { (headline(token)) } }),
+            "fields" => first_items(
+                &self.fields,
+                |(key, value)| html! { span.pair { (headline(key)) "=" b { (headline(value)) } } },
+            ),
             _ => self.column(column).map_or_else(|| self.show_field(&Field::from_search(filter, column)), Cell::show),
         }
     }
@@ -197,7 +210,7 @@ impl Message {
     /// Renders the value that a name such as `fields.user` or `host` stands for.
     fn show_field(&self, field: &Field) -> Html {
         if let Some(value) = field.extracted(&self.text("payload")) {
-            return cell(value);
+            return cell(&value);
         }
         let value = field.entries().iter().find_map(|entry| match entry.split_once('.') {
             Some((_, key)) => self.field(key).map(cell),

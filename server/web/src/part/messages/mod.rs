@@ -44,25 +44,41 @@ pub(crate) fn title(column: &str) -> &str {
     }
 }
 
-fn order(request: &RequestContext) -> Order {
+pub(crate) fn order(request: &RequestContext) -> Order {
     Order::from_text(request.get("sort").unwrap_or_default())
 }
 
-/// Renders one page of the messages that match a search.
-pub(crate) async fn page(request: RequestContext, search: Search) -> Result<Html, ViewError> {
+/// Returns the positions of the messages that the URL asks for, and of the next one, which shows that there are more.
+pub(crate) fn wanted(request: &RequestContext) -> std::ops::Range<usize> {
     let skip: usize = request.get("skip").and_then(|skip| skip.parse().ok()).unwrap_or(0).min(SKIP_MAX);
-    let order = order(&request);
-    let mut messages =
-        lookup::page(&request, &search.condition(&request), &order.sql(&search.filter), ROWS + 1, skip).await?;
+    skip..skip + ROWS + 1
+}
+
+/// Reads the [`wanted`] messages of a search.
+pub(crate) async fn read(request: &RequestContext, search: &Search) -> Result<Vec<Message>, ViewError> {
+    let wanted = wanted(request);
+    let order = order(request).sql(&search.filter);
+    lookup::page(request, &search.condition(request), &order, wanted.len(), wanted.start).await
+}
+
+/// Reads and renders one page of the messages that match a search.
+pub(crate) async fn page(request: RequestContext, search: Search) -> Result<Html, ViewError> {
+    Ok(show(&request, &search, read(&request, &search).await?))
+}
+
+/// Renders the [`wanted`] messages of a search.
+pub(crate) fn show(request: &RequestContext, search: &Search, mut messages: Vec<Message>) -> Html {
+    let skip = wanted(request).start;
+    let order = order(request);
     let has_more = messages.len() > ROWS;
     messages.truncate(ROWS);
     if messages.is_empty() {
-        return Ok(nothing(skip, &search));
+        return nothing(skip, search);
     }
-    Ok(html! {
-        (table(&request, &search, &messages, Purpose::Results(&order)))
-        (pages(&request, &order, skip, messages.len(), has_more))
-    })
+    html! {
+        (table(request, search, &messages, Purpose::Results(&order)))
+        (pages(request, &order, skip, messages.len(), has_more))
+    }
 }
 
 /// Renders a saved list as Logs would, so that its headings and further pages lead there.

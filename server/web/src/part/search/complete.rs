@@ -1,11 +1,12 @@
-//! Finds the fields and values that occur in the time range, for completion in a search box and for resolving short
-//! field names.
+//! Finds the fields and values that occur in the time range, for completion in a search box and for saying which
+//! names the rows lack.
 //!
 //! A *field* is a key in a map column, and its full name has that column as a *prefix*: `fields.user` in messages, or
 //! `attributes.user` in spans. Users usually type only the short name, `user`.
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use axum::Json;
+use metlog_engine::SERIES;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_model::wire::Severity;
@@ -25,7 +26,7 @@ const OFFERED_MAX: usize = 30;
 const VALUE_MAX: usize = 200;
 
 /// Returns the map columns to look in for a field that was typed without a prefix.
-pub(super) fn maps(table: Table) -> Vec<String> {
+fn maps(table: Table) -> Vec<String> {
     filter::names(table).iter().filter_map(|name| Some(name.strip_suffix(".<key>")?.to_owned())).take(2).collect()
 }
 
@@ -48,11 +49,12 @@ pub(super) async fn fields_where(
 ) -> Result<Option<Vec<String>>, ViewError> {
     let time = table.definition().time;
     let limit = newest.map(|count| format!("order by {time} desc limit {count}")).unwrap_or_default();
+    // The list of series has all tags, in far fewer rows.
+    let rows = if table == Table::Metrics && newest.is_none() { SERIES } else { table.name() };
     let each = maps(table).into_iter().map(|map| {
         format!(
             "select concat('{map}.', k) as field, count(*) as n from (select unnest(map_keys({map})) as k \
-             from (select {map} from {} where {within} {limit})) group by k",
-            table.name()
+             from (select {map} from {rows} where {within} {limit})) group by k"
         )
     });
     let all = each.collect::<Vec<_>>().join(" union all ");

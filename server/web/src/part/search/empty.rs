@@ -103,17 +103,15 @@ impl Searched {
 
     /// Suggests longer field names that the user might have meant, and lists the fields that no row has.
     async fn with_other_fields(&self, items: &mut Vec<Html>) {
-        let (_, named) = typed::with_longer_names(self.table, self.text(), &[]);
-        if named.is_empty() {
+        if typed::missing_names(self.table, self.text(), &[]).is_empty() {
             return;
         }
         let Ok(known) = complete::fields(&self.request, self.table, None).await else { return };
         let known = [known, metlog_read::extract::fields_in(self.text())].concat();
-        let (longer, mut missing) = typed::with_longer_names(self.table, self.text(), &known);
-        // A short name such as `version` expands to several fields that might hold it. If no row has any of them,
-        // report only the first.
-        let firsts = typed::missing_names(self.table, self.text(), &known);
-        missing.retain(|key| firsts.iter().any(|name| places::key_of(self.table, name).as_ref() == Some(key)));
+        let longer = typed::with_longer_names(self.table, self.text(), &known);
+        let missing = typed::missing_names(self.table, self.text(), &known).into_iter();
+        let mut missing = Vec::from_iter(missing.map(|name| places::key_of(self.table, &name).unwrap_or(name)));
+        missing.retain(|key| !places::has_short_name(self.table, key, &known));
         let within = format!("{} and {}", self.request.range.condition("timestamp"), self.others);
         if let Some(filter) = longer
             && let Some(found) = count(&self.request, self.table, &filter, &within).await

@@ -18,7 +18,6 @@ use maud::{Html, html};
 use metlog_model::table::Table;
 use metlog_read::filter::{Filter, FilterError, Operator, term};
 use metlog_reports::chart::{Description, Keys, List};
-use metlog_reports::number::grouped;
 use metlog_reports::parameter::{fill, of_range, time_zone};
 
 /// The Logs page.
@@ -28,8 +27,6 @@ pub(crate) const LIVE: &str = "/live";
 /// The URL parameters that stay when the filter changes.
 pub(crate) const KEPT: [&str; 4] = ["by", "columns", "sort", "where"];
 
-/// The most messages in a download, limited because the rows are sorted in memory.
-const DOWNLOAD_MAX: u64 = 100_000;
 /// The columns of a download if the user has chosen none.
 const DOWNLOADED: &str = "severity,service,type,logger,hostname,pid,tokens,payload,fields";
 
@@ -111,7 +108,7 @@ impl Search {
             }
             @if let Some(error) = &self.error { (self.wrong(request, error)) }
             (typed::hint(request, Table::Messages, "filter"))
-            (reach::note(request, &self.filter, self.narrowed.is_some()))
+            (reach::note(request, self.narrowed.is_some()))
             div.chips {
                 @if self.error.is_none() { (self.chips(request)) }
                 details.help {
@@ -159,10 +156,10 @@ impl Search {
         let sort = request.get("sort").unwrap_or_default();
         let keys = Keys::new([("kind", "list"), ("filter", &self.text), ("columns", columns), ("sort", sort)]);
         let Ok(list) = List::from_keys(&keys) else { return html! {} };
-        let sql = list.sql(&self.and_selected(request), DOWNLOAD_MAX);
+        let sql = list.sql(&self.and_selected(request));
         html! { span.files { @for (format, title) in [("spreadsheet", "CSV"), ("ndjson", "JSON lines")] {
             a href=(request.link_with_range("/explore/export", &[("format", format), ("sql", &sql)])) download { (title) }
-        } span.note { "up to " (grouped(DOWNLOAD_MAX)) } } }
+        } } }
     }
 
     /// Renders each condition of the filter as a label with a button that removes it, followed by links to watch, save

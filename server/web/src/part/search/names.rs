@@ -1,13 +1,12 @@
 //! Resolves the short field names in a chart's settings to full names, and says which names the chart's rows lack.
 //!
 //! Take the key `by=route`. If the rows have only `fields.http.route`, the name `route` resolves to that field. If they
-//! have nothing like it, the name is [`Missing`]. The keys that hold a search, such as `filter`, are written out with
-//! full names.
+//! have nothing like it, the name is [`Missing`]. The keys that hold a search, such as `filter`, are written out as
+//! filters, whatever fields the rows have.
 //!
 //! [`metlog_read::places`] has the rules. A name is resolved when it is typed, so that what is saved means the same in
 //! a chart, a file and an alert.
 use super::complete::{self, FIELDS_MAX, SAMPLE};
-use super::typed::has_short_names;
 use crate::request::RequestContext;
 use crate::text::visible;
 use maud::{Html, html};
@@ -118,10 +117,9 @@ fn without_searches(keys: &Keys) -> Keys {
 /// Reads no rows if the result cannot depend on which fields exist. Otherwise reads the newest rows, and the whole time
 /// range only if those leave a doubt.
 async fn resolve_for(request: &RequestContext, keys: &Keys, source: &Keys) -> Resolved {
-    let is_short = |(key, text): (&str, &str)| is_search(key) && has_short_names(keys.table(), text);
     // A result is final if no name is missing, and no measured or grouping field had to be renamed.
     let is_settled = |it: &Resolved| it.missing.is_empty() && without_searches(&it.keys) == without_searches(keys);
-    let needs_fields = keys.pairs().any(is_short) || !is_settled(&among(keys, &[], true));
+    let needs_fields = !is_settled(&among(keys, &[], true));
     let searches = [keys, source].map(|keys| keys.get("filter").unwrap_or_default());
     let extracted = searches.map(metlog_read::extract::fields_in).concat();
     let with_extracted = |stored: Vec<String>| [stored, extracted.clone()].concat();
@@ -147,7 +145,7 @@ fn among(keys: &Keys, known: &[String], are_all: bool) -> Resolved {
         let mut lacking = Vec::new();
         let mut resolved = value.to_owned();
         if is_search(key) {
-            let written = write_out(table, value, known);
+            let written = write_out(table, value);
             // If the search does not parse, report its unknown names even when `known` is incomplete. For example,
             // `severity<=error` is invalid for spans, whichever fields they have. A search with a `$variable` cannot be
             // judged before the variable is filled in.
@@ -168,7 +166,7 @@ fn among(keys: &Keys, known: &[String], are_all: bool) -> Resolved {
         }));
     }
     let keys = Keys::new(pairs.iter().map(|(key, value)| (*key, value.as_str())));
-    Resolved { keys: keys.written_out(|search| write_out(table, search, known)), missing }
+    Resolved { keys: keys.written_out(|search| write_out(table, search)), missing }
 }
 
 /// Returns the field that a key's value names, if the chart reads that field. For example, a form still sends
@@ -193,7 +191,9 @@ async fn fields(request: &RequestContext, chart: &Keys, newest: Option<usize>) -
             return Some(rows.schema.fields().iter().map(|label| format!("tags.{}", label.name())).collect());
         }
         Ok(Kind::Metric(metric)) => {
-            format!("{} and {}", overlapping(&request.range, request.now), metric.condition(None))
+            let within = format!("{} and {}", overlapping(&request.range, request.now), metric.condition(None));
+            // Listing a metric's series costs less than finding its newest rows.
+            return complete::fields_where(request, table, &within, None).await.ok()?;
         }
         _ => {
             let own = Filter::parse(table, chart.get("filter").unwrap_or_default()).ok()?;

@@ -36,18 +36,12 @@ pub(crate) async fn narrowed(request: &RequestContext, filter: &Filter, within: 
 }
 
 /// Renders what the search leaves out, with a link to the search that does not.
-pub(crate) fn note(request: &RequestContext, filter: &Filter, is_narrowed: bool) -> Html {
+pub(crate) fn note(request: &RequestContext, is_narrowed: bool) -> Html {
     html! {
         @if is_narrowed {
             p.banner.warn {
                 "Only the text was searched, because the fields of this time range are a lot to read. "
                 a href=(request.here_with(&[(READ, ALL)])) { "Search the fields too" } "."
-            }
-        }
-        @if let Some(wider) = fields::within_values(filter) {
-            p.note {
-                "Fields were searched for the whole value only. "
-                a href=(request.here_with(&[("filter", &wider.to_string())])) { "Search inside the fields too" } "."
             }
         }
     }

@@ -13,7 +13,8 @@ use axum::response::{IntoResponse, Response};
 use metlog_api::responses::explained;
 use metlog_engine::output::{Format, Writer};
 use metlog_engine::{Error, ErrorKind, OutputBuffer, Query, Streamed};
-use metlog_reports::chart::{Description, Keys};
+use metlog_reports::chart::{Description, Keys, Kind};
+use metlog_reports::statement::{Language, Statement};
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -45,9 +46,19 @@ enum Rows {
 
 /// Returns the rows that the URL asks for, and the schema.
 async fn rows(request: &RequestContext) -> Result<(Rows, SchemaRef), ViewError> {
+    // No link has an empty end of the range. A script with an unset variable does, and must not get the default.
+    let is_unset = |(key, value): &&(String, String)| matches!(key.as_str(), "from" | "to") && value.is_empty();
+    if let Some((end, _)) = request.parameters.iter().find(is_unset) {
+        return Err(ViewError::new(format!("`{end}` has no value: write a time such as 2026-01-02 or -1d")));
+    }
+
     let keys = Keys::from_fields(&request.parameters, PREFIX);
     let chart = keys.get("kind").map(|_| Description::from_keys(&keys)).transpose()?;
     let prepared = match &chart {
+        // The chart's own query has only the rows that a page shows.
+        Some(Description { kind: Kind::List(list), .. }) => {
+            Statement { language: Language::Sql, text: list.sql("") }.over(&request.range)
+        }
         Some(chart) => match chart_kinds::numbers(request, chart).await? {
             Numbers::Query(prepared) => *prepared,
             Numbers::Read(ResultSet { schema, batches, .. }) => return Ok((Rows::Read(batches.into_iter()), schema)),

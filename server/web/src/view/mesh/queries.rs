@@ -68,8 +68,8 @@ pub(super) fn heat_map(request: &RequestContext, group: &str, measure: Measure) 
 pub(super) fn traffic(request: &RequestContext) -> String {
     format!(
         "select source as prober, count(distinct target) as peers, \
-           1.0 * sum(sent) / greatest(1, (cast(max(timestamp) as bigint) - cast(min(timestamp) as bigint)) / 1000000 + max(interval_seconds)) as \"probes/s\", \
-           8.0 * sum(sent * (payload_bytes + 42)) / 1000 / greatest(1, (cast(max(timestamp) as bigint) - cast(min(timestamp) as bigint)) / 1000000 + max(interval_seconds)) as \"traffic (kbit/s)\", \
+           1.0 * sum(sent) / greatest(1, (cast(max(timestamp) as bigint) - cast(min(timestamp) as bigint)) div 1000000 + max(interval_seconds)) as \"probes/s\", \
+           8.0 * sum(sent * (payload_bytes + 42)) / 1000 / greatest(1, (cast(max(timestamp) as bigint) - cast(min(timestamp) as bigint)) div 1000000 + max(interval_seconds)) as \"traffic (kbit/s)\", \
            count(*) as rows, 1.0 * count(*) / nullif(sum(sent), 0) as \"rows per probe\", 100.0 * sum(host_late) / nullif(sum(sent), 0) as \"late probes (%)\" \
          from pings where {} group by 1 order by sum(sent) desc, 1 limit {PROBERS_MAX}",
         request.range.condition("timestamp")

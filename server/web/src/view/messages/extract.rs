@@ -16,9 +16,10 @@ use std::sync::LazyLock;
 
 pub(super) const ADDRESS: &str = "/messages/extract";
 
-/// Matches a number with a unit, of which only the number can be charted.
-static MEASUREMENT: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r"^(-?[0-9]+(?:\.[0-9]+)?) ?[\p{L}%]{1,12}$").expect("a constant pattern is valid"));
+/// Matches a number with a unit, of which the number is selected. A duration or a size gets its unit back.
+static MEASUREMENT: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"^(-?[0-9]+(?:,[0-9]{3})*(?:\.[0-9]+)?) ?[\p{L}%]{1,12}$").expect("a constant pattern is valid")
+});
 
 /// Renders the form that a script shows beside a selection.
 pub(super) fn form(request: &RequestContext, search: &Search) -> Html {

@@ -1,24 +1,26 @@
 //! The sidebar of columns and fields with their most frequent values. A click on a value narrows the search to the
 //! messages with that value, or to those without it.
 use super::columns::toggled;
-use super::facets::{self, Facet, SAMPLE};
+use super::counts::Counts;
+use super::facets::{CHARACTERS_MAX, Facet};
+use super::newest::{Newest, Sample};
 use crate::part::bars::track;
 use crate::part::block;
 use crate::part::colour::severity_label;
 use crate::part::messages::title;
 use crate::part::save::described;
 use crate::part::search::Search;
+use crate::partial::SharedQuery;
 use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{visible, visible_plain, without_colours};
-use futures::future::try_join_all;
 use futures::join;
 use maud::{Html, html};
 use metlog_read::extract;
 use metlog_read::filter::Operator;
-use metlog_reports::chart::{Field, Keys};
+use metlog_reports::chart::Keys;
 use metlog_reports::number::grouped;
-use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// The most fields that the sidebar lists.
 const FIELDS_MAX: usize = 60;
@@ -27,50 +29,62 @@ const VALUE_CHARACTERS_MAX: usize = 60;
 /// How the keys of the fields begin that describe the sender rather than the message.
 pub(super) const RESOURCE: &str = "resource.";
 
-pub(super) async fn lists(request: RequestContext, search: Search) -> Result<Html, ViewError> {
-    let condition = search.condition(&request);
-    let names = BTreeSet::from_iter(extract::all(&search.filter).into_iter().map(|it| format!("fields.{}", it.name)));
-    let count = |name: &String| facets::extracted(&request, &condition, Field::from_search(&search.filter, name));
-    let (extracted, services, columns, tokens, fields) = join!(
-        try_join_all(Vec::from_iter(names.iter().map(count))),
-        facets::services(&request, &condition),
-        facets::columns(&request, &condition),
-        facets::tokens(&request, &condition),
-        facets::fields(&request, &condition, FIELDS_MAX)
-    );
-    // Fields are counted only in the newest `SAMPLE` messages, so their counts are exact only if at most `SAMPLE`
-    // messages match. The number of matches is the total over all services, since each message has exactly one.
-    let is_sample = !services.as_ref().is_ok_and(|all| !all.is_cut && all.total <= SAMPLE);
+pub(super) async fn lists(
+    request: RequestContext,
+    search: Search,
+    newest: SharedQuery<Arc<Newest>>,
+    counts: SharedQuery<Arc<Counts>>,
+) -> Result<Html, ViewError> {
+    let sample = async {
+        let newest = newest.get().await?;
+        let sample = newest.sample(&request, &search, FIELDS_MAX).await?;
+        Ok::<_, ViewError>((newest, sample))
+    };
+    let (sample, counts) = join!(sample, counts.get());
+
     // On a server that only shows a few log files, many columns have the same value in every line. Hide such columns
     // and fields, because filtering by them would change nothing.
-    let total = services.as_ref().map_or(0, |all| all.total);
-    let is_constant =
-        |facet: &Facet, rows: u64| request.site.has_only_logs && facet.distinct == 1 && facet.total == rows;
-    let mut of_sender = Vec::new();
-    let fields = fields.map(|(mut fields, count)| {
-        let hidden = fields
-            .extract_if(.., |field| is_constant(field, total.min(SAMPLE)) || names.contains(&field.column))
-            .count();
-        fields.sort_by_key(|field| is_added_by_library(&field.column));
-        of_sender.extend(fields.extract_if(.., |field| title(&field.column).starts_with(RESOURCE)));
-        (fields, count - (hidden + of_sender.len()) as u64)
-    });
-    let exact = |facet: &Facet| html! { @if !is_constant(facet, total) { (list_of(&request, &search, facet, false)) } };
-    let parts = [
-        extracted.map(|fields| html! { @for field in &fields { (list_of(&request, &search, field, is_sample)) } }),
-        services.map(|services| exact(&services)),
-        fields.map(|(fields, count)| html! {
-            @if count > 0 && is_sample { p.note.apart { "Fields in a sample, the newest " (grouped(SAMPLE)) " messages:" } }
-            @for field in &fields { (list_of(&request, &search, field, is_sample)) }
-            @if count > fields.len() as u64 { p.note { (grouped(count - fields.len() as u64)) " more" } }
-        }),
-        columns.map(|columns| html! { @for column in &columns { (exact(column)) } }),
-        tokens.map(|tokens| html! { @if tokens.distinct > 0 { (exact(&tokens)) } }),
-    ];
+    let is_constant = |facet: &Facet, rows: u64| {
+        request.site.has_only_logs && facet.distinct == 1 && facet.total == rows && !facet.is_cut
+    };
+    let list = |facet: &Facet, is_sample: bool| list_of(&request, &search, facet, is_sample);
+    let exact = |facet: &Facet, total: u64| html! { @if !is_constant(facet, total) { (list(facet, false)) } };
+
+    let of_sample = |(newest, sample): (Arc<Newest>, Sample)| {
+        let Sample { messages, has_more, mut facets, fields } = sample;
+        let unlisted = fields - facets.len() as u64;
+        facets.retain(|field| !is_constant(field, messages) && !newest.extracted.contains(&field.column));
+        facets.sort_by_key(|field| is_added_by_library(&field.column));
+        let of_sender = Vec::from_iter(facets.extract_if(.., |field| title(&field.column).starts_with(RESOURCE)));
+        [
+            html! { @for field in &newest.extracted_facets() { (list(field, newest.has_more())) } },
+            html! {
+                @if has_more && (unlisted > 0 || !facets.is_empty()) {
+                    p.note.apart { "Fields in a sample, the newest " (grouped(messages)) " messages:" }
+                }
+                @for field in &facets { (list(field, has_more)) }
+                @if unlisted > 0 { p.note { (grouped(unlisted)) " more" } }
+            },
+            html! {
+                @if !of_sender.is_empty() { p.note.apart { "Resource" } }
+                @for field in &of_sender { (list(field, has_more)) }
+            },
+        ]
+    };
+    let [extracted, own, of_sender] = sample.map_or_else(|error| [html! {}, block::error(&error), html! {}], of_sample);
+
     Ok(html! {
-        @for part in parts { (part.unwrap_or_else(|error| block::error(&error))) }
-        @if !of_sender.is_empty() { p.note.apart { "Resource" } }
-        @for field in &of_sender { (list_of(&request, &search, field, is_sample)) }
+        (extracted)
+        @match &counts {
+            Ok(counts) => (exact(&counts.services, counts.total)),
+            Err(error) => (block::error(error)),
+        }
+        (own)
+        @if let Ok(counts) = &counts {
+            @for column in &counts.columns { (exact(column, counts.total)) }
+            @if counts.tokens.distinct > 0 { (exact(&counts.tokens, counts.total)) }
+        }
+        (of_sender)
     })
 }
 
@@ -111,6 +125,7 @@ fn list_of(request: &RequestContext, search: &Search, facet: &Facet, is_sample: 
                 a.out href=(search.with(request, column, Operator::NotEqual, value)) title=(format!("Without {}", visible_plain(&label(column, value)))) { "−" span.sr { " Without " (visible_plain(&label(column, value))) } }
             } } }
             @if unlisted > 0 { p.note { (at_least(unlisted, may_have_more)) " more" } }
+            @if facet.has_long_values { p.note { "Values of over " (CHARACTERS_MAX) " characters are not listed." } }
             @let top = Keys::new([("filter", search.text.as_str()), ("by", column), ("show", "top")]);
             @if search.selection.is_none() { a.top-list href=(described::address(request, &top)) { "top list" } }
             @if is_number && search.selection.is_none() {

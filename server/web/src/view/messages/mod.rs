@@ -3,7 +3,8 @@
 //! | module | purpose |
 //! |---|---|
 //! | `histogram` | the chart of counts over time |
-//! | `fields`, `facets` | the sidebar of frequent values, and its queries |
+//! | `fields`, `facets` | the sidebar of frequent values |
+//! | `newest`, `counts` | the page's two queries: for the newest messages, and for all counts |
 //! | `columns` | the choice of columns for the list, which is in [`crate::part::messages`] |
 //! | `extract` | makes a field of a part of the text |
 //! | `live`, `patterns` | the messages as they arrive, or grouped by similar text |
@@ -11,11 +12,13 @@
 //! | `of_trace` | the messages of a trace |
 mod columns;
 mod context;
+mod counts;
 mod extract;
 mod facets;
 mod fields;
 mod histogram;
 mod live;
+mod newest;
 pub(super) mod of_trace;
 mod patterns;
 mod row;
@@ -25,11 +28,15 @@ pub(super) use histogram::by_severity;
 use crate::part::messages::{self, PATH, ROW};
 use crate::part::search::empty::Searched;
 use crate::part::search::{LIVE, Search};
+use crate::partial::SharedQuery;
+use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::view::page::Page;
 use crate::view::route::Route;
 use maud::{Html, html};
 use metlog_model::table::Table;
+use newest::Newest;
+use std::sync::Arc;
 
 const PATTERNS: &str = "/messages/patterns";
 const CHART: &str = "/messages/chart";
@@ -81,18 +88,34 @@ async fn show(request: RequestContext) -> Page {
         return page;
     }
     page.now(html! { a.skip href="#fields" { "Skip to the fields" } });
+    let newest = SharedQuery::new({
+        let request = request.clone();
+        let search = search.clone();
+        async move { Newest::read(&request, &search).await.map(Arc::new) }
+    });
     // The rows are sent first so that they do not wait for the histogram, which the style sheet moves above them.
     page.begin("messages");
     if path == PATTERNS {
         patterns::part(&mut page, &request, &search);
     } else {
         let beside = html! { (columns::menu(&request)) (patterns::switch(&request, &search)) };
-        page.card_with_id("rows", "Logs", beside, messages::page(request.clone(), search.clone()));
+        page.card_with_id("rows", "Logs", beside, list(request.clone(), search.clone(), newest.clone()));
     }
     let others = format!("true{}", search.and_selected(&request));
     page.if_empty(Searched::new(&request, Table::Messages, "filter").and(others).explain());
-    histogram::part(&mut page, &request, &search);
-    page.later("Fields", fields::lists(request, search));
+    let counts = histogram::part(&mut page, &request, &search);
+    page.later("Fields", fields::lists(request, search, newest, counts));
     page.end();
     page
+}
+
+/// Renders the list of messages. It needs a query of its own if it is in another order, or if the search is too slow to
+/// find a whole sample.
+async fn list(request: RequestContext, search: Search, newest: SharedQuery<Arc<Newest>>) -> Result<Html, ViewError> {
+    if messages::order(&request).is_newest_first()
+        && let Ok(newest) = newest.get().await
+    {
+        return Ok(messages::show(&request, &search, newest.page(&request, &search).await?));
+    }
+    messages::page(request, search).await
 }

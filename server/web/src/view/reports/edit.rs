@@ -206,7 +206,7 @@ async fn resolve_names(request: &RequestContext, draft: &mut Draft) -> Result<Ve
         ]);
     }
     if let Some(refused) = refused.filter(|_| is_alert) {
-        let advice = "To watch a field that will only appear later, begin its name with fields., attributes. or tags.";
+        let advice = "To watch a field that will only appear later, begin its name with field., attribute. or tag.";
         return Err(vec![format!("{}: these rows have {}", refused.key, refused.in_short()), advice.to_owned()]);
     }
     draft.fields.0.retain(|(name, _)| !name.starts_with(PREFIX));

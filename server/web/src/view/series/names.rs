@@ -1,8 +1,9 @@
 //! Reads the names and tags of the available metrics, both sent (the table `metrics`) and scraped (the table
-//! `samples`).
+//! `samples`). They come from the lists of series, in which each series has one row.
 use super::choice::Choice;
 use crate::query::ViewError;
 use crate::request::RequestContext;
+use metlog_engine::SERIES;
 use metlog_model::sql::string;
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
@@ -31,17 +32,30 @@ fn is_among<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
     format!("name in ({})", Vec::from_iter(names.into_iter().map(|name| string(name))).join(", "))
 }
 
-/// Reads the names in the table `metrics`, most active first. A gauge that keeps its value needs no row in the range.
-async fn sent(request: &RequestContext, condition: &str, limit: usize) -> Result<Vec<Name>, ViewError> {
-    let sql = format!(
-        "select name, kind, false as is_scraped from (\
-           select name, kind, count(*) as n from metrics where {} and ({condition}) group by name, kind \
-           union all select name, kind, 0 from metrics where {} and ({condition}) group by name, kind) \
-         group by name, kind order by sum(n) desc, name limit {limit}",
-        overlapping(&request.range, request.now),
-        of_kept_gauges(&request.range)
-    );
+/// Reads the names in the table `metrics`. A gauge that keeps its value needs no row in the range.
+async fn sent(request: &RequestContext, condition: &str) -> Result<Vec<Name>, ViewError> {
+    let times = [overlapping(&request.range, request.now), of_kept_gauges(&request.range)];
+    let each = times.map(|within| format!("select name, kind from {SERIES} where {within} and ({condition})"));
+    let sql =
+        format!("select *, false as is_scraped from ({}) order by name, kind limit {READ_MAX}", each.join(" union "));
     request.query(&sql).await?.parse()
+}
+
+/// Reads the few names in the table `metrics` that have the most rows.
+async fn most_active(request: &RequestContext, condition: &str) -> Result<Vec<Name>, ViewError> {
+    let sql = format!(
+        "select name, kind, false as is_scraped from metrics where {} and ({condition}) \
+         group by name, kind order by count(*) desc, name limit {FIRST_NAMES}",
+        overlapping(&request.range, request.now)
+    );
+    let mut names: Vec<Name> = request.query(&sql).await?.parse()?;
+    if names.len() < FIRST_NAMES {
+        let mut silent = sent(request, condition).await?;
+        silent.retain(|name| !names.contains(name));
+        names.extend(silent);
+        names.truncate(FIRST_NAMES);
+    }
+    Ok(names)
 }
 
 /// Reads the names of scraped metrics. The list is empty if the filter cannot apply to samples, for example because it
@@ -57,7 +71,7 @@ async fn scraped(request: &RequestContext, filter: &Filter, condition: &str) -> 
 
 /// Reads the metrics that match the search, up to [`READ_MAX`] from each table, sorted by name.
 pub(super) async fn found(request: &RequestContext, filter: &Filter) -> Result<Vec<Name>, ViewError> {
-    let mut names = sent(request, &filter.to_sql(), READ_MAX).await?;
+    let mut names = sent(request, &filter.to_sql()).await?;
     names.extend(scraped(request, filter, "true").await?);
     names.sort();
     Ok(names)
@@ -66,14 +80,14 @@ pub(super) async fn found(request: &RequestContext, filter: &Filter) -> Result<V
 /// Returns the selected metrics in the order of selection, or a few that match the search if none is selected.
 pub(super) async fn drawn(request: &RequestContext, choice: &Choice) -> Result<Vec<Name>, ViewError> {
     if choice.names.is_empty() {
-        let mut names = sent(request, &choice.filter.to_sql(), FIRST_NAMES).await?;
+        let mut names = most_active(request, &choice.filter.to_sql()).await?;
         if names.is_empty() {
             names.extend(scraped(request, &choice.filter, "true").await?.into_iter().take(FIRST_NAMES));
         }
         return Ok(names);
     }
     let is_chosen = is_among(&choice.names);
-    let mut names = sent(request, &is_chosen, READ_MAX).await?;
+    let mut names = sent(request, &is_chosen).await?;
     names.extend(scraped(request, &Filter::all(Table::Metrics), &is_chosen).await?);
     names.sort_by_key(|it| choice.names.iter().position(|name| *name == it.name));
     Ok(names)
@@ -83,7 +97,7 @@ pub(super) async fn drawn(request: &RequestContext, choice: &Choice) -> Result<V
 pub(super) async fn tags(request: &RequestContext, names: &[Name]) -> Result<BTreeSet<String>, ViewError> {
     let named = is_among(names.iter().map(|it| &it.name));
     let sources = [
-        (false, "map_keys(tags)", "metrics", overlapping(&request.range, request.now)),
+        (false, "map_keys(tags)", SERIES, overlapping(&request.range, request.now)),
         (true, "json_object_keys(labels)", "sample_series", request.range.condition("timestamp")),
     ];
     let mut tags = BTreeSet::new();

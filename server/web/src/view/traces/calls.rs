@@ -58,5 +58,6 @@ pub(super) fn graph(request: &RequestContext, outline: &Outline) -> Html {
         }
     }
     let edges = edges.into_iter().map(|((parent, child), (calls, errors))| Dependency { parent, child, calls, errors });
-    draw(request, &Vec::from_iter(edges), &BTreeMap::new())
+    let shows_shares = true;
+    draw(request, &Vec::from_iter(edges), &BTreeMap::new(), shows_shares)
 }

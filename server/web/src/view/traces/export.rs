@@ -8,7 +8,9 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use metlog_engine::output::{Format, Writer};
 use metlog_engine::trace::TraceId;
+use metlog_reports::number::grouped;
 use metlog_traces::adjust::Adjustments;
+use metlog_traces::find::{Found, Traces};
 use metlog_traces::jaeger::trace_json;
 use metlog_traces::otlp_json;
 
@@ -17,9 +19,29 @@ pub(super) async fn one(Path(text): Path<String>, request: RequestContext) -> Re
     file(&request, &[id], &format!("trace-{}", id.short())).await
 }
 
+/// Exports every trace that the search matches, unless the URL asks for a page with `limit`.
 pub(super) async fn found(request: RequestContext) -> Result<Response, ViewError> {
-    let (ids, _) = traces(&request)?.search(&search::wanted(&request)?).await?;
+    let mut wanted = search::wanted(&request)?;
+    if request.get("limit").is_none() {
+        wanted.limit = search::LIMIT_MAX + 1;
+    }
+
+    let (ids, _) = traces(&request)?.search(&wanted).await?;
+    if ids.len() > search::LIMIT_MAX {
+        let most = grouped(search::LIMIT_MAX as u64);
+        let advice = "Narrow the search, add `&limit=100` to this address for the first 100, or export spans with SQL";
+        return Err(ViewError::new(format!("More than {most} traces match. {advice}.")));
+    }
     file(&request, &ids, "traces").await
+}
+
+/// Loads traces, and fails if they have too many spans to be loaded whole.
+async fn whole(traces: &Traces, ids: &[TraceId]) -> Result<Found, ViewError> {
+    let found = traces.load(ids).await?;
+    match found.cut {
+        Some(_) => Err(ViewError::new("There are too many spans for this format. Save them as CSV or Parquet.")),
+        None => Ok(found),
+    }
 }
 
 async fn file(request: &RequestContext, ids: &[TraceId], name: &str) -> Result<Response, ViewError> {
@@ -27,7 +49,7 @@ async fn file(request: &RequestContext, ids: &[TraceId], name: &str) -> Result<R
     let unwritable = |error: serde_json::Error| ViewError::new(format!("the traces cannot be written: {error}"));
     let (suffix, kind, body) = match request.get("format").unwrap_or("jaeger") {
         "jaeger" => {
-            let found = traces.load(ids).await?;
+            let found = whole(&traces, ids).await?;
             let data: Vec<_> = found.traces().iter().map(|trace| trace_json(trace, Vec::new())).collect();
             // Write the envelope by hand, because a tree of JSON values would take many times the memory of the text.
             let mut body = br#"{"data":"#.to_vec();
@@ -36,7 +58,7 @@ async fn file(request: &RequestContext, ids: &[TraceId], name: &str) -> Result<R
             (".json", "application/json", body)
         }
         "otlp" => {
-            let found = traces.load(ids).await?;
+            let found = whole(&traces, ids).await?;
             let body = serde_json::to_vec(&otlp_json(&found.otlp(Adjustments::NONE))).map_err(unwritable)?;
             ("-otlp.json", "application/json", body)
         }

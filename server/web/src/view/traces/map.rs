@@ -62,17 +62,33 @@ async fn of_range(request: RequestContext) -> Result<Html, ViewError> {
         }
         outside.insert(name, peers::link(peer, &request, &request.range, ""));
     }
+    let shows_shares = edges.iter().all(|edge| edge.errors == 0) || has_every_span(&request).await;
     Ok(html! {
         (block::partial(partial.as_deref()))
         @if let Err(error) = &dependencies {
             p.banner.warn { "Databases, queues and hosts are missing: " (visible(&error.message)) }
         }
-        (draw(&request, &edges, &outside))
+        (draw(&request, &edges, &outside, shows_shares))
     })
 }
 
-/// Renders the map and a table of the calls. `outside` has the URL for each box that is not a service.
-pub(super) fn draw(request: &RequestContext, edges: &[Dependency], outside: &BTreeMap<String, String>) -> Html {
+/// Returns true if no span of the range is known to be sampled. The summaries of traces have no probabilities to weight
+/// calls by, and errors are often kept when other spans are not, so only then is their share right.
+async fn has_every_span(request: &RequestContext) -> bool {
+    let time = request.range.condition("timestamp");
+    let sampled =
+        request.query(&format!("select 1 from spans where {time} and sampling_probability < 1 limit 1")).await;
+    sampled.is_ok_and(|rows| rows.is_empty())
+}
+
+/// Renders the map and a table of the calls. `outside` has the URL for each box that is not a service. Errors are
+/// counted, unless it `shows_shares`.
+pub(super) fn draw(
+    request: &RequestContext,
+    edges: &[Dependency],
+    outside: &BTreeMap<String, String>,
+    shows_shares: bool,
+) -> Html {
     if edges.is_empty() {
         return block::empty("No calls between services.", "Choose a longer time range.");
     }
@@ -88,6 +104,8 @@ pub(super) fn draw(request: &RequestContext, edges: &[Dependency], outside: &BTr
     };
     let routed = |edge: &Dependency| Some(route(corner(&edge.parent)?, corner(&edge.child)?));
     let routes = Vec::from_iter(edges.iter().filter_map(|edge| Some((edge, routed(edge)?))));
+    let errors =
+        |edge: &Dependency| if shows_shares { format::percent(edge.errors, edge.calls) } else { grouped(edge.errors) };
     let search =
         |name: &str| outside.get(name).cloned().unwrap_or_else(|| request.link("/traces", &[("service", name)]));
     html! {
@@ -95,7 +113,7 @@ pub(super) fn draw(request: &RequestContext, edges: &[Dependency], outside: &BTr
             defs { marker #arrow viewBox="0 0 10 10" refX="10" refY="5" markerUnits="userSpaceOnUse" markerWidth="11" markerHeight="11" orient="auto" { path.arrow d="M0 0 L10 5 L0 10 z" {} } }
             @for (edge, route) in &routes {
                 path class=(if edge.errors * FAULTY >= edge.calls.max(1) && edge.errors > 0 { "edge error" } else { "edge" }) d=(path(route)) marker-end="url(#arrow)" stroke-width=(number(1.0 + 4.0 * edge.calls as f64 / most)) {
-                    title { (visible_plain(&edge.parent)) " → " (visible_plain(&edge.child)) ": " (counted(edge.calls, "call")) ", " (format::percent(edge.errors, edge.calls)) " errors" }
+                    title { (visible_plain(&edge.parent)) " → " (visible_plain(&edge.child)) ": " (counted(edge.calls, "call")) ", " (errors(edge)) " errors" }
                 }
             }
             @for (edge, route) in &routes {
@@ -116,7 +134,7 @@ pub(super) fn draw(request: &RequestContext, edges: &[Dependency], outside: &BTr
             td { a href=(search(&edge.parent)) { (visible(&edge.parent)) } }
             td { a href=(search(&edge.child)) { (visible(&edge.child)) } }
             td.n { (grouped(edge.calls)) }
-            td.n { @if edge.errors > 0 { span.badge.bad { (format::percent(edge.errors, edge.calls)) } } @else { "0" } }
+            td.n { @if edge.errors > 0 { span.badge.bad { (errors(edge)) } } @else { "0" } }
         } } }))
     }
 }

@@ -6,6 +6,7 @@ use super::{colour, format, tabs};
 use crate::cell::or_dash;
 use crate::part::block;
 use crate::part::chart::Links;
+use crate::part::measure::Unit;
 use crate::part::pivot::{Missing, Pivot};
 use crate::part::scroll::ScrollTable;
 use crate::query::ViewError;
@@ -51,7 +52,7 @@ fn switch(request: &RequestContext) -> Html {
             " · Counts and rates are estimates, scaled by sampling probability. "
             (link("scaled", "", "Count stored spans"))
         } @else {
-            " · Stored spans are counted; percentiles are weighted by sampling. "
+            " · Stored spans are counted; error rates and percentiles are weighted by sampling. "
             (link("scaled", "on", "Scale by sampling probability"))
         }
         @if request.get("service").is_some() { " · " (link("service", "", "All services")) }
@@ -88,12 +89,12 @@ async fn table(request: RequestContext) -> Result<Html, ViewError> {
         (switch(&request))
         @let table = ScrollTable::new("Rate, errors, durations", "data").texts(["operation"])
             .numbers(["spans", "/s", "error rate", "p50", "p95", "p99"]).cells(known).actions(true);
-        (table.show(html! { @for Totals { what: name, calls, errors, p50, p95, p99, sampled, stored } in totals {
+        (table.show(html! { @for Totals { what: name, calls, error_percent, p50, p95, p99, sampled, stored } in totals {
             tr {
                 th scope="row" { (visible(&name)) }
                 td.n { (grouped(calls)) }
                 td.n { (rate(calls as f64 / seconds)) }
-                td.n { @if errors > 0 { span.badge.bad { (format::percent(errors, calls)) } } @else { "0 %" } }
+                td.n { @if error_percent > 0.0 { span.badge.bad { (Unit::Percent.format(error_percent)) } } @else { "0 %" } }
                 @for percentile in [p50, p95, p99] { td.n { (or_dash(percentile.map(|ms| with_unit(ms, "ms")))) } }
                 td.n { (format::percent(sampled, stored)) }
                 td { a href=(traces_of(&request, &name)) { "traces" } }
@@ -123,7 +124,7 @@ async fn course(request: RequestContext, title: &str, value: &str, unit: &str) -
             *value = value.map(|count| count / seconds.max(1.0));
         }
     }
-    let scaled = if is_scaled(&request) && unit != "ms" { ", scaled by sampling probability" } else { "" };
+    let scaled = if is_scaled(&request) && unit == "/s" { ", scaled by sampling probability" } else { "" };
     chart.caption = format!("{title} by {column}{scaled}");
     chart.unit = unit.to_owned();
     let links = Links::by_name(&chart, bucket, |name| {

@@ -24,7 +24,7 @@ use metlog_traces::find::{Order, Search, Summary};
 /// The number of results on a page, unless the URL gives another.
 const LIMIT: usize = 50;
 /// The most results on a page that the URL can ask for.
-const LIMIT_MAX: usize = 1_000;
+pub(super) const LIMIT_MAX: usize = 1_000;
 
 /// The most services that are named in a trace's row.
 const SERVICES_MAX: usize = 6;
@@ -108,7 +108,7 @@ pub(super) async fn show(request: RequestContext) -> Page {
         && let Some(filter) = search.filter.clone()
     {
         let narrowed = reach::narrowed(&request, &filter, &Search { filter: None, ..search.clone() }.condition()).await;
-        page.now(reach::note(&request, &filter, narrowed.is_some()));
+        page.now(reach::note(&request, narrowed.is_some()));
         search.filter = narrowed.or(Some(filter));
     }
     let matches = search.map(|search| Matches::new(&request, search));
@@ -259,7 +259,7 @@ fn pages(request: &RequestContext, search: &Search, shown: usize) -> Html {
             @if shown >= search.limit {
                 a.button rel="next" href=(request.here_with(&[("offset", &(search.offset + shown).to_string())])) { "Next" }
             }
-            span.files { (downloads(|format| request.moved_to("/traces/export", &[("format", format)]))) }
+            span.files { (downloads(|format| request.moved_to("/traces/export", &[("format", format), ("limit", ""), ("offset", "")]))) }
         }
     }
 }

@@ -1,21 +1,19 @@
 //! Computes one row of a rollup. [`Columns`] reads rows of the table `metrics`, a [`Group`] combines the rows of one
 //! series, and [`RollupRows`] turns the groups into columns again.
+use crate::codec::series_keys::{SeriesBuilder, map_parts};
 use crate::rollup::{Combine, MEASURES, schema};
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, BinaryBuilder, Float64Array, Float64Builder, Int64Array, Int64Builder,
-    MapArray, MapBuilder, MapFieldNames, RecordBatch, StringArray, StringBuilder, TimestampMicrosecondArray,
+    MapArray, MapBuilder, RecordBatch, StringArray, StringBuilder, TimestampMicrosecondArray,
 };
 use arrow::error::ArrowError;
+use metlog_catalog::series::{SeriesColumns, SeriesKey};
 use metlog_model::sent;
 use metlog_model::table::timestamp_type;
 use sketches_ddsketch::DDSketch;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Divides the texts of a series' key. UTF-8 never contains this byte.
-const SEPARATOR: u8 = 0xff;
-/// Stands for a null text in a series' key. UTF-8 never contains this byte either.
-const NULL: &[u8] = &[0xfe];
 /// The estimated memory of one bin of a sketch.
 const BIN_BYTES: usize = 8;
 /// The estimated memory of one percentile.
@@ -29,11 +27,11 @@ fn entries(map: &MapArray, row: usize) -> Range<usize> {
     map.value_offsets()[row] as usize..map.value_offsets()[row + 1] as usize
 }
 
-/// A column of maps, with the keys and the values of all its rows.
-struct MapColumn<'b, V> {
+/// The column `percentiles`, with the keys and the values of all its rows.
+struct MapColumn<'b> {
     map: &'b MapArray,
     keys: &'b StringArray,
-    values: &'b V,
+    values: &'b Float64Array,
 }
 
 /// The typed columns of a batch of `metrics`.
@@ -41,12 +39,11 @@ pub(super) struct Columns<'b> {
     pub(super) names: &'b StringArray,
     pub(super) times: &'b TimestampMicrosecondArray,
     kinds: &'b StringArray,
-    hosts: &'b StringArray,
-    tags: MapColumn<'b, StringArray>,
+    series: SeriesColumns<'b>,
     counts: &'b Float64Array,
     samples: &'b Int64Array,
     sketches: &'b BinaryArray,
-    percentiles: MapColumn<'b, Float64Array>,
+    percentiles: MapColumn<'b>,
     numbers: Vec<&'b Float64Array>,
 }
 
@@ -54,14 +51,12 @@ impl<'b> Columns<'b> {
     /// Looks up the columns of a batch. Returns `None` if the rows are not metrics.
     pub(super) fn from_batch(rows: &'b RecordBatch) -> Option<Columns<'b>> {
         let column = |name| rows.column_by_name(name);
-        let tags = column("tags")?.as_map_opt()?;
         let percentiles = column("percentiles")?.as_map_opt()?;
         Some(Columns {
             names: column("name")?.as_string_opt()?,
             times: column("timestamp")?.as_primitive_opt()?,
             kinds: column("kind")?.as_string_opt()?,
-            hosts: column("hostname")?.as_string_opt()?,
-            tags: MapColumn { map: tags, keys: tags.keys().as_string_opt()?, values: tags.values().as_string_opt()? },
+            series: SeriesColumns::new(rows).ok()?,
             counts: column("count")?.as_primitive_opt()?,
             samples: column("samples")?.as_primitive_opt()?,
             sketches: column("sketch")?.as_binary_opt()?,
@@ -74,17 +69,11 @@ impl<'b> Columns<'b> {
         })
     }
 
-    /// Writes the key that distinguishes a row's series from other series with the same name: the kind, the host and
-    /// the tags. A timer's key ends with its sample rate, because a mean must weigh rows with different rates.
+    /// Writes the key of a row's group: that of its series, and then a timer's sample rate, because a mean must weigh
+    /// rows with different rates.
     pub(super) fn write_key(&self, row: usize, key: &mut Vec<u8>) {
-        let MapColumn { map, keys, values } = self.tags;
-        let tags = entries(map, row).flat_map(|at| [(keys, at), (values, at)]);
         key.clear();
-        key.extend_from_slice(self.kinds.value(row).as_bytes());
-        for (texts, at) in [(self.hosts, row)].into_iter().chain(tags) {
-            key.push(SEPARATOR);
-            key.extend_from_slice(get(texts, at, |at| texts.value(at).as_bytes()).unwrap_or(NULL));
-        }
+        self.series.write_key(row, key);
         key.extend_from_slice(&self.weight(row).to_le_bytes());
     }
 
@@ -153,9 +142,7 @@ impl Group {
 
 /// Builds a batch of a rollup.
 pub(super) struct RollupRows {
-    /// The columns for the name, the kind and the host.
-    labels: [StringBuilder; 3],
-    tags: MapBuilder<StringBuilder, StringBuilder>,
+    series: SeriesBuilder,
     times: Vec<Option<i64>>,
     samples: Int64Builder,
     sketches: BinaryBuilder,
@@ -165,14 +152,12 @@ pub(super) struct RollupRows {
 
 impl RollupRows {
     pub(super) fn new() -> RollupRows {
-        let parts = || Some(MapFieldNames { entry: "key_value".into(), key: "key".into(), value: "value".into() });
         RollupRows {
-            labels: Default::default(),
-            tags: MapBuilder::new(parts(), StringBuilder::new(), StringBuilder::new()),
+            series: SeriesBuilder::new(),
             times: Vec::new(),
             samples: Int64Builder::new(),
             sketches: BinaryBuilder::new(),
-            percentiles: MapBuilder::new(parts(), StringBuilder::new(), Float64Builder::new()),
+            percentiles: MapBuilder::new(map_parts(), StringBuilder::new(), Float64Builder::new()),
             numbers: Default::default(),
         }
     }
@@ -182,17 +167,8 @@ impl RollupRows {
     }
 
     /// Appends the row of one group. `key` must come from [`Columns::write_key`].
-    pub(super) fn push(&mut self, name: &str, key: &[u8], group: Group) -> Result<(), ArrowError> {
-        let texts = key[..key.len() - size_of::<f32>()]
-            .split(|byte| *byte == SEPARATOR)
-            .map(|text| std::str::from_utf8(text).ok());
-        let mut texts = [Some(name)].into_iter().chain(texts);
-        self.labels.iter_mut().for_each(|labels| labels.append_option(texts.next().flatten()));
-        while let Some((key, value)) = texts.next().zip(texts.next()) {
-            self.tags.keys().append_option(key);
-            self.tags.values().append_option(value);
-        }
-        self.tags.append(true)?;
+    pub(super) fn push(&mut self, key: &[u8], group: Group) -> Result<(), ArrowError> {
+        self.series.push(SeriesKey::new(&key[..key.len() - size_of::<f32>()]))?;
         self.times.push(group.latest);
         self.samples.append_option(group.samples);
         self.sketches.append_option(group.sketch.as_ref().map(DDSketch::to_java_bytes));
@@ -207,10 +183,9 @@ impl RollupRows {
     /// Takes the rows so far as a batch, and leaves the builder empty.
     pub(super) fn finish(&mut self) -> Result<RecordBatch, ArrowError> {
         let times = TimestampMicrosecondArray::from(std::mem::take(&mut self.times)).with_data_type(timestamp_type());
-        let mut columns: Vec<ArrayRef> = self.labels.iter_mut().map(|it| Arc::new(it.finish()) as ArrayRef).collect();
+        let mut columns = self.series.finish();
         columns.extend([
-            Arc::new(self.tags.finish()) as ArrayRef,
-            Arc::new(times),
+            Arc::new(times) as ArrayRef,
             Arc::new(self.samples.finish()),
             Arc::new(self.sketches.finish()),
             Arc::new(self.percentiles.finish()),

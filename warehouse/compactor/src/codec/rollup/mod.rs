@@ -6,13 +6,14 @@
 //! by minute    10:00:20 count 12, rows 2               10:01:20 count 3, rows 2
 //! ```
 //!
-//! The input must be sorted by name and time. A *group* combines the rows of one series in one interval. Thanks to the
-//! order, only the groups of one name and one interval are open, or held in memory, at a time. A rollup that would be
-//! too large, or would save too few rows, is not stored.
+//! The input must be sorted by name, and within a name by series and time, or only by time as in older objects. A *group*
+//! combines the rows of one series in one interval. Thanks to the order, only the groups of one name and one interval are
+//! open, or held in memory, at a time. A rollup that would be too large, or would save too few rows, is not stored.
 mod group;
 #[cfg(test)]
 mod tests;
 
+use super::series_keys::finish_with_directory;
 use super::side::SideWriter;
 use crate::error::Result;
 use crate::rollup::{MEASURES, Resolution, schema};
@@ -20,6 +21,7 @@ use arrow::array::RecordBatch;
 use arrow::error::ArrowError;
 use bytes::Bytes;
 use group::{Columns, Group, RollupRows};
+use metlog_catalog::series::directory::DirectoryWriter;
 use parquet::arrow::ArrowWriter;
 use parquet::file::properties::WriterProperties;
 use std::collections::BTreeMap;
@@ -37,6 +39,7 @@ pub(super) struct RollupWriter {
     resolution: Resolution,
     /// `None` once the rollup is abandoned. Queries then read the merged object's rows instead.
     writer: Option<ArrowWriter<Vec<u8>>>,
+    directory: DirectoryWriter,
     rows_read: usize,
     rows_written: usize,
     /// The metric name of the open `groups`, which all belong to `interval`.
@@ -62,6 +65,7 @@ impl RollupWriter {
         Ok(RollupWriter {
             resolution,
             writer: Some(ArrowWriter::try_new(Vec::new(), schema(), Some(properties))?),
+            directory: DirectoryWriter::default(),
             rows_read: 0,
             rows_written: 0,
             name: String::new(),
@@ -76,7 +80,7 @@ impl RollupWriter {
         self.rows_written += self.groups.len();
         self.groups_bytes = 0;
         while let Some((key, group)) = self.groups.pop_first() {
-            self.batch.push(&self.name, &key, group)?;
+            self.batch.push(&key, group)?;
             if self.batch.len() == BATCH_ROWS {
                 self.flush_batch()?;
             }
@@ -86,6 +90,7 @@ impl RollupWriter {
 
     fn flush_batch(&mut self) -> Result<()> {
         let batch = self.batch.finish()?;
+        self.directory.add(&batch)?;
         self.writer.as_mut().map(|writer| writer.write(&batch)).transpose()?;
         self.writer.take_if(|writer| writer.bytes_written() + writer.in_progress_size() > ROLLUP_BYTES_MAX);
         Ok(())
@@ -137,7 +142,8 @@ impl SideWriter for RollupWriter {
     fn finish(mut self: Box<Self>) -> Result<Bytes> {
         self.flush_groups()?;
         self.flush_batch()?;
-        let writer = self.writer.filter(|_| self.rows_written * ROWS_FRACTION <= self.rows_read);
-        Ok(writer.map(ArrowWriter::into_inner).transpose()?.unwrap_or_default().into())
+        let RollupWriter { writer, directory, rows_read, rows_written, .. } = *self;
+        let writer = writer.filter(|_| rows_written * ROWS_FRACTION <= rows_read);
+        Ok(writer.map(|writer| finish_with_directory(writer, directory)).transpose()?.unwrap_or_default())
     }
 }

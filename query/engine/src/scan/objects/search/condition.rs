@@ -28,6 +28,7 @@ use datafusion::physical_expr::expressions::{
 };
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use metlog_catalog::search::{Column, shape};
+use metlog_read::filter::Comparison;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -41,6 +42,8 @@ pub(super) const TOKENS: &str = "tokens";
 pub(super) enum Input {
     /// `column['key']`.
     Field { column: String, key: String },
+    /// Whether any field of a short name passes a comparison: see [`named`](super::named).
+    Named { column: String, comparison: Comparison },
     /// `column['key']` as a number. Only the object's search index provides this input.
     Number { column: String, key: String },
     /// `log_pattern(column)`: the text with its variable parts masked. Only the object's search index provides this
@@ -71,6 +74,7 @@ pub(super) type Columns = HashMap<Input, Column>;
 impl Input {
     pub(super) fn column(&self) -> &str {
         let (Input::Field { column, .. }
+        | Input::Named { column, .. }
         | Input::Number { column, .. }
         | Input::Pattern { column }
         | Input::Exceptions { column }
@@ -91,8 +95,8 @@ impl Input {
         labels.contains(&column.name()).then(|| Input::Label { column: column.name().to_owned(), is_text })
     }
 
-    /// Returns the input for `expr`, if `expr` is a text entry of a map, `exception_text(map)` or
-    /// `log_pattern(column)`.
+    /// Returns the input for `expr`, if `expr` is a text entry of a map, `exception_text(map)`,
+    /// `field_matches(map, …)` or `log_pattern(column)`.
     pub(super) fn of_field(expr: &Expression, schema: &Schema) -> Option<Input> {
         let call = expr.downcast_ref::<ScalarFunctionExpr>()?;
         let first = call.args().first()?.downcast_ref::<ColumnExpr>()?;
@@ -100,6 +104,9 @@ impl Input {
             return Some(Input::Pattern { column: first.name().to_owned() });
         }
         let is_map = || matches!(schema.field(first.index()).data_type(), DataType::Map(..));
+        if let Predicate::Test(Subject::Column(column), Op::FieldMatches(comparison)) = physical::predicate(expr) {
+            return is_map().then_some(Input::Named { column, comparison });
+        }
         match physical::subject(expr)? {
             Subject::ExceptionText { map } if is_map() => Some(Input::Exceptions { column: map }),
             Subject::Entry { map, key } if is_map() && expr.data_type(schema).ok()? == DataType::Utf8 => {

@@ -51,6 +51,10 @@ impl Derived {
     fn new(expr: &Expression, nth: usize, table: &Schema) -> Option<Derived> {
         // Accept only fixed-size results, because texts and lists could take any amount of memory.
         expr.data_type(table).ok().filter(|kind| kind.is_primitive() || *kind == DataType::Boolean)?;
+        // An input such as `field_matches(…)` has a dictionary already, also where nothing is derived.
+        if Input::of_field(expr, table).is_some() {
+            return None;
+        }
         let mut inputs = Vec::new();
         let on_values = relocate(expr, table, |leaf| {
             inputs.push(leaf.map_or_else(|column| Input::of_label(column, table, &[TOKENS]), Some));

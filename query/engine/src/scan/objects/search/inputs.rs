@@ -103,13 +103,28 @@ impl Reader {
         selection: &Selection,
         columns: &mut Columns,
     ) -> Result<bool> {
+        let found = match input {
+            _ if columns.contains_key(input) => return Ok(true),
+            Input::HasMatch { column, pattern } => self.find_in_fields(column, pattern, row_range, selection).await?,
+            Input::Named { column, comparison } => {
+                self.find_by_name(column, comparison, row_range, selection, columns).await?
+            }
+            _ => return self.load_stored(input, row_range, selection, columns).await,
+        };
+        columns.extend(found.map(|found| (input.clone(), found)));
+        Ok(columns.contains_key(input))
+    }
+
+    /// Like [`Reader::load`], for an input that an index column or the pages give directly.
+    pub(super) async fn load_stored(
+        &self,
+        input: &Input,
+        row_range: &RowRange,
+        selection: &Selection,
+        columns: &mut Columns,
+    ) -> Result<bool> {
         if columns.contains_key(input) {
             return Ok(true);
-        }
-        if let Input::HasMatch { column, pattern } = input {
-            let found = self.find_in_fields(column, pattern, row_range, selection).await?;
-            columns.extend(found.map(|found| (input.clone(), found)));
-            return Ok(columns.contains_key(input));
         }
         if let Input::Exceptions { column } = input
             && self.lacks_exceptions(column, row_range, selection).await?
@@ -145,6 +160,7 @@ impl Reader {
             | Input::Label { .. }
             | Input::HasValue { .. }
             | Input::HasMatch { .. }
+            | Input::Named { .. }
             | Input::Derived { .. } => return None,
         };
         let blocks = selection.blocks();

@@ -31,6 +31,7 @@ mod index;
 mod inputs;
 pub(crate) mod keys;
 mod lookup;
+mod named;
 mod output;
 pub(super) mod pages;
 mod rows;
@@ -120,7 +121,11 @@ impl Condition {
     fn cost(&self) -> Option<u8> {
         let cost = |leaf: &Leaf| match leaf.input {
             Input::Label { .. } | Input::Derived { .. } => 0,
-            Input::Field { .. } | Input::Number { .. } | Input::Pattern { .. } | Input::Exceptions { .. } => 1,
+            Input::Field { .. }
+            | Input::Named { .. }
+            | Input::Number { .. }
+            | Input::Pattern { .. }
+            | Input::Exceptions { .. } => 1,
             Input::Text { .. } | Input::HasValue { .. } => 2,
             Input::HasMatch { .. } => 3,
         };

@@ -8,6 +8,7 @@
 //! result.
 use super::condition::{Columns, Expression, Input, TOKENS};
 use super::keys::{Key, Keys};
+use super::named::Outcomes;
 use super::rows::{Reader, RowRange};
 use super::tally::{Group, Tallied, Totals};
 use super::{Condition, depends_only_on_row};
@@ -16,8 +17,9 @@ use arrow::array::StringArray;
 use arrow::compute::{CastOptions, cast_with_options};
 use arrow::datatypes::{DataType, Schema};
 use datafusion::error::Result;
-use metlog_catalog::search::Column;
 use metlog_catalog::search::tally::{Detail, Tally, TallyColumn, Value};
+use metlog_catalog::search::{Column, Section};
+use metlog_read::filter::Comparison;
 
 /// What a stored tally must provide to answer a scan.
 pub(super) struct Wanted {
@@ -38,10 +40,10 @@ impl Wanted {
         let conditions = || conditions.iter().map(|condition| &condition.expr);
         conditions().all(depends_only_on_row).then_some(())?;
         let keys = totals.keys(columns, conditions(), table)?;
-        let may_be_stored = keys
-            .values
-            .iter()
-            .all(|key| matches!(key.input, Input::Field { .. } | Input::Label { .. }) && key.input.column() != TOKENS);
+        let may_be_stored = keys.values.iter().all(|key| {
+            matches!(key.input, Input::Field { .. } | Input::Named { .. } | Input::Label { .. })
+                && key.input.column() != TOKENS
+        });
         may_be_stored.then_some(Wanted { totals, keys, of_conditions: Keys::from_exprs(conditions(), table)? })
     }
 }
@@ -74,6 +76,20 @@ fn decode(column: &TallyColumn, groups: usize, table: &Schema) -> Option<Column>
     Some(Column { values, codes })
 }
 
+/// Tests each group's fields of a short name. Returns `None` unless the tally has all such fields of the map `column`.
+fn by_name(tally: &Tally, section: &Section, column: &str, comparison: &Comparison, table: &Schema) -> Option<Column> {
+    let groups = tally.counts.len();
+    let mut outcomes = Outcomes::new(comparison, groups)?;
+    for key in section.map(column)?.keys.as_ref()? {
+        if outcomes.test.covers(key) {
+            let input = Input::Field { column: column.to_owned(), key: key.clone() };
+            let field = find(tally, &Key { input, detail: Detail::Whole })?;
+            outcomes.add(key, &decode(field, groups, table).filter(|_| !field.values.contains(&Value::Unknown))?)?;
+        }
+    }
+    Some(outcomes.finish())
+}
+
 /// A stored tally, converted to the columns on which the scan's expressions are evaluated.
 struct Decoded {
     columns: Columns,
@@ -86,11 +102,15 @@ struct Decoded {
 
 impl Decoded {
     /// Decodes `tally`, or returns `None` if the tally is too coarse for the scan.
-    fn from_tally(tally: &Tally, wanted: &Wanted, table: &Schema) -> Option<Decoded> {
+    fn from_tally(tally: &Tally, section: &Section, wanted: &Wanted, table: &Schema) -> Option<Decoded> {
         let count = tally.counts.len();
         let mut columns = Columns::new();
         let mut incomplete = Vec::new();
         for key in &wanted.keys.values {
+            if let Input::Named { column, comparison } = &key.input {
+                columns.insert(key.input.clone(), by_name(tally, section, column, comparison, table)?);
+                continue;
+            }
             let column = find(tally, key)?;
             if column.values.contains(&Value::Unknown) {
                 (!wanted.of_conditions.values.contains(key)).then_some(())?;
@@ -119,8 +139,10 @@ impl Reader {
     pub(super) async fn stored_tally(&self, row_range: &RowRange) -> Result<Option<Rows>> {
         let Some(wanted) = &self.search.stored_tally else { return Ok(None) };
         let Some((index, section)) = self.index.as_ref().zip(row_range.section()) else { return Ok(None) };
-        let decoded =
-            index.tally(section).await.and_then(|tally| Decoded::from_tally(&tally, wanted, &self.search.table));
+        let decoded = index
+            .tally(section)
+            .await
+            .and_then(|tally| Decoded::from_tally(&tally, section, wanted, &self.search.table));
         let Some(Decoded { columns, known, unknown }) = decoded else { return Ok(None) };
         let conditions = Vec::from_iter(self.search.conditions.iter().map(|condition| &condition.expr));
         let tallied = Tallied::new(&self.search, wanted.totals, &conditions, columns, 0)?;

@@ -4,6 +4,7 @@
 //! row.
 mod dictionaries;
 mod restricted;
+mod short_names;
 mod skipping;
 mod stored_tallies;
 mod streams;

@@ -64,7 +64,7 @@ const CASES: [(&str, &str, bool); 18] = [
 ];
 
 /// Stores `rows` seven times, because a scan of fewer objects is too small to use the aggregate cache or tallies.
-async fn add_small_objects(store: &Arc<FakeStore>, table: Table, rows: &RecordBatch) {
+pub(super) async fn add_small_objects(store: &Arc<FakeStore>, table: Table, rows: &RecordBatch) {
     for segment in 1..8 {
         store_segment(store, "b", segment, vec![(table, rows.clone())]).await;
     }

@@ -80,7 +80,7 @@ fn searches(seed: u8, count: usize) -> Vec<String> {
         let form = random.pick(&[
             "select count(*) as n from messages where ?",
             "select fields['pod'] as p, fields['status'] as s, count(*) as n from messages where ? group by 1, 2 \
-             order by concat(p, '/', coalesce(s, 'none'))",
+             order by concat_ws('/', p, coalesce(s, 'none'))",
             "select log_pattern(payload) as p, count(*) as n from messages where ? group by 1 order by 1",
             "select pid, payload, fields from messages where ? order by timestamp desc, pid desc limit 100",
             "select pid, fields['node'] as n from messages where ? order by timestamp desc, pid limit 700",

@@ -16,7 +16,7 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use crate::text::{is_blank, visible};
 use maud::{Html, html};
-use metlog_incidents::{Incident, PAGE, Report, left_out};
+use metlog_incidents::{Incident, PAGE, Report};
 use metlog_reports::number::counted;
 use std::sync::Arc;
 
@@ -40,7 +40,6 @@ fn section(request: &RequestContext, report: &Report, items: Html, more: usize) 
                 p.note { "Causes may be missing, since traces could not be read: " (visible(&error.message)) }
             }
         } }
-        @if let Some(why) = left_out(&(request.range.start..request.range.end), request.now) { p.note { (why) } }
     }
 }
 

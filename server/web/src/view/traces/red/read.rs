@@ -13,19 +13,19 @@ const ROWS_MAX: usize = 300;
 /// The condition for spans that serve a request, which are the only ones counted unless the URL selects all kinds.
 const SERVED: &str = "kind in ('server', 'consumer')";
 
-/// The title, SQL expression and unit of each [`trend`]. `:calls` and `:errors` stand for the columns from [`counts`].
-pub(super) const TRENDS: [(&str, &str, &str); 3] = [
-    ("Rate", ":calls", "/s"),
-    ("Error rate", "100.0 * :errors / :calls", "%"),
-    ("95th percentile duration", "p95", "ms"),
-];
+/// The share of errors. It is always scaled, since errors are often kept when other spans are not.
+const ERROR_PERCENT: &str = "100.0 * coalesce(errors, 0.0) / n";
+
+/// The title, SQL expression and unit of each [`trend`]. `:calls` stands for the column from [`calls`].
+pub(super) const TRENDS: [(&str, &str, &str); 3] =
+    [("Rate", ":calls", "/s"), ("Error rate", ERROR_PERCENT, "%"), ("95th percentile duration", "p95", "ms")];
 
 /// A row of [`totals`]. Durations are in ms.
 #[derive(Deserialize)]
 pub(super) struct Totals {
     pub(super) what: String,
     pub(super) calls: u64,
-    pub(super) errors: u64,
+    pub(super) error_percent: f64,
     pub(super) p50: Option<f64>,
     pub(super) p95: Option<f64>,
     pub(super) p99: Option<f64>,
@@ -38,9 +38,9 @@ pub(super) fn is_scaled(request: &RequestContext) -> bool {
     request.get("scaled") == Some("on")
 }
 
-/// Returns the SQL for the calls and the errors in a row of [`durations::of_spans`], scaled if the URL asks for that.
-fn counts(request: &RequestContext) -> [&'static str; 2] {
-    if is_scaled(request) { ["n", "coalesce(errors, 0.0)"] } else { ["stored", "stored_errors"] }
+/// Returns the column with the calls in a row of [`durations::of_spans`], scaled if the URL asks for that.
+fn calls(request: &RequestContext) -> &'static str {
+    if is_scaled(request) { "n" } else { "stored" }
 }
 
 fn condition(request: &RequestContext) -> String {
@@ -63,10 +63,10 @@ pub(super) async fn services(request: &RequestContext) -> Result<Vec<String>, Vi
 
 /// Queries the totals of each operation, busiest first.
 pub(super) async fn totals(request: &RequestContext) -> Result<Vec<Totals>, ViewError> {
-    let [calls, errors] = counts(request);
+    let calls = calls(request);
     let totals = durations::of_spans(&[("name", "what")], &condition(request));
     let sql = format!(
-        "select what, round({calls}) as calls, round({errors}) as errors, p50, p95, p99, sampled, stored \
+        "select what, round({calls}) as calls, {ERROR_PERCENT} as error_percent, p50, p95, p99, sampled, stored \
          from ({totals}) order by calls desc limit {ROWS_MAX}"
     );
     request.query(&sql).await?.parse()
@@ -79,8 +79,7 @@ pub(super) async fn trend(
     value: &str,
     bucket: i64,
 ) -> Result<ResultSet, ViewError> {
-    let [calls, errors] = counts(request);
-    let value = value.replace(":calls", calls).replace(":errors", errors);
+    let value = value.replace(":calls", calls(request));
     let condition = condition(request);
     let busiest = format!("select {column} from spans where {condition} group by 1 order by count(*) desc limit 8");
     let at = request.calendar().bucket_sql(bucket, "timestamp");
