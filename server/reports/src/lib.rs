@@ -15,6 +15,7 @@ pub mod period;
 pub mod range;
 pub mod report;
 pub mod saved;
+pub mod spreadsheet;
 pub mod state_file;
 pub mod statement;
 pub mod telling;
