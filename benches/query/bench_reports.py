@@ -11,7 +11,7 @@ with percentiles are left out.
 import argparse, collections, datetime, json, os, pathlib, re, shutil, statistics, subprocess, tempfile, time, tomllib, urllib.error, urllib.request
 from metlog_process import free_port, running, until
 
-REPORTS = pathlib.Path(__file__).parents[2] / "server/web/reports"
+REPORTS = pathlib.Path(__file__).parents[2] / "server/reports/built_in"
 HOUR = datetime.timedelta(hours=1)
 DAYS = 7
 LOGGERS, TYPES, HOSTS = [f"logger-{n}" for n in range(20)], ["wsgi", "login", "job", "error"], [f"host-{n}" for n in range(50)]

@@ -133,7 +133,7 @@ def parse_time(text):
 
 
 def built_in_report(warehouse, name, /, **given):
-    report = tomllib.loads((REPOSITORY / f"server/web/reports/{name}.toml").read_text())
+    report = tomllib.loads((REPOSITORY / f"server/reports/built_in/{name}.toml").read_text())
     values = {it["name"]: f"'{it['default']}'" for it in report["parameters"]} | given
     values |= {"from": f"timestamp '{OLD_DAY}'", "to": f"timestamp '{END}'", "time_zone": "'UTC'"}
     return warehouse.query(re.sub(r":(\w+)", lambda match: values[match[1]], report["sql"]))

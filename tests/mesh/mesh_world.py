@@ -5,7 +5,7 @@ import pyarrow as pa
 import pyarrow.parquet as parquet
 
 ROOT = pathlib.Path(__file__).parents[2]
-REPORT = tomllib.loads((ROOT / "server/web/reports/mesh-verdicts.toml").read_text())
+REPORT = tomllib.loads((ROOT / "server/reports/built_in/mesh-verdicts.toml").read_text())
 TIME = pa.timestamp("us", "UTC")
 NAMES = ["source", "target", "source_zone", "target_zone", "source_rack", "target_rack", "kind"]
 PINGS = pa.schema(

@@ -3,6 +3,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 pub mod bucket;
 pub mod calendar;
+pub mod catalog;
 pub mod chart;
 pub mod dashboard;
 pub mod distinct;

@@ -315,7 +315,7 @@ fn every_report_can_be_narrowed_to_a_service() {
         shop.numbered_message(logger);
     }
     shop.wait_for([14, 5, 12]);
-    for entry in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../server/web/reports")).unwrap() {
+    for entry in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../server/reports/built_in")).unwrap() {
         let name = entry.unwrap().path().file_stem().unwrap().to_string_lossy().into_owned();
         let url = format!("/reports/{name}?from={}&to={}", shop.end - 1_000, shop.end);
         let narrowed = shop.open(&format!("{url}&service=sync"));

@@ -111,7 +111,7 @@ impl<S: Sync> FromRequestParts<S> for Library {
         else {
             return Ok(Library::default());
         };
-        Ok(Library { reader: Some(reader.clone()), ..library.clone() })
+        Ok(library.for_reader(reader))
     }
 }
 
@@ -119,6 +119,12 @@ impl Library {
     /// Opens the library of the warehouse at `prefix`. If the store is a local directory, `directory` is its root.
     pub fn new(store: Arc<dyn ObjectStore>, prefix: Path, directory: Option<PathBuf>) -> Library {
         Library { versions: Some(Arc::new(Versions::new(store, prefix, directory))), ..Library::default() }
+    }
+
+    /// Returns the library with only the items that this user may see.
+    #[must_use]
+    pub fn for_reader(&self, reader: &Permissions) -> Library {
+        Library { reader: Some(reader.clone()), ..self.clone() }
     }
 
     /// Returns true if listing the library sends requests to another host.

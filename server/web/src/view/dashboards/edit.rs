@@ -2,7 +2,6 @@
 use crate::request::RequestContext;
 use crate::text::visible;
 use crate::view::reports::alert::is_rule;
-use crate::view::reports::catalog::ReportCatalog;
 use crate::view::reports::dashboard::{ADD_COPY, CHOSEN, add_to_chosen, added};
 use crate::view::reports::draft::{Draft, Fields, RESTORE, not_found, refusal};
 use crate::view::reports::edit::{range_of, text_to_save};
@@ -11,6 +10,7 @@ use crate::view::reports::form;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
 use maud::html;
+use metlog_reports::catalog::ReportCatalog;
 use metlog_reports::dashboard::{Dashboard, PANELS_MAX, Panel};
 use metlog_reports::report::Report;
 use metlog_reports::saved::{Error, Kind, Library};
@@ -27,7 +27,7 @@ pub(super) async fn open(name: Option<Path<String>>, library: Library, request: 
     if !request.rights.can_edit() {
         return refusal(&request, &Error::NotAnEditor).into_response();
     }
-    let shared = ReportCatalog::all(&request, &library).await.reports;
+    let shared = ReportCatalog::all(request.site.reports.as_deref(), &library).await.reports;
     let read = |text: &str| Dashboard::read(text).map(|dashboard| fields_of(&dashboard));
     let mut draft = match (name, request.get("copy")) {
         (None, None) => Draft::new(Kind::Dashboard, None, first_fields(&request, &shared)),
@@ -82,7 +82,7 @@ pub(super) async fn submit(
         return refusal(&request, &Error::NotAnEditor).into_response();
     }
     let mut draft = Draft::new(Kind::Dashboard, name.map(|Path(name)| name), Fields::posted(&body));
-    let shared = ReportCatalog::all(&request, &library).await.reports;
+    let shared = ReportCatalog::all(request.site.reports.as_deref(), &library).await.reports;
     // The "Add to dashboard" menu posts the chosen dashboard as a field, and has the panel in the URL.
     if let Some(panel) = draft.fields.find(CHOSEN).and(added(&request, &shared)) {
         return add_to_chosen(&request, &library, &draft.fields, panel).await.into_response();

@@ -5,13 +5,13 @@ use super::{arrange, filter, list};
 use crate::part::block;
 use crate::request::RequestContext;
 use crate::text::visible;
-use crate::view::reports::catalog::ReportCatalog;
 use crate::view::reports::dashboard::new_chart;
 use crate::view::reports::draft::{Fields, copy_link, deleted, edit_link, not_found, refusal};
 use crate::view::reports::{choices, fields};
 use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
 use maud::{Html, html};
+use metlog_reports::catalog::ReportCatalog;
 use metlog_reports::dashboard::{Dashboard, PANELS_MAX, refresh_seconds};
 use metlog_reports::saved::{Item, Kind, Library};
 
@@ -53,10 +53,15 @@ async fn page(
     request.open_saved(dashboard.from.as_deref(), dashboard.to.as_deref());
     let is_editing = item.can_be_changed_by(&request.rights) && request.get(arrange::VERSION).is_some();
     let catalog = if is_editing {
-        ReportCatalog::all(&request, library).await
+        ReportCatalog::all(request.site.reports.as_deref(), library).await
     } else {
         let shared = dashboard.panels.iter().filter(|panel| panel.text.is_none());
-        ReportCatalog::with(&request, library, &Vec::from_iter(shared.map(|panel| panel.report.as_str()))).await
+        ReportCatalog::with(
+            request.site.reports.as_deref(),
+            library,
+            &Vec::from_iter(shared.map(|panel| panel.report.as_str())),
+        )
+        .await
     };
     if is_editing
         && let Some(form) = arrange::apply(&mut request, library, &catalog.reports, &mut dashboard, posted).await

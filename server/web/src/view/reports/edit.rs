@@ -2,7 +2,6 @@
 //!
 //! An alert is a report with a threshold, and a dashboard's panel has a report's text, so the form serves all three. A
 //! report has either the text of a query, or a chart that is defined by settings called *keys*, such as `query.by`.
-use super::catalog::ReportCatalog;
 use super::compared::{self, Values};
 use super::draft::{self, Draft, Fields, KEEP_RANGE, not_found, refusal};
 use super::form::Purpose;
@@ -24,6 +23,7 @@ use maud::{Html, html};
 use metlog_alerts::{DEFAULT_RECEIVER, Evaluation, RULES_MAX, Rule, compared_column, instances, value_in_unit};
 use metlog_model::duration::millis;
 use metlog_model::time::DAY;
+use metlog_reports::catalog::ReportCatalog;
 use metlog_reports::chart::{Column, Description, is_search};
 use metlog_reports::dashboard::Panel;
 use metlog_reports::number::counted;
@@ -109,7 +109,7 @@ pub(in crate::view) fn as_meant(request: &RequestContext, fields: Fields) -> Fie
 
 /// Shows the form for a copy of any report, with the URL's parameter values as defaults.
 pub(super) async fn copy(Path(name): Path<String>, library: Library, mut request: RequestContext) -> Response {
-    let catalog = ReportCatalog::with(&request, &library, &[&name]).await;
+    let catalog = ReportCatalog::with(request.site.reports.as_deref(), &library, &[&name]).await;
     let Some(report) = catalog.find(&name) else { return not_found(&request, Kind::Report, html! {}).into_response() };
     let mut fields = form::fields_of(&report.text).unwrap_or_default();
     fields.set("title", format!("{} (copy)", report.title));

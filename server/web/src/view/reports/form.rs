@@ -492,7 +492,7 @@ pub(super) fn show(given: &Fields, values: &Values, receivers: &[String], purpos
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::view::reports::catalog::SHIPPED;
+    use metlog_reports::catalog::SHIPPED;
     use metlog_reports::parameter;
 
     #[test]

@@ -2,7 +2,6 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `catalog` | finds all reports: built in, in the configured folder, and saved |
 //! | `fields`, `choices` | turn parameters into a form, and input into values |
 //! | `draw`, `number` | show the result as a chart or as big numbers |
 //! | `edit`, `form`, `pasted` | the report form, which also takes a pasted Prometheus rule |
@@ -10,7 +9,6 @@
 //! | `alert`, `compared`, `threshold` | show a report's rule and its value, and suggest a threshold |
 pub(super) mod alert;
 mod annotations;
-pub(super) mod catalog;
 pub(super) mod choices;
 mod compared;
 pub(super) mod dashboard;
@@ -40,12 +38,12 @@ use crate::text::{visible, visible_lines};
 use crate::view::page::Page;
 use crate::view::route::Route;
 use axum::extract::Path;
-use catalog::{Broken, ReportCatalog};
 use compared::Values;
 use dashboard::{ADD_COPY, ADD_WITH};
 use fields::ReportQuery;
 use maud::{Html, html};
 use metlog_alerts::{Details, Rule};
+use metlog_reports::catalog::{Broken, ReportCatalog};
 use metlog_reports::chart::{self, Column, Description};
 use metlog_reports::dashboard::Panel;
 use metlog_reports::exceptions;
@@ -70,7 +68,7 @@ pub(crate) fn routes() -> Vec<Route> {
 
 async fn list(library: Library, request: RequestContext) -> Page {
     let mut page = request.page("Reports");
-    let catalog = ReportCatalog::all(&request, &library).await;
+    let catalog = ReportCatalog::all(request.site.reports.as_deref(), &library).await;
     let service = request.get("service").unwrap_or_default();
     page.now(html! {
         p.actions.top {
@@ -113,7 +111,7 @@ fn broken<'b>(request: &RequestContext, all: impl IntoIterator<Item = &'b Broken
 }
 
 async fn show(Path(name): Path<String>, library: Library, mut request: RequestContext) -> Page {
-    let catalog = ReportCatalog::with(&request, &library, &[&name]).await;
+    let catalog = ReportCatalog::with(request.site.reports.as_deref(), &library, &[&name]).await;
     let Some(report) = catalog.find(&name) else {
         if let Some(error) = &catalog.error {
             return draft::refusal(&request, error);
