@@ -33,7 +33,7 @@ fn limit_memory(bytes: u64) -> Result<(), Failure> {
 }
 
 /// Creates a small runtime. The compactor runs on the calling thread, and the runtime only serves the store's requests.
-fn runtime() -> Result<Runtime, Failure> {
+pub(super) fn runtime() -> Result<Runtime, Failure> {
     Builder::new_multi_thread().worker_threads(1).max_blocking_threads(8).enable_all().build().map_err(Failure::failed)
 }
 

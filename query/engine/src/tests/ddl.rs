@@ -78,7 +78,7 @@ async fn datafusion_runs_the_statements_and_counts_the_rows() {
     for table in Table::ALL.into_iter().filter(|it| ![Table::Messages, Table::Metrics, Table::Spans].contains(it)) {
         put(&store, &key(table, HOUR, "a", 1), &no_rows(table)).await;
     }
-    let sql = OtherEngine::Datafusion.statements(&format!("file://{}", folder.path().display())).unwrap();
+    let sql = OtherEngine::Datafusion.statements(&format!("file://{}", folder.path().display()), &[]).unwrap();
     let lines: Vec<&str> = sql.lines().filter(|line| !line.starts_with("--")).collect();
     let state = SessionStateBuilder::new().with_default_features().with_type_planner(std::sync::Arc::new(Maps));
     let context = SessionContext::new_with_state(state.build());

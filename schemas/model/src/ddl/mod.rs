@@ -7,6 +7,9 @@
 //! `messages/dt=2025-03-01/hour=14/`. The partition columns `dt` and `hour` exist only in those paths. An object with
 //! rows from many hours lies in the unknown partition, where both columns are null.
 //!
+//! The table `kept.NAME`, which has the results of a scheduled report, is declared as `kept_NAME`. Its only partition
+//! column is `dt`.
+//!
 //! `TableDdl` has a method for each engine, which takes the URL of the table's folder and returns the statements.
 mod engine;
 mod iceberg;
@@ -17,7 +20,7 @@ pub use iceberg::{ICEBERG_CURRENT_METADATA, ICEBERG_DIRECTORY, IcebergError};
 use crate::object_path::UNKNOWN_PARTITION;
 use crate::sql;
 use crate::table::{PARTITION_COLUMNS, Table};
-use arrow::datatypes::{DataType, Field, FieldRef, Fields, Schema, TimeUnit};
+use arrow::datatypes::{DataType, Field, FieldRef, Fields, Schema, SchemaRef, TimeUnit};
 use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -37,14 +40,21 @@ pub struct UnknownType {
 impl Engine {
     /// The statements that declare all tables, with SQL comments on how to run them. `warehouse_url` is the tables'
     /// parent folder, as configured for the Parquet sink. The URL is always quoted, so it cannot inject SQL.
+    /// `kept` has the name and the columns of each kept table. These names must be plain words.
     ///
     /// # Errors
     /// [`UnknownType`] if the engine cannot express a column; nothing is guessed.
-    pub fn statements(self, warehouse_url: &str) -> Result<String, UnknownType> {
+    pub fn statements(self, warehouse_url: &str, kept: &[(String, SchemaRef)]) -> Result<String, UnknownType> {
         let mut sql = [self.comment(), self.settings()].concat();
         for table in Table::ALL {
             sql.push('\n');
             sql.push_str(&self.table_statements(warehouse_url, table.name(), &table.schema())?);
+        }
+        for (name, schema) in kept {
+            let table = format!("kept_{name}");
+            let ddl = TableDdl { engine: self, table: &table, schema, partitions: &PARTITION_COLUMNS[..1] };
+            sql.push('\n');
+            sql.push_str(&ddl.statements(&format!("{}/kept/{name}", warehouse_url.trim_end_matches('/')))?);
         }
         sql.push_str(self.ending());
         Ok(sql)
@@ -56,16 +66,7 @@ impl Engine {
     /// Same as [`Engine::statements`].
     pub fn table_statements(self, warehouse_url: &str, table: &str, schema: &Schema) -> Result<String, UnknownType> {
         let folder = format!("{}/{table}", warehouse_url.trim_end_matches('/'));
-        let ddl = TableDdl { engine: self, table, schema };
-        match self {
-            Engine::Hive => ddl.hive_raw(&folder),
-            Engine::Hive4 => ddl.hive_table(table, &folder),
-            Engine::Spark => ddl.spark(&folder),
-            Engine::Trino => ddl.trino(&folder),
-            Engine::Athena => ddl.athena(&folder),
-            Engine::Duckdb => ddl.duckdb(&folder),
-            Engine::Datafusion => ddl.datafusion(&folder),
-        }
+        TableDdl { engine: self, table, schema, partitions: &PARTITION_COLUMNS }.statements(&folder)
     }
 }
 
@@ -75,12 +76,27 @@ struct TableDdl<'a> {
     engine: Engine,
     table: &'a str,
     schema: &'a Schema,
+    /// The names and types of the partition columns.
+    partitions: &'a [(&'static str, DataType)],
 }
 
 impl TableDdl<'_> {
+    fn statements(self, folder: &str) -> Result<String, UnknownType> {
+        match self.engine {
+            Engine::Hive => self.hive_raw(folder),
+            Engine::Hive4 => self.hive_table(self.table, folder),
+            Engine::Spark => self.spark(folder),
+            Engine::Trino => self.trino(folder),
+            Engine::Athena => self.athena(folder),
+            Engine::Duckdb => self.duckdb(folder),
+            Engine::Datafusion => self.datafusion(folder),
+        }
+    }
+
     /// Hive's `CREATE TABLE` statement, without the `LOCATION` clause.
     fn external_table(self, name: &str) -> Result<String, UnknownType> {
-        let partitions = self.partitions()?.map(|(name, r#type)| format!("`{name}` {type}")).join(", ");
+        let partitions = self.typed_partitions()?.into_iter().map(|(name, r#type)| format!("`{name}` {type}"));
+        let partitions = Vec::from_iter(partitions).join(", ");
         Ok(format!(
             "CREATE EXTERNAL TABLE IF NOT EXISTS `{name}` (\n{}\n)\nPARTITIONED BY ({partitions})\nSTORED AS PARQUET",
             self.columns()?,
@@ -96,11 +112,13 @@ impl TableDdl<'_> {
 
     /// Athena's statement. Partition projection computes the directories, so no partitions need to be added.
     fn athena(self, folder: &str) -> Result<String, UnknownType> {
+        let hours = ",\n  'projection.hour.type' = 'integer',\n  'projection.hour.range' = '0,23',\n  \
+                     'projection.hour.digits' = '2'";
+        let hours = if self.partitions.len() > 1 { hours } else { "" };
         Ok(format!(
             "{}\nLOCATION {}\nTBLPROPERTIES (\n  'projection.enabled' = 'true',\n  \
              'projection.dt.type' = 'date',\n  'projection.dt.format' = 'yyyy-MM-dd',\n  \
-             'projection.dt.range' = '2020-01-01,NOW+1DAYS',\n  'projection.hour.type' = 'integer',\n  \
-             'projection.hour.range' = '0,23',\n  'projection.hour.digits' = '2'\n);\n",
+             'projection.dt.range' = '2020-01-01,NOW+1DAYS'{hours}\n);\n",
             self.external_table(self.table)?,
             hive_string(&format!("{}/", decoded(folder).replacen("s3a://", "s3://", 1))),
         ))
@@ -112,14 +130,14 @@ impl TableDdl<'_> {
         let table_columns =
             self.schema.fields().iter().map(|field| Ok((field.name().as_str(), self.column_type(field)?)));
         let mut columns = table_columns.collect::<Result<Vec<_>, _>>()?;
-        columns.extend(self.partitions()?);
+        columns.extend(self.typed_partitions()?);
         let columns: Vec<_> = columns.iter().map(|(name, r#type)| format!("  \"{name}\" {type}")).collect();
         Ok(format!(
             "CREATE TABLE IF NOT EXISTS \"{name}\" (\n{}\n)\n\
              WITH (format = 'PARQUET', partitioned_by = ARRAY[{}], external_location = {});\n\
              CALL system.sync_partition_metadata(CURRENT_SCHEMA, '{name}', 'FULL');\n",
             columns.join(",\n"),
-            PARTITION_COLUMNS.map(|(name, _)| sql::string(name)).join(", "),
+            self.partition_names(sql::string),
             sql::string(&decoded(folder)),
         ))
     }
@@ -137,7 +155,7 @@ impl TableDdl<'_> {
             }
             _ => format!("  `{}`", field.name()),
         });
-        let partitions = PARTITION_COLUMNS.iter().map(|(name, _)| format!("  `{name}`"));
+        let partitions = self.partitions.iter().map(|(name, _)| format!("  `{name}`"));
         let columns: Vec<_> = table_columns.chain(partitions).collect();
         let _ = writeln!(sql, "CREATE VIEW IF NOT EXISTS `{name}` AS SELECT\n{}\nFROM `{raw}`;", columns.join(",\n"));
         Ok(sql)
@@ -147,13 +165,13 @@ impl TableDdl<'_> {
     fn spark(self, folder: &str) -> Result<String, UnknownType> {
         let name = self.table;
         let mut columns = self.columns()?;
-        for (name, r#type) in self.partitions()? {
+        for (name, r#type) in self.typed_partitions()? {
             let _ = write!(columns, ",\n  `{name}` {type}");
         }
         Ok(format!(
             "CREATE TABLE IF NOT EXISTS `{name}` (\n{columns}\n)\nUSING PARQUET\nPARTITIONED BY ({})\n\
              LOCATION {};\nALTER TABLE `{name}` RECOVER PARTITIONS;\n",
-            PARTITION_COLUMNS.map(|(name, _)| format!("`{name}`")).join(", "),
+            self.partition_names(|name| format!("`{name}`")),
             hadoop_location(folder),
         ))
     }
@@ -171,13 +189,14 @@ impl TableDdl<'_> {
         };
         let columns = self.schema.fields().iter().map(declaration).collect::<Result<Vec<_>, _>>()?;
         let select = self.select_list(|at, _, r#type| {
-            let from_end = PARTITION_COLUMNS.len() + 1 - at;
+            let from_end = self.partitions.len() + 1 - at;
             // DuckDB does not compare a text with a date.
             let r#type = if *r#type == DataType::Utf8 { "DATE" } else { "INTEGER" };
             format!("TRY_CAST(split_part(parse_path(filename)[-{from_end}], '=', 2) AS {type})")
         });
 
-        let objects = format!("{}/*/*/*.parquet", duckdb_escaped(&local_or_url(folder)));
+        let objects =
+            format!("{}/{}*.parquet", duckdb_escaped(&local_or_url(folder)), "*/".repeat(self.partitions.len()));
         Ok(format!(
             "CREATE OR REPLACE VIEW \"{}\" AS SELECT\n{select}\n\
              FROM read_parquet({}, hive_partitioning = false, filename = true, schema = MAP {{\n{}\n}});\n",
@@ -197,7 +216,7 @@ impl TableDdl<'_> {
         let declaration =
             |field: &FieldRef| Ok(format!("  {} {}", sql::identifier(field.name()), self.column_type(field)?));
         let mut columns = self.schema.fields().iter().map(declaration).collect::<Result<Vec<_>, _>>()?;
-        columns.extend(PARTITION_COLUMNS.map(|(name, _)| format!("  \"{name}\" VARCHAR")));
+        columns.extend(self.partitions.iter().map(|(name, _)| format!("  \"{name}\" VARCHAR")));
         let select = self.select_list(|_, name, r#type| match r#type {
             DataType::Utf8 => format!("NULLIF(\"{name}\", '{UNKNOWN_PARTITION}')"),
             _ => format!("TRY_CAST(\"{name}\" AS INTEGER)"),
@@ -208,7 +227,7 @@ impl TableDdl<'_> {
              LOCATION {};\nCREATE OR REPLACE VIEW \"{name}\" AS SELECT\n{select}\nFROM \"{name}_objects\";\n",
             columns.join(",\n"),
             // Unquoted: DataFusion would treat quotes as part of the name.
-            PARTITION_COLUMNS.map(|(name, _)| name).join(", "),
+            self.partition_names(str::to_owned),
             sql::string(&format!("{folder}/")),
         ))
     }
@@ -218,7 +237,7 @@ impl TableDdl<'_> {
     fn select_list(self, partition: impl Fn(usize, &str, &DataType) -> String) -> String {
         let mut columns =
             Vec::from_iter(self.schema.fields().iter().map(|it| format!("  {}", sql::identifier(it.name()))));
-        for (at, (name, r#type)) in PARTITION_COLUMNS.iter().enumerate() {
+        for (at, (name, r#type)) in self.partitions.iter().enumerate() {
             columns.push(format!("  {} AS \"{name}\"", partition(at, name, r#type)));
         }
         columns.join(",\n")
@@ -236,12 +255,13 @@ impl TableDdl<'_> {
     }
 
     /// The names and SQL types of the partition columns.
-    fn partitions(self) -> Result<[(&'static str, String); PARTITION_COLUMNS.len()], UnknownType> {
-        let mut typed = PARTITION_COLUMNS.map(|(name, _)| (name, String::new()));
-        for (index, (name, r#type)) in PARTITION_COLUMNS.iter().enumerate() {
-            typed[index] = (*name, type_name(self.engine, r#type, name)?);
-        }
-        Ok(typed)
+    fn typed_partitions(self) -> Result<Vec<(&'static str, String)>, UnknownType> {
+        self.partitions.iter().map(|(name, r#type)| Ok((*name, type_name(self.engine, r#type, name)?))).collect()
+    }
+
+    /// The list of the partition columns, each as `quote` writes it.
+    fn partition_names(self, quote: fn(&str) -> String) -> String {
+        Vec::from_iter(self.partitions.iter().map(|(name, _)| quote(name))).join(", ")
     }
 }
 
@@ -257,6 +277,7 @@ fn type_name(engine: Engine, r#type: &DataType, path: &str) -> Result<String, Un
         DataType::Int32 => either("INT", "INTEGER"),
         DataType::Int64 => either("BIGINT", "BIGINT"),
         DataType::Float64 => either("DOUBLE", "DOUBLE"),
+        DataType::Decimal128(precision, scale) => Ok(format!("DECIMAL({precision}, {scale})")),
         DataType::Utf8 => either("STRING", "VARCHAR"),
         DataType::Binary => match engine {
             Engine::Trino => Ok("VARBINARY".to_owned()),

@@ -16,7 +16,7 @@ fn each_engine_is_found_by_its_exact_name() {
 #[test]
 fn every_column_is_named_in_every_dialect() {
     for engine in Engine::ALL {
-        let sql = engine.statements("file:///warehouse/").unwrap();
+        let sql = engine.statements("file:///warehouse/", &[]).unwrap();
         for table in Table::ALL {
             // Blank lines separate the statements of different tables.
             let part = sql.split("\n\n").find(|part| part.contains(&format!("/warehouse/{}", table.name()))).unwrap();
@@ -80,22 +80,22 @@ fn the_toy_table_is_declared_like_any_other() {
         (Engine::Duckdb, "CREATE OR REPLACE VIEW \"toy\""),
         (Engine::Datafusion, "CREATE OR REPLACE VIEW \"toy\""),
     ] {
-        let sql = engine.statements("file:///w").unwrap();
+        let sql = engine.statements("file:///w", &[]).unwrap();
         assert!(sql.contains(expected), "{sql}");
     }
 }
 
 #[test]
 fn hive_before_4_never_declares_a_timestamp() {
-    let sql = Engine::Hive.statements("file:///w").unwrap();
+    let sql = Engine::Hive.statements("file:///w", &[]).unwrap();
     assert!(sql.contains("`timestamp` BIGINT") && sql.contains("`received_at` BIGINT"), "{sql}");
     assert!(!sql.contains("` TIMESTAMP"), "{sql}");
-    assert!(Engine::Hive4.statements("file:///w").unwrap().contains("`timestamp` TIMESTAMP"));
+    assert!(Engine::Hive4.statements("file:///w", &[]).unwrap().contains("`timestamp` TIMESTAMP"));
 }
 
 #[test]
 fn hive_4_gets_the_settings_for_empty_maps_and_times() {
-    let sql = Engine::Hive4.statements("file:///w").unwrap();
+    let sql = Engine::Hive4.statements("file:///w", &[]).unwrap();
     assert_eq!(sql.lines().find(|line| !line.starts_with("--")), Some("SET hive.vectorized.execution.enabled=false;"));
     assert!(sql.contains(" -Duser.timezone=UTC"), "{sql}");
 }
@@ -104,7 +104,7 @@ fn hive_4_gets_the_settings_for_empty_maps_and_times() {
 fn a_url_cannot_break_out_of_its_string_literal() {
     let evil = "s3://b/x'; DROP TABLE messages; --\\'\n${system:x}%27\"`%0a%";
     for &engine in Engine::ALL {
-        let sql = engine.statements(evil).unwrap();
+        let sql = engine.statements(evil, &[]).unwrap();
         match engine {
             Engine::Hive | Engine::Hive4 | Engine::Spark => {
                 let literal = "'s3a://b/x\\u0027\\u003b DROP TABLE messages\\u003b --\\u005c\\u0027\\u000a\
@@ -134,15 +134,15 @@ fn a_url_cannot_break_out_of_its_string_literal() {
 
 #[test]
 fn file_urls_are_percent_decoded_and_duckdb_gets_a_path_with_escaped_wildcards() {
-    let sql = Engine::Duckdb.statements("file:///a%20b/[c]*").unwrap();
+    let sql = Engine::Duckdb.statements("file:///a%20b/[c]*", &[]).unwrap();
     assert!(sql.contains("read_parquet('/a b/[[]c][*]/messages/*/*/*.parquet',"), "{sql}");
-    assert!(Engine::Spark.statements("file:///a%20b").unwrap().contains("LOCATION 'file:///a b/messages';"));
+    assert!(Engine::Spark.statements("file:///a%20b", &[]).unwrap().contains("LOCATION 'file:///a b/messages';"));
     assert_eq!(decoded("%ff%zz%4"), "%ff%zz%4", "invalid escapes stay as they are");
 }
 
 #[test]
 fn athena_projects_partitions_with_two_digit_hours() {
-    let sql = Engine::Athena.statements("s3a://b/it's").unwrap();
+    let sql = Engine::Athena.statements("s3a://b/it's", &[]).unwrap();
     assert!(sql.contains("LOCATION 's3://b/it\\u0027s/messages/'\nTBLPROPERTIES (\n  'projection.enabled' = 'true',"));
     assert!(sql.contains("'projection.hour.digits' = '2'") && sql.contains("untested") && !sql.contains("MSCK"));
 }
@@ -150,7 +150,7 @@ fn athena_projects_partitions_with_two_digit_hours() {
 #[test]
 fn trino_and_iceberg_statements_quote_or_reject_any_url() {
     let url = "s3://b/x'%3b%20--";
-    assert!(Engine::Trino.statements(url).unwrap().contains("external_location = 's3://b/x''; --/messages')"));
+    assert!(Engine::Trino.statements(url, &[]).unwrap().contains("external_location = 's3://b/x''; --/messages')"));
     for (engine, literal) in [
         (Engine::Trino, "'s3://b/x''; --/iceberg/spans'"),
         (Engine::Duckdb, "'s3://b/x''; --/iceberg/spans'"),
