@@ -17,7 +17,7 @@ use metlog_reports::parameter::{Value, fill, of_range};
 use std::collections::BTreeMap;
 
 /// The file of the report. The alert on verdicts runs the same query, so the page and the alert cannot disagree.
-const REPORT: &str = include_str!("../../../reports/mesh-verdicts.toml");
+const REPORT: &str = include_str!("../../../../reports/built_in/mesh-verdicts.toml");
 
 /// The window length for each length of time range. A pair `(range, window)`, in seconds, applies to ranges up to
 /// `range`.
