@@ -33,7 +33,7 @@ pub(super) struct Column {
 }
 
 impl Column {
-    fn new(name: &str, kind: ColumnType) -> Column {
+    pub(super) fn new(name: &str, kind: ColumnType) -> Column {
         let name = name.to_owned();
         Column { name, key: None, kind, is_nullable: false, is_derived: false, extractions: Vec::new() }
     }

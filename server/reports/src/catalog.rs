@@ -13,13 +13,14 @@ macro_rules! shipped {
 }
 
 /// The name and TOML of each built-in report, in display order.
-pub const SHIPPED: [(&str, &str); 10] = shipped![
+pub const SHIPPED: [(&str, &str); 11] = shipped![
     "unique-users",
     "request-time",
     "error-rate",
     "slowest-names",
     "type-and-severity",
     "top-tokens",
+    "fields",
     "volume-by-logger",
     "counters-changed",
     "loss-by-sender",

@@ -1,11 +1,11 @@
 // The search boxes: offers the names of fields, and their values, for the term that is being typed. A chart's boxes
-// for one field get only names.
+// for one field get only names, and its box for the source gets those of reports.
 import { onServer } from "./address.js";
 import { create } from "./elements.js";
 
 /** How long typing must pause before the server is asked. */
 const PAUSE_MS = 150;
-const BOXES = "form:has([name=typed]) input:is([name=filter], [name=find], [name=base], [data-search], [data-field])";
+const BOXES = "form:has([name=typed]) input:is([name=filter], [name=find], [name=base], [data-search], [data-field], [data-source])";
 const NAME = String.raw`[A-Za-z_@][\w@.-]*`;
 /** A field, and the start of its value: alone, or the last of an open list. */
 const VALUE = new RegExp(String.raw`(?:^|[\s(!-])(${NAME})(?::|!?=)(?:\((?:[^()]*[\s,])?)?("[^"]*|[^\s()"]*)$`);
@@ -20,13 +20,16 @@ let pending = new AbortController();
  * @returns {Promise<void>} */
 async function offer(box, signal) {
   const text = box.value;
-  const isField = box.hasAttribute("data-field");
+  const isSource = box.hasAttribute("data-source");
+  const isField = isSource || box.hasAttribute("data-field");
   const value = isField ? null : text.match(VALUE);
   const typed = isField ? text : value?.[2] ?? text.match(WORD)?.[1];
   if (signal.aborted || typed === undefined) return;
   const here = new URLSearchParams(location.search);
+  const source = box.form?.querySelector("[data-source]");
   const parameters = new URLSearchParams({
-    table: box.form?.querySelector("[name=typed]")?.getAttribute("value") ?? "",
+    of: source instanceof window.HTMLInputElement ? source.value : "",
+    table: isSource ? "reports" : box.form?.querySelector("[name=typed]")?.getAttribute("value") ?? "",
     field: value?.[1] ?? "",
     prefix: typed.replace(/^"/, ""),
     // A page may have a default range of its own.
@@ -62,5 +65,5 @@ function complete({ target: box }) {
 document.addEventListener("input", complete);
 document.addEventListener("focusin", (event) => {
   list.replaceChildren();
-  if (event.target instanceof window.HTMLInputElement && event.target.hasAttribute("data-field")) complete(event);
+  if (event.target instanceof window.HTMLInputElement && event.target.matches("[data-field], [data-source]")) complete(event);
 });

@@ -12,6 +12,7 @@
 mod groups;
 mod loki;
 mod missing;
+mod own_columns;
 mod status;
 mod suggest;
 mod terms;

@@ -4,7 +4,7 @@
 use super::keys::{InvalidChart, Keys};
 use crate::calendar::{interval, stride};
 use crate::range::Range;
-use metlog_model::sql::string;
+use metlog_model::sql::{identifier, string};
 use metlog_model::table::Table;
 use metlog_model::time::SECOND;
 use metlog_model::wire::Severity;
@@ -48,34 +48,68 @@ pub enum Source {
     Spans,
     /// The increments of counters, and the samples of timers.
     Counters,
+    /// The rows of the [report that the keys name](Keys::report). Its columns are the fields.
+    Report,
 }
 
 impl Source {
-    /// Reads the key `of`. The default is `logs`.
-    ///
-    /// # Errors
-    /// If the value is not the name of a source.
-    pub fn from_keys(keys: &Keys) -> Result<Source, InvalidChart> {
-        keys.one_of("of", &[Source::Logs, Source::Spans, Source::Counters].map(|source| (source.name(), source)))
+    /// Reads the key `of`. The default is `logs`, and any unknown value is the name of a report.
+    pub fn from_keys(keys: &Keys) -> Source {
+        let Some(of) = keys.get("of").map(str::trim) else { return Source::Logs };
+        let stored = [Source::Logs, Source::Spans, Source::Counters];
+        stored.into_iter().find(|source| source.name() == of).unwrap_or(Source::Report)
     }
 
-    /// Returns the value of the key `of` that selects this source.
+    /// Returns the word for the source's rows. Except for a report, it is also the value of the key `of`.
     pub fn name(self) -> &'static str {
         match self {
             Source::Logs => "logs",
             Source::Spans => "spans",
             Source::Counters => "counters",
+            Source::Report => "rows",
         }
     }
 
-    /// Returns the table that holds the source's rows.
+    /// Returns the table that holds the source's rows. A report's are treated like messages.
     pub fn table(self) -> Table {
         match self {
-            Source::Logs => Table::Messages,
+            Source::Logs | Source::Report => Table::Messages,
             Source::Spans => Table::Spans,
             Source::Counters => Table::Metrics,
         }
     }
+}
+
+impl Keys {
+    /// Creates the keys of a chart that counts a report's rows.
+    pub fn from_report(name: &str) -> Keys {
+        let keys = Keys::new([("of", name)]);
+        if keys.report() == Some(name) { keys } else { keys.with("of", &format!("reports.{name}")) }
+    }
+
+    /// Returns the name of the report whose rows the chart reads, if any. With the prefix `reports.`, even a report
+    /// called `logs` can be named.
+    pub fn report(&self) -> Option<&str> {
+        let has_source = matches!(self.kind(), "measure" | "ratio" | "histogram" | "funnel" | "retention");
+        let of = self.get("of").filter(|_| has_source && Source::from_keys(self) == Source::Report)?.trim();
+        Some(of.strip_prefix("reports.").unwrap_or(of))
+    }
+}
+
+/// Returns what follows `from` in a query for a report's rows in the time range. It ends with a `where` clause.
+pub fn rows_of_report(name: &str) -> String {
+    report_between(name, ":from", ":to")
+}
+
+/// The report runs for the times that the chart reads, which for a funnel reach beyond the time range. Its `timestamp`
+/// gets the type that it has in the stored tables, since a funnel counts in µs.
+fn report_between(name: &str, start: &str, end: &str) -> String {
+    format!(
+        "(select * replace (cast(timestamp as timestamptz(6)) as timestamp)\n       \
+           from reports.{}(\"from\" => {start}, \"to\" => {end}))\n      \
+         where timestamp >= {start} and timestamp < {end}",
+        identifier(name)
+    )
 }
 
 /// The rows of a source that match a search.
@@ -83,14 +117,16 @@ impl Source {
 pub struct Events {
     /// The kind of rows, from the key `of`.
     pub source: Source,
+    /// The name of the report, if that is the source.
+    pub report: Option<String>,
     /// The search that the rows must match, from the key `filter`.
     pub filter: Filter,
 }
 
 impl Events {
     pub(super) fn from_keys(keys: &Keys) -> Result<Events, InvalidChart> {
-        let source = Source::from_keys(keys)?;
-        Ok(Events { source, filter: keys.filter("filter", source.table())? })
+        let source = Source::from_keys(keys);
+        Ok(Events { source, report: keys.report().map(str::to_owned), filter: keys.filter("filter", source.table())? })
     }
 
     /// Returns the table name and the `where` clause for the rows from `start` until `:to`.
@@ -105,7 +141,10 @@ impl Events {
             _ => format!("timestamp >= {start} and timestamp < {end}"),
         };
         let search = if self.filter.is_all() { String::new() } else { format!(" and ({})", self.filter.to_sql()) };
-        format!("{}\n      where {within}{search}", self.source.table().name())
+        match &self.report {
+            Some(name) => report_between(name, start, end) + &search,
+            None => format!("{}\n      where {within}{search}", self.source.table().name()),
+        }
     }
 
     /// Returns the SQL for the start of a row's bucket. `length` is the SQL for the bucket's length.
@@ -118,7 +157,7 @@ impl Events {
     /// `is_scaled`, a span also counts for the spans that sampling dropped.
     pub(super) fn weight(&self, is_scaled: bool) -> Option<&'static str> {
         match self.source {
-            Source::Logs => None,
+            Source::Logs | Source::Report => None,
             Source::Spans => is_scaled.then_some(span_weight(true)),
             Source::Counters => Some("count"),
         }

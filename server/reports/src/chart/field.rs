@@ -1,7 +1,8 @@
 //! Resolves the name of a column or field, as typed in a search box, to the SQL that a chart measures or groups by.
 use super::events::all_of;
+use super::keys::Keys;
 use arrow::datatypes::DataType;
-use metlog_model::sql::string;
+use metlog_model::sql::{identifier, string};
 use metlog_model::table::Table;
 use metlog_read::extract::{self, Extraction};
 use metlog_read::filter::{self, Filter, Operator, term};
@@ -35,6 +36,8 @@ enum Place {
     /// Map entries such as `fields.user`, or columns of text, in order of preference. A row's value comes from the
     /// first one that the row has.
     Entries(Vec<String>),
+    /// The name of a report's column, whose type is unknown.
+    OfReport(String),
 }
 
 impl Field {
@@ -67,6 +70,21 @@ impl Field {
         let key = field.entries().first().and_then(|entry| entry.strip_prefix("fields."));
         let extractions = key.map(|key| extract::of_key(filter, key)).unwrap_or_default();
         Field { extractions, ..field }
+    }
+
+    /// Resolves `name` in the rows of a chart that has this `filter`. In a report's rows, a name is that of a column, as
+    /// it is [in a search](Filter::parse_own_columns).
+    pub(super) fn from_chart(keys: &Keys, filter: &Filter, name: &str) -> Field {
+        if keys.report().is_some() { Field::from_report(name) } else { Field::from_search(filter, name) }
+    }
+
+    fn from_report(name: &str) -> Field {
+        let name = name.trim();
+        if ["timestamp", "token"].contains(&name) || name.starts_with("fields.") {
+            return Field::new(Table::Messages, name);
+        }
+        let place = Place::OfReport(unquoted(name.strip_prefix("field.").unwrap_or(name)));
+        Field { name: name.to_owned(), place, is_time: false, extractions: Vec::new() }
     }
 
     /// Returns the value that the search extracts from a message's text.
@@ -126,6 +144,7 @@ impl Field {
         match &self.place {
             Place::Text(sql) => sql.clone(),
             Place::Number => self.name.clone(),
+            Place::OfReport(column) => identifier(column),
             Place::Duration => "duration_nanos / 1e6".to_owned(),
             Place::Items(list) => format!("unnest({list})"),
             Place::Entries(entries) => {
@@ -142,7 +161,7 @@ impl Field {
     /// Returns the SQL for the value as text.
     pub fn text(&self) -> String {
         match self.place {
-            Place::Number | Place::Duration => format!("cast({} as varchar)", self.value()),
+            Place::Number | Place::Duration | Place::OfReport(_) => format!("cast({} as varchar)", self.value()),
             _ => self.value(),
         }
     }
@@ -180,6 +199,7 @@ impl Field {
         match &self.place {
             Place::Entries(entries) => Vec::from_iter(entries.iter().map(|entry| between(entry, 1.0))).join(" or "),
             Place::Duration => between("duration_nanos", 1e6),
+            Place::OfReport(column) => between(&format!("field.{column}"), 1.0),
             _ => between(&self.name, 1.0),
         }
     }
@@ -202,6 +222,8 @@ impl Field {
             (Place::Duration, Some(ms)) => format!("duration_nanos={:.0}", 1e6 * ms.parse::<f64>().unwrap_or_default()),
             (Place::Duration, None) => "not duration_nanos>=0".to_owned(),
             (Place::Number, None) => format!("not ({0}>=0 or {0}<0)", self.name),
+            (Place::OfReport(column), Some(value)) => term(&format!("field.{column}"), Operator::Equal, value),
+            (Place::OfReport(column), None) => lacks(&format!("field.{column}")),
             (_, Some(value)) => term(&self.name, Operator::Equal, value),
             (_, None) => lacks(&self.name),
         }

@@ -56,11 +56,11 @@ impl Funnel {
         if steps.len() < 2 {
             return Err(InvalidChart::missing("step", "a search for each of at least two steps"));
         }
-        let user = Field::from_search(&events.filter, keys.get("user").unwrap_or("user"));
+        let user = Field::from_chart(keys, &events.filter, keys.get("user").unwrap_or("user"));
         let within = keys.seconds("within")?.unwrap_or(DAY_SECONDS);
         // A user must be in exactly one group, so a list such as `token` cannot group a funnel. Such a key may be left
         // over from another kind of chart, and is ignored.
-        let by = keys.get("by").map(|name| Field::from_search(&events.filter, name)).filter(|by| !by.is_list());
+        let by = keys.get("by").map(|name| Field::from_chart(keys, &events.filter, name)).filter(|by| !by.is_list());
         Ok(Funnel {
             previous: keys.previous()?,
             left: keys.number("left", steps.len() - 1)?,

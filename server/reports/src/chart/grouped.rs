@@ -131,7 +131,8 @@ impl Grouped {
         } else if keys.get("part").or(keys.get("whole")).is_some() {
             return Err(InvalidChart::new("kind", "must be ratio for a chart with a part or a whole"));
         }
-        let mut by = Vec::from_iter(keys.at_most("by", 2)?.iter().map(|name| Field::from_search(&events.filter, name)));
+        let mut by =
+            Vec::from_iter(keys.at_most("by", 2)?.iter().map(|name| Field::from_chart(keys, &events.filter, name)));
         by.dedup_by(|one, two| one.name == two.name);
         let show = keys.one_of("show", &[("time", Show::Time), ("top", Show::Top), ("number", Show::Number)])?;
         // A chart over time shows fewer groups by default, since more than 8 lines would have to share colours.
@@ -210,10 +211,12 @@ impl Grouped {
 
     /// Returns a title that describes the measures, the grouping and the search.
     pub fn title(&self) -> String {
+        let of_report = format!("Rows of {}", self.events.report.as_deref().unwrap_or_default());
         let rows = match self.events.source {
             Source::Logs => "Logs",
             Source::Spans => "Spans",
             Source::Counters => "Counts",
+            Source::Report => &of_report,
         };
         let first = &self.measures[0];
         let is_plain = self.measures.len() == 1 && first.only.is_all();

@@ -45,7 +45,7 @@ enum Step {
 impl Histogram {
     pub(super) fn from_keys(keys: &Keys) -> Result<Histogram, InvalidChart> {
         let events = Events::from_keys(keys)?;
-        let field = Field::from_search(&events.filter, keys.required("field", "the field to measure")?);
+        let field = Field::from_chart(keys, &events.filter, keys.required("field", "the field to measure")?);
         let width = match keys.get("width").map(|text| text.trim().parse::<f64>()) {
             None => None,
             Some(Ok(width @ 1e-6..=1e18)) => Some(width),

@@ -139,10 +139,15 @@ impl Keys {
         self
     }
 
-    /// Returns the keys with `write` applied to each search. A search that changes is kept as a typed text.
+    /// Returns the keys with `write` applied to each search. A search that changes is kept as a typed text. Searches
+    /// of a report's rows stay as they were typed.
     #[must_use]
     pub fn written_out(&self, mut write: impl FnMut(&str) -> String) -> Keys {
         let mut keys = self.clone();
+        if self.report().is_some() {
+            return keys;
+        }
+
         let mut typed = Vec::new();
         for search in keys.0.iter_mut().filter(|(key, _)| is_search(key)).flat_map(|(_, values)| values) {
             let written = write(search);
@@ -238,9 +243,21 @@ impl Keys {
         self.parse(table, self.get(key).unwrap_or_default()).map_err(|error| InvalidChart::new(key, error))
     }
 
+    /// Parses a search for the chart's rows, without regard to its other searches.
+    ///
+    /// # Errors
+    /// If the search is invalid.
+    pub fn parse_alone(&self, search: &str) -> Result<Filter, FilterError> {
+        if self.report().is_some() { Filter::parse_own_columns(search) } else { Filter::parse(self.table(), search) }
+    }
+
     /// Parses one of the searches, so that titles show it as it was typed. It has the fields that the chart's `filter`
     /// extracts from the text.
     pub(super) fn parse(&self, table: Table, search: &str) -> Result<Filter, FilterError> {
+        if self.report().is_some() {
+            return Filter::parse_own_columns(search);
+        }
+
         let mut filter = Filter::parse(table, search)?;
         if let Some(main) = self.get("filter").filter(|main| *main != search)
             && let Ok(main) = Filter::parse(table, main)

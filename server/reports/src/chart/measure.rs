@@ -49,7 +49,8 @@ pub enum Measure {
 impl Measure {
     fn from_keys(keys: &Keys, key: &str, field_key: &str, table: Table) -> Result<Measure, InvalidChart> {
         let filter = keys.filter("filter", table)?;
-        let field = || keys.required(field_key, "the field to measure").map(|name| Field::from_search(&filter, name));
+        let field =
+            || keys.required(field_key, "the field to measure").map(|name| Field::from_chart(keys, &filter, name));
         Ok(match keys.get(key).unwrap_or("count") {
             "count" => Measure::Count,
             "rate" => Measure::Rate,

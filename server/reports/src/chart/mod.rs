@@ -30,7 +30,7 @@ mod scraped;
 mod statistic;
 mod template;
 
-pub use events::{Events, POINTS_MAX, Source, all_of, in_words};
+pub use events::{Events, POINTS_MAX, Source, all_of, in_words, rows_of_report};
 pub use field::Field;
 pub use funnel::{Funnel, STEPS_MAX};
 pub use grouped::{Column, Group, Grouped, Show};

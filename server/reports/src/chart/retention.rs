@@ -50,7 +50,7 @@ impl Retention {
             return Err(InvalidChart::new("every", "must be 1d, 7d or 1mo"));
         };
         Ok(Retention {
-            user: Field::from_search(&events.filter, keys.get("user").unwrap_or("user")),
+            user: Field::from_chart(keys, &events.filter, keys.get("user").unwrap_or("user")),
             first: keys.filter("first", table)?,
             again: keys.filter("again", table)?,
             beyond: days * DAY_SECONDS,

@@ -67,7 +67,7 @@ impl Keys {
     pub fn table(&self) -> Table {
         match self.kind() {
             "metric" | "scraped" => Table::Metrics,
-            _ => Source::from_keys(self).map_or(Table::Messages, Source::table),
+            _ => Source::from_keys(self).table(),
         }
     }
 
@@ -168,8 +168,8 @@ impl Template {
         }
         let mut fields = substitute(&self.keys, &values);
         for (key, search) in fields.iter_mut().filter(|(key, _)| is_search(key) && !values.is_empty()) {
-            let filter = Filter::parse(self.keys.table(), search).map_err(|error| InvalidChart::new(key, error))?;
-            let is_complete = |part: &String| WORD.find_iter(part).all(|word| word.as_str() != STAND_IN);
+            let filter = self.keys.parse_alone(search).map_err(|error| InvalidChart::new(key, error))?;
+            let is_complete = |part: &String| WORD.find_iter(part).all(|word| !is_stand_in(word.as_str()));
             *search = all_of(filter.parts().iter().map(Filter::to_string).filter(is_complete));
             if search.is_empty() && key == "step" {
                 return Err(InvalidChart::missing(key, "a value for its variable"));
@@ -177,6 +177,11 @@ impl Template {
         }
         Description::from_keys(&Keys::from_fields(&fields, ""))
     }
+}
+
+/// True for a printed term that holds the place of a variable. For a report's rows, it compares a column.
+fn is_stand_in(term: &str) -> bool {
+    term == STAND_IN || term.strip_prefix("field.").is_some_and(|rest| rest.starts_with(STAND_IN))
 }
 
 fn text(value: &Value) -> String {
@@ -191,6 +196,7 @@ fn substitute(keys: &Keys, values: &[(String, Vec<String>)]) -> Vec<(String, Str
     let look_up = |wanted: &str| values.iter().find(|(name, _)| name == wanted).map(|(_, texts)| texts.as_slice());
     let fill_term = |word: &Captures<'_>| {
         let filled = Reference::from_term(&word[0]).and_then(|reference| match look_up(reference.name)? {
+            [] if keys.report().is_some() => Some(format!("{STAND_IN}=0")),
             [] => Some(STAND_IN.to_owned()),
             texts => Some(reference.search(texts)),
         });

@@ -1,10 +1,10 @@
 //! Lists the values of a dashboard's picker, and says which panels a chosen value filters.
 use super::Dashboard;
-use crate::chart::Field;
+use crate::chart::{Field, rows_of_report};
 use crate::report::{Parameter, Report, chosen, is_built_in};
 use crate::statement::Language;
 use metlog_engine::SERIES;
-use metlog_model::sql::string;
+use metlog_model::sql::{identifier, string};
 use metlog_model::table::Table;
 use metlog_read::filter::quoted;
 use metlog_read::labels;
@@ -54,6 +54,14 @@ fn choices_query(field: &str, reports: &[Report]) -> String {
         let rows = if table == Table::Metrics { SERIES } else { table.name() };
         select(&Field::new(table, name).text(), rows, table.definition().time)
     };
+    // The union adds the column to a report that lacks it.
+    let of_report = |name: &str| {
+        let rows = rows_of_report(name);
+        let column = identifier(field);
+        format!(
+            "select cast({column} as varchar) as v from (select * from {rows} union all by name select null as {column})"
+        )
+    };
     let of_series = |value: &str| select(value, "sample_series", "timestamp");
     let label = |name: &str| format!("json_get_str(labels, {})", string(name));
     let mut selects = BTreeSet::new();
@@ -67,7 +75,7 @@ fn choices_query(field: &str, reports: &[Report]) -> String {
                 let metric = string(keys.get("name").unwrap_or_default());
                 selects.insert(format!("{} and name = {metric}", of_series(&value)));
             }
-            Some(keys) => selects.extend([of_table(keys.table(), field)]),
+            Some(keys) => selects.extend([keys.report().map_or_else(|| of_table(keys.table(), field), of_report)]),
             None if report.query.language == Language::Promql => {
                 let (name, tag) = match field {
                     "service" => ("job", "tags.service.name"),

@@ -2,7 +2,7 @@
 //! table that meet the query's condition.
 mod sql;
 
-pub(crate) use sql::in_explore;
+pub(crate) use sql::{in_explore, report_in_explore};
 
 use super::block::{self, cut_ends};
 use super::chart::{Chart, Links, SERIES_MAX, Shape};

@@ -73,7 +73,7 @@ pub(crate) fn of_metrics(keys: &Keys, types: &[&str], groups: &Choices<'_>) -> H
 struct Controls<'c> {
     keys: &'c Keys,
     place: Place,
-    /// Whether the chart is of logs, spans or counters.
+    /// Whether the chart is of logs, spans, counters or a report.
     source: Source,
 }
 
@@ -83,15 +83,23 @@ enum Takes {
     Text,
     Field,
     Search,
+    Report,
 }
 
 impl<'c> Controls<'c> {
     fn new(keys: &'c Keys, place: Place) -> Controls<'c> {
-        Controls { keys, place, source: Source::from_keys(keys).unwrap_or(Source::Logs) }
+        Controls { keys, place, source: Source::from_keys(keys) }
     }
 
+    /// Renders the search box, and the box for the report whose rows are charted instead of the logs. The page of a chart
+    /// of logs has neither.
     fn filter(&self) -> Html {
-        self.search_line("filter", self.source.name())
+        let is_page = self.place == Place::Page;
+        let has_source = self.source == Source::Report || (self.source == Source::Logs && !is_page);
+        html! { @if has_source || !is_page { div.line {
+            @if !is_page { (self.input("Filter", "filter", Takes::Search, &format!("all {}", self.source.name()))) }
+            @if has_source { (self.input("Source", "of", Takes::Report, "logs, or a report")) }
+        } } }
     }
 
     /// Renders the search box in a report's form. A chart's own page uses the query bar instead.
@@ -191,6 +199,7 @@ impl<'c> Controls<'c> {
 
     fn funnel(&self) -> Html {
         let example = self.example(["token:visit", "name:checkout", ""]);
+        let example = if self.source == Source::Report { "type:visit" } else { example };
         html! {
             (self.filter())
             div.line.steps { @for at in 0..STEPS_MAX {
@@ -221,7 +230,7 @@ impl<'c> Controls<'c> {
 
     fn list(&self) -> Html {
         html! {
-            (self.filter())
+            (self.search_line("filter", "logs"))
             label { "Columns" input name=(self.name("columns", 0)) value=(self.keys.all("columns").join(","))
                 placeholder="severity,fields.user,payload" spellcheck="false"; }
             label { "Sort by" input name=(self.name("sort", 0)) value=[self.keys.get("sort")]
@@ -296,6 +305,7 @@ impl<'c> Controls<'c> {
             Source::Logs => logs,
             Source::Spans => spans,
             Source::Counters => counters,
+            Source::Report => "",
         }
     }
 
@@ -313,7 +323,7 @@ impl<'c> Controls<'c> {
         html! { label data-key=(key) {
             (label)
             input name=(self.name(key, at)) value=(value) placeholder=(example)
-                data-field[takes == Takes::Field] data-search[takes == Takes::Search]
+                data-field[takes == Takes::Field] data-search[takes == Takes::Search] data-source[takes == Takes::Report]
                 autocomplete="off" autocapitalize="off" spellcheck="false";
         } }
     }

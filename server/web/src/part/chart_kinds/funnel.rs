@@ -132,7 +132,7 @@ impl Drawing<'_> {
         table.cells(html! { th aria-hidden="true" {} }).show(
             html! { @for (at, step) in self.funnel.steps.iter().enumerate() { tr {
                 @let search = all_of([events.filter.to_string(), step.to_string()]);
-                @let link = described::rows(self.request, events.source, &search);
+                @let link = described::rows(self.request, events, &search);
                 th scope="row" { (link_to(link.clone(), visible(&in_words(step)))) }
                 td.n { (grouped(users[at])) }
                 td.n { (percent(users[at], users[0])) }
@@ -184,7 +184,7 @@ impl Drawing<'_> {
         let rows = self.rows().await?;
         let history = |column: &str, row: &[Cell]| {
             let user = row.first().filter(|_| column == "user")?.text();
-            described::rows(request, funnel.events.source, &funnel.user.search(Some(&user)))
+            described::rows(request, &funnel.events, &funnel.user.search(Some(&user)))
         };
         let back = described::address(request, &chart.keys.clone().with("left", "").with("group", ""));
         Ok(html! {

@@ -154,7 +154,7 @@ impl Reader<'_> {
         let Reader { request, chart, .. } = *self;
         let link = |narrowing: &[&str]| {
             let searches = [chart.search()].into_iter().chain(narrowing.iter().map(|&search| search.to_owned()));
-            described::rows(request, chart.events.source, &all_of(searches))
+            described::rows(request, &chart.events, &all_of(searches))
         };
         let named = table.lines.iter().filter(|line| !line.group.is_empty());
         let of_others = all_of(named.map(|line| format!("not ({})", chart.group_search(&line.group))));

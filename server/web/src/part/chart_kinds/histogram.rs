@@ -45,7 +45,7 @@ impl Bin {
     /// Returns the URL of the bin's rows.
     pub(super) fn link(&self, request: &RequestContext, Histogram { events, field, .. }: &Histogram) -> Option<String> {
         let search = all_of([events.filter.to_string(), field.search_between(self.at_least, self.below)]);
-        described::rows(request, events.source, &search)
+        described::rows(request, events, &search)
     }
 }
 

@@ -4,12 +4,12 @@
 //! The chart's keys appear as the parameters of a chart page's URL, and with a prefix as the fields of the report form.
 use super::{alert_link, report_links};
 use crate::part::block;
-use crate::part::source::in_explore;
+use crate::part::source::{in_explore, report_in_explore};
 use crate::request::RequestContext;
 use maud::{Html, html};
 use metlog_read::as_typed;
 use metlog_read::filter::Filter;
-use metlog_reports::chart::{Description, Keys, Kind, Source};
+use metlog_reports::chart::{Description, Events, Keys, Kind, Source};
 use metlog_reports::number::length;
 use metlog_reports::statement::Prepared;
 
@@ -44,21 +44,32 @@ pub(crate) fn address(request: &RequestContext, keys: &Keys) -> String {
         // This chart uses PromQL, where OpenTelemetry metrics have other names than the Metrics page (`/series`) lists.
         // So link to the page that shows only the chart.
         ("scraped", _) => return request.link_with_range("/series/chart", &Vec::from_iter(keys.pairs())),
-        (_, Ok(Source::Spans)) => "/traces/chart",
-        (_, Ok(Source::Counters)) => "/series/chart",
+        (_, Source::Spans) => "/traces/chart",
+        (_, Source::Counters) => "/series/chart",
         _ => "/messages/chart",
     };
-    request.link_with_range(path, &Vec::from_iter(keys.pairs().filter(|(key, _)| !["of", "type"].contains(key))))
+    let is_implied = |key: &str| key == "type" || (key == "of" && keys.report().is_none());
+    request.link_with_range(path, &Vec::from_iter(keys.pairs().filter(|(key, _)| !is_implied(key))))
 }
 
-/// Returns the URL of the rows that match a search, or `None` if the search exceeds the limits of a filter.
-pub(crate) fn rows(request: &RequestContext, source: Source, search: &str) -> Option<String> {
+/// Returns the URL of the rows of a chart's source that match a search, or `None` if the search exceeds the limits of a
+/// filter.
+pub(crate) fn rows(request: &RequestContext, events: &Events, search: &str) -> Option<String> {
+    match &events.report {
+        Some(report) => Some(report_in_explore(request, report, &Filter::parse_own_columns(search).ok()?.to_sql())),
+        None => stored_rows(request, events.source, search),
+    }
+}
+
+/// Like [`rows`], for a source that is a stored table.
+pub(crate) fn stored_rows(request: &RequestContext, source: Source, search: &str) -> Option<String> {
     let filter = Filter::parse(source.table(), search).ok()?;
-    Some(match source {
-        Source::Logs => request.link_with_range("/messages", &[("filter", search)]),
-        Source::Spans => request.link_with_range("/traces", &[("filter", search), ("results", "spans")]),
-        Source::Counters => in_explore(request, source.table(), &format!("({})", filter.to_sql())),
-    })
+    match source {
+        Source::Logs => Some(request.link_with_range("/messages", &[("filter", search)])),
+        Source::Spans => Some(request.link_with_range("/traces", &[("filter", search), ("results", "spans")])),
+        Source::Counters => Some(in_explore(request, source.table(), &format!("({})", filter.to_sql()))),
+        Source::Report => None,
+    }
 }
 
 pub(crate) fn suggested_title(words: &str) -> String {

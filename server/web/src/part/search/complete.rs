@@ -7,13 +7,17 @@ use crate::query::ViewError;
 use crate::request::RequestContext;
 use axum::Json;
 use metlog_engine::SERIES;
-use metlog_model::sql::string;
+use metlog_model::sql::{identifier, string};
 use metlog_model::table::Table;
 use metlog_model::wire::Severity;
 use metlog_read::filter::{self, quoted};
 use metlog_read::service::OF_MESSAGE;
 use metlog_read::{label_columns, places};
-use metlog_reports::chart::Field;
+use metlog_reports::catalog::ReportCatalog;
+use metlog_reports::chart::{Field, Keys, rows_of_report};
+use metlog_reports::report::Report;
+use metlog_reports::saved::Library;
+use metlog_reports::statement::Language;
 use std::collections::HashSet;
 
 /// How many of the newest rows are sampled for field names and values.
@@ -64,16 +68,49 @@ pub(super) async fn fields_where(
 }
 
 /// Serves completions in filter syntax. `?table=messages&prefix=ser` lists field names, and adding `field=service`
-/// lists that field's values.
-pub(crate) async fn offer(request: RequestContext) -> Result<Json<Vec<String>>, ViewError> {
+/// lists that field's values. With `of`, they are those of a report's rows. `?table=reports` lists the reports.
+pub(crate) async fn offer(library: Library, request: RequestContext) -> Result<Json<Vec<String>>, ViewError> {
+    let prefix = request.get("prefix").unwrap_or_default().to_lowercase();
+    if request.get("table") == Some("reports") {
+        return Ok(Json(sources(&request, &library, &prefix).await));
+    }
+    if let Some(report) = Keys::from_fields(&request.parameters, "").report() {
+        return of_report(&request, report, &prefix).await.map(Json);
+    }
+
     let table = Table::from_name(request.get("table").unwrap_or_default()).filter(|table| !maps(*table).is_empty());
     let table = table.ok_or_else(|| ViewError::new("table must be messages, spans or metrics\n"))?;
-    let prefix = request.get("prefix").unwrap_or_default().to_lowercase();
     let offered = match request.get("field") {
         Some(field) => values(&request, table, field, &prefix).await,
         None => names(&request, table, &prefix).await,
     };
     Ok(Json(offered?.into_iter().take(OFFERED_MAX).collect()))
+}
+
+/// Returns the names of the reports that may have rows for a chart.
+async fn sources(request: &RequestContext, library: &Library, prefix: &str) -> Vec<String> {
+    let catalog = ReportCatalog::all(request.site.reports.as_deref(), library).await;
+    let is_written = |it: &Report| !it.is_built_in && it.description.is_none() && it.query.language == Language::Sql;
+    let names = catalog.reports.into_iter().filter(is_written).map(|report| report.name);
+    names.filter(|name| name.to_lowercase().starts_with(prefix)).take(OFFERED_MAX).collect()
+}
+
+/// Returns the names of a report's columns.
+pub(super) async fn columns_of(request: &RequestContext, report: &str) -> Result<Vec<String>, ViewError> {
+    let rows = request.query_over(format!("select * from {} limit 0", rows_of_report(report)), &request.range).await?;
+    Ok(rows.schema.fields().iter().map(|column| column.name().clone()).collect())
+}
+
+/// Returns a report's columns that start with `prefix`, or the most frequent such values of the URL's `field`.
+async fn of_report(request: &RequestContext, report: &str, prefix: &str) -> Result<Vec<String>, ViewError> {
+    let Some(column) = request.get("field") else {
+        let columns = columns_of(request, report).await?.into_iter();
+        return Ok(columns.filter(|name| name.to_lowercase().starts_with(prefix)).take(OFFERED_MAX).collect());
+    };
+    let rows =
+        format!("select cast({} as varchar) as v, timestamp from {}", identifier(column), rows_of_report(report));
+    let values = request.query_over(frequent_values(&rows, "timestamp", prefix), &request.range).await?;
+    Ok(values.texts().iter().map(|value| quoted(value)).collect())
 }
 
 /// Returns the names of the columns and fields in which a dot-separated part starts with `prefix`. For example, `sta`
@@ -123,13 +160,16 @@ async fn values(request: &RequestContext, table: Table, field: &str, prefix: &st
         }
     };
     let time = table.definition().time;
-    let sql = format!(
-        "select v from (select v from (select {value} as v, {time} from {} where {}) \
+    let rows = format!("select {value} as v, {time} from {} where {}", table.name(), request.range.condition(time));
+    Ok(request.query(&frequent_values(&rows, time, prefix)).await?.texts().iter().map(|value| quoted(value)).collect())
+}
+
+/// Returns the query for the most frequent values that start with `prefix`, in the column `v` of the newest `rows`.
+fn frequent_values(rows: &str, time: &str, prefix: &str) -> String {
+    format!(
+        "select v from (select v from ({rows}) \
            where v != '' and starts_with(lower(v), {}) order by {time} desc limit {SAMPLE}) \
          where length(v) <= {VALUE_MAX} group by v order by count(*) desc, v limit {OFFERED_MAX}",
-        table.name(),
-        request.range.condition(time),
         string(prefix)
-    );
-    Ok(request.query(&sql).await?.texts().iter().map(|value| quoted(value)).collect())
+    )
 }

@@ -99,9 +99,21 @@ pub(crate) async fn write_out_for(
     chart: &Description,
     typed: &str,
 ) -> Result<String, Missing> {
+    if let Some(report) = chart.keys.report() {
+        return missing_column(request, report, typed).await.map_or(Ok(typed.to_owned()), Err);
+    }
+
     let keys = chart.keys.only(&["kind", "of"]).with("filter", typed);
     let Resolved { keys, missing } = resolve_for(request, &keys, &chart.keys).await;
     missing.into_iter().next().map_or(Ok(keys.get("filter").unwrap_or_default().to_owned()), Err)
+}
+
+/// Returns the first column that a search reads and that a report lacks. Other mistakes show when the chart is drawn.
+async fn missing_column(request: &RequestContext, report: &str, search: &str) -> Option<Missing> {
+    let filter = Filter::parse_own_columns(search).ok()?;
+    let columns = complete::columns_of(request, report).await.ok()?;
+    let name = filter.own_columns().into_iter().find(|name| columns.iter().all(|column| column != name))?;
+    Some(Missing { key: "filter".to_owned(), name: name.to_owned(), meant: None, is_explicit: false })
 }
 
 fn is_of_search(key: &str) -> bool {
@@ -117,6 +129,11 @@ fn without_searches(keys: &Keys) -> Keys {
 /// Reads no rows if the result cannot depend on which fields exist. Otherwise reads the newest rows, and the whole time
 /// range only if those leave a doubt.
 async fn resolve_for(request: &RequestContext, keys: &Keys, source: &Keys) -> Resolved {
+    // A report's names are those of its columns, and the query refuses an unknown one.
+    if source.report().is_some() {
+        return Resolved { keys: keys.clone(), missing: Vec::new() };
+    }
+
     // A result is final if no name is missing, and no measured or grouping field had to be renamed.
     let is_settled = |it: &Resolved| it.missing.is_empty() && without_searches(&it.keys) == without_searches(keys);
     let needs_fields = !is_settled(&among(keys, &[], true));

@@ -13,6 +13,7 @@ use maud::{Html, html};
 use metlog_model::table::Table;
 use metlog_read::as_typed;
 use metlog_read::filter::typed;
+use metlog_reports::chart::Keys;
 
 /// The URL parameter that marks a form's search boxes as typed text. The value names the table.
 const TYPED: &str = "typed";
@@ -44,8 +45,10 @@ pub(crate) async fn write_out(request: Request, next: Next) -> Response {
         let limits = filter.map(|(_, text)| trace_limits::take(text));
         parameters.extend(limits.unwrap_or_default());
     }
+    // A search of a report's rows stays as it was typed.
+    let is_of_report = Keys::from_fields(&parameters, "").report().is_some();
     let mut texts = Vec::new();
-    for (_, text) in parameters.iter_mut().filter(|(key, _)| is_box(key)) {
+    for (_, text) in parameters.iter_mut().filter(|(key, _)| is_box(key) && !is_of_report) {
         let written = typed::write_out(table, text);
         if written != text.trim() {
             texts.push((as_typed::KEY.to_owned(), text.trim().to_owned()));

@@ -143,6 +143,13 @@ pub(crate) fn in_explore(request: &RequestContext, table: Table, condition: &str
     request.link_with_range("/explore", &[("sql", &sql)])
 }
 
+/// Like [`in_explore`], for the rows of a report.
+pub(crate) fn report_in_explore(request: &RequestContext, report: &str, condition: &str) -> String {
+    let rows = metlog_reports::chart::rows_of_report(report);
+    let sql = format!("select *\nfrom {rows} and ({condition})\norder by timestamp desc\nlimit {ROWS_MAX}");
+    request.link_with_range("/explore", &[("sql", &sql)])
+}
+
 fn is_space(token: &Token) -> bool {
     matches!(token, Token::Whitespace(_))
 }

@@ -56,7 +56,7 @@ async fn table(request: &RequestContext, source: Source) -> Result<Html, ViewErr
         let advice = format!("For example: {}", example(source));
         return Ok(block::empty(&format!("Choose {plural} to compare with the rest."), &advice));
     }
-    let Differences { all, seen, is_sample, listed } = differences::read(request, source, &among, &selected).await?;
+    let Differences { all, seen, weight, is_sample, listed } = differences::read(request, source, &among, &selected).await?;
     if all.selected == 0 {
         return Ok(block::empty(&format!("No such {plural} in this time range."), ""));
     }
@@ -75,9 +75,9 @@ async fn table(request: &RequestContext, source: Source) -> Result<Html, ViewErr
         (table.numbers(["selected", "the rest"]).actions(true).show(html! { @for it in &listed { tr {
             th scope="row" { (visible(&it.key)) }
             td { (cell(&it.value)) }
-            (share(it.rows.selected, seen.selected))
-            (share(it.rows.rest, seen.rest))
-            @let link = described::rows(request, source, &all_of([among.to_string(), search(source, it)]));
+            (share(it.weight.selected, weight.selected))
+            (share(it.weight.rest, weight.rest))
+            @let link = described::stored_rows(request, source, &all_of([among.to_string(), search(source, it)]));
             td { @if let Some(link) = link { a href=(link) { (plural) } } }
         } } }))
     })

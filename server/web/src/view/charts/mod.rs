@@ -28,7 +28,7 @@ pub(crate) fn routes() -> Vec<Route> {
 /// Returns the name of the view that shows a source.
 fn section(source: Source) -> &'static str {
     match source {
-        Source::Logs => "Logs",
+        Source::Logs | Source::Report => "Logs",
         Source::Spans => "Traces",
         Source::Counters => "Metrics",
     }
@@ -38,14 +38,18 @@ fn section(source: Source) -> &'static str {
 fn tabs(request: &RequestContext, source: Source) -> Html {
     match source {
         Source::Logs => messages::tabs(request),
+        Source::Report => Html::default(),
         Source::Spans => traces::tabs(request),
         Source::Counters => series::tabs(request),
     }
 }
 
-/// Builds the Chart page: the controls, and the chart that the URL describes.
+/// Builds the Chart page: the controls, and the chart that the URL describes. The page of logs also charts a report's
+/// rows.
 async fn show(mut request: RequestContext, source: Source) -> Page {
-    let keys = Keys::from_fields(&request.parameters, "").with("of", source.name());
+    let keys = Keys::from_fields(&request.parameters, "");
+    let keys = if source == Source::Logs && keys.report().is_some() { keys } else { keys.with("of", source.name()) };
+    let source = Source::from_keys(&keys);
     // Funnels and retention need a longer default range than the usual hour.
     match keys.kind() {
         "funnel" => request.begin_at("-7d"),
@@ -86,7 +90,9 @@ async fn show(mut request: RequestContext, source: Source) -> Page {
 
 /// Renders links to each kind of chart, which keep the settings that the kinds have in common.
 fn kinds(request: &RequestContext, keys: &Keys) -> Html {
-    let kept = keys.only(&["filter", "field", "user", "by", "previous"]);
+    let kept = keys
+        .only(&["filter", "field", "user", "by", "previous"])
+        .with("of", keys.report().and(keys.get("of")).unwrap_or_default());
     let link = |kind: &str| request.link(&request.path, &Vec::from_iter(kept.clone().with("kind", kind).pairs()));
     html! { nav.switch.kinds aria-label="Kind of chart" { @for (kind, title) in controls::KINDS {
         a href=(link(kind)) aria-current=[(keys.kind() == kind).then_some("true")] { (title) }

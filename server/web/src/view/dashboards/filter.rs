@@ -7,7 +7,6 @@ use super::variables::Filled;
 use crate::part::search::names;
 use crate::query::ViewError;
 use crate::request::RequestContext;
-use crate::view::reports::fields::ReportQuery;
 use maud::{Html, html};
 use metlog_model::table::Table;
 use metlog_read::filter::Filter;
@@ -70,8 +69,11 @@ async fn narrow(request: &RequestContext, typed: &str, filled: &mut Filled) -> R
         Ok(written) => written,
         Err(missing) => return Ok(Some(format!(": {}", missing.in_short()))),
     };
-    let more =
-        Filter::parse(chart.keys.table(), &written).map_err(|error| ViewError::new(format!("filter: {error}")))?;
+    let more = match chart.keys.parse_alone(&written) {
+        // A search that suits the other panels may have words, which a report's rows cannot be searched for.
+        Err(error) if chart.keys.report().is_some() => return Ok(Some(format!(": {}", error.message))),
+        more => more.map_err(|error| ViewError::new(format!("filter: {error}")))?,
+    };
     let more = fields::in_text_only(&more).filter(|_| request.get(WORDS).is_none()).unwrap_or(more);
     // Metrics have no message text, so a plain word such as `timeout` is matched against their names. The panel has
     // already chosen its metrics by name, so such a term would keep or drop whole metrics instead of narrowing them.
@@ -82,7 +84,8 @@ async fn narrow(request: &RequestContext, typed: &str, filled: &mut Filled) -> R
     let Some(chart) = chart.narrowed(more) else {
         return Ok(Some(": this chart takes no such condition".to_owned()));
     };
-    filled.query = ReportQuery { statement: chart.outline(), chart: Some(chart) };
+    filled.query.statement = chart.outline();
+    filled.query.chart = Some(chart);
     filled.differs_from_report = true;
     Ok(None)
 }
