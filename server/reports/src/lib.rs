@@ -19,6 +19,7 @@ pub mod saved;
 pub mod spreadsheet;
 pub mod state_file;
 pub mod statement;
+pub mod tables;
 pub mod telling;
 pub mod unit;
 pub mod window;

@@ -6,7 +6,7 @@ use crate::exceptions::{self, Run};
 use crate::parameter::{self, Filled, Value, of_range};
 use crate::range::{Micros, Range};
 use crate::saved::Library;
-use metlog_engine::{AsOf, Error, Permissions, Query, Round};
+use metlog_engine::{AsOf, Error, Permissions, Query, Round, TimeFrame};
 use metlog_promql::Timing;
 use metlog_runtime::boxed;
 use std::sync::Arc;
@@ -111,7 +111,14 @@ impl Statement {
 
     fn prepare(&self, range: &Range, timing: Result<Timing, Error>) -> Prepared {
         let timing = (self.language == Language::Promql).then_some(timing);
-        Prepared { filled: self.fill(&of_range(range)), timing, range: range.clone(), round: None, as_of: None }
+        Prepared {
+            filled: self.fill(&of_range(range)),
+            timing,
+            range: range.clone(),
+            calendar: None,
+            round: None,
+            as_of: None,
+        }
     }
 }
 
@@ -124,6 +131,8 @@ pub struct Prepared {
     pub timing: Option<Result<Timing, Error>>,
     /// The time range that was filled in.
     pub range: Range,
+    /// The time zone that was filled in, if any.
+    pub calendar: Option<Calendar>,
     /// Set for an alert rule. Rules that are due at the same time share this, so that the data files are listed only
     /// once.
     pub round: Option<Arc<Round>>,
@@ -137,7 +146,8 @@ impl Prepared {
         let language = if self.timing.is_some() { Language::Promql } else { Language::Sql };
         let mut values = of_range(&self.range);
         values.push(parameter::time_zone(calendar));
-        Prepared { filled: Statement { language, text: self.filled.written.clone() }.fill(&values), ..self.clone() }
+        let filled = Statement { language, text: self.filled.written.clone() }.fill(&values);
+        Prepared { filled, calendar: Some(calendar), ..self.clone() }
     }
 
     /// Fills in the table `:new_exceptions` if the query uses it. `run` must have the same permissions as the query.
@@ -165,12 +175,18 @@ impl Prepared {
     /// Creates a query without parameters: PromQL if it has a `timing`, and otherwise SQL.
     pub fn from_text(text: &str, timing: Option<Result<Timing, Error>>) -> Prepared {
         let range = Range::from_instants(0, 0);
-        Prepared { filled: parameter::fill(text, &[]), timing, range, round: None, as_of: None }
+        Prepared { filled: parameter::fill(text, &[]), timing, range, calendar: None, round: None, as_of: None }
     }
 
     /// Returns a query with the same settings and different SQL, which must have no parameters.
     pub fn with_sql(&self, sql: &str) -> Prepared {
         Prepared { filled: parameter::fill(sql, &[]), timing: None, ..self.clone() }
+    }
+
+    /// Returns the time range and the zone that the query passes on to the reports that it reads.
+    pub fn frame(&self) -> TimeFrame {
+        let Range { start, end, .. } = self.range;
+        TimeFrame { range: (start < end).then_some((start, end)), zone: self.calendar.map(Calendar::name) }
     }
 
     /// Builds the request for a query worker. `make` is [`Query::batches`] or [`Query::streamed`].
@@ -183,7 +199,7 @@ impl Prepared {
                 make(metlog_promql::rule_request(&self.filled.sql, timing), permissions).for_evaluator()
             }
             Some(timing) => make(metlog_promql::rows_request(&self.filled.sql, timing), permissions).for_evaluator(),
-            None => make(self.filled.sql.clone(), permissions).with_moment(self.as_of),
+            None => make(self.filled.sql.clone(), permissions).with_moment(self.as_of).with_frame(self.frame()),
         })
     }
 }

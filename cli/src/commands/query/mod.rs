@@ -22,6 +22,8 @@ use console::Term;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use metlog_engine::output::{Format, Options as Layout, Writer};
 use metlog_engine::{Engine, MessageSource, Permissions};
+use metlog_reports::saved::Library;
+use metlog_reports::tables::ReportTables;
 use reqwest::{Response, StatusCode};
 use serde_json::json;
 use statements::{Statement, statements};
@@ -386,7 +388,10 @@ fn warehouse(url: &str, options: &QueryOptions, time_max: Option<Duration>) -> R
     let scheme = |url: &str| url.split(':').next().map(str::to_owned);
     let meant = if scheme(url) == parquet.url.as_deref().and_then(scheme) { parquet.options } else { Vec::new() };
     let store = open_url(url, &meant)?;
+    let library = Library::new(Arc::clone(&store.objects), store.prefix.clone(), store.folder.clone());
+    let reports = Arc::new(ReportTables::new(config.web.reports, library));
     let engine = Engine::new(limits, store.objects, store.prefix, None).map_err(Failure::failed)?;
+    let engine = engine.with_reports(reports, Some(metlog_promql::evaluate));
     Ok(store.folder.into_iter().fold(engine.with_spill(Some(spill)), Engine::with_directory))
 }
 

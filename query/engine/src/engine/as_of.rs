@@ -23,9 +23,13 @@ pub struct AsOf {
 }
 
 impl AsOf {
-    /// Sets the session's `now()`, and filters the scans if later rows are hidden. The plan must not be optimised yet.
-    pub(super) fn apply(self, plan: LogicalPlan, state: &mut SessionState) -> Result<LogicalPlan> {
+    /// Sets the session's `now()`.
+    pub(super) fn set_clock(self, state: &mut SessionState) {
         state.execution_props_mut().query_execution_start_time = chrono::DateTime::from_timestamp_micros(self.now);
+    }
+
+    /// Filters the scans if later rows are hidden. The plan must not be optimised yet.
+    pub(super) fn apply(self, plan: LogicalPlan) -> Result<LogicalPlan> {
         if !self.hides_later_rows {
             return Ok(plan);
         }

@@ -5,9 +5,11 @@
 //! rows.
 pub(crate) mod as_of;
 pub(crate) mod condition;
+pub(crate) mod evaluator;
 mod fallback;
 mod lent;
 mod placement;
+pub(crate) mod reports;
 pub(crate) mod result;
 mod run;
 mod series;
@@ -24,6 +26,7 @@ use crate::plan::idioms::replace::ReplacedColumns;
 use crate::plan::idioms::unsigned::SignedOperands;
 use crate::plan::idioms::using::MergedKeys;
 use crate::plan::plan_cache::PlanCache;
+use crate::plan::reports::TimeFrame;
 use crate::plan::rules::{self, Arithmetic, integers};
 use crate::plan::workarounds::dependencies::WithoutKeys;
 use crate::plan::workarounds::qualifiers::Requalify;
@@ -46,11 +49,13 @@ use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::planner::ExprPlanner;
 use datafusion::prelude::SessionConfig;
+use evaluator::Evaluator;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use metlog_model::hot::Decoder;
 use object_store::ObjectStore;
 use object_store::path::Path;
+use reports::ReportSource;
 use result::ResultRows;
 use run::Run;
 use std::path::PathBuf;
@@ -135,6 +140,9 @@ pub struct Engine {
     cluster: Option<Arc<dyn Cluster>>,
     /// Further rows for the table `messages`, such as the lines of log files.
     external: Option<Arc<External>>,
+    /// Defines the tables in the schema `reports`. The evaluator runs the reports in PromQL.
+    reports: Option<(Arc<dyn ReportSource>, Option<Evaluator>)>,
+    frame: TimeFrame,
     spill: Option<Spill>,
     is_for_influxdb: bool,
     /// Whether queries start with the plan that spills to disk, without trying the in-memory plan first.
@@ -187,6 +195,8 @@ impl Engine {
             peers: None,
             cluster: None,
             external: None,
+            reports: None,
+            frame: TimeFrame::default(),
             spill: None,
             is_for_influxdb: false,
             prefers_spilling: false,

@@ -15,6 +15,7 @@
 //! If the query is distributed, a failure on another server ends the run. The query's [`Fallback`] then makes a new run
 //! on this server alone.
 use super::fallback::Fallback;
+use super::reports::{Definitions, QueryReports};
 use super::result::{Bounds, CurrentPlan, ResultRows};
 use super::{Engine, RESTARTS_MAX, Statement, placement};
 use crate::error::message::root_of;
@@ -73,6 +74,7 @@ pub(super) struct Run {
     statement: Statement,
     permissions: Permissions,
     gaps: Gaps,
+    reports: Definitions,
     until: Instant,
     memory: Arc<QueryMemory>,
     /// The disk space for data that does not fit in memory.
@@ -116,6 +118,7 @@ impl Run {
             memory.settle_on_plan();
         }
         Run {
+            reports: Definitions::new(&engine),
             engine,
             statement,
             permissions,
@@ -277,9 +280,14 @@ impl Run {
         // sorted. So let every query use the engine's object. That is safe, because the options that differ by query
         // matter only for planning.
         state.execution_props_mut().config_options = Some(Arc::clone(engine.state.config_options()));
-        let logical = iox::plan(&mut state, sql, engine.is_for_influxdb).await?;
+        if let Some(as_of) = engine.as_of {
+            as_of.set_clock(&mut state);
+        }
+        let deadline = self.until.into_std();
+        let reports = QueryReports { engine, permissions, gaps: &self.gaps, deadline, definitions: &self.reports };
+        let logical = iox::plan(&mut state, sql, &reports, engine.is_for_influxdb).await?;
         let logical = match engine.as_of {
-            Some(as_of) => as_of.apply(logical, &mut state)?,
+            Some(as_of) => as_of.apply(logical)?,
             None => logical,
         };
         explain::check(&logical, permissions)?;

@@ -1,6 +1,6 @@
 //! The schema `iox`, where clients of InfluxDB look for tables. The schema has a view of each of metlog's tables, with
 //! the table's time column repeated under the name `time`.
-use super::prepare;
+use super::reports::{self, Lookup};
 use crate::error::Error;
 use crate::scan::snapshot::{CATALOG, SCHEMA};
 use async_trait::async_trait;
@@ -24,8 +24,13 @@ const TIME: &str = "time";
 /// time … GROUP BY time`, the query would group by that column instead of by the alias.
 ///
 /// # Errors
-/// If [`prepare::plan`] refuses the text.
-pub(crate) async fn plan(state: &mut SessionState, sql: &str, is_for_influxdb: bool) -> Result<LogicalPlan, Error> {
+/// If [`reports::plan`] refuses the text.
+pub(crate) async fn plan(
+    state: &mut SessionState,
+    sql: &str,
+    lookup: &dyn Lookup,
+    is_for_influxdb: bool,
+) -> Result<LogicalPlan, Error> {
     if sql.to_ascii_lowercase().contains(IOX) {
         register(state)?;
     }
@@ -34,11 +39,11 @@ pub(crate) async fn plan(state: &mut SessionState, sql: &str, is_for_influxdb: b
         let variance = AggregateUDF::clone(&*state.udaf("var")?).with_aliases(["variance"]);
         state.register_udaf(Arc::new(variance))?;
     }
-    match prepare::plan(state, sql).await {
+    match reports::plan(state, sql, lookup).await {
         Err(error) if is_for_influxdb && error.message.starts_with(&format!("no column `{TIME}`")) => {
             register(state)?;
             IOX.clone_into(&mut state.config_mut().options_mut().catalog.default_schema);
-            prepare::plan(state, sql).await
+            reports::plan(state, sql, lookup).await
         }
         planned => planned,
     }

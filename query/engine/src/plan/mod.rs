@@ -21,6 +21,8 @@ pub(crate) mod orderings;
 pub(crate) mod passes;
 pub(crate) mod plan_cache;
 pub(crate) mod prepare;
+mod report_calls;
+pub(crate) mod reports;
 pub(crate) mod rollups;
 pub(crate) mod rules;
 pub(crate) mod single_stage;

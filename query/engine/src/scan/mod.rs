@@ -47,6 +47,7 @@
 //!    and on map entries, any operator is tested on dictionaries already.
 mod cached;
 pub(crate) mod counts;
+pub(crate) mod csv_table;
 pub(crate) mod daily;
 pub(crate) mod footers;
 pub(crate) mod forward;

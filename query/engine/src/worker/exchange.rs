@@ -1,7 +1,7 @@
 //! The *exchange*: the server's side of one query on one worker process.
 //!
 //! The exchange forwards the result as fast as the client reads, and answers the worker's requests. The worker asks for
-//! cached bytes, for listings of the object store, and for hot rows. Hot rows come from this server, or from peers.
+//! cached bytes, listings of the object store, reports, and hot rows. Hot rows come from this server, or from peers.
 //! Afterwards the worker is returned to the pool, or killed if the query did not end cleanly.
 use super::affinity::Lease;
 use super::frame::{Frame, FrameKind};
@@ -9,9 +9,11 @@ use super::messages::{Begin, BytesOf, Cold, Done, Failed, Query, Taken, to_ipc, 
 use super::peers::PeerSession;
 use super::pool::Pool;
 use super::process::{Failure, Worker};
+use super::reports;
 use super::scheduler::Permit;
 use super::shared_basis::SharedBasis;
 use crate::error::{Error, ErrorKind, too_late};
+use crate::permissions::Permissions;
 use crate::plan::statistics::Scanned;
 use crate::scan::hot::{Request, chunk, missing};
 use crate::scan::store::cache::RangeCache;
@@ -95,6 +97,7 @@ pub(crate) async fn start(
         left: None,
         hot: None,
         basis: query.basis.clone(),
+        permissions: query.permissions.clone(),
     };
     // The query's text is left out, since it has the words that a user searches for.
     let language = query.evaluator.as_deref().unwrap_or("sql");
@@ -131,6 +134,7 @@ struct Exchange {
     /// Set if the query is in a [`super::Round`], a group of queries such as those of one web page. The group shares
     /// its listings, and one snapshot of the peers' hot rows.
     basis: Option<Arc<SharedBasis>>,
+    permissions: Permissions,
 }
 
 /// How an exchange ended.
@@ -343,6 +347,10 @@ impl Exchange {
         if let (FrameKind::Peers, Some(peers)) = (frame.kind, &mut self.peers) {
             let reply = timeout_at(self.until, peers.reply(frame.value()?)).await;
             return reply.map_err(io::Error::from)?;
+        }
+        if frame.kind == FrameKind::Report {
+            let reply = reports::reply(self.pool.reports.get().map(Arc::as_ref), frame.value()?, &self.permissions);
+            return Ok(timeout_at(self.until, reply).await.map_err(io::Error::from)??);
         }
         let hot = self.pool.hot.clone().ok_or_else(|| missing("listener"))?;
         match frame.kind {

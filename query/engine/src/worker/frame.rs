@@ -65,6 +65,9 @@ pub(crate) enum FrameKind {
     /// Worker: a listing for other workers to use ([`crate::scan::store::shared_listings::Delivery`]). There is no
     /// reply.
     DeliverListing = 30,
+    /// Worker: ask for the definition of a table in the schema `reports`; the reply is written by
+    /// [`super::reports::reply`].
+    Report = 31,
 }
 
 /// One message on the channel. A reply has the `id` of the request.

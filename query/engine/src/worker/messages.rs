@@ -11,6 +11,7 @@ use crate::memory::spill::Spill;
 use crate::output::Format;
 use crate::permissions::Permissions;
 use crate::plan::distribution::Terms;
+use crate::plan::reports::TimeFrame;
 use crate::plan::statistics::Scanned;
 use crate::scan::hot::HotReply;
 use crate::service::{self, Rules};
@@ -102,7 +103,7 @@ pub struct Query {
     pub(crate) is_alone: bool,
     /// True if the server logs what each query has read.
     pub(crate) is_logged: bool,
-    /// If set, `sql` is not SQL, but a request for the worker's [`super::Evaluator`] of this name.
+    /// If set, `sql` is not SQL, but a request for the worker's [`crate::Evaluator`] of this name.
     pub(crate) evaluator: Option<String>,
     /// If set, this scan runs instead of `sql`. Both have the same result, but the scan needs no planning.
     pub(crate) spans: Option<SpanScan>,
@@ -110,6 +111,7 @@ pub struct Query {
     /// and the settings on which all processes of that query must agree.
     pub(crate) loan: Option<(String, Terms)>,
     pub(crate) as_of: Option<AsOf>,
+    pub(crate) frame: TimeFrame,
     /// Set if the query is in a [`super::Round`]. The basis stays in the server, and the worker gets only
     /// `basis_number`.
     #[serde(skip)]
@@ -142,6 +144,7 @@ impl Query {
             spans: None,
             loan: None,
             as_of: None,
+            frame: TimeFrame::default(),
             basis: None,
             basis_number: None,
             time: Duration::ZERO,
@@ -165,9 +168,9 @@ impl Query {
         Query::new(sql.into(), permissions.clone(), Format::Arrow, false, true)
     }
 
-    /// Marks the query's text as a request for the workers' [`super::Evaluator`] rather than SQL.
+    /// Marks the query's text as a request for the workers' [`crate::Evaluator`] rather than SQL.
     pub fn for_evaluator(self) -> Query {
-        self.for_named_evaluator(super::DEFAULT_EVALUATOR)
+        self.for_named_evaluator(crate::DEFAULT_EVALUATOR)
     }
 
     /// Marks the query's text as a request for the evaluator with this name.
@@ -183,6 +186,11 @@ impl Query {
     /// Makes the query run as of an earlier moment, if `as_of` is given.
     pub fn with_moment(self, as_of: Option<AsOf>) -> Query {
         Query { as_of, ..self }
+    }
+
+    /// Sets the time range and zone that the query passes on to the reports that it reads.
+    pub fn with_frame(self, frame: TimeFrame) -> Query {
+        Query { frame, ..self }
     }
 
     pub(super) fn on_basis(self, basis: Arc<SharedBasis>) -> Query {

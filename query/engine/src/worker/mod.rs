@@ -16,7 +16,6 @@
 mod affinity;
 mod batches;
 mod confine;
-mod evaluator;
 mod exchange;
 mod frame;
 mod messages;
@@ -24,6 +23,7 @@ mod peers;
 mod pool;
 mod process;
 mod remote;
+mod reports;
 mod round;
 mod run;
 mod scheduler;
@@ -31,7 +31,6 @@ mod shared_basis;
 mod text;
 
 pub use batches::Streamed;
-pub use evaluator::{DEFAULT_EVALUATOR, Evaluator, Task};
 pub use exchange::Reply;
 pub use messages::{Begin, Query};
 pub use pool::{Launch, Pool, PoolConfig, StoreOptions, memory_within};

@@ -12,6 +12,7 @@ use super::messages::{Failed, Query, Setup};
 use super::process::{Failure, Worker};
 use super::scheduler::{Permit, Scheduler};
 use crate::engine::Config;
+use crate::engine::reports::ReportSource;
 use crate::error::{Error, ErrorKind, too_late};
 use crate::memory::results::ResultBudget;
 use crate::memory::size_text;
@@ -32,8 +33,8 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use std::ffi::OsString;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -140,6 +141,7 @@ pub struct Pool {
     pub(crate) options: StoreOptions,
     /// The rows that this server has received but not stored yet, if it is a listener.
     pub(crate) hot: Option<Arc<dyn Hot>>,
+    pub(crate) reports: OnceLock<Arc<dyn ReportSource>>,
     idle: Mutex<Vec<Worker>>,
     busy: Busy,
     scheduler: Arc<Scheduler>,
@@ -177,6 +179,7 @@ impl Pool {
             launch,
             options,
             hot,
+            reports: OnceLock::new(),
             idle: Mutex::default(),
             busy: Busy::default(),
             scheduler,
@@ -195,6 +198,11 @@ impl Pool {
         let mut idle = self.idle.lock();
         *self.store.lock() = Arc::new(store);
         idle.clear();
+    }
+
+    /// Makes the reports of `source` tables of all later queries. Only the first call counts.
+    pub fn set_reports(&self, source: Arc<dyn ReportSource>) {
+        _ = self.reports.set(source);
     }
 
     fn store(&self) -> Arc<Value> {

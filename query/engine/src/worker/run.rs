@@ -1,10 +1,10 @@
 //! The main loop of a worker, from start-up to the last query.
-use super::evaluator::{Evaluator, evaluate};
 use super::frame::{self, BYTES_MAX_TO_WORKER, Frame, FrameKind};
 use super::messages::{Done, Failed, Query, Setup};
 use super::peers::RemotePeers;
 use super::remote::{Channel, Remote};
 use super::{confine, text};
+use crate::engine::evaluator::{DEFAULT_EVALUATOR, Evaluator, Task};
 use crate::engine::result::{CurrentPlan, ResultRows};
 use crate::engine::{Config, Engine, Statement};
 use crate::error::{Error, ErrorKind};
@@ -93,6 +93,8 @@ pub fn run_worker(
                 None => engine,
             }
         });
+    let promql = evaluators.iter().find(|(name, _)| *name == DEFAULT_EVALUATOR).map(|(_, evaluator)| *evaluator);
+    let engine = engine.map(|engine| engine.with_reports(Arc::clone(&line) as _, promql));
     // The worker takes another query only while its memory use is at most `little` bytes.
     let little = confine::cap(config.memory_bytes)?;
     let (queries, received) = mpsc::unbounded_channel();
@@ -198,7 +200,7 @@ async fn run(
     query: Query,
     line: &Arc<Channel>,
 ) -> (Result<Option<Scanned>, Error>, bool) {
-    let engine = engine.at(query.as_of, query.basis_number);
+    let engine = engine.at(query.as_of, query.basis_number).with_frame(query.frame.clone());
     let engine = if query.is_for_influxdb { engine.for_influxdb() } else { engine };
     let engine = if query.prefers_spilling { engine.spilling() } else { engine };
     let engine = if query.is_alone { engine.with_cluster(None) } else { engine };
@@ -209,7 +211,12 @@ async fn run(
             return (engine.assist(loan, terms).await.map(|()| None), true);
         }
         let rows = match query.evaluator.is_some() {
-            true => evaluate(evaluator, &engine, &query).await,
+            true => {
+                let deadline = std::time::Instant::now() + query.time;
+                let task = Task { request: query.sql.clone(), permissions: query.permissions.clone(), deadline };
+                let rows = engine.evaluate(evaluator, task).await;
+                rows.map(|rows| ResultRows::of_batch(rows, engine.config(), deadline.into()))
+            }
             false => {
                 let statement = query.spans.clone().map_or_else(|| Statement::Sql(query.sql.clone()), Statement::Spans);
                 engine.start_boxed(statement, &query.permissions, query.time, query.is_strict).await

@@ -1,11 +1,13 @@
 //! Parses and checks a report's TOML. The web UI shows the report, and `alert` makes a rule from the same text.
 mod chart;
+mod csv_file;
 mod folder;
 mod input;
 mod parameter;
 mod prometheus;
 
 pub use chart::{CHART_KINDS, Chart, ChartKind, SUMMARIES, Summary};
+pub use csv_file::CsvFile;
 pub use folder::RULE_FILE_BYTES_MAX;
 pub use folder::{FILE_BYTES_MAX, ReportFile, files_in, is_from_rule_file, is_other_yaml, is_rule_file, name_of};
 pub use input::{Input, InvalidValues, NONE_CHOSEN, ReportQuery};

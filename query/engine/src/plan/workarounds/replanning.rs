@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::error::message::root_of;
 use crate::functions::operators::named_cast;
 use crate::plan::idioms::{self, aliases, lateral::UnnestPerRow};
-use crate::plan::{depth, dialect};
+use crate::plan::{depth, dialect, report_calls};
 use crate::walk;
 use datafusion::common::{DataFusionError, SchemaError};
 use datafusion::error::Result;
@@ -165,6 +165,7 @@ impl Form<'_> {
     fn parse(&mut self, sql: &str) -> Result<Statement, Error> {
         let mut statement = dialect::statement(sql)?;
         if let Some(query) = dialect::query_in(&mut statement) {
+            report_calls::take(query);
             idioms::translate(query)?;
             _ = walk::sql::visit_mut(query, self);
         }

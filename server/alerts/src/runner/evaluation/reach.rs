@@ -7,12 +7,13 @@
 //! |---|---|
 //! | `t >= :from and t < :to` | `Window` |
 //! | `t > now() - interval '30 seconds'` | `Since` 30 seconds ago |
+//! | none, in a query of `reports.x` | `Window` |
 //! | none | `Timeless` |
 use crate::rule::Rule;
 use metlog_model::duration::promql_millis;
 use metlog_model::time::{MINUTE, SECOND};
 use metlog_reports::range::Micros;
-use metlog_reports::{bucket, exceptions, incidents, parameter};
+use metlog_reports::{bucket, exceptions, incidents, parameter, tables};
 use regex::Regex;
 use std::sync::LazyLock;
 
@@ -46,6 +47,9 @@ impl Reach {
         }
         let sql = rule.sql_at(0).to_lowercase();
         let has_start = names.contains(&"from");
+        if tables::passes_range_on(&rule.statement.text) && !STATUS.is_match(&sql) {
+            return Reach::Window;
+        }
         if STATUS.is_match(&sql) || !(has_start || NOW.is_match(&sql)) {
             return Reach::Timeless;
         }
@@ -86,6 +90,8 @@ mod tests {
             ("messages where t >= :from and t < now() - interval '5s'", Reach::Since(MINUTE)),
             ("listeners where last_contact < :from", Reach::Timeless),
             ("messages", Reach::Timeless),
+            ("reports.purchases", Reach::Window),
+            ("messages join reports.plans on true where t > now() - interval '9s'", Reach::Since(9 * SECOND)),
         ] {
             let text = format!("sql = \"select 1 from {from}\"\n[alert]\nthreshold = 0\nwindow = '5m'\nevery = '1m'");
             assert_eq!(Reach::from_rule(&Rule::read("r", &text).unwrap().unwrap()), expected, "{from}");

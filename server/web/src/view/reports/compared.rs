@@ -131,6 +131,7 @@ fn seconds(length: Micros) -> String {
 pub(super) fn has_past(rule: &Rule) -> bool {
     let Statement { language, text } = rule.statement.clone();
     language == Language::Promql
+        || metlog_reports::tables::passes_range_on(&text)
         || language.names(&text).iter().any(|name| ["to", exceptions::PARAMETER].contains(name))
 }
 

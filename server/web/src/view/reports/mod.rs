@@ -51,6 +51,7 @@ use metlog_reports::number::counted;
 use metlog_reports::report::{Chart, ChartKind, Report};
 use metlog_reports::saved::{Kind, Library};
 use metlog_reports::statement::{Language, Statement};
+use metlog_reports::tables::table_name;
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
@@ -177,6 +178,9 @@ async fn show(Path(name): Path<String>, library: Library, mut request: RequestCo
             add_result(&mut page, "Result", report, &for_chart, query, watched);
             if report.description.is_none() {
                 page.now(shown);
+            }
+            if !alert::is_rule(report) {
+                page.now(html! { p.note { "In SQL, this is the table " code { (visible(&table_name(&name))) } "." } });
             }
         }
         Err(error) => page.now(block::error(&error)),

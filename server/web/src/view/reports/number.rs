@@ -11,6 +11,7 @@ use arrow::datatypes::DataType;
 use maud::{Html, html};
 use metlog_reports::bucket;
 use metlog_reports::report::Chart;
+use metlog_reports::tables::passes_range_on;
 
 /// The most numbers that are shown for one result.
 const NUMBERS_MAX: usize = 12;
@@ -112,7 +113,8 @@ async fn compared(rows: &ResultSet, origin: &Origin<'_>, columns: (Option<&str>,
     let Origin { style, statement: query, .. } = origin;
     let [_, before] = periods(origin.request);
     let names = query.language.names(&query.text);
-    let earlier = match names.contains(&"from") && names.contains(&"to") {
+    let has_range = (names.contains(&"from") && names.contains(&"to")) || passes_range_on(&query.text);
+    let earlier = match has_range {
         true => Some(origin.request.run(&query.over(&before)).await.map(|rows| named(&rows, columns))),
         false => None,
     };
