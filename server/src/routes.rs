@@ -101,6 +101,10 @@ impl Process for Monitored {
         let of_rules = self.alerts.as_ref().map(|alerts| alerts.metrics_text()).unwrap_or_default();
         self.pool.as_ref().map(|pool| pool.metrics_text() + &of_rules)
     }
+
+    fn problem(&self) -> Option<String> {
+        self.alerts.as_ref()?.routing_problem()
+    }
 }
 
 async fn not_found() -> Response {

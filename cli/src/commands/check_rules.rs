@@ -1,63 +1,140 @@
-//! The part of `metlog check` that checks the alert rules in the folder `web.reports`.
+//! The part of `metlog check` that checks the reports and rules in the folder `web.reports`.
 use crate::config::Config;
 use crate::failure::Failure;
-use metlog_alerts::{CANNOT_RECORD, DEFAULT_RECEIVER, RuleError, read_folder};
+use arrow::datatypes::SchemaRef;
+use metlog_alerts::{Rule, RuleError, Rules, check_receivers, compared_column, read_folder};
+use metlog_daemon::client::runtime;
+use metlog_engine::{Engine, ErrorKind};
+use metlog_model::time::HOUR;
 use metlog_read::escape;
-use metlog_reports::report::{files_in, is_from_rule_file, is_other_yaml, is_rule_file};
+use metlog_reports::calendar::Calendar;
+use metlog_reports::incidents;
+use metlog_reports::range::Range;
+use metlog_reports::report::{Problem, Report, ReportFile, files_in, is_other_yaml, is_rule_file, name_of};
+use metlog_reports::statement::Prepared;
+use regex::regex;
+use std::collections::BTreeMap;
 use std::path::Path;
+use tokio::runtime::Runtime;
 
-/// Returns lines with the numbers of valid rules.
+/// Returns lines with the numbers of rules.
 ///
 /// # Errors
-/// Exit code 2 if a Prometheus rule file has a rule that would not run. An invalid report in TOML is only a warning.
+/// Exit code 2 if a report or a rule cannot run, or a rule would miss its receivers.
 pub(crate) fn run(config: &Config) -> Result<String, Failure> {
-    let Some(folder) = &config.web.reports else { return Ok(String::new()) };
-    // The folder may exist only on the hosts that the configuration is for.
-    let Some(mut rules) = read_folder(folder).ok().filter(|_| folder.exists()) else {
-        tracing::warn!("web.reports: {} cannot be listed, so its rules are not checked", folder.display());
-        return Ok(String::new());
+    let receivers = Vec::from_iter(config.alert.receivers.iter().map(|receiver| receiver.name.clone()));
+    let (folder, rules) = listed(config).unzip();
+    let rules = rules.unwrap_or_default();
+
+    // A rule is also a report, so a mistake can be found twice. The first finding counts.
+    let mut refused = BTreeMap::new();
+    let mut refuse = |name: &str, checked: Result<(), String>| {
+        if let Err(why) = checked {
+            refused.entry(name.to_owned()).or_insert(why);
+        }
     };
-    warn_of_ignored(folder);
-    if !config.alert.has_default_receiver() && rules.names().any(is_from_rule_file) {
-        tracing::warn!("web.reports: the rule files notify nobody, because no receiver is named `{DEFAULT_RECEIVER}`");
-    }
-    for rule in &rules.valid {
-        for note in rule.details.template_notes() {
-            tracing::warn!("web.reports: {}: {}", escape(&rule.name), escape(&note));
-        }
-    }
-    let mut valid = rules.valid.len();
-    for rule in rules.valid.iter().filter(|rule| rule.is_promql()) {
-        if let Err(error) = metlog_promql::check(&rule.sql_at(0)) {
-            rules.errors.push(RuleError { name: rule.name.clone(), message: error.message });
-            valid -= 1;
-        }
-    }
-    let mut summary = format!("  alert rules      {valid}\n");
-    let mut recordings = 0;
-    for rule in rules.groups.iter().flat_map(|group| &group.recordings) {
-        match metlog_promql::check(&rule.expression) {
-            Ok(()) => recordings += 1,
-            Err(error) => rules.errors.push(RuleError { name: rule.name.clone(), message: error.message }),
-        }
-    }
-    // Both commands take the same configuration, so it does not show which one will run.
-    if recordings > 0 {
-        summary.push_str(&format!("  recording rules  {recordings}; {CANNOT_RECORD}\n"));
-    }
-    let mut refused = Vec::new();
     for RuleError { name, message } in &rules.errors {
-        let line = format!("{}: {}", escape(name), escape(message));
-        if is_from_rule_file(name) {
-            refused.push(line);
-        } else {
-            tracing::warn!("web.reports: {line}");
+        refuse(name, Err(message.clone()));
+    }
+    if config.alert.incidents && rules.names().all(|name| name != incidents::RULE) {
+        refuse("alert.incidents", check_receivers(&[], &receivers).map_err(|error| error.to_string()));
+    }
+
+    let mut summary = String::new();
+    if let Some(folder) = folder {
+        warn_of_ignored(folder);
+        let planner = Planner::new()?;
+        for rule in &rules.valid {
+            refuse(&rule.name, planner.check_rule(rule));
+            refuse(&rule.name, check_receivers(&rule.receivers, &receivers).map_err(|error| error.to_string()));
+            for note in rule.details.template_notes() {
+                tracing::warn!("web.reports: {}: {}", escape(&rule.name), escape(&note));
+            }
+        }
+        let recordings = Vec::from_iter(rules.groups.iter().flat_map(|group| &group.recordings));
+        for rule in &recordings {
+            refuse(&rule.name, metlog_promql::check(&rule.expression).map_err(|error| error.message));
+        }
+        for path in files_in(folder).unwrap_or_default().iter().filter(|path| !is_rule_file(path)) {
+            refuse(&name_of(path), read_report(path).and_then(|report| planner.check_report(&report)));
+        }
+
+        summary = format!("  alert rules      {}\n", rules.valid.len());
+        if !recordings.is_empty() {
+            summary.push_str(&format!("  recording rules  {}\n", recordings.len()));
         }
     }
-    if refused.is_empty() {
-        Ok(summary)
-    } else {
-        Err(Failure::usage(format!("{}\n{}", refused.join("\n"), summary.trim_end())))
+
+    if !refused.is_empty() {
+        let lines = Vec::from_iter(refused.iter().map(|(name, why)| format!("{}: {}", escape(name), escape(why))));
+        return Err(Failure::usage(lines.join("\n")));
+    }
+    if receivers.is_empty() && !rules.valid.is_empty() {
+        tracing::warn!("web.reports: the rules notify nobody, because there are no [[alert.receivers]]");
+    }
+    Ok(summary)
+}
+
+/// Returns the folder and its rules. The folder may exist only on the hosts that the configuration is for.
+fn listed(config: &Config) -> Option<(&Path, Rules)> {
+    let folder = config.web.reports.as_deref()?;
+    let rules = read_folder(folder).ok().filter(|_| folder.exists());
+    if rules.is_none() {
+        tracing::warn!("web.reports: {} cannot be listed, so its rules are not checked", folder.display());
+    }
+    Some((folder, rules?))
+}
+
+fn read_report(path: &Path) -> Result<Report, String> {
+    let mut file = ReportFile::read(path).map_err(|problem| problem.to_string())?;
+    let (name, text) = file.reports.pop().ok_or("has no report")?;
+    let report = Report::read(&name, &text.map_err(|problem| problem.to_string())?);
+    report.map_err(|problems| Vec::from_iter(problems.iter().map(Problem::to_string)).join("; "))
+}
+
+/// Plans queries for an empty warehouse, which finds all mistakes that do not depend on the rows.
+struct Planner {
+    engine: Engine,
+    runtime: Runtime,
+    now: i64,
+}
+
+impl Planner {
+    fn new() -> Result<Planner, Failure> {
+        let store = metlog_sink::forward::empty_store();
+        let engine = Engine::new(metlog_engine::Config::default(), store.objects, store.prefix, None);
+        let now = chrono::Utc::now().timestamp_micros();
+        Ok(Planner { engine: engine.map_err(Failure::failed)?, runtime: runtime()?, now })
+    }
+
+    fn check_rule(&self, rule: &Rule) -> Result<(), String> {
+        match self.plan(&rule.prepare(self.now))? {
+            Some(schema) => compared_column(rule, &schema).map(drop).map_err(|error| error.to_string()),
+            None => Ok(()),
+        }
+    }
+
+    fn check_report(&self, report: &Report) -> Result<(), String> {
+        // Only the rows can supply a default that comes from a parameter's query.
+        let Ok(query) = report.with_values(&[]) else { return Ok(()) };
+        let range = Range::from_instants(self.now - HOUR, self.now);
+        self.plan(&query.prepare(&range, Calendar::default(), self.now)).map(drop)
+    }
+
+    /// Returns the columns of the result, or `None` if only a server can know them.
+    fn plan(&self, query: &Prepared) -> Result<Option<SchemaRef>, String> {
+        if query.timing.is_some() {
+            return metlog_promql::check(&query.filled.sql).map(|()| None).map_err(|error| error.message);
+        }
+        let sql = query.filled.sql.clone();
+        if regex!(r#"(?i):(incidents|new_exceptions)|\b(from|join)\s+"?(senders|listeners)\b|\b(reports|kept)"?\."#).is_match(&sql) {
+            return Ok(None);
+        }
+        match self.runtime.block_on(async { self.engine.query(&sql).await.map(|rows| rows.schema()) }) {
+            Ok(schema) => Ok(Some(schema)),
+            Err(error) if matches!(error.kind, ErrorKind::Sql | ErrorKind::ReadOnly) => Err(error.message),
+            Err(_) => Ok(None),
+        }
     }
 }
 

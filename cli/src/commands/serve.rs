@@ -4,10 +4,13 @@ use crate::arguments::ServeOptions;
 use crate::config::{self, ParquetConfig};
 use crate::failure::Failure;
 use crate::output::logs;
+use crate::startup::recorded::Recorded;
+use crate::startup::server::Role;
 use crate::startup::signals::Signals;
 use crate::startup::{cluster, fleet, server};
 use metlog_daemon::startup::private;
 use metlog_daemon::startup::reload::{Reloader, store};
+use std::sync::Arc;
 use tokio::runtime::Runtime;
 
 /// Serves until a signal stops the process. Running queries may then finish, as may work that this server does for
@@ -34,12 +37,17 @@ pub(crate) fn run(options: &ServeOptions) -> Result<(), Failure> {
         let server = server::bind(&config).await?.with_fleet(fleet.clone());
         let cluster = cluster::join(&config, &warehouse, &reloader).await?;
         let relay = cluster.as_ref().map(|cluster| &cluster.relay);
-        let pool = query_worker::pool(&config, warehouse.folder.clone(), None, fleet, relay)?;
-        query_worker::follow_credentials(&pool, &config, &reloader)?;
         let addresses = server.addresses();
+        // Servers agree on who notifies as members of the fleet. With the fleet turned off, they cannot. Only a server
+        // with a listener evaluates rules then, so that nobody is notified twice.
+        let port = addresses.first().map_or(0, std::net::SocketAddr::port);
+        let recorded = if fleet.is_some() { Some(Recorded::open(&config, port, &warehouse).await) } else { None };
+        let hot = recorded.as_ref().map(|recorded| Arc::clone(recorded) as _);
+        let pool = query_worker::pool(&config, warehouse.folder.clone(), hot, fleet, relay)?;
+        query_worker::follow_credentials(&pool, &config, &reloader)?;
         let gate = server.gate();
         let mut signals = Signals::new().map_err(Failure::failed)?;
-        let _servers = server::serve(server, &config, None, Some(pool), warehouse, &reloader)?;
+        let _servers = server::serve(server, &config, Role::Serve(recorded.as_ref()), Some(pool), warehouse, &reloader)?;
         reloader.start();
         metlog_net::inherited::unused_sockets().iter().for_each(|warning| tracing::warn!("{warning}"));
         metlog_daemon::startup::ready::notify();
@@ -64,6 +72,9 @@ pub(crate) fn run(options: &ServeOptions) -> Result<(), Failure> {
             () = signals.next() => (),
         }
         gate.abandon_requests().await;
+        if let Some(recorded) = recorded {
+            recorded.stop().await;
+        }
         if let Some(cluster) = cluster {
             cluster.membership.leave().await;
         }

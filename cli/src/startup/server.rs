@@ -1,4 +1,5 @@
 //! Builds the HTTP server, its query pool and its alerts from the configuration.
+use super::recorded::Recorded;
 use crate::config::{AlertConfig, CompactorHost, Config};
 use crate::failure::Failure;
 use metlog_alerts::{Alerts, NotificationLog, Receivers, SavedRules, StoreSamples};
@@ -8,6 +9,7 @@ use metlog_daemon::startup::reload::Reloader;
 use metlog_engine::{Pool, PoolConfig, Spill, memory_within};
 use metlog_listener::Listener;
 use metlog_reports::saved::Library;
+use metlog_reports::tables::ReportTables;
 use metlog_server::{HiddenRoute, Server};
 use metlog_store::Store;
 use metlog_web::Site;
@@ -113,6 +115,15 @@ pub(crate) async fn bind(config: &Config) -> Result<Server, Failure> {
     Ok(server)
 }
 
+/// What runs beside a server.
+#[derive(Clone, Copy)]
+pub(crate) enum Role<'r> {
+    /// `metlog up` and `metlog listen` have a listener.
+    Listener(&'r Listener),
+    /// `metlog serve` has only a place for the results of recording rules, and only if it evaluates rules.
+    Serve(Option<&'r Arc<Recorded>>),
+}
+
 /// Serves the listener's state if there is a listener, and queries if there is a pool, until the result is dropped.
 /// Also starts the alerts and the compactor, if those are this server's job.
 ///
@@ -121,11 +132,15 @@ pub(crate) async fn bind(config: &Config) -> Result<Server, Failure> {
 pub(crate) fn serve(
     mut server: Server,
     config: &Config,
-    listener: Option<&Listener>,
+    role: Role<'_>,
     pool: Option<Arc<Pool>>,
     warehouse: Store,
     reloader: &Arc<Reloader>,
 ) -> Result<JoinSet<()>, Failure> {
+    let (listener, store) = match role {
+        Role::Listener(listener) => (Some(listener), Some(Box::new(listener.derived_samples()) as StoreSamples)),
+        Role::Serve(recorded) => (None, recorded.map(Recorded::store)),
+    };
     server = server.with_warehouse(pool.is_some().then(|| warehouse.clone()));
     if listener.is_none() {
         path_tags::follow(config, reloader, path_tags::Role::Reader);
@@ -143,15 +158,14 @@ pub(crate) fn serve(
     let identity = identity(config, &state);
     let log = NotificationLog::new(Arc::clone(&warehouse.objects), warehouse.prefix.clone(), identity);
     let library = Library::new(Arc::clone(&warehouse.objects), warehouse.prefix.clone(), warehouse.folder.clone());
-    // Servers agree on who notifies as members of the fleet. With the fleet turned off, they cannot. Only a server with
-    // a listener evaluates alerts then, so that nobody is notified twice.
-    let evaluates = listener.is_some() || config.fleet.is_some();
     let access = Arc::clone(server.ports().access());
     let library = library.with_owners(access);
+    if let Some(pool) = &pool {
+        pool.set_reports(Arc::new(ReportTables::new(config.web.reports.clone(), library.clone())));
+    }
     let saved = SavedRules::new(library.clone());
-    let store = listener.map(|listener| Box::new(listener.derived_samples()) as StoreSamples);
     let alerts =
-        pool.clone().filter(|_| evaluates).and_then(|pool| start_alerts(config, pool, saved, store, state, reloader));
+        pool.clone().zip(store).and_then(|(pool, store)| start_alerts(config, pool, saved, store, state, reloader));
     if let Some(alerts) = alerts.as_ref().filter(|_| config.fleet.is_some()) {
         alerts.share(log);
     }
@@ -190,7 +204,7 @@ fn start_alerts(
     config: &Config,
     pool: Arc<Pool>,
     saved: SavedRules,
-    store: Option<StoreSamples>,
+    store: StoreSamples,
     state: PathBuf,
     reloader: &Reloader,
 ) -> Option<Arc<Alerts>> {

@@ -42,14 +42,13 @@ mod tests;
 mod urgency;
 
 pub use receiver::{DEFAULT_RECEIVER, ReceiverConfig, ReceiverKind, ReceiverStatus, Receivers, UnusableReceiver};
-pub use route::Route;
+pub use route::{Route, RouteError, check_receivers};
 pub use rule::details::Details;
 pub use rule::instances::{Evaluation, EvaluationError, Labels, compared_column, instances, shortened, values};
 pub use rule::units::{compared_value, implied_unit, value_in_unit};
 pub use rule::{Rule, RuleError};
 pub use rules::{RULES_MAX, Rules, read_folder};
 pub use runner::erasure::{LatestErasure, announce_erasure};
-pub use runner::listing::CANNOT_RECORD;
 pub use runner::notify::TestError;
 pub use runner::recording::StoreSamples;
 pub use runner::shared::NotificationLog;

@@ -10,7 +10,7 @@
 //!
 //! Alertmanager expects a resolved alert to be sent repeatedly for a few minutes. This module also schedules those
 //! repeats.
-use crate::receiver::{Rate, ReceiverError};
+use crate::receiver::{Quota, Rate, ReceiverError};
 use crate::state::{Audience, Group, Phase, State, Tracked};
 use crate::urgency::Urgency;
 use metlog_model::time::MINUTE;
@@ -25,8 +25,6 @@ use tokio::time::Instant;
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(60));
 /// For how long an Alertmanager expects a resolution to be repeated.
 const RESOLUTION_TIME: Micros = 5 * MINUTE;
-/// The length of the sliding period in which requests count towards a [`Rate`].
-const RATE_PERIOD: Duration = Duration::from_mins(1);
 /// Notifications are sent in *bursts*, each of which starts with the most urgent alerts. A burst ends after this time,
 /// so that a new urgent alert need not wait until all less urgent ones have been sent.
 const BURST_TIME: Duration = Duration::from_secs(1);
@@ -41,6 +39,8 @@ pub(crate) struct Pacing {
     /// Until this time, only the most urgent alerts ([`Urgency::Page`]) are sent. The rest of the receiver's rate limit
     /// is reserved for them.
     busy_until: Option<Instant>,
+    /// Until this time, nothing is sent.
+    full_until: Option<Instant>,
     /// Set while the receiver cannot be reached, or wants fewer requests.
     of_receiver: Option<Failure>,
     /// The rules whose last notification failed. Each rule has its own backoff, and so delays no other rule.
@@ -91,21 +91,28 @@ impl Pacing {
         self.burst_end.is_some_and(|end| end <= Instant::now())
     }
 
-    /// Records a request. If the last minute has had `rate.shared_per_minute` requests, holds back the less urgent
-    /// alerts until the oldest of these requests is a minute old.
+    /// Forgets the failures, as when the receiver's address may have changed. The requests still count towards its quota.
+    pub(crate) fn reset(&mut self) {
+        let Pacing { requests, busy_until, full_until, .. } = std::mem::take(self);
+        *self = Pacing { requests, busy_until, full_until, ..Pacing::default() };
+    }
+
+    /// Records a request. Once a part of the [`Quota`] is used up, holds alerts back until the oldest request that
+    /// counts towards it has left the period.
     pub(crate) fn count_request(&mut self, rate: Rate) {
-        let Some(limit) = rate.shared_per_minute else { return };
+        let Some(Quota { period, shared, all }) = rate.quota else { return };
+        self.requests.retain(|at| at.elapsed() < period);
         self.requests.push_back(Instant::now());
-        if self.requests.len() >= limit {
-            self.busy_until = self.requests.pop_front().map(|oldest| oldest + RATE_PERIOD);
-        }
+        let used_until = |limit: usize| Some(self.requests[self.requests.len().checked_sub(limit)?] + period);
+        self.busy_until = used_until(shared);
+        self.full_until = all.and_then(used_until);
     }
 
     /// Returns true if a due alert may be sent now: the receiver has not rejected it permanently, and the rate limit
     /// leaves room.
     pub(crate) fn admits(&self, rule: &str, key: &str, tracked: &Tracked) -> bool {
-        let is_busy = self.busy_until.is_some_and(|end| Instant::now() < end);
-        (!is_busy || Urgency::from_alert(tracked) == Urgency::Page)
+        let held_until = if Urgency::from_alert(tracked) == Urgency::Page { self.full_until } else { self.busy_until };
+        held_until.is_none_or(|end| end <= Instant::now())
             && !self.rejected.contains_key(&(rule.to_owned(), key.to_owned()))
     }
 
@@ -152,7 +159,8 @@ impl Pacing {
     }
 
     fn pause_if_needed(&mut self, error: &ReceiverError) {
-        if error.concerns_all() {
+        // A request for several rules fails for each of them, but lengthens the receiver's backoff only once.
+        if error.concerns_all() && !self.is_paused() {
             self.of_receiver = Some(Failure::new(self.of_receiver.take(), error));
         }
     }
@@ -253,12 +261,19 @@ mod tests {
     async fn pages_go_first_and_keep_a_share_of_the_rate() {
         let state = firing(&[("a", "info", 1), ("b", "warning", 300), ("c", "warning", 1), ("d", "page", 9)]);
         let mut pacing = Pacing::default();
+        let period = Duration::from_mins(1);
+        let rate = Rate { quota: Some(Quota { period, shared: 5, all: Some(7) }), ..Rate::default() };
         for _ in 0..5 {
             assert_eq!(ready(&mut pacing, &state), ["d", "c", "b", "a"]);
-            pacing.count_request(Rate { shared_per_minute: Some(5), ..Rate::default() });
+            pacing.count_request(rate);
         }
-        tokio::time::advance(RATE_PERIOD - Duration::from_secs(1)).await;
-        assert_eq!(ready(&mut pacing, &state), ["d"]);
+        for _ in 0..2 {
+            assert_eq!(ready(&mut pacing, &state), ["d"]);
+            pacing.count_request(rate);
+        }
+        tokio::time::advance(period.saturating_sub(Duration::from_secs(1))).await;
+        pacing.reset();
+        assert!(ready(&mut pacing, &state).is_empty());
         tokio::time::advance(Duration::from_secs(1)).await;
         assert_eq!(ready(&mut pacing, &state), ["d", "c", "b", "a"]);
     }

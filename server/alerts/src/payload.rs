@@ -1,6 +1,6 @@
 //! Formats alerts for each kind of receiver: as Alertmanager's webhook body (version 4), as a request to Alertmanager's
 //! API, as a message for Slack, Teams or mail, and as an event for PagerDuty.
-use crate::rule::instances::shortened;
+use crate::rule::instances::{label_name, shortened};
 use crate::state::{Alert, Context, Group, OUTAGE, Phase, Tracked, is_of_recording};
 use crate::urgency::Urgency;
 use fnv::FnvHasher;
@@ -147,11 +147,30 @@ pub(crate) fn for_alertmanager(url: &str, group: &Group, end: Micros) -> Value {
     let one = |tracked: &Tracked| {
         let alert = &tracked.alert;
         json!({
-            "labels": labels(&group.rule, tracked), "annotations": annotations(tracked), "startsAt": rfc3339(tracked.fired.unwrap_or(alert.since)),
+            "labels": labels(&group.rule, tracked), "annotations": with_plain_names(&annotations(tracked)),
+            "startsAt": rfc3339(tracked.fired.unwrap_or(alert.since)),
             "endsAt": rfc3339(alert.until.unwrap_or(end)), "generatorURL": link(url, group, &[tracked]),
         })
     };
     group.alerts.values().map(one).collect()
+}
+
+/// Gives annotations the names that labels may have, since an Alertmanager may refuse an alert with any other. A name
+/// that is taken gets a further `_`.
+fn with_plain_names(annotations: &Value) -> Map<String, Value> {
+    let all = annotations.as_object().into_iter().flatten();
+    // Two names are reserved among labels, but valid.
+    let is_plain = |name: &str| matches!(name, "alertname" | "rule") || label_name(name, false) == name;
+    let mut plain =
+        Map::from_iter(all.clone().filter(|(name, _)| is_plain(name)).map(|(name, text)| (name.clone(), text.clone())));
+    for (name, text) in all.filter(|(name, _)| !is_plain(name)) {
+        let mut name = label_name(name, false);
+        while plain.contains_key(&name) {
+            name.push('_');
+        }
+        plain.insert(name, text.clone());
+    }
+    plain
 }
 
 /// Returns true for control characters, and for the characters that change the direction of the following text.
@@ -257,9 +276,19 @@ pub(crate) fn for_slack(url: &str, group: &Group) -> Value {
 
 /// Returns the body for the webhook of a workflow in Teams.
 pub(crate) fn for_teams(url: &str, group: &Group) -> Value {
+    let (lines, link) = lines_and_link(url, group);
+    teams_card(&lines, &link)
+}
+
+/// Like [`for_teams`], with one line for each of several rules.
+pub(crate) fn for_teams_together(url: &str, groups: &[Group]) -> Value {
+    let lines = Vec::from_iter(groups.iter().map(|group| first_line(url, group, CHARACTERS_MAX)));
+    teams_card(&lines, &format!("{url}/alerts"))
+}
+
+fn teams_card(lines: &[String], link: &str) -> Value {
     // A `RichTextBlock` is not interpreted as Markdown, unlike a `TextBlock`.
     let paragraph = |text: &str| json!({ "type": "RichTextBlock", "inlines": [{ "type": "TextRun", "text": text }] });
-    let (lines, link) = lines_and_link(url, group);
     let mut body = Vec::new();
     let mut bytes = link.len();
     for block in lines.iter().map(|line| paragraph(line)) {
@@ -282,16 +311,19 @@ pub(crate) struct Mail {
     pub text: String,
 }
 
-/// Returns the mail for a notification. The subject has the first line, and the number of further alerts.
-pub(crate) fn for_mail(url: &str, group: &Group) -> Mail {
-    let (lines, link) = lines_and_link(url, group);
-    let mut subject: String = lines.first().unwrap_or(&group.title).chars().take(SUBJECT_CHARACTERS_MAX).collect();
+/// Returns the start of a message's first line, and the number of further alerts.
+fn first_line(url: &str, group: &Group, characters: usize) -> String {
+    let (lines, _) = lines_and_link(url, group);
+    let line: String = lines.first().unwrap_or(&group.title).chars().take(characters).collect();
     let others = group.alerts.len().saturating_sub(1);
     let firing = group.alerts.values().filter(|tracked| tracked.alert.phase == Phase::Firing).count();
-    if others > 0 {
-        subject.push_str(&format!(" and {others} more, {firing} firing"));
-    }
-    Mail { subject, text: format!("{}\n\n{link}\n", lines.join("\n")) }
+    if others > 0 { format!("{line} and {others} more, {firing} firing") } else { line }
+}
+
+/// Returns the mail for a notification.
+pub(crate) fn for_mail(url: &str, group: &Group) -> Mail {
+    let (lines, link) = lines_and_link(url, group);
+    Mail { subject: first_line(url, group, SUBJECT_CHARACTERS_MAX), text: format!("{}\n\n{link}\n", lines.join("\n")) }
 }
 
 /// Returns a text that identifies a notification. A retry has the same text, by which the mailer recognises it.
@@ -309,6 +341,13 @@ pub(crate) fn news(group: &Group) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn alertmanager_gets_every_annotation_under_a_valid_name() {
+        let written = json!({"a-b": "1", "a_b": "2", "a.b": "3", "9é": "4", "": "5", "rule": "6"});
+        let sent = json!({"a_b_": "1", "a_b": "2", "a_b__": "3", "_9_": "4", "_": "5", "rule": "6"});
+        assert_eq!(Value::from(with_plain_names(&written)), sent);
+    }
 
     /// Receivers know an alert by its fingerprint, so these values from a release must never change.
     #[test]

@@ -6,7 +6,7 @@
 mod mail;
 mod smtp;
 
-use crate::payload::{for_alertmanager, for_pagerduty, for_slack, for_teams, for_webhook};
+use crate::payload::{for_alertmanager, for_pagerduty, for_slack, for_teams, for_teams_together, for_webhook};
 use crate::state::Group;
 use chrono::{DateTime, Utc};
 use mail::{MailError, Mailer};
@@ -28,9 +28,14 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const WAIT_MAX: Duration = Duration::from_secs(3_600);
 /// The wait that PagerDuty advises after status 429.
 const PAGERDUTY_WAIT: Duration = Duration::from_secs(30);
-/// PagerDuty accepts 120 events in any minute. Any alert may use this many of them, and the rest are reserved for
-/// alerts that page.
-const PAGERDUTY_SHARED_EVENTS: usize = 80;
+/// PagerDuty accepts 120 events in any minute, and answers 429 to the rest.
+const PAGERDUTY_QUOTA: Quota = Quota { period: Duration::from_mins(1), shared: 80, all: None };
+/// A workflow in Teams posts at most 25 cards in five minutes, but answers 202 to any number. Two are left for tests.
+const TEAMS_QUOTA: Quota = Quota { period: Duration::from_mins(5), shared: 18, all: Some(23) };
+/// While more rules than this wait, a receiver that can take several in one message gets them so.
+const SINGLE_RULES_MAX: usize = 3;
+/// The most rules in one message. Their lines then always fit a card of Teams.
+const RULES_TOGETHER_MAX: usize = 10;
 /// The pause between chat messages. Slack accepts one message a second, and Teams only a few more.
 const CHAT_PAUSE: Duration = Duration::from_secs(1);
 /// The wait after a mail server has permanently rejected a login. Many attempts in a row can lock the account.
@@ -59,10 +64,28 @@ fn kind_of(url: &Url) -> ReceiverKind {
 pub(crate) struct Rate {
     /// True if each alert needs a request of its own.
     pub(crate) takes_single_alerts: bool,
-    /// After this many requests in a minute, only alerts that page are sent.
-    pub(crate) shared_per_minute: Option<usize>,
+    /// True if one request can have the notifications of several rules.
+    pub(crate) takes_several_rules: bool,
+    pub(crate) quota: Option<Quota>,
     /// The wait between two notifications.
     pub(crate) pause: Option<Duration>,
+}
+
+impl Rate {
+    /// Returns how many of the `waiting` rules share a request.
+    pub(crate) fn rules_per_request(self, waiting: usize) -> usize {
+        if self.takes_several_rules && waiting > SINGLE_RULES_MAX { RULES_TOGETHER_MAX } else { 1 }
+    }
+}
+
+/// How many requests a receiver may get in any `period`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Quota {
+    pub(crate) period: Duration,
+    /// After this many, only alerts that page are sent.
+    pub(crate) shared: usize,
+    /// After this many, nothing is sent. `None` if the receiver says itself when it has had enough.
+    pub(crate) all: Option<usize>,
 }
 
 /// What sending must know about a kind of receiver, besides the format of its notifications.
@@ -82,17 +105,21 @@ struct Habits {
 impl Habits {
     fn from_kind(kind: ReceiverKind) -> Habits {
         let plain = Habits::default();
+        let chat = Habits {
+            rate: Rate { pause: Some(CHAT_PAUSE), ..Rate::default() },
+            final_statuses: &[400, 401, 402, 403, 404, 410, 413],
+            ..plain
+        };
         match kind {
             // A webhook has no documented statuses, and may answer anything while it is being deployed.
             ReceiverKind::Webhook => Habits { final_statuses: &[410], ..plain },
             ReceiverKind::Alertmanager => Habits { final_statuses: &[400], is_alertmanager: true, ..plain },
-            ReceiverKind::Slack | ReceiverKind::Teams => Habits {
-                rate: Rate { pause: Some(CHAT_PAUSE), ..Rate::default() },
-                final_statuses: &[400, 401, 402, 403, 404, 410, 413],
-                ..plain
-            },
+            ReceiverKind::Slack => chat,
+            ReceiverKind::Teams => {
+                Habits { rate: Rate { takes_several_rules: true, quota: Some(TEAMS_QUOTA), ..chat.rate }, ..chat }
+            }
             ReceiverKind::PagerDuty => Habits {
-                rate: Rate { takes_single_alerts: true, shared_per_minute: Some(PAGERDUTY_SHARED_EVENTS), pause: None },
+                rate: Rate { takes_single_alerts: true, quota: Some(PAGERDUTY_QUOTA), ..Rate::default() },
                 final_statuses: &[400],
                 wait_when_throttled: Some(PAGERDUTY_WAIT),
                 explains_rejections: true,
@@ -386,6 +413,15 @@ impl Receiver {
             Channel::Http(endpoint) => endpoint.post(&self.external_url, group, now).await,
             Channel::Mail(mailer) => Ok(mailer.send(&self.external_url, group).await?),
         }
+    }
+
+    /// Posts notifications in one request. There may be several only if the [`Rate`] says so, as it does for Teams.
+    pub(crate) async fn post_together(&self, groups: &[Group], now: Micros) -> Result<(), ReceiverError> {
+        if let [group] = groups {
+            return self.post(group, now).await;
+        }
+        let api = self.endpoint()?;
+        api.send(api.client.post(api.url.clone()).json(&for_teams_together(&self.external_url, groups))).await.map(drop)
     }
 
     /// Creates a silence in an Alertmanager, and returns the ID that the Alertmanager assigned.

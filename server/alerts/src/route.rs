@@ -1,8 +1,36 @@
 //! Which receivers get a rule's alerts.
-use metlog_read::receiver::{DEFAULT_RECEIVER, default_names};
+//!
+//! A rule that names no receiver notifies the *default*: all receivers named `default`, or else the only receiver.
+use metlog_read::receiver::{DEFAULT_RECEIVER, is_default};
 use serde::{Deserialize, Serialize};
 
-/// Where a rule's new alerts go. `None` stands for the default receiver.
+/// Why a list of receivers' names cannot be obeyed.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RouteError {
+    /// These names, with commas between them, are not configured.
+    #[error("`{0}` is not in this server's configuration")]
+    Unknown(String),
+    /// No receiver is named, and there is no default among these.
+    #[error("nobody would be notified: choose one of the receivers ({0}), or name one of them `{DEFAULT_RECEIVER}`")]
+    NoDefault(String),
+}
+
+/// Checks that a rule with the receivers `names` notifies them, or the default if it names none. A server without any
+/// receivers accepts all rules, since another server may notify.
+///
+/// # Errors
+/// If a name is not `configured`, or nobody would be notified.
+pub fn check_receivers(names: &[String], configured: &[String]) -> Result<(), RouteError> {
+    let route = Route::new(names, configured);
+    match &route.unknown_receiver {
+        _ if configured.is_empty() => Ok(()),
+        Some(unknown) => Err(RouteError::Unknown(unknown.clone())),
+        None if route.reaches_any(configured) => Ok(()),
+        None => Err(RouteError::NoDefault(configured.join(", "))),
+    }
+}
+
+/// Where a rule's new alerts go. `None` stands for the receiver named `default`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Route {
@@ -14,40 +42,39 @@ pub struct Route {
 }
 
 impl Route {
-    /// Builds the route for the receiver names in a rule. The default receiver replaces any receiver that does not
-    /// exist.
-    pub(crate) fn new(names: &[String], exists: impl Fn(&str) -> bool) -> Route {
-        let mut receivers = Vec::new();
+    /// Builds the route for the receiver names in a rule. The default replaces any name that is not `configured`.
+    pub(crate) fn new(names: &[String], configured: &[String]) -> Route {
+        let defaults = Vec::from_iter(configured.iter().filter(|name| is_default(name) || configured.len() == 1));
+        let mut reached = if names.is_empty() { defaults.clone() } else { Vec::new() };
         let mut unknown = Vec::new();
         for name in names {
-            let is_named = name != DEFAULT_RECEIVER;
-            if is_named && !exists(name) {
+            if name == DEFAULT_RECEIVER {
+                reached.extend(&defaults);
+            } else if configured.contains(name) {
+                reached.push(name);
+            } else {
                 unknown.push(name.as_str());
-            }
-            let receiver = (is_named && exists(name)).then(|| name.clone());
-            if !receivers.contains(&receiver) && (receiver.is_some() || exists(DEFAULT_RECEIVER)) {
-                receivers.push(receiver);
+                reached.extend(&defaults);
             }
         }
-        let mut receivers = receivers.into_iter();
+
+        let first_mentions = reached.iter().enumerate().filter(|(at, name)| !reached[..*at].contains(name));
+        let mut receivers = first_mentions.map(|(_, name)| (*name != DEFAULT_RECEIVER).then(|| String::clone(name)));
         let unknown_receiver = (!unknown.is_empty()).then(|| unknown.join(", "));
-        let mut route =
-            Route { receiver: receivers.next().flatten(), more_receivers: receivers.collect(), unknown_receiver };
-        route.add_further_defaults(exists);
-        route
+        Route { receiver: receivers.next().flatten(), more_receivers: receivers.collect(), unknown_receiver }
     }
 
-    /// Lets a route to the default receiver reach all default receivers. Returns true if the route lacked any.
-    pub(crate) fn add_further_defaults(&mut self, exists: impl Fn(&str) -> bool) -> bool {
-        let count = self.more_receivers.len();
-        if self.receivers().any(Option::is_none) {
-            for name in default_names().skip(1).take_while(|name| exists(name)) {
-                if !self.names().any(|known| known == name) {
-                    self.more_receivers.push(Some(name));
-                }
-            }
-        }
-        self.more_receivers.len() > count
+    /// Adapts the last route of a rule that can no longer be read to the present receivers. Returns true if the route
+    /// has changed.
+    pub(crate) fn follow(&mut self, configured: &[String]) -> bool {
+        let names = Vec::from_iter(self.names().map(str::to_owned));
+        let new = Route { unknown_receiver: self.unknown_receiver.clone(), ..Route::new(&names, configured) };
+        new.reaches_any(configured) && std::mem::replace(self, new) != *self
+    }
+
+    /// Returns true if anybody is notified.
+    pub(crate) fn reaches_any(&self, configured: &[String]) -> bool {
+        self.names().any(|name| configured.iter().any(|known| known == name))
     }
 
     /// Returns the receivers. There is always at least one.
@@ -58,5 +85,36 @@ impl Route {
     /// Returns the names of the receivers. The default receiver may be among them even if none is configured.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.receivers().map(|name| name.as_deref().unwrap_or(DEFAULT_RECEIVER))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn list(names: &str) -> Vec<String> {
+        names.split_terminator(',').map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn default_is_every_receiver_of_that_name_or_else_the_only_one() {
+        for (names, configured, reached) in [
+            ("", "chat", "chat"),
+            ("default,chat", "chat", "chat"),
+            ("caht", "chat", "chat"),
+            ("", "default,chat,default (2)", "default,default (2)"),
+            ("chat,caht", "default,chat", "chat,default"),
+            ("default,chat", "chat,pager", "chat"),
+        ] {
+            assert_eq!(Vec::from_iter(Route::new(&list(names), &list(configured)).names()), list(reached), "{names}");
+        }
+    }
+
+    #[test]
+    fn among_several_receivers_without_a_default_a_rule_must_name_one() {
+        let check = |names, configured| check_receivers(&list(names), &list(configured));
+        assert_eq!(check("", "chat,pager"), Err(RouteError::NoDefault("chat, pager".to_owned())));
+        assert_eq!(check("caht", "chat"), Err(RouteError::Unknown("caht".to_owned())));
+        assert_eq!([check("pager", "chat,pager"), check("", "chat"), check("chat", "")], [Ok(()), Ok(()), Ok(())]);
     }
 }

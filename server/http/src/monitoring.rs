@@ -30,6 +30,11 @@ pub trait Process: Send + Sync + 'static {
     fn metrics_text(&self) -> Option<String> {
         None
     }
+
+    /// Returns an additional problem for `/health`, which a restart would not cure.
+    fn problem(&self) -> Option<String> {
+        None
+    }
 }
 
 /// Returns the warnings for `/health` that need the configuration, given the warehouse's status.
@@ -78,7 +83,7 @@ async fn health(
     // A configuration file that a reload has refused leaves `ok` true as well. The process still works with its earlier
     // settings, whereas a restart with that file would fail.
     let Pending { problems, warning } = reloading.map(|process| process.pending()).unwrap_or_default();
-    health.problems.extend(problems);
+    health.problems.extend(problems.into_iter().chain(monitored.process.problem()));
     health.warnings.extend(merging.loss_warning().into_iter().chain(failure).chain(warning));
     health.warnings.extend(warnings);
     let status = if health.ok { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };

@@ -25,13 +25,6 @@ pub struct AlertConfig {
     pub incidents: bool,
 }
 
-impl AlertConfig {
-    /// Returns true if anybody is notified for rules that name no receiver.
-    pub fn has_default_receiver(&self) -> bool {
-        self.receivers.iter().any(|receiver| receiver.name == DEFAULT_RECEIVER)
-    }
-}
-
 /// Returns the URL of the web UI at the first address in `listen`. `hostname` replaces a wildcard such as `0.0.0.0`.
 pub(crate) fn own_url(listen: &[SocketAddr], hostname: &str, is_tls: bool) -> String {
     let scheme = if is_tls { "https" } else { "http" };

@@ -57,6 +57,15 @@ pub(crate) fn report_ignored_credentials(url: &str, options: &[(String, String)]
 #[boxed(?Send)]
 pub async fn open_for_writing(config: &mut Config, warehouse: Store) -> Result<Vec<AnySink>, Failure> {
     let others = open_optional(config)?;
+    Ok(with_others(open_store_for_writing(config, warehouse).await?, others))
+}
+
+/// Like [`open_for_writing`], for the store alone.
+///
+/// # Errors
+/// If the data directory cannot be used.
+#[boxed(?Send)]
+pub async fn open_store_for_writing(config: &mut Config, warehouse: Store) -> Result<AnySink, Failure> {
     let folder = config.listener.data.clone();
     let unusable = |source| Failure::failed(StartError::Data { folder: folder.clone(), source });
     let _lock = lock_data(&folder).map_err(unusable)?;
@@ -70,7 +79,7 @@ pub async fn open_for_writing(config: &mut Config, warehouse: Store) -> Result<V
         let profile = profile.follow_carbon(|profile| serde_json::json!(profile)).await;
         let mut store = open_forward(forward, &listener.name)?.with_profile(profile);
         listener.name = store.settle(&listener.data, last_segment).await.map_err(unusable)?.to_owned();
-        return Ok(with_others(AnySink::Gateways(Box::new(store)), others));
+        return Ok(AnySink::Gateways(Box::new(store)));
     }
 
     let owner = Owner::settle(&listener.name, &listener.data, last_segment, &warehouse).await.map_err(unusable)?;
@@ -82,7 +91,7 @@ pub async fn open_for_writing(config: &mut Config, warehouse: Store) -> Result<V
     // Unless `warehouse.replace_after` is set, a new warehouse gets a mark that allows small objects to be deleted once
     // they have been merged into large ones.
     let store = store.marking_new_warehouse(config.warehouse.follows_default);
-    Ok(with_others(AnySink::Parquet(Box::new(store)), others))
+    Ok(AnySink::Parquet(Box::new(store)))
 }
 
 /// Opens all configured sinks, the store first, for probing only. The data directory is not touched.

@@ -100,7 +100,8 @@ impl Opened<'_> {
         let Session { config, listener, warehouse } = &self.session;
         let pool = query_worker::pool(config, warehouse.folder.clone(), Some(self.rows.clone()), None, None)?;
         let reloader = Reloader::new(config)?;
-        let _servers = server::serve(server, config, Some(listener), Some(pool), warehouse.clone(), &reloader)?;
+        let _servers =
+            server::serve(server, config, server::Role::Listener(listener), Some(pool), warehouse.clone(), &reloader)?;
         // The link to the web UI has the time range of the messages. Large files get an early link with estimated
         // times. Small files are read first, so their link is exact.
         let link = if !self.sources.are_small() && self.session.has_rows_before_the_end().await {

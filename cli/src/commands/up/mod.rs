@@ -7,7 +7,7 @@ use super::query_worker;
 use crate::arguments::{AddressOptions, ConfigOptions, ListenOptions, UpOptions};
 use crate::config::{self, Config};
 use crate::failure::Failure;
-use crate::startup::server;
+use crate::startup::server::{self, Role};
 use demo::Demo;
 use metlog_daemon::commands::listen::{self, Serving, Started};
 use metlog_listener::Listener;
@@ -50,6 +50,9 @@ fn serve_until_stopped(
         // saving is small next to what queries use.
         config.intake.saves_memory = false;
     }
+    // The demo never writes into a folder of the user's.
+    let demo_folder = (is_demo && config.web.reports.is_none()).then(|| config.listener.data.join(demo::folder::NAME));
+    config.web.reports = config.web.reports.or(demo_folder.clone());
     let bind = async |config: &Config, warehouse: &Store| {
         let needs_history = is_demo && demo::history::is_wanted(config, warehouse.folder.as_deref());
         Ok((server::bind(config).await?, needs_history))
@@ -67,7 +70,10 @@ fn serve_until_stopped(
         let flight = server.flight_addresses();
         let gate = server.gate();
         let library = Library::new(warehouse.objects.clone(), warehouse.prefix.clone(), warehouse.folder.clone());
-        let servers = server::serve(server, config, Some(listener), pool, warehouse, reloader)?;
+        if let Some(Err(error)) = demo_folder.as_deref().map(demo::folder::create) {
+            tracing::warn!("the demo starts without all of its reports: {error}");
+        }
+        let servers = server::serve(server, config, Role::Listener(listener), pool, warehouse, reloader)?;
         if needs_history && let Err(error) = add_history(config, listener, &library).await {
             tracing::warn!("the demo starts without all of its history: {error}");
         }
@@ -82,7 +88,7 @@ async fn add_history(config: &Config, listener: &Listener, library: &Library) ->
     demo::history::submit(listener).await?;
     // The demo also saves example reports, one of them an alert rule. Omit the alert if it would notify real people of
     // a made-up incident. Omit it too if users must log in, since an alert rule then needs a real user as its author.
-    let has_alert = !config.alert.has_default_receiver() && !config.requires_authentication();
+    let has_alert = config.alert.receivers.is_empty() && !config.requires_authentication();
     demo::saved::create(library, has_alert).await.map_err(Failure::failed)
 }
 

@@ -178,6 +178,8 @@ impl Sources {
         // segment and of later ones. `others` changes when a listener outside the snapshot has stored rows, which makes
         // the cached listings of earlier queries out of date.
         let own = hot.as_ref().map(|hot| (hot.snapshot.listener().to_owned(), hot.snapshot.first_segment()));
+        // A server whose listener has not started has an empty snapshot without a name.
+        let own = own.filter(|(name, _)| !name.is_empty());
         let first_segments = peers.iter().flat_map(|peers| peers.coverage.first_segments.clone());
         let others = peers.as_ref().map_or(0, |peers| peers.coverage.others);
         let progress = Progress::new(own, first_segments, others, self.basis_number);

@@ -126,7 +126,7 @@ fn details(report: &Report, units: Units, alert: &mut Section<'_>) -> Details {
     let runbook = alert.read("runbook", any_text).unwrap_or_default();
     let mut annotations =
         Labels::from([(DESCRIPTION.to_owned(), report.answers.clone()), (RUNBOOK.to_owned(), runbook)]);
-    annotations.extend(alert.texts("annotations", annotation));
+    annotations.extend(alert.texts("annotations", |name, text| Ok((name.to_owned(), text.to_owned()))));
 
     let mut labels = Labels::from_iter(alert.texts("labels", label));
     let is_from_prometheus = alert.read("prometheus", boolean).unwrap_or_default();
@@ -201,10 +201,6 @@ fn label(name: &str, text: &str) -> Result<(String, String), ValueError> {
         return Err(ValueError::Constraint { rule: "must be letters, digits and `_`, and not `alertname` or `rule`" });
     }
     Ok((name.to_owned(), text.to_owned()))
-}
-
-fn annotation(name: &str, text: &str) -> Result<(String, String), ValueError> {
-    if name.is_empty() { Err(ValueError::Empty) } else { Ok((name.to_owned(), text.to_owned())) }
 }
 
 fn limit(value: &DeValue<'_>) -> Result<usize, ValueError> {

@@ -13,9 +13,6 @@ use metlog_reports::report::{Recording, RuleGroup};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Why a server without a listener stores no results.
-pub const CANNOT_RECORD: &str = "`metlog serve` cannot store results: only `metlog up` runs recording rules";
-
 fn seconds(time: Micros) -> f64 {
     time as f64 / 1e6
 }
@@ -72,10 +69,9 @@ impl Alerts {
     }
 
     fn recording_rule(&self, rule: &Recording) -> Value {
-        let mut listed = match self.recorder.as_ref().map(|recorder| recorder.state(&rule.name)) {
-            Some(Some(state)) => health(Some(state.evaluated), state.seconds, state.error.as_deref()),
-            Some(None) => health(None, 0.0, None),
-            None => health(None, 0.0, Some(CANNOT_RECORD)),
+        let mut listed = match self.recorder.as_ref().and_then(|recorder| recorder.state(&rule.name)) {
+            Some(state) => health(Some(state.evaluated), state.seconds, state.error.as_deref()),
+            None => health(None, 0.0, None),
         };
         listed["type"] = "recording".into();
         listed["name"] = json!(rule.metric);

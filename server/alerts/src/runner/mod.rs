@@ -17,7 +17,6 @@ use crate::receiver::{ReceiverConfig, Receivers, UnusableReceiver};
 use crate::rule::Rule;
 use crate::rule::instances::Labels;
 use crate::rules::ParsedFiles;
-use crate::runner::listing::CANNOT_RECORD;
 use crate::runner::recording::{Recorder, StoreSamples};
 use crate::runner::schedule::Schedule;
 use crate::runner::shared::NotificationLog;
@@ -110,7 +109,7 @@ pub struct Alerts {
     pub(crate) files: Arc<ParsedFiles>,
     /// The rules that were valid when they were last read.
     pub(crate) rules: Mutex<Vec<Rule>>,
-    /// `None` on a server that cannot store samples.
+    /// Set by [`Alerts::start`].
     pub(crate) recorder: Option<Recorder>,
     /// The silences as they were last read. To avoid a deadlock, lock this before `state`.
     pub(crate) silences: Mutex<LoadedSilences>,
@@ -174,18 +173,15 @@ impl Alerts {
         saved_rules: SavedRules,
         receivers: &[ReceiverConfig],
         labels: Labels,
-        store: Option<StoreSamples>,
+        store: StoreSamples,
     ) -> Result<Arc<Alerts>, UnusableReceiver> {
         let schedule = Schedule::new(rules_at_once(pool.config()));
         let peers = pool.peers().cloned();
         let progress = config.state.with_extension("recorded.json");
-        let recorder = store.map(|store| Recorder::new(Arc::clone(&pool), store, progress));
+        let recorder = Some(Recorder::new(Arc::clone(&pool), store, progress));
         let run_query: RunQueryAs = Box::new(move |query, user| Box::pin(rows_at_hand(Arc::clone(&pool), query, user)));
         let alerts = Alerts::resume(config, run_query, saved_rules, receivers)?;
         let alerts = Arc::new(Alerts { schedule, can_rewind: true, labels: Mutex::new(labels), recorder, ..alerts });
-        if !alerts.skipped_for(&Permissions::everything()).is_empty() {
-            tracing::warn!("web.reports: {CANNOT_RECORD}");
-        }
         tokio::spawn(evaluate_periodically(Arc::downgrade(&alerts), peers));
         alerts.start_notifying();
         tokio::spawn(check_sharing_periodically(Arc::downgrade(&alerts)));
@@ -273,16 +269,6 @@ impl Alerts {
     /// Returns the number of valid rules that count towards `RULES_MAX` when a user saves another rule.
     pub fn rule_count(&self) -> usize {
         self.saved_rules.count()
-    }
-
-    /// Returns the recording rules that this server cannot run, each as `METRIC in FILE`. A restricted user gets none,
-    /// since such users see no rules from files.
-    pub fn skipped_for(&self, user: &Permissions) -> Vec<String> {
-        let mut skipped = Vec::new();
-        for group in self.files.groups().iter().filter(|_| self.recorder.is_none() && !user.is_restricted()) {
-            skipped.extend(group.recordings.iter().map(|rule| format!("{} in {}", rule.metric, group.file)));
-        }
-        skipped
     }
 
     /// Returns the store of what users have saved, including rules and their decisions to resolve or ignore exceptions.
@@ -390,7 +376,7 @@ async fn notify_periodically(alerts: Weak<Alerts>, name: String) {
         drop(alerts);
         let wait = if pacing.is_burst_over() { Duration::ZERO } else { POLL_INTERVAL };
         if tokio::time::timeout(wait, replacements.changed()).await.is_ok() {
-            pacing = Pacing::default();
+            pacing.reset();
         }
     }
 }

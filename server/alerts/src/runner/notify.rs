@@ -4,14 +4,16 @@
 //! the same rule, a [`NotificationLog`] in the warehouse decides which server sends.
 use crate::pacing::Pacing;
 use crate::receiver::{DEFAULT_RECEIVER, Outcome, Receiver, ReceiverStatus};
+use crate::route::Route;
 use crate::runner::Alerts;
 use crate::runner::shared::{Notification, NotificationLog, Turn};
-use crate::state::{Audience, Group};
+use crate::state::{Audience, Group, OUTAGE};
 use crate::urgency::Urgency;
 use futures::future::join_all;
 use metlog_engine::Permissions;
 use metlog_reports::range::Micros;
 use metlog_runtime::boxed;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Why a test notification was not accepted.
@@ -30,6 +32,8 @@ pub enum TestError {
 
 /// The text that restricted users see instead of a receiver's error, since the error may name hosts.
 const HIDDEN: &str = "the receiver did not accept it";
+/// The most rules that a problem names.
+const NAMED_MAX: usize = 5;
 
 impl Alerts {
     pub(crate) fn receivers(&self) -> Vec<Arc<Receiver>> {
@@ -38,6 +42,38 @@ impl Alerts {
 
     pub(crate) fn receiver(&self, name: &str) -> Option<Arc<Receiver>> {
         self.receivers().into_iter().find(|receiver| receiver.name == name)
+    }
+
+    pub(crate) fn receiver_names(&self) -> Vec<String> {
+        self.receivers.borrow().0.iter().map(|receiver| receiver.name.clone()).collect()
+    }
+
+    /// Returns whom a rule with these receivers notifies at present.
+    pub(crate) fn route(&self, names: &[String]) -> Route {
+        Route::new(names, &self.receiver_names())
+    }
+
+    /// Returns a problem that names the rules which notify nobody, if there are any. A server without receivers answers
+    /// only for its own rules, since another server may notify for the saved ones.
+    pub fn routing_problem(&self) -> Option<String> {
+        let configured = self.receiver_names();
+        let mut rules = Vec::new();
+        for (name, state) in self.state.lock().rules.iter().filter(|(name, _)| *name != OUTAGE) {
+            rules.extend((!state.route.reaches_any(&configured)).then(|| name.clone()));
+        }
+        rules.retain(|name| !configured.is_empty() || !self.saved_rules.contains(name));
+        if rules.is_empty() {
+            return None;
+        }
+
+        let more = rules.len().saturating_sub(NAMED_MAX);
+        rules.truncate(NAMED_MAX);
+        rules.extend((more > 0).then(|| format!("and {more} more")));
+        let advice = match configured.as_slice() {
+            [] => "add [[alert.receivers]] to the configuration",
+            _ => "give each a receiver, or name a receiver `default`",
+        };
+        Some(format!("these alert rules notify nobody: {}; {advice}", rules.join(", ")))
     }
 
     /// Returns the status of each configured receiver. A restricted user does not get the details of errors.
@@ -63,6 +99,7 @@ impl Alerts {
                 errors.push(format!("{name}, which {rule} names, is not configured"));
             }
         }
+        errors.extend(self.routing_problem().filter(|_| !receivers.is_empty()));
         (!errors.is_empty()).then(|| errors.join("; "))
     }
 
@@ -128,12 +165,13 @@ impl Alerts {
         self.apply_silences(to, now).await;
 
         let ready = pacing.ready(&self.state.lock(), to, now);
-        let mut rules = ready.into_iter().peekable();
-        while let Some(rule) = rules.next().filter(|_| !pacing.is_paused()) {
-            if !self.notify(receiver, pacing, to, &rule, now).await {
+        let rate = receiver.rate();
+        let mut requests = ready.chunks(rate.rules_per_request(ready.len())).peekable();
+        while let Some(rules) = requests.next().filter(|_| !pacing.is_paused()) {
+            if !self.notify(receiver, pacing, to, rules, now).await {
                 continue;
             }
-            if let Some(pause) = receiver.rate().pause.filter(|_| rules.peek().is_some()) {
+            if let Some(pause) = rate.pause.filter(|_| requests.peek().is_some()) {
                 tokio::time::sleep(pause).await;
                 now += pause.as_micros() as Micros;
             }
@@ -152,38 +190,49 @@ impl Alerts {
         pacing.error().is_none()
     }
 
-    /// Posts one rule's notification. Returns false if there is nothing to post, or if another server is responsible.
+    /// Posts the notifications of some rules together. Returns false if there is nothing to post, or if another server
+    /// is responsible.
     async fn notify(
         &self,
         receiver: &Receiver,
         pacing: &mut Pacing,
         to: Audience<'_>,
-        rule: &str,
+        rules: &[String],
         now: Micros,
     ) -> bool {
         let log = self.shared_log().filter(|_| !receiver.is_alertmanager());
-        let mut claim = None;
-        if let Some(log) = log {
-            let every = self.rules.lock().iter().find(|it| it.name == rule).map_or(0, |it| it.every);
-            let due = Notification { webhook: &receiver.identity, to, rule, every, now };
-            let Turn::Notify(claimed) = log.begin(&due, &self.state).await else { return false };
-            claim = claimed;
+        let mut groups = Vec::new();
+        let mut claims = Vec::new();
+        for rule in rules {
+            let mut claim = None;
+            if let Some(log) = log {
+                let every = self.rules.lock().iter().find(|it| it.name == *rule).map_or(0, |it| it.every);
+                let due = Notification { webhook: &receiver.identity, to, rule, every, now };
+                let Turn::Notify(claimed) = log.begin(&due, &self.state).await else { continue };
+                claim = claimed;
+            }
+            let Some(group) = self.state.lock().prepare(rule, to.receiver) else { continue };
+            if receiver.is_alertmanager() {
+                pacing.repeat_resolutions(group.clone(), now);
+            }
+            groups.push(group);
+            claims.extend(claim.map(|claim| (rule, claim)));
         }
-
-        let Some(group) = self.state.lock().prepare(rule, to.receiver) else { return false };
+        if groups.is_empty() {
+            return false;
+        }
         self.save();
-        if receiver.is_alertmanager() {
-            pacing.repeat_resolutions(group.clone(), now);
-        }
 
-        let accepted = Some(post(receiver, pacing, group, to, now).await).filter(|group| !group.alerts.is_empty());
-        if let Some(group) = &accepted {
+        let accepted = post(receiver, pacing, groups, to, now).await;
+        for group in accepted.values() {
             self.state.lock().accepted(group, now);
-            self.save();
         }
+        self.save();
 
-        if let Some((log, claim)) = log.zip(claim) {
-            log.end(claim, accepted.as_ref(), now).await;
+        if let Some(log) = log.filter(|_| !claims.is_empty()) {
+            for (rule, claim) in claims {
+                log.end(claim, accepted.get(rule), now).await;
+            }
             // Update this server's list of unresolved alerts in the warehouse, for a server that may replace it.
             self.hand_over(now).await;
         }
@@ -191,26 +240,41 @@ impl Alerts {
     }
 }
 
-/// Makes a notification's requests, records the outcomes in `pacing`, and returns the alerts that were delivered.
-async fn post(receiver: &Receiver, pacing: &mut Pacing, group: Group, to: Audience<'_>, now: Micros) -> Group {
-    let rule = group.rule.clone();
-    let mut accepted = Group { rule: rule.clone(), ..Group::default() };
+/// Makes the requests for some notifications, records the outcomes in `pacing`, and returns the alerts that were
+/// delivered, by their rule.
+async fn post(
+    receiver: &Receiver,
+    pacing: &mut Pacing,
+    groups: Vec<Group>,
+    to: Audience<'_>,
+    now: Micros,
+) -> BTreeMap<String, Group> {
+    let rules = Vec::from_iter(groups.iter().map(|group| group.rule.clone()));
+    let rule = rules.join(", ");
+    let mut delivered = Vec::new();
     // Set if the notification counts as delivered, but missed some recipients, as a mail can.
     let mut shortfall = None;
     let mut failure = None;
 
     let rate = receiver.rate();
-    let requests = if rate.takes_single_alerts { single_alerts(group, to, now) } else { vec![group] };
+    let requests = if rate.takes_single_alerts {
+        groups.into_iter().flat_map(|group| single_alerts(group, to, now)).map(|group| vec![group]).collect()
+    } else {
+        vec![groups]
+    };
     for request in requests {
-        if !request.alerts.iter().any(|(key, tracked)| pacing.admits(&rule, key, tracked)) {
+        let is_admitted = |group: &Group| group.alerts.iter().any(|(key, it)| pacing.admits(&group.rule, key, it));
+        if !request.iter().any(is_admitted) {
             continue;
         }
 
         pacing.count_request(rate);
-        match receiver.post(&request, now).await {
+        match receiver.post_together(&request, now).await {
             Ok(()) => {
-                tracing::info!(rule, receiver = receiver.name, alerts = request.alerts.len(), "notified");
-                accepted.alerts.extend(request.alerts);
+                for Group { rule, alerts, .. } in &request {
+                    tracing::info!(rule, receiver = receiver.name, alerts = alerts.len(), "notified");
+                }
+                delivered.extend(request);
             }
             Err(error) => {
                 let outcome = receiver.outcome(&error);
@@ -224,11 +288,11 @@ async fn post(receiver: &Receiver, pacing: &mut Pacing, group: Group, to: Audien
                 let concerns_all = error.concerns_all();
                 match outcome {
                     Outcome::Delivered => {
-                        accepted.alerts.extend(request.alerts);
+                        delivered.extend(request);
                         shortfall = Some(error.to_string());
                     }
                     Outcome::Later => failure = Some(error),
-                    Outcome::Never => pacing.reject(&request, &error, now),
+                    Outcome::Never => request.iter().for_each(|group| pacing.reject(group, &error, now)),
                 }
                 if concerns_all {
                     break;
@@ -244,14 +308,21 @@ async fn post(receiver: &Receiver, pacing: &mut Pacing, group: Group, to: Audien
     }
 
     match failure {
-        Some(error) => pacing.failed(&rule, &error),
-        None if !accepted.alerts.is_empty() => {
-            pacing.succeeded(&rule, shortfall);
+        Some(error) => rules.iter().for_each(|rule| pacing.failed(rule, &error)),
+        None if !delivered.is_empty() => {
+            for rule in &rules {
+                pacing.succeeded(rule, shortfall.clone());
+            }
             if !pacing.has_failures() {
                 pacing.outage.end(format_args!("the receiver {} takes notifications again", receiver.name));
             }
         }
         None => (),
+    }
+
+    let mut accepted = BTreeMap::new();
+    for Group { rule, alerts, .. } in delivered {
+        accepted.entry(rule.clone()).or_insert(Group { rule, ..Group::default() }).alerts.extend(alerts);
     }
     accepted
 }

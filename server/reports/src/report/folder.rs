@@ -1,5 +1,6 @@
 //! Lists and reads the files in the reports folder: reports in TOML, and *rule files*, which hold alert rules in
 //! Prometheus's YAML format. Each such rule is translated into a report.
+use super::csv_file::settings_in;
 use super::prometheus::{Recording, RecordingRule, RuleFile, RuleGroup, TranslatedRule};
 use metlog_document::Problem;
 use regex::Regex;
@@ -30,27 +31,31 @@ pub struct ReportFile {
     pub groups: Vec<RuleGroup>,
 }
 
-/// Returns the sorted paths of the reports and rule files in a folder.
+/// Returns the sorted paths of the reports and rule files in a folder. The settings of a CSV file are neither.
 ///
 /// # Errors
 /// If the folder cannot be listed.
 pub fn files_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = std::fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
-    files.retain(|path| is_rule_file(path) || path.extension().is_some_and(|extension| extension == "toml"));
+    files.retain(|path| {
+        is_rule_file(path) || path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml"))
+    });
+    files.retain(|path| is_rule_file(path) || settings_in(path).is_none());
     files.sort();
     Ok(files)
 }
 
 /// Returns true if the file is named like a rule file. Hidden files, such as an editor's locks, are not.
 pub fn is_rule_file(file: &Path) -> bool {
-    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    let name = file.file_name().unwrap_or_default().to_string_lossy().to_ascii_lowercase();
     !name.starts_with('.') && [".yml", ".yaml", ".rules"].iter().any(|extension| name.ends_with(extension))
 }
 
 /// Returns a file's name without `.toml`, which is the name of the report in such a file.
 pub fn name_of(file: &Path) -> String {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
-    name.strip_suffix(".toml").unwrap_or(&name).to_owned()
+    let stem = name.rsplit_once('.').filter(|(_, extension)| extension.eq_ignore_ascii_case("toml"));
+    stem.map_or(&*name, |(stem, _)| stem).to_owned()
 }
 
 /// Returns true if the report or error with this name comes from a rule file.

@@ -9,7 +9,6 @@ mod examine;
 mod reach;
 mod senders;
 
-use crate::receiver::DEFAULT_RECEIVER;
 use crate::route::Route;
 use crate::rule::template::Server;
 use crate::rule::{Rule, RuleError};
@@ -126,7 +125,7 @@ impl Alerts {
         for RuleError { name, message } in &found.errors {
             let untitled = || RuleState { title: name.clone(), ..RuleState::default() };
             let own = state.rules.entry(name.clone()).or_insert_with(untitled);
-            let has_new_receivers = own.route.add_further_defaults(|name| self.receiver(name).is_some());
+            let has_new_receivers = own.route.follow(&self.receiver_names());
             if has_new_receivers || own.error.as_ref() != Some(message) {
                 state.failed(name, None, message, now);
                 self.claim(&mut state, name, !known.contains(name));
@@ -152,7 +151,7 @@ impl Alerts {
                 self.schedule.request(&rule.name);
             }
 
-            let route = Route::new(&rule.receivers, |name| self.receiver(name).is_some());
+            let route = self.route(&rule.receivers);
             // Rules in one round share a single listing of the store. A rule therefore runs up to half an interval
             // early to join other rules with the same interval.
             let interval = if due_intervals.contains(&rule.every) { rule.every / 2 } else { rule.every };
@@ -193,7 +192,7 @@ impl Alerts {
         let evaluations: Vec<_> =
             jobs.iter().zip(served).map(|(job, served)| self.evaluate_one(job, &occasion, served)).collect();
         join_all(evaluations).await;
-        let default = self.receiver(DEFAULT_RECEIVER).map(|_| Route::new(&[], |name| self.receiver(name).is_some()));
+        let default = Some(self.route(&[])).filter(|route| route.reaches_any(&self.receiver_names()));
         let names: Vec<String> = self.rules.lock().iter().map(|rule| rule.name.clone()).collect();
         self.state.lock().report_outage(&names, default.as_ref(), now);
         self.save();

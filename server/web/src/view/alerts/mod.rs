@@ -16,8 +16,8 @@ use crate::view::route::Route;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use maud::{Html, html};
-use metlog_alerts::{Alerts, CANNOT_RECORD, DEFAULT_RECEIVER, Labels, OUTAGE, Phase, SavedSilence};
-use metlog_reports::number::{counted, span};
+use metlog_alerts::{Alerts, DEFAULT_RECEIVER, Labels, OUTAGE, Phase, SavedSilence};
+use metlog_reports::number::span;
 use metlog_reports::saved::Kind;
 use metlog_reports::unit;
 use std::cmp::Reverse;
@@ -52,13 +52,6 @@ async fn show(request: RequestContext) -> Page {
         page.now(html! { p.actions.top {
             a.button.primary href=(request.link(edit::NEW_ALERT, &[])) { "New alert" }
             a.button href=(request.link(import::IMPORT, &[])) { "Import rules" }
-        } });
-    }
-    let skipped = alerts.skipped_for(&request.rights);
-    if !skipped.is_empty() {
-        page.now(html! { details.card #skipped {
-            summary { "Skipped: " (counted(skipped.len() as u64, "recording rule")) ". " (CANNOT_RECORD) }
-            ul { @for name in &skipped { li { (visible(name)) } } }
         } });
     }
     if request.rights.is_restricted() {

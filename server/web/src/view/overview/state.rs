@@ -56,7 +56,7 @@ fn firing(rules: &[Seen], webhook_error: Option<&str>) -> Vec<Wrong> {
     let count = firing.clone().count() as u64;
     let since = firing.map(|alert| alert.since).min();
     let fires = since.map(|since| of_alerts(format!("{} firing", counted(count, "alert")), Some(since)));
-    let webhook = webhook_error.map(|why| of_alerts(format!("the webhook is not accepting alerts: {why}"), None));
+    let webhook = webhook_error.map(|why| of_alerts(format!("notifications are not delivered: {why}"), None));
     fires.into_iter().chain(webhook).collect()
 }
 

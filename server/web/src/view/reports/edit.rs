@@ -5,7 +5,7 @@
 use super::compared::{self, Values};
 use super::draft::{self, Draft, Fields, KEEP_RANGE, not_found, refusal};
 use super::form::Purpose;
-use super::import::receivers;
+use super::import::{check_receivers, receivers};
 use super::threshold::{self, SUGGEST};
 use super::{alert, choices, dashboard, fields, form, owner, pasted};
 use crate::part::block;
@@ -20,7 +20,7 @@ use crate::text::visible;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Html, html};
-use metlog_alerts::{DEFAULT_RECEIVER, Evaluation, RULES_MAX, Rule, compared_column, instances, value_in_unit};
+use metlog_alerts::{Evaluation, RULES_MAX, Rule, compared_column, instances, value_in_unit};
 use metlog_model::duration::millis;
 use metlog_model::time::DAY;
 use metlog_reports::catalog::ReportCatalog;
@@ -266,11 +266,7 @@ pub(in crate::view) async fn text_to_save(
             Ok(report.text)
         };
     };
-    if let Some(name) =
-        rule.receivers.iter().find(|&name| name != DEFAULT_RECEIVER && !receivers(request).contains(name))
-    {
-        return Err(vec![format!("alert.receiver: `{name}` is not in this server's configuration")]);
-    }
+    check_receivers(request, &rule.receivers).map_err(|error| vec![format!("alert.receiver: {error}")])?;
     let rules = request.site.alerts.as_ref().map(|alerts| alerts.seen()).unwrap_or_default();
     let count = request.site.alerts.as_ref().map_or(0, |alerts| alerts.rule_count());
     if count >= RULES_MAX && rules.iter().all(|seen| Some(&*seen.rule) != draft.base().map(|(name, _)| name)) {

@@ -281,8 +281,13 @@ fn options<T: PartialEq + Default + Copy>(
 
 /// Renders the menu of the alert's first receiver.
 fn notify(fields: &Fields, receivers: &[String]) -> Html {
-    let has_default = receivers.iter().any(|name| name == DEFAULT_RECEIVER);
-    let mut choices = vec![("", if has_default { DEFAULT_RECEIVER } else { "nobody" })];
+    let mut choices = match receivers {
+        [] => vec![("", "nobody")],
+        _ if receivers.iter().any(|name| name == DEFAULT_RECEIVER) => vec![("", DEFAULT_RECEIVER)],
+        // The only receiver is saved by its name, so that the rule keeps it when another is added.
+        [_] => Vec::new(),
+        _ => vec![("", "choose a receiver")],
+    };
     let chosen = fields.get(RECEIVER);
     // Keep offering a chosen receiver that this server lacks. Another server might have the receiver, and saving must
     // not drop it silently.
@@ -451,10 +456,6 @@ pub(in crate::view) fn has_alert(fields: &Fields) -> bool {
 /// Renders the fields that follow the title. `receivers` names the configured receivers.
 pub(super) fn show(given: &Fields, values: &Values, receivers: &[String], purpose: Purpose) -> Html {
     let mut fields = given.clone();
-    // Without a default receiver, preselect the first one, so that a new alert reaches somebody.
-    if fields.find(RECEIVER).is_none() && receivers.iter().all(|name| name != DEFAULT_RECEIVER) {
-        fields.set(RECEIVER, receivers.first().cloned().unwrap_or_default());
-    }
     if fields.find("alert.window").is_none() {
         fields.set("alert.window", WINDOW);
     }

@@ -6,7 +6,7 @@ use crate::text::visible;
 use crate::view::page::Page;
 use axum::http::StatusCode;
 use maud::{Html, html};
-use metlog_alerts::{DEFAULT_RECEIVER, RULES_MAX, Rule};
+use metlog_alerts::{DEFAULT_RECEIVER, RULES_MAX, RouteError, Rule};
 use metlog_reports::report::{FILE_BYTES_MAX, Problem, Report, RuleFile, TranslatedRule};
 use metlog_reports::saved::{Error, Kind, Library, Origin};
 use toml::{Table, Value};
@@ -61,9 +61,7 @@ async fn save_rules(request: &RequestContext, library: &Library, fields: &Fields
 }
 
 fn read(request: &RequestContext, fields: &Fields) -> Result<RuleFile, String> {
-    if let Some(name) = fields.text("receiver").filter(|name| !receivers(request).contains(name)) {
-        return Err(format!("The receiver `{name}` is not in this server's configuration."));
-    }
+    check_receivers(request, fields.text("receiver").as_slice()).map_err(|error| error.to_string())?;
     if fields.get("rules").len() as u64 > FILE_BYTES_MAX {
         return Err(format!("The text has more than {FILE_BYTES_MAX} bytes."));
     }
@@ -132,6 +130,16 @@ pub(super) fn receivers(request: &RequestContext) -> Vec<String> {
     names
 }
 
+/// Refuses receivers that a rule would not reach. A saved rule must not name one that this server lacks, even if the
+/// server has none, since only the configured ones are offered.
+pub(super) fn check_receivers(request: &RequestContext, names: &[String]) -> Result<(), RouteError> {
+    let configured = receivers(request);
+    match names.iter().find(|name| *name != DEFAULT_RECEIVER) {
+        Some(name) if configured.is_empty() => Err(RouteError::Unknown(name.clone())),
+        _ => metlog_alerts::check_receivers(names, &configured),
+    }
+}
+
 fn form(request: &RequestContext, library: &Library, fields: &Fields, problem: Option<&str>) -> Page {
     if !request.rights.can_edit() {
         return refusal(request, &Error::NotAnEditor);
@@ -142,7 +150,8 @@ fn form(request: &RequestContext, library: &Library, fields: &Fields, problem: O
         page.status(StatusCode::UNPROCESSABLE_ENTITY);
     }
     let receivers = receivers(request);
-    let choices = Vec::from_iter(receivers.iter().map(|name| (name.as_str(), name.as_str())));
+    let mut choices = Vec::from_iter(check_receivers(request, &[]).is_err().then_some(("", "choose a receiver")));
+    choices.extend(receivers.iter().map(|name| (name.as_str(), name.as_str())));
     page.now(html! { form.card.draft method="post" {
         @if let Some(why) = problem { div.fault role="alert" { p { strong { "Nothing was saved: " } (visible(why)) } } }
         label { "Rule files of Prometheus" input #rule-files type="file" accept=".yml,.yaml,.rules" multiple; }
