@@ -3,6 +3,7 @@
 //!
 //! Both send to the real sockets of this process's listener.
 mod datagrams;
+pub(super) mod folder;
 pub(super) mod history;
 mod hosts;
 mod mesh;
